@@ -55,15 +55,24 @@ pub fn main(parsed: &Parsed) -> Result<(), String> {
         return Err(format!("--block {block}: not a multiple of 4096"));
     }
     let mut measurements = vec![synced_write(&dir, block, duration)?];
-    let cores = cores();
-    match cores[..] {
+    let placements = match cores()[..] {
         [] => return Err("the kernel did not report which cores this process may use".into()),
-        [only] => measurements.push(round_trip("loopback, same core", only, only, duration)?),
-        [first, second, ..] => {
-            measurements.push(round_trip("loopback, same core", first, first, duration)?);
-            measurements.push(round_trip("loopback, other core", first, second, duration)?);
-        }
+        [only] => vec![("loopback, same core", (only, only))],
+        [first, second, ..] => vec![
+            ("loopback, same core", (first, first)),
+            ("loopback, other core", (first, second)),
+        ],
+    };
+    for (name, cores) in placements {
+        measurements.push(round_trip(name, Some(cores), None, duration)?);
     }
+    let file = SyncedFile::create(&dir, block)?;
+    measurements.push(round_trip(
+        "write over loopback",
+        None,
+        Some(file),
+        duration,
+    )?);
     println!(
         "{:<22} {:>10} {:>10} {:>10} {:>12}",
         "", "p50", "p99", "max", "serial rate"
@@ -82,6 +91,7 @@ pub fn main(parsed: &Parsed) -> Result<(), String> {
         "\nsynced write: {block} bytes over zeroed blocks in {}, O_DIRECT | O_DSYNC",
         { dir.display() }
     );
+    println!("write over loopback: one client, and a server that does nothing but a synced write");
     match parsed.text("json") {
         None => Ok(()),
         Some(file) => std::fs::write(file, format!("{}\n", to_json(&measurements)))
@@ -210,37 +220,43 @@ fn write_zeros(path: &Path, block: usize, blocks: usize) -> io::Result<()> {
     file.sync_all()
 }
 
-/// Sends one byte back and forth over loopback TCP between two blocking threads pinned to cores.
-pub fn round_trip(
+/// Sends one byte back and forth over loopback TCP between two blocking threads. `cores` are those
+/// of the client and of the server, if they are to be pinned. If there is a `file`, the server
+/// writes a block of it before each response.
+fn round_trip(
     name: &'static str,
-    near: usize,
-    far: usize,
+    cores: Option<(usize, usize)>,
+    file: Option<SyncedFile>,
     duration: Duration,
 ) -> Result<Measurement, String> {
-    measure_round_trip(name, near, far, duration).map_err(|error| format!("{name}: {error}"))
+    measure_round_trip(name, cores, file, duration).map_err(|error| format!("{name}: {error}"))
 }
 
 fn measure_round_trip(
     name: &'static str,
-    near: usize,
-    far: usize,
+    cores: Option<(usize, usize)>,
+    mut file: Option<SyncedFile>,
     duration: Duration,
 ) -> io::Result<Measurement> {
+    let (near, far) = cores.unzip();
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?;
     let echo = std::thread::spawn(move || -> io::Result<()> {
-        pin(far)?;
+        far.map_or(Ok(()), pin)?;
         let (mut socket, _) = listener.accept()?;
         socket.set_nodelay(true)?;
         let mut byte = [0];
         while socket.read(&mut byte)? == 1 {
+            if let Some(file) = &mut file {
+                file.write().map_err(io::Error::other)?;
+            }
             socket.write_all(&byte)?;
         }
         Ok(())
     });
     // This side has its own thread as well, so that the caller's affinity does not change.
     let ping = std::thread::spawn(move || -> io::Result<Measurement> {
-        pin(near)?;
+        near.map_or(Ok(()), pin)?;
         let mut socket = TcpStream::connect(address)?;
         socket.set_nodelay(true)?;
         let mut byte = [7];
@@ -265,10 +281,10 @@ mod tests {
         let duration = Duration::from_millis(50);
         let write = synced_write(dir.path(), 8192, duration).unwrap();
         assert!(write.rate > 0.0 && write.median() > 0);
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
-        let core = cores()[0];
-        let trip = round_trip("loopback", core, core, duration).unwrap();
+        let (core, file) = (cores()[0], SyncedFile::create(dir.path(), 4096).unwrap());
+        let trip = round_trip("loopback", Some((core, core)), Some(file), duration).unwrap();
         assert!(trip.rate > 0.0);
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
         assert!(to_json(&[write, trip]).as_array().unwrap().len() == 2);
     }
 
