@@ -529,6 +529,9 @@ pub const PREEMPT_US: u64 = 2_000;
 /// Scheduler time slice of the threads that handle writes: the kernel's shortest, so that they run
 /// soon after they wake.
 pub const SLICE_NS: u64 = 100_000;
+/// The same for workers. When a thread wakes, the kernel runs it at once if its slice is shorter
+/// than that of the running thread. So the log's write begins before the worker's turn has ended.
+pub const WORKER_SLICE_NS: u64 = 2 * SLICE_NS;
 /// A tick that is later than this is logged.
 pub const LATE_TICK_MS: u64 = 500;
 /// After this long without work, the log records on disk that its newest write was durable, so that

@@ -156,7 +156,7 @@ fn start_worker(core: usize, parts: WorkerParts) -> Result<ThreadId, StartError>
         preempt: Duration::from_micros(limits::PREEMPT_US),
     };
     let main = move || async move {
-        os::prefer_short_slices(limits::SLICE_NS);
+        os::prefer_short_slices(limits::WORKER_SLICE_NS);
         Worker::new(parts).run().await;
     };
     let executor = Executor::start(io_backend, settings, main).map_err(StartError::system(
