@@ -567,6 +567,13 @@ pub const PURGE_BYTES_PER_CHECKPOINT: u64 = 24 * MIB as u64;
 /// Minimum time between a checkpoint and the next one made for the purge. Together with
 /// [`PURGE_BYTES_PER_CHECKPOINT`] this sets the purge's write rate.
 pub const PURGE_CHECKPOINT_MS: u64 = 400;
+/// The space that a compaction frees is kept for new writes for at most this long: twice the time
+/// between the compactions of Kubernetes.
+pub const FREED_SPACE_KEPT_MS: u64 = 600_000;
+/// The most space that is kept in this way.
+pub const FREED_SPACE_BYTES_MAX: u64 = 1 << 30;
+/// That space is returned to the file system if nothing is written for this long.
+pub const FREED_SPACE_IDLE_MS: u64 = 3_000;
 /// The time between two slices of the purge while clients write.
 pub const PURGE_SLICE_US: u64 = 500;
 /// While clients write, a slice of the purge hashes, reads or removes this many events, plus three

@@ -3,6 +3,7 @@
 //! allows new data again.
 
 mod expiry;
+mod freed_space;
 
 use super::leases::{Harness, grant, put};
 use super::node::Settings;

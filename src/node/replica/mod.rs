@@ -211,7 +211,7 @@ impl Replica {
 
         // Apply what is committed: `apply::execute` runs each command.
         self.queue_committed(now_ns);
-        if self.applier.apply()? {
+        if self.applier.apply(now_ns)? {
             self.raft.applied(self.applier.meta().applied_index);
         }
         let may_purge = self.draining.is_none();

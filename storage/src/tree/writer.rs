@@ -98,6 +98,8 @@ pub struct Writer {
     held_before: u64,
     /// The bytes that the reserve should hold beyond its usual size.
     extra_reserve: u64,
+    /// See [`Writer::set_expected_growth`].
+    expected_growth: u64,
 }
 
 impl Writer {
@@ -130,6 +132,7 @@ impl Writer {
             reserve_incomplete: false,
             held_before: 0,
             extra_reserve,
+            expected_growth: 0,
         };
         writer.assess_disk_space();
         writer
@@ -237,7 +240,11 @@ impl Writer {
         // Extra space that is no longer wanted is used by the next checkpoint or returned after it.
         let unwanted = self.extra_reserve_held().saturating_sub(self.extra_reserve);
         let used = needed.max(unwanted) + self.reserve_file.overhead_bytes();
-        self.reserve().saturating_sub(used)
+        // The pages that are kept for growth may be returned at any checkpoint, so nothing may rely
+        // on them.
+        let kept = (self.growth_pages()).min(self.editor.allocator.free_backed_pages());
+        self.reserve()
+            .saturating_sub(used + kept * PAGE_SIZE as u64)
     }
 
     /// Returns the bytes that the reserve should hold beyond its usual size.
@@ -255,6 +262,26 @@ impl Writer {
     /// After it, [`Writer::reserve_left`] shows whether there was space.
     pub fn set_extra_reserve(&mut self, bytes: u64) {
         self.extra_reserve = bytes;
+    }
+
+    /// Returns the value of [`Writer::set_expected_growth`].
+    pub fn expected_growth(&self) -> u64 {
+        self.expected_growth
+    }
+
+    /// Sets the bytes by which the trees are expected to grow soon. From the next checkpoint on,
+    /// that many more bytes of free pages keep their blocks.
+    pub fn set_expected_growth(&mut self, bytes: u64) {
+        self.expected_growth = bytes;
+    }
+
+    /// Returns the number of free pages that keep their blocks for the expected growth: none while
+    /// the spare file needs space.
+    fn growth_pages(&self) -> u64 {
+        match self.reserve_file.is_complete() {
+            true => self.expected_growth / PAGE_SIZE as u64,
+            false => 0,
+        }
     }
 
     /// Returns the sizes of the file and of the pages in memory.
@@ -417,12 +444,14 @@ impl Writer {
     /// Chooses the free runs that a checkpoint returns to the file system. The checkpoint writes
     /// `written` pages, of which `more` have no blocks yet. The more space is in use, the fewer
     /// free pages keep their blocks: a tree that is rewritten completely between two checkpoints
-    /// takes twice its size on disk, but never three times.
+    /// takes twice its size on disk, but never three times. The pages for the expected growth are
+    /// kept in addition.
     fn runs_to_punch(&mut self, more: u64, written: u64) -> Vec<PageRange> {
         let live = self.editor.allocator.live_pages();
         let used = self.editor.allocator.used_backed_pages() + more;
         let backed_max = (live / 4 * 7).saturating_sub(used).max(KEPT_FREE_MIN);
         let kept = backed_max.min(self.editor.allocator.slack().max(live / 8) + KEPT_FREE);
+        let kept = kept + self.growth_pages();
         // On a full disk the free pages with blocks serve as the reserve, because other processes
         // would use any space that is returned. The number of free pages varies, so twice the
         // reserve is kept. But if the spare file is too small for the pages to write and for the

@@ -3,6 +3,7 @@
 
 mod checkpoint_schedule;
 mod entry_queue;
+mod expected_growth;
 mod front_readers;
 mod purge_throttle;
 mod reply_target;
@@ -14,6 +15,7 @@ pub use self::reply_target::TreeStateMachine;
 
 use self::checkpoint_schedule::CheckpointSchedule;
 use self::entry_queue::EntryQueue;
+use self::expected_growth::ExpectedGrowth;
 use self::front_readers::FrontReaders;
 use self::purge_throttle::PurgeThrottle;
 use self::reply_target::ReplyTarget;
@@ -44,6 +46,7 @@ pub struct Applier {
     /// The fronts' readers, for which purges wait.
     pub readers: FrontReaders,
     pub checkpoints: CheckpointSchedule,
+    growth: ExpectedGrowth,
     /// The index up to which the log was last asked to drop entries.
     log_cut: u64,
     /// The bytes of the tree's reserve that are kept for compaction.
@@ -60,6 +63,7 @@ impl Applier {
     ) -> Applier {
         machine.set_hash_change(hash_change);
         Applier {
+            growth: ExpectedGrowth::new(machine.meta().compacted),
             machine,
             entries: EntryQueue::new(config),
             outcomes: Vec::new(),
@@ -98,7 +102,7 @@ impl Applier {
     /// Begins or continues to apply the queued entries. A command that takes long yields to the
     /// other work of the turn (see [`crate::apply::StateMachine::apply`]). Returns `false` if there
     /// is nothing to do, or if a checkpoint has to end first.
-    pub fn apply(&mut self) -> Result<bool, Fatal> {
+    pub fn apply(&mut self, now_ns: u64) -> Result<bool, Fatal> {
         self.entries.costliest_request.clear();
         if self.entries.is_empty() || self.must_wait() {
             return Ok(false);
@@ -114,7 +118,9 @@ impl Applier {
         let applied = self.machine.meta().applied_index;
         let done = entries.partition_point(|entry| entry.index <= applied);
         let bytes = entries[..done].iter().map(|entry| entry.bytes as u64);
-        self.checkpoints.applied(done as u64, bytes.sum());
+        let (bytes, compacted) = (bytes.sum(), self.machine.meta().compacted);
+        self.checkpoints.applied(done as u64, bytes);
+        self.growth.applied(bytes, compacted, now_ns);
         self.entries.remove(done);
         Ok(true)
     }
@@ -264,6 +270,13 @@ impl Applier {
         if !store.changed() {
             self.recommit();
         }
+        // On a full disk, the log and the reserve need the freed space. With a physical compaction,
+        // an operator asks for it.
+        if log_full || self.is_full() || self.purge.has_ended_physical() {
+            self.growth.clear();
+        }
+        let expected = self.growth.bytes(now_ns);
+        self.machine.store_mut().set_expected_growth(expected);
         if let Some(job) = self.machine.store_mut().checkpoint() {
             self.checkpoints.begin(now_ns);
             self.purge.checkpoint_begins();
@@ -281,6 +294,8 @@ impl Applier {
             self.checkpoints.began_ns().saturating_add(interval_ns)
         } else if store.full() {
             self.checkpoints.due_at(false)
+        } else if store.expected_growth() > 0 {
+            self.growth.ends_ns()
         } else {
             u64::MAX
         }

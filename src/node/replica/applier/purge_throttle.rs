@@ -138,8 +138,13 @@ impl PurgeThrottle {
     /// Returns when a checkpoint is due for the purge, if it needs one; the last one began at
     /// `began_ns`.
     pub fn checkpoint_ns(&self, began_ns: u64) -> Option<u64> {
-        let wanted = self.is_budget_used() || !self.complete.is_empty();
+        let wanted = self.is_budget_used() || self.has_ended_physical();
         wanted.then(|| began_ns.saturating_add(limits::PURGE_CHECKPOINT_MS * 1_000_000))
+    }
+
+    /// Returns whether the purge of a physical compaction has ended since the last checkpoint began.
+    pub fn has_ended_physical(&self) -> bool {
+        !self.complete.is_empty()
     }
 
     /// Records that a checkpoint begins.
