@@ -442,8 +442,7 @@ pub const HISTORY_PATIENCE_MS: u64 = 5_000;
 
 /// The number of messages to another member that may wait to be sent. Further messages are dropped.
 /// Consensus repeats its messages, but the clients of dropped writes receive an error. When a
-/// member finds a new leader, it forwards all waiting writes at once: a message for each turn in
-/// which a front has received some.
+/// member finds a new leader, it forwards all waiting writes at once: a message for each batch.
 pub const PEER_QUEUE_MESSAGES: usize = 1 << 16;
 /// The same limit as [`PEER_QUEUE_MESSAGES`], in bytes.
 pub const PEER_QUEUE_BYTES: usize = 64 * MIB;
@@ -458,10 +457,15 @@ pub const LOG_FILES_FACTOR: u64 = 4;
 /// The longest body of a command. It may be longer than the gRPC request that it comes from: each
 /// small operation of a transaction takes more bytes in the log.
 pub const COMMAND_BYTES_MAX: usize = REQUEST_BYTES_CEILING + REQUEST_OVERHEAD_BYTES;
-/// Commands in one log entry.
-pub const BATCH_COMMANDS_MAX: usize = 4_096;
-/// Size at which a front starts another log entry.
-pub const BATCH_BYTES_MAX: usize = 4 * MIB;
+/// Commands in one log entry. Entries are kept short because a turn applies whole entries.
+pub const BATCH_COMMANDS_MAX: usize = 256;
+/// Size at which a front starts another log entry. A longer command is an entry of its own.
+pub const BATCH_BYTES_MAX: usize = 64 * KIB;
+/// A part of a backlog has at least this many commands, unless it reaches [`TURN_BYTES`]. Each
+/// transaction of the tree copies the upper pages, which would cost too much for fewer commands.
+pub const TURN_COMMANDS_MIN: usize = 48;
+/// Bytes of entries applied in one turn; the last entry may exceed the limit.
+pub const TURN_BYTES: usize = 4 * MIB;
 /// Commands applied in one transaction of the tree; the entry that reaches this number is still
 /// applied completely.
 pub const APPLY_COMMANDS_MAX: usize = 16_384;
@@ -617,7 +621,7 @@ pub const ALARM_RETRY_MS: u64 = 1_000;
 // The applier pauses at `UNFLUSHED_BYTES_PAUSE`, but the pages of one turn may be added to that. If
 // it then reached `UNFLUSHED_BYTES_MAX`, every transaction would write its own pages, on the
 // replica's core, while a checkpoint is running.
-const _: () = assert!(UNFLUSHED_BYTES_PAUSE + 16 * BATCH_BYTES_MAX as u64 <= UNFLUSHED_BYTES_MAX);
+const _: () = assert!(UNFLUSHED_BYTES_PAUSE + 16 * TURN_BYTES as u64 <= UNFLUSHED_BYTES_MAX);
 const _: () = assert!(UNFLUSHED_BYTES_CHECKPOINT < UNFLUSHED_BYTES_PAUSE);
 // The purge may begin when only this part of the reserve is left, so one turn of the purge must fit
 // in it.
@@ -643,8 +647,7 @@ const LONGEST: usize = REQUEST_BYTES_CEILING + REQUEST_OVERHEAD_BYTES;
 const _: () = assert!(LONGEST <= REQUEST_BYTES.total - REQUEST_BYTES.kept);
 const _: () = assert!(LONGEST <= LONG_CALL_BYTES.total - LONG_CALL_BYTES.kept);
 const _: () = assert!(2 * LONGEST <= INPUT_BYTES.total - INPUT_BYTES.kept);
-// A request of the largest allowed size must fit in a batch, or it would wait for ever.
-const _: () = assert!(REQUEST_BYTES_DEFAULT + REQUEST_OVERHEAD_BYTES < BATCH_BYTES_MAX);
+// A request of the largest allowed size must be admitted, or it would wait for ever.
 const _: () = assert!(COMMAND_BYTES_MAX < REQUEST_BYTES_PER_CONNECTION);
 const _: () = assert!(COMMAND_BYTES_MAX < COMMAND_BYTES_IN_FLIGHT);
 const _: () = assert!(STREAMED_BYTES_PER_CONNECTION * 8 <= OUTPUT_BYTES_PER_FRONT);

@@ -43,7 +43,7 @@ pub struct Node {
     pub reader: Reader,
     log: LogDriver,
     shared: TreeHandle,
-    inbox: Vec<ReplicaInput>,
+    pub inbox: Vec<ReplicaInput>,
     /// Work for the log thread.
     log_queue: VecDeque<LogTask>,
     /// A segment that is to be prepared.
@@ -176,7 +176,8 @@ impl Node {
         for input in self.inbox.drain(..) {
             self.replica.step(now_ns, input, &mut out);
         }
-        self.next = self.replica.turn(now_ns, &mut out);
+        self.replica.begin_turn(now_ns, &mut out);
+        self.next = self.replica.end_turn(now_ns, &mut out);
         let mut rest = Vec::new();
         for output in out {
             match output {

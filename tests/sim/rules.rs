@@ -79,7 +79,7 @@ fn settle(node: &mut Node, now_ns: u64) -> Vec<ReplicaOutput> {
         out.extend(node.turn(now_ns).expect("nothing fails"));
         let mut busy = node.log_step(100).expect("nothing fails");
         busy |= node.checkpoint_step().expect("nothing fails");
-        if !busy && !node.is_busy() {
+        if !busy && !node.is_busy() && !node.next.now {
             return out;
         }
     }
@@ -127,6 +127,46 @@ fn fronts_learn_of_term_and_local_reads_and_hear_nothing_twice() {
     let later = statuses(settle(&mut node, 0));
     assert_eq!(later, both(status), "once an entry of its term is applied");
     assert!(settle(&mut node, 50 * MS).is_empty());
+}
+
+#[test]
+fn the_first_writes_of_a_backlog_are_answered_before_the_rest_is_applied() {
+    let disk = SimDisk::new(1);
+    let settings = Settings {
+        in_flight_bytes: usize::MAX,
+        ..settings(1)
+    };
+    let mut node = start(&disk, &settings);
+    settle(&mut node, 0);
+    for sequence in 1..=16 {
+        node.send(puts(1, sequence, 30 * sequence..30 * (sequence + 1)));
+    }
+    node.turn(0).expect("nothing fails");
+    node.log_step(100).expect("nothing fails");
+    let answered = [(); 7].map(|()| replies(node.turn(0).expect("nothing fails")).len());
+    // A quarter of the entries in each turn, but at least two: one has too few commands.
+    assert_eq!(answered, [120, 90, 60, 60, 60, 60, 30]);
+}
+
+#[test]
+fn new_writes_go_to_the_log_before_committed_ones_are_applied() {
+    let disk = SimDisk::new(1);
+    let mut node = start(&disk, &settings(1));
+    settle(&mut node, 0);
+    node.send(puts(1, 1, 1..4));
+    node.turn(0).expect("nothing fails");
+    node.log_step(10).expect("nothing fails");
+    node.send(puts(1, 2, 4..5));
+    let mut out = Vec::new();
+    for input in node.inbox.drain(..) {
+        node.replica.step(0, input, &mut out);
+    }
+    let revision = node.replica.state_machine().meta().revision;
+    node.replica.begin_turn(0, &mut out);
+    assert!(matches!(out[..], [ReplicaOutput::Append(_)]));
+    assert_eq!(node.replica.state_machine().meta().revision, revision);
+    node.replica.end_turn(0, &mut out);
+    assert_eq!(replies(out).len(), 3);
 }
 
 #[test]
@@ -225,15 +265,14 @@ fn a_stall_is_made_up_for_by_one_tick() {
     let disk = SimDisk::new(1);
     let mut node = start(&disk, &settings(1));
     settle(&mut node, 0);
-    let mut out = Vec::new();
-    let next = node.replica.turn(10_000 * MS, &mut out);
+    node.turn(10_000 * MS).expect("nothing fails");
     assert_eq!(
-        next.at_ns,
+        node.next.at_ns,
         10_000 * MS,
         "one is made up for, in the next turn"
     );
-    let next = node.replica.turn(10_000 * MS, &mut out);
-    assert_eq!(next.at_ns, 10_100 * MS, "and no more");
+    node.turn(10_000 * MS).expect("nothing fails");
+    assert_eq!(node.next.at_ns, 10_100 * MS, "and no more");
 }
 
 #[test]

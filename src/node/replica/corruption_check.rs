@@ -116,6 +116,12 @@ impl CorruptionCheck {
         self.passes
     }
 
+    /// Returns whether this member has to ask the others for hashes of other state than the history.
+    pub fn compares_state(&self) -> bool {
+        let range = self.pass.as_ref().and_then(|pass| pass.ranges.last());
+        matches!(range, Some(DataRange::State { .. }))
+    }
+
     /// Returns when the next changes can be hashed, or `u64::MAX` if there are none to hash;
     /// `applied` is the index of the last applied entry.
     pub fn next_ns(&self, applied: u64) -> u64 {

@@ -7,7 +7,7 @@ use crate::consensus::PeerError;
 use crate::node::messages::{LogRetention, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput};
 
 impl Replica {
-    /// Accepts one input. Most of the work is done in [`Replica::turn`].
+    /// Accepts one input. Most of the work is done in the next turn.
     pub fn step(&mut self, now_ns: u64, input: ReplicaInput, out: &mut Vec<ReplicaOutput>) {
         if self.failed {
             return;

@@ -22,8 +22,8 @@ impl InternalCommands {
             batch: BatchBuilder::new(
                 config.run,
                 INTERNAL_FRONT,
-                limits::BATCH_BYTES_MAX,
-                limits::BATCH_COMMANDS_MAX as u32,
+                limits::COMMAND_BYTES_MAX,
+                u32::MAX,
             ),
         }
     }

@@ -1,8 +1,8 @@
 //! The replica of a member: it orders writes through Raft, applies them, and confirms reads.
 //!
-//! [`Replica::step`] accepts the inputs. After them, [`Replica::turn`] does the work of one loop
-//! turn; its body lists the steps. All writes that arrived since the last turn thus share one
-//! append to the log and one transaction of the tree, without any timer.
+//! [`Replica::step`] accepts the inputs. After them, a loop turn has two halves:
+//! [`Replica::begin_turn`] orders the new writes, and [`Replica::end_turn`] applies committed ones.
+//! All writes that arrived since the last turn thus share one append to the log, without any timer.
 //!
 //! Each part owns its state:
 //!
@@ -176,10 +176,20 @@ impl Replica {
         })
     }
 
-    /// Does the work of one loop turn.
-    pub fn turn(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) -> NextTurn {
+    /// Begins a loop turn: orders the new writes. The caller passes on the outputs before it calls
+    /// [`Replica::end_turn`], so that the log and the other members work while this member applies.
+    pub fn begin_turn(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        if !self.failed
+            && let Err(fatal) = self.order(now_ns, out)
+        {
+            self.fail(fatal, out);
+        }
+    }
+
+    /// Ends a loop turn: applies committed entries, and sends the responses.
+    pub fn end_turn(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) -> NextTurn {
         if !self.failed {
-            match self.run_steps(now_ns, out) {
+            match self.apply_and_respond(now_ns, out) {
                 Ok(()) => return self.next_turn(now_ns),
                 Err(fatal) => self.fail(fatal, out),
             }
@@ -197,10 +207,9 @@ impl Replica {
         self.failed = true;
     }
 
-    fn run_steps(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) -> Result<(), Fatal> {
-        // Order the writes. Leadership is checked before new proposals: writes that others
-        // forwarded to this member under an earlier leadership are refused, even if it leads again
-        // by now.
+    fn order(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) -> Result<(), Fatal> {
+        // Leadership is checked before new proposals: writes that others forwarded to this member
+        // under an earlier leadership are refused, even if it leads again by now.
         self.tick(now_ns, out);
         self.check_leadership(now_ns, out);
         self.refuse_if_cut_off(now_ns, out);
@@ -208,7 +217,14 @@ impl Replica {
         self.propose_membership();
         self.collect_raft_output(out);
         self.check_leadership(now_ns, out);
+        Ok(())
+    }
 
+    fn apply_and_respond(
+        &mut self,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) -> Result<(), Fatal> {
         // Apply what is committed: `apply::execute` runs each command.
         self.queue_committed(now_ns);
         if self.applier.apply(now_ns)? {
@@ -317,7 +333,12 @@ impl Replica {
     fn queue_committed(&mut self, now_ns: u64) {
         let committed = &self.raft_output.committed;
         let applied = self.applier.meta().applied_index;
-        let count = (self.applier.accepts(committed))
+        // Under a steady load, a backlog that is applied in parts never ends. But the extra part of
+        // the reserve is returned only when the whole log is applied, and states can be compared
+        // only when the leader has applied all that is committed.
+        let in_parts = self.applier.machine.store().extra_reserve() == 0
+            && !self.corruption_check.compares_state();
+        let count = (self.applier.accepts(committed, in_parts))
             .min(self.corruption_check.accepts(committed, applied));
         let repeated_since_ns = match self.draining {
             // A member that is about to stop does not repeat lost writes.

@@ -273,15 +273,31 @@ impl Worker {
         let ReplicaLink::Local { replica, outputs } = &mut self.replica else {
             return None;
         };
+        let (replica, mut outputs) = (Rc::clone(replica), std::mem::take(outputs));
+        self.notify_published();
         let began_ns = self.clock.now_ns();
-        let next = replica.borrow_mut().turn(now_ns, outputs);
-        let replica = Rc::clone(replica);
-        let mut outputs = std::mem::take(outputs);
-        if next.now || !outputs.is_empty() {
+        replica.borrow_mut().begin_turn(now_ns, &mut outputs);
+        let has_ordered = !outputs.is_empty();
+        self.send_outputs(&mut outputs, now_ns);
+        let next = replica.borrow_mut().end_turn(now_ns, &mut outputs);
+        if has_ordered || next.now || !outputs.is_empty() {
             let took_ns = self.clock.now_ns().saturating_sub(began_ns);
             self.record_turn(took_ns, replica.borrow().costliest_request());
         }
-        self.notify_published();
+        self.send_outputs(&mut outputs, now_ns);
+        if let ReplicaLink::Local { outputs: empty, .. } = &mut self.replica {
+            // Keeps the memory for the next turn.
+            *empty = outputs;
+        }
+        let wait_ns = match next.now {
+            true => Some(0),
+            false => next.notice_ns.map(|at_ns| at_ns.saturating_sub(now_ns)),
+        };
+        wait_ns.map(Duration::from_nanos)
+    }
+
+    /// Sends the outputs of the replica to their recipients.
+    fn send_outputs(&mut self, outputs: &mut Vec<ReplicaOutput>, now_ns: u64) {
         for output in outputs.drain(..) {
             match output {
                 // The replica bounds the number of appends, see `limits::LOG_QUEUE_REQUESTS`.
@@ -301,15 +317,6 @@ impl Worker {
                 }
             }
         }
-        if let ReplicaLink::Local { outputs: empty, .. } = &mut self.replica {
-            // Keeps the memory for the next turn.
-            *empty = outputs;
-        }
-        let wait_ns = match next.now {
-            true => Some(0),
-            false => next.notice_ns.map(|at_ns| at_ns.saturating_sub(now_ns)),
-        };
-        wait_ns.map(Duration::from_nanos)
     }
 
     /// Records the duration of a turn of the replica; `request` is the most expensive command that

@@ -6,7 +6,7 @@ use crate::apply;
 use crate::consensus::confchange::Membership;
 use crate::consensus::{Committed, CommittedData};
 use crate::etcd::request_summary;
-use crate::limits::{APPLY_BYTES_MAX, APPLY_COMMANDS_MAX, MIB};
+use crate::limits::{APPLY_BYTES_MAX, APPLY_COMMANDS_MAX, TURN_BYTES, TURN_COMMANDS_MIN};
 use crate::node::messages::FrontId;
 use crate::node::replica::config::ReplicaConfig;
 use crate::node::replica::fatal::Fatal;
@@ -14,9 +14,7 @@ use crate::propose::command::{Batch, CommandKind};
 use crate::propose::waiters::WaiterId;
 use std::collections::VecDeque;
 
-/// Bytes of entries applied in one turn; the last entry may exceed the limit.
-const BYTES_PER_TURN: usize = 4 * MIB;
-const _: () = assert!(BYTES_PER_TURN <= APPLY_BYTES_MAX);
+const _: () = assert!(TURN_BYTES <= APPLY_BYTES_MAX);
 
 /// An entry that is being applied.
 #[derive(Debug)]
@@ -70,10 +68,16 @@ impl EntryQueue {
     }
 
     /// Returns how many of these entries one turn may apply: at least one, if there are any.
-    pub fn turn_len(&self, committed: &VecDeque<Committed>) -> usize {
+    ///
+    /// With `in_parts`, that is a quarter of them. The clients of these writes then send their next
+    /// ones, and the log writes those while the rest is applied; see
+    /// docs/decisions/backlog-in-parts.md.
+    pub fn turn_len(&self, committed: &VecDeque<Committed>, in_parts: bool) -> usize {
         let (mut commands, mut bytes) = (0, 0);
-        let over = committed.iter().position(|entry| {
-            let over = commands >= self.commands_per_turn || bytes >= BYTES_PER_TURN;
+        let over = committed.iter().enumerate().position(|(taken, entry)| {
+            let has_part =
+                in_parts && taken >= committed.len() / 4 && commands >= TURN_COMMANDS_MIN;
+            let over = has_part || commands >= self.commands_per_turn || bytes >= TURN_BYTES;
             if let CommittedData::Batch(data) = &entry.data {
                 // A batch that cannot be decoded counts as empty; it ends the process anyway.
                 commands += Batch::head(data).map_or(0, |(_, count)| count as usize);

@@ -84,10 +84,10 @@ impl Applier {
     // ---- committed entries
 
     /// Returns how many of these entries can be queued now: none before the previous ones are
-    /// applied.
-    pub fn accepts(&self, committed: &VecDeque<Committed>) -> usize {
+    /// applied. `in_parts` says whether a backlog may be spread over several turns.
+    pub fn accepts(&self, committed: &VecDeque<Committed>, in_parts: bool) -> usize {
         match self.entries.is_empty() && !self.must_wait() {
-            true => self.entries.turn_len(committed),
+            true => self.entries.turn_len(committed, in_parts),
             false => 0,
         }
     }
