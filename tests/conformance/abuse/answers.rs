@@ -42,35 +42,33 @@ fn small_answers_are_given(server: &Server, until: Instant) {
     });
 }
 
-/// Sends a call on each of `connections` connections, and does not read the responses.
-fn take_nothing(server: &Server, connections: usize, call: &[u8]) {
-    let began = Instant::now();
-    let mut streams = Vec::new();
-    for _ in 0..connections {
-        let mut stream = open_tcp(server.address);
-        let bytes = [greeting(&[]), call.to_vec()].concat();
-        stream.write_all(&bytes).expect("it is read");
-        streams.push(stream);
-        thread::sleep(Duration::from_millis(10));
+/// Sends a transaction on each of 84 connections, and does not read the responses, which have a
+/// gigabyte in total.
+fn take_nothing(txn: &[u8]) {
+    let bytes = [greeting(&[]), call(1, TXN, txn)].concat();
+    // Without pauses between the calls, the server works on all responses at the same time.
+    for pause in [Duration::ZERO, Duration::from_millis(10)] {
+        attack_within(SLOWEST, 640, |server| {
+            fill(server);
+            let began = Instant::now();
+            let mut streams: Vec<_> = (0..84).map(|_| open_tcp(server.address)).collect();
+            for stream in &mut streams {
+                stream.write_all(&bytes).expect("it is read");
+                thread::sleep(pause);
+            }
+            small_answers_are_given(server, began + Duration::from_millis(2_500));
+        });
     }
-    small_answers_are_given(server, began + Duration::from_millis(2_500));
 }
 
 #[test]
 fn answers_of_writes_that_are_never_taken() {
-    // The calls ask for a gigabyte in total.
-    attack_within(SLOWEST, 640, |server| {
-        fill(server);
-        take_nothing(server, 84, &call(1, TXN, &put_and_read()));
-    });
+    take_nothing(&put_and_read());
 }
 
 #[test]
 fn answers_of_reads_that_are_never_taken() {
-    attack_within(SLOWEST, 640, |server| {
-        fill(server);
-        let range = field(2, &field(1, &[field(1, b"l"), field(2, b"m")].concat()));
-        // The range is in a transaction, because only then is its response sent in one piece.
-        take_nothing(server, 84, &call(1, TXN, &framed(&range)));
-    });
+    // The range is in a transaction, because only then is its response sent in one piece.
+    let range = field(2, &field(1, &[field(1, b"l"), field(2, b"m")].concat()));
+    take_nothing(&framed(&range));
 }

@@ -141,9 +141,10 @@ impl CollectedResponse {
         }
     }
 
-    /// Returns the bytes of memory that the response holds.
+    /// Returns the bytes of memory that the response needs: twice what it holds, because it is
+    /// encoded into other memory, and the allocator keeps the first copy for some seconds.
     pub fn bytes(&self) -> usize {
-        match &self.parts {
+        2 * match &self.parts {
             ResponseParts::Txn(txn) => txn.bytes(),
             ResponseParts::Lease(lease) => lease.bytes(),
             ResponseParts::Leases(_) => 0,
