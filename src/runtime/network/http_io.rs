@@ -186,9 +186,14 @@ impl HttpSocket {
         self.0.borrow_mut().transport.has_read()
     }
 
-    /// Whether the buffered output may wait for more; see [`OutputBuffer`].
-    pub fn may_wait(&self) -> bool {
-        self.0.borrow().output.may_wait()
+    /// Whether the reply to a ping is held back; see [`OutputBuffer`].
+    pub fn holds_pong(&self) -> bool {
+        self.0.borrow().output.holds_pong()
+    }
+
+    /// Adds that reply to the output, unless the codec is in the middle of a frame.
+    pub fn release_pong(&self) {
+        self.0.borrow_mut().output.release_pong();
     }
 
     /// Sends the buffered output; ready when all of it is sent.
@@ -342,13 +347,19 @@ impl AsyncWrite for HttpSocket {
         Poll::Ready(Ok(bytes.len()))
     }
 
-    /// Does nothing: the task sends at the end of its turn.
+    /// Sends nothing: the task does at the end of its turn. The HTTP/2 codec calls this only after
+    /// complete frames.
     fn poll_flush(self: Pin<&mut Self>, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let state = &mut *self.0.borrow_mut();
+        if state.frames.is_some() {
+            state.output.end_frames();
+        }
         Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let state = &mut *self.0.borrow_mut();
+        state.output.release_pong();
         match state.send(cx) {
             Poll::Ready(Ok(())) => state.transport.poll_close_write(cx),
             Poll::Pending => {

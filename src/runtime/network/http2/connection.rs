@@ -114,8 +114,8 @@ pub(super) struct Http2Connection {
     pub deadline_ns: u64,
     /// The next search for passed deadlines is not before this time.
     pub next_scan_ns: u64,
-    /// The tick at which ping replies began to wait for other output.
-    pub pongs_since: Option<u64>,
+    /// The tick since which the reply to a ping is held back.
+    pub pong_since: Option<u64>,
     /// The last tick at which the worker was asked to wake this connection at the next tick.
     pub last_wake_tick: Option<u64>,
 }
@@ -161,7 +161,7 @@ impl Http2Connection {
             caller,
             deadline_ns: NO_DEADLINE_NS,
             next_scan_ns: 0,
-            pongs_since: None,
+            pong_since: None,
             last_wake_tick: None,
         }
     }
@@ -200,9 +200,7 @@ impl Http2Connection {
             self.handle.continue_in_turn();
         }
         self.ready.end();
-        if !ended && self.defer_pongs() {
-            return self.poll_closed();
-        }
+        self.release_due_pong();
         let was_full = self.io.is_full();
         let sent = self.io.send(cx);
         self.report_sent();
@@ -229,20 +227,20 @@ impl Http2Connection {
         }
     }
 
-    /// Whether the only output is ping replies that still wait for other output. They wait until
-    /// the next tick at most.
-    fn defer_pongs(&mut self) -> bool {
+    /// Releases a ping reply that was held back before the last tick.
+    fn release_due_pong(&mut self) {
         let tasks = &self.handle.context.tasks;
         let tick_count = tasks.tick_count();
-        let may_wait = !self.shutting_down && self.io.may_wait();
-        if !may_wait || *self.pongs_since.get_or_insert(tick_count) != tick_count {
-            self.pongs_since = None;
-            return false;
+        let since = self.pong_since.take().unwrap_or(tick_count);
+        if self.shutting_down || since != tick_count {
+            self.io.release_pong();
         }
-        if self.last_wake_tick.replace(tick_count) != Some(tick_count) {
-            tasks.wake_at_next_tick(self.handle.id);
+        if self.io.holds_pong() {
+            self.pong_since = Some(since);
+            if self.last_wake_tick.replace(tick_count) != Some(tick_count) {
+                tasks.wake_at_next_tick(self.handle.id);
+            }
         }
-        true
     }
 
     /// Makes progress on all calls; returns `true` when the connection has ended. If `waits`, other

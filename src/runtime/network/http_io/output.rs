@@ -4,9 +4,9 @@ use crate::limits;
 
 /// The bytes that wait for a socket.
 ///
-/// Responses to HTTP/2 pings may wait for other output if there is none yet. Clients in Go and C++
-/// send a ping after they receive data, to measure the bandwidth; a separate packet for each reply
-/// would cost both sides as much as a call does.
+/// The reply to an HTTP/2 ping is held back while little else is sent. Clients in Go and C++ send a
+/// ping after each response unless one is unanswered, which would cost both sides about as much as
+/// the call does; see docs/decisions/ping-responses-wait.md.
 #[derive(Default)]
 pub struct OutputBuffer {
     bytes: Vec<u8>,
@@ -14,8 +14,10 @@ pub struct OutputBuffer {
     sent: usize,
     /// The number of bytes ever added.
     added: u64,
-    /// Whether the buffer holds only ping replies.
-    only_pongs: bool,
+    /// Whether the last bytes may end within a frame.
+    is_within_frame: bool,
+    /// The ping reply that is held back, and the value of `added` when it was made.
+    pong: Option<([u8; PONG_BYTES], u64)>,
 }
 
 /// The frame header of a ping reply: length, type, flag and stream.
@@ -23,15 +25,45 @@ const PONG: [u8; 9] = [0, 0, 8, 6, 1, 0, 0, 0, 0];
 const PONG_BYTES: usize = PONG.len() + 8;
 /// A write of this size is usually a piece of a long response, and more will follow.
 const LARGE: usize = 8 * limits::KIB;
-/// The maximum number of ping replies that may wait. More are treated as a flood and sent at once.
-const PONGS_WAITING: usize = 4;
 
 impl OutputBuffer {
-    /// Adds output of the codec. A write that looks like a ping reply is treated as one. A piece of
-    /// a larger frame may look the same, but then it only waits for a moment.
+    /// Adds output of the codec.
     pub fn push(&mut self, bytes: &[u8]) {
-        let pong = bytes.len() == PONG_BYTES && bytes.starts_with(&PONG);
-        self.only_pongs = pong && (self.only_pongs || self.bytes.is_empty());
+        let is_pong = !self.is_within_frame && bytes.starts_with(&PONG);
+        match (self.pong, bytes.try_into()) {
+            (None, Ok(pong)) if is_pong => {
+                self.pong = Some((pong, self.added));
+                return;
+            }
+            (Some((_, added)), _)
+                if is_pong || self.added - added + bytes.len() as u64 >= LARGE as u64 =>
+            {
+                self.release_pong();
+            }
+            _ => {}
+        }
+        self.is_within_frame = true;
+        self.append(bytes);
+    }
+
+    /// Records that the codec has written all of its frames completely.
+    pub fn end_frames(&mut self) {
+        self.is_within_frame = false;
+    }
+
+    /// Whether a ping reply is held back.
+    pub fn holds_pong(&self) -> bool {
+        self.pong.is_some()
+    }
+
+    /// Adds the ping reply that is held back, unless it could end up within another frame.
+    pub fn release_pong(&mut self) {
+        if let Some((pong, _)) = self.pong.take_if(|_| !self.is_within_frame) {
+            self.append(&pong);
+        }
+    }
+
+    fn append(&mut self, bytes: &[u8]) {
         if self.bytes.is_empty() && bytes.len() >= LARGE {
             // More will follow: reserve the space now, because a growing buffer would be copied
             // repeatedly.
@@ -44,11 +76,6 @@ impl OutputBuffer {
     /// The number of bytes ever added, and how many of them have been sent.
     pub fn passed(&self) -> (u64, u64) {
         (self.added, self.added - self.unsent().len() as u64)
-    }
-
-    /// Whether no client is waiting for this output.
-    pub fn may_wait(&self) -> bool {
-        self.only_pongs && self.bytes.len() <= PONGS_WAITING * PONG_BYTES
     }
 
     /// Whether the socket must accept data before more is added.
@@ -76,7 +103,6 @@ impl OutputBuffer {
     /// Empties the buffer after everything has been sent.
     pub fn clear(&mut self) {
         self.sent = 0;
-        self.only_pongs = false;
         if self.bytes.capacity() > limits::POOLED_BUFFER_BYTES {
             self.bytes = Vec::new();
         } else {
@@ -87,7 +113,7 @@ impl OutputBuffer {
 
 #[cfg(test)]
 mod tests {
-    use super::{OutputBuffer, PONG, PONG_BYTES};
+    use super::{LARGE, OutputBuffer, PONG};
     use crate::limits;
 
     #[test]
@@ -105,29 +131,45 @@ mod tests {
         assert!(output.bytes.capacity() < most);
     }
 
-    #[test]
-    fn answers_to_pings_wait_alone_and_only_a_few() {
-        let pong = [&PONG[..], &[7; 8]].concat();
-        let ping = [&[0, 0, 8, 6, 0, 0, 0, 0, 0], &[7; 8][..]].concat();
-        let may_wait = |pieces: &[&[u8]]| {
-            let mut output = OutputBuffer::default();
-            pieces.iter().for_each(|piece| output.push(piece));
-            output.may_wait()
-        };
-        assert_eq!(pong.len(), PONG_BYTES);
-        assert!(!may_wait(&[]));
-        assert!(may_wait(&[&pong]));
-        assert!(may_wait(&[&pong, &pong, &pong, &pong]));
-        assert!(!may_wait(&[&pong, &pong, &pong, &pong, &pong]));
-        assert!(!may_wait(&[&pong, b"headers"]));
-        assert!(!may_wait(&[b"headers", &pong]));
-        assert!(!may_wait(&[&pong, b"headers", &pong]));
-        assert!(!may_wait(&[&[&pong[..], b"headers"].concat()]));
-        assert!(!may_wait(&[&ping]));
+    fn pong(payload: u8) -> Vec<u8> {
+        [&PONG[..], &[payload; 8]].concat()
+    }
+
+    /// Returns a buffer to which the codec has written these complete frames, one by one.
+    fn with_frames(frames: &[&[u8]]) -> OutputBuffer {
         let mut output = OutputBuffer::default();
-        output.push(b"headers");
-        output.clear();
-        output.push(&pong);
-        assert!(output.may_wait());
+        for frame in frames {
+            output.push(frame);
+            output.end_frames();
+        }
+        output
+    }
+
+    #[test]
+    fn an_answer_to_a_ping_waits_until_much_output_or_another_answer_follows() {
+        let mut output = with_frames(&[&pong(1), b"short"]);
+        assert_eq!(output.unsent(), b"short");
+        output.release_pong();
+        assert_eq!(output.unsent(), [&b"short"[..], &pong(1)].concat());
+        let half = vec![9; LARGE / 2];
+        let output = with_frames(&[&pong(1), &half, &half]);
+        assert_eq!(output.unsent(), [&half[..], &pong(1), &half].concat());
+        let output = with_frames(&[&pong(1), &pong(2)]);
+        assert_eq!(output.unsent(), [pong(1), pong(2)].concat());
+        assert!(!output.holds_pong());
+    }
+
+    #[test]
+    fn no_bytes_move_within_a_frame() {
+        let mut output = with_frames(&[&pong(1)]);
+        output.push(b"header");
+        // The value of a key can look like anything.
+        output.push(&pong(2));
+        output.release_pong();
+        output.push(b"rest");
+        output.end_frames();
+        output.release_pong();
+        let sent = [&b"header"[..], &pong(2), b"rest", &pong(1)];
+        assert_eq!(output.unsent(), sent.concat());
     }
 }
