@@ -67,13 +67,13 @@ impl ConnectionHandle {
     /// Passes a message of the call `number` to the front; returns its cost, as counted for
     /// [`TURN_COST`](crate::limits::TURN_COST).
     pub fn call(&self, number: u64, method: Method, message: &[u8], now_ns: u64) -> usize {
-        self.context.request_turn();
+        self.context.begin_http_request();
         self.with_front(|front| front.call(number, method, message, now_ns))
     }
 
     /// Requests the next chunk of a response; returns the cost like [`ConnectionHandle::call`].
     pub fn continue_response(&self, number: u64) -> usize {
-        self.context.request_turn();
+        self.context.begin_http_request();
         let now_ns = self.now_ns();
         self.with_front(|front| front.continue_response(number, now_ns))
     }

@@ -10,6 +10,7 @@ mod checkpoint_thread;
 mod group_commit;
 mod log_jobs_thread;
 mod log_thread;
+mod lone_writer;
 pub mod messages;
 pub mod placement;
 pub mod queue;

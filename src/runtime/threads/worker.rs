@@ -21,6 +21,7 @@ use crate::runtime::network::{client_log, serve};
 use crate::runtime::observability::log_limit::LogLimit;
 use crate::runtime::observability::metrics::{Metrics, WorkerMetrics};
 use crate::runtime::observability::{logger, slow_requests};
+use crate::runtime::threads::lone_writer::LoneWriter;
 use crate::runtime::threads::messages::{LifecycleEvent, LogTask, ThreadSenders, WorkerInput};
 use crate::runtime::threads::queue::{Full, Receiver};
 use crate::runtime::threads::replica_link::ReplicaLink;
@@ -73,6 +74,9 @@ pub struct Worker {
     accept_tasks: Vec<Task>,
     /// How many statuses without local reads the front has processed and not yet confirmed.
     local_reads_ended: u32,
+    lone_writer: LoneWriter,
+    /// Whether this turn has sent an append to the log, and has woken no connection.
+    awaits_log: bool,
     tick_due: bool,
     last_tick_ns: u64,
     has_stopped: bool,
@@ -127,6 +131,8 @@ impl Worker {
             front_output: FrontOutput::default(),
             accept_tasks: Vec::new(),
             local_reads_ended: 0,
+            lone_writer: LoneWriter::default(),
+            awaits_log: false,
             tick_due: false,
             last_tick_ns: 0,
             has_stopped: false,
@@ -166,7 +172,12 @@ impl Worker {
                 Some(delay) => next_replica_turn.request(cx, delay),
                 None => next_replica_turn.cancel(),
             }
-            if self.inbox.poll_take(cx, &mut inputs).is_ready() || unfinished.front {
+            let is_idle = !unfinished.front && unfinished.replica.is_none();
+            if std::mem::take(&mut self.awaits_log) && is_idle {
+                self.lone_writer.wait(&self.inbox, &mut inputs);
+            }
+            let has_inputs = self.inbox.poll_take(cx, &mut inputs).is_ready() || !inputs.is_empty();
+            if has_inputs || unfinished.front {
                 wake_again(cx);
             }
             Poll::<()>::Pending
@@ -301,7 +312,12 @@ impl Worker {
         for output in outputs.drain(..) {
             match output {
                 // The replica bounds the number of appends, see `limits::LOG_QUEUE_REQUESTS`.
-                ReplicaOutput::Append(request) => self.senders.log.send(LogTask::Append(request)),
+                ReplicaOutput::Append(request) => {
+                    self.senders.log.send(LogTask::Append(request));
+                    let activity = self.front.as_ref().map_or(0, |context| context.activity());
+                    self.lone_writer.appended(activity);
+                    self.awaits_log = true;
+                }
                 ReplicaOutput::TruncateLog { index, retention } => {
                     let task = LogTask::Truncate { index, retention };
                     self.senders.log.send(task)
@@ -388,6 +404,7 @@ impl Worker {
         for waited_ns in output.write_waits_ns.drain(..) {
             self.counters.write_latency.record(waited_ns);
         }
+        self.awaits_log &= output.changed.is_empty();
         for id in output.changed.drain(..) {
             context.tasks.wake(id.slot());
         }
