@@ -136,10 +136,15 @@ impl TxnReader {
         self.entries_read
     }
 
+    /// Returns the bytes of the pairs that were read so far.
+    pub fn response_bytes(&self) -> usize {
+        self.response_limit.used()
+    }
+
     /// Returns the bytes of memory used.
     pub fn bytes(&self) -> usize {
         let ranges = self.waiting.iter();
         let ranges = ranges.map(|(_, range)| range.bytes() + range.bound_bytes());
-        self.response_limit.used() + ranges.sum::<usize>()
+        self.response_bytes() + ranges.sum::<usize>()
     }
 }

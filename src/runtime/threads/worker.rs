@@ -75,7 +75,7 @@ pub struct Worker {
     /// How many statuses without local reads the front has processed and not yet confirmed.
     local_reads_ended: u32,
     lone_writer: LoneWriter,
-    /// Whether this turn has sent an append to the log, and has woken no connection.
+    /// Whether this turn has sent an append to the log, and has no output for any connection.
     awaits_log: bool,
     tick_due: bool,
     last_tick_ns: u64,

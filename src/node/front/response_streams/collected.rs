@@ -141,12 +141,12 @@ impl CollectedResponse {
         }
     }
 
-    /// Returns the bytes of memory that the response needs: twice what it holds, because it is
-    /// encoded into other memory, and the allocator keeps the first copy for some seconds.
+    /// Returns the bytes of memory that the response needs. Its contents count twice, because they
+    /// are encoded into other memory, and the allocator keeps the first copy for some seconds.
     pub fn bytes(&self) -> usize {
-        2 * match &self.parts {
-            ResponseParts::Txn(txn) => txn.bytes(),
-            ResponseParts::Lease(lease) => lease.bytes(),
+        match &self.parts {
+            ResponseParts::Txn(txn) => txn.bytes() + txn.response_bytes(),
+            ResponseParts::Lease(lease) => 2 * lease.bytes(),
             ResponseParts::Leases(_) => 0,
         }
     }
