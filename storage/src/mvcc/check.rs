@@ -6,6 +6,7 @@ mod tests;
 use super::compact::Purger;
 use super::error::Error;
 use super::find::try_scan;
+use super::jump::Digits;
 use super::key_history::check_follows;
 use super::lease::{self, LEASE_COST};
 use super::meta::Meta;
@@ -89,7 +90,9 @@ fn check_key(
     first: Revision,
 ) -> Result<u64, Error> {
     let compacted = meta.compacted;
-    let mut roots = latest.digits();
+    let mut digits = Digits::new();
+    latest.read_digits(key, &mut digits)?;
+    let mut roots = digits.all().iter();
     // Numbers of changes: `seen` are all so far, `count` those from `first` on, and `recent` those
     // after the compacted revision. `next_root` is the value of `seen` at the next root that the
     // key's entry lists.

@@ -1,6 +1,7 @@
 //! Finding records in the trees.
 
 use super::error::Error;
+use super::jump::Digits;
 use super::record::{EventFields, EventView, LatestFields, LatestView};
 use super::revision::Revision;
 use crate::tree::{Interval, ScanMode, TreeId, TreeRead, TreeWrite};
@@ -140,18 +141,19 @@ pub(super) fn event_at<'a, T: TreeRead + ?Sized>(
         *steps += 1;
         return Ok(Some((latest, read_key_put(tree, key, latest)?)));
     }
+    let mut digits = Digits::new();
+    entry.read_digits(key, &mut digits)?;
     if !tombstone && create > revision {
         // The trees of events that the key's entry lists (see `jump`) contain every event of the
         // key that the purge has not reached. If all these events follow the key's last creation,
         // the key was not deleted after `revision`. So it did not exist at `revision`.
-        let known = entry
-            .digits()
-            .fold(0u64, |sum, digit| sum.saturating_add(digit.weight()));
+        let known =
+            (digits.all().iter()).fold(0u64, |sum, digit| sum.saturating_add(digit.weight()));
         if u64::try_from(version) == Ok(known) {
             return Ok(None);
         }
     }
-    let roots = entry.digits().map(|digit| digit.root);
+    let roots = digits.all().iter().map(|digit| digit.root);
     let mut at = roots
         .take_while(|root| root.main > revision)
         .last()

@@ -55,29 +55,6 @@ impl Digit {
     }
 }
 
-/// The error for an encoded [`Digit`] that is not valid.
-#[derive(Debug)]
-pub(super) struct Malformed;
-
-/// Decodes the trees of events that a key's entry stores after `first`, newest first.
-pub(super) fn older_than(
-    first: Digit,
-    stored: &[u8],
-) -> impl Iterator<Item = Result<Digit, Malformed>> + use<'_> {
-    let (mut newer, mut rest) = (first, stored);
-    std::iter::from_fn(move || {
-        if rest.is_empty() {
-            return None;
-        }
-        let digit = take_digit(newer, &mut rest).ok_or(Malformed);
-        match &digit {
-            Ok(digit) => newer = *digit,
-            Err(Malformed) => rest = &[],
-        }
-        Some(digit)
-    })
-}
-
 fn take_digit(newer: Digit, bytes: &mut &[u8]) -> Option<Digit> {
     let head = take_byte(bytes)?;
     let distance = i64::try_from(take_varint(bytes)?).ok()?;
@@ -89,26 +66,6 @@ fn take_digit(newer: Digit, bytes: &mut &[u8]) -> Option<Digit> {
     };
     let rank = newer.rank.checked_add(head >> 1)?;
     (has_sub == (sub != 0)).then_some(Digit { root, rank })
-}
-
-/// Returns whether a key's entry lists valid trees of events: `first`, and the older ones that are
-/// encoded in `stored`. From tree to tree, the root must be older and the size larger; only the
-/// first two trees may be equally large.
-pub(super) fn is_history(first: Digit, stored: &[u8]) -> bool {
-    let mut last = first;
-    if first.rank > RANK_MAX {
-        return false;
-    }
-    for (at, digit) in older_than(first, stored).enumerate() {
-        let Ok(digit) = digit else { return false };
-        let grows = digit.rank > last.rank || at == 0 && digit.rank == last.rank;
-        let fits = grows && digit.rank <= RANK_MAX;
-        if !fits || digit.root >= last.root || digit.root.main <= 0 {
-            return false;
-        }
-        last = digit;
-    }
-    true
 }
 
 /// All trees of events of one key, newest first.
@@ -130,24 +87,42 @@ impl Digits {
         }
     }
 
-    /// Replaces the trees with those of a key's entry. The entry was checked, so there are at most
-    /// [`DIGITS_MAX`].
-    pub fn fill(&mut self, digits: impl Iterator<Item = Digit>) {
+    /// Replaces the trees with those of a key's entry: `first`, and the older ones that are encoded
+    /// in `stored`. Returns `None` if they are not valid. From tree to tree, the root must be older
+    /// and the size larger; only the first two trees may be equally large.
+    pub fn decode(&mut self, first: Digit, mut stored: &[u8]) -> Option<()> {
         self.len = 0;
-        for digit in digits {
+        let mut digit = first;
+        while digit.rank <= RANK_MAX {
+            // The ranks ascend, so there are at most `DIGITS_MAX`.
             self.all[self.len] = digit;
             self.len += 1;
+            if stored.is_empty() {
+                return Some(());
+            }
+            let newer = digit;
+            digit = take_digit(newer, &mut stored)?;
+            let grows = digit.rank > newer.rank || self.len == 1;
+            if !grows || digit.root >= newer.root || digit.root.main <= 0 {
+                break;
+            }
         }
+        None
+    }
+
+    /// Returns all trees.
+    pub fn all(&self) -> &[Digit] {
+        &self.all[..self.len]
     }
 
     /// Returns the tree whose root is the key's newest event.
     pub fn first(&self) -> Option<Digit> {
-        self.all[..self.len].first().copied()
+        self.all().first().copied()
     }
 
     /// Returns all trees except the one with the key's newest event.
     pub fn older(&self) -> &[Digit] {
-        self.all[..self.len].get(1..).unwrap_or(&[])
+        self.all().get(1..).unwrap_or(&[])
     }
 
     /// Adds the key's newest event. Returns its jump: the revision of an older event to which reads
@@ -155,7 +130,7 @@ impl Digits {
     /// an event after `kept` are dropped, because no read needs them any more.
     pub fn push(&mut self, event: Revision, kept: i64) -> Revision {
         let readable = |digit: &&Digit| digit.root.main > kept;
-        self.len = self.all[..self.len].iter().take_while(readable).count();
+        self.len = self.all().iter().take_while(readable).count();
         let rank = match self.all[..self.len] {
             [first, second, ..] if first.rank == second.rank => {
                 // The new event becomes the root of a tree that contains the first two trees.

@@ -19,7 +19,7 @@
 mod tests;
 
 use super::error::Error;
-use super::jump::{self, DIGIT_MAX, DIGITS_MAX, Digit, Digits};
+use super::jump::{DIGIT_MAX, DIGITS_MAX, Digit, Digits};
 use super::revision::Revision;
 use super::varint::{FixedBuf, VARINT_MAX, take_byte, take_u32, take_varint};
 use crate::tree::TreeId;
@@ -289,18 +289,16 @@ impl LatestFields {
 pub(super) struct LatestView<'v> {
     pub fields: LatestFields,
     first: Digit,
-    /// The digits after the first, as stored. They were checked when the entry was decoded.
+    /// The digits after the first, as stored. They are checked only when they are needed: reads of
+    /// the newest state would otherwise spend more time on them than on the rest of the entry.
     older: &'v [u8],
 }
 
 impl<'v> LatestView<'v> {
+    /// Decodes the entry of `key`, except for its digits.
     pub fn decode(key: &[u8], bytes: &'v [u8]) -> Result<LatestView<'v>, Error> {
-        let wrong = |what| Error::corrupt(TreeId::Key, key, what);
-        let view = Self::read(bytes).ok_or_else(|| wrong("not the record of a latest event"))?;
-        if !jump::is_history(view.first, view.older) {
-            return Err(wrong("an entry whose events are out of order"));
-        }
-        Ok(view)
+        Self::read(bytes)
+            .ok_or_else(|| Error::corrupt(TreeId::Key, key, "not the record of a latest event"))
     }
 
     fn read(bytes: &'v [u8]) -> Option<LatestView<'v>> {
@@ -348,15 +346,11 @@ impl<'v> LatestView<'v> {
         })
     }
 
-    /// Returns the trees of events, newest first; the root of the first is the latest event.
-    pub fn digits(&self) -> impl Iterator<Item = Digit> + use<'v> {
-        let older = jump::older_than(self.first, self.older);
-        // All digits were checked when the entry was decoded, so no error is hidden here.
-        std::iter::once(self.first).chain(older.map_while(Result::ok))
-    }
-
-    /// Copies the digits to `digits`, for changing them.
-    pub fn copy_digits(&self, digits: &mut Digits) {
-        digits.fill(self.digits());
+    /// Decodes the trees of events of `key` into `digits`; the root of the first is the latest
+    /// event.
+    pub fn read_digits(&self, key: &[u8], digits: &mut Digits) -> Result<(), Error> {
+        let what = "an entry whose events are out of order";
+        (digits.decode(self.first, self.older))
+            .ok_or_else(|| Error::corrupt(TreeId::Key, key, what))
     }
 }

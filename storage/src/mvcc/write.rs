@@ -226,7 +226,7 @@ impl<'t, T: TreeWrite> WriteTxn<'t, T> {
     fn before(&mut self, key: &[u8], digits: &mut Digits) -> Result<Option<LatestFields>, Error> {
         let entry = entry_for_update(self.tree, key)?;
         if let Some(entry) = &entry {
-            entry.copy_digits(digits);
+            entry.read_digits(key, digits)?;
         }
         Ok(entry.map(|entry| entry.fields))
     }

@@ -18,14 +18,16 @@ use std::cmp::Ordering;
 const GUESSES_MAX: usize = 4;
 /// Once at most this many cells remain, binary search replaces the guesses.
 const BINARY_SEARCH_CELLS: usize = 3;
-/// Number of cells on either side of the first guess in a leaf that are prefetched together with
-/// the guessed cell.
+/// Number of cells on either side of the first guess that are prefetched together with the guessed
+/// cell.
 const PREFETCH_NEIGHBOURS: usize = 3;
 /// If cells have at least this many bytes on average, one whole cell is prefetched instead of its
 /// neighbours.
 const LARGE_CELL_BYTES: usize = 128;
 /// The maximum number of bytes of one cell that are prefetched.
 const PREFETCH_BYTES_MAX: usize = 512;
+/// Number of cache lines that contain the header and the slots of a page with short keys.
+const SLOT_LINES: usize = 4;
 /// Size of a cache line in bytes.
 const CACHE_LINE: usize = 64;
 
@@ -62,9 +64,10 @@ impl Scale {
     #[inline(always)]
     fn guess(&self, key: u64, count: usize) -> usize {
         // The product is computed first: for evenly spread keys, such as revisions, the guess is
-        // then exact.
-        let part = key.saturating_sub(self.low) as f64 * count as f64;
-        ((part / (self.high - self.low) as f64) as usize).min(count - 1)
+        // then exact. The lowest bit is dropped, because signed numbers are converted much faster.
+        let float = |number: u64| (number >> 1) as i64 as f64;
+        let part = float(key.saturating_sub(self.low)) * f64::from(count as u16);
+        usize::from((part / float(self.high - self.low)) as u16).min(count - 1)
     }
 }
 
@@ -93,6 +96,10 @@ fn word(key: &[u8], at: usize) -> u64 {
     if let Some(bytes) = key.get(at..at + 8) {
         return u64::from_be_bytes(bytes.try_into().expect("eight bytes"));
     }
+    if let Some(last) = key.last_chunk::<8>() {
+        let missing = (at + 8 - key.len()) as u32;
+        return u64::from_be_bytes(*last).unbounded_shl(8 * missing);
+    }
     // A loop over at most seven bytes is faster here than a call that copies them.
     let rest = key.get(at..).unwrap_or_default();
     let read = rest
@@ -101,23 +108,31 @@ fn word(key: &[u8], at: usize) -> u64 {
     read.checked_shl(64 - 8 * rest.len() as u32).unwrap_or(0)
 }
 
+/// Compares two keys. If they differ early, as revisions do, this saves a call of `memcmp`.
+#[inline(always)]
+fn compare_keys(a: &[u8], b: &[u8]) -> Ordering {
+    word(a, 0).cmp(&word(b, 0)).then_with(|| a.cmp(b))
+}
+
 impl Page {
     /// Returns the bounds of the keys in a child, given the bounds of this branch.
     #[inline(always)]
     pub fn key_bounds<'a>(&'a self, index: usize, own: KeyBounds<'a>) -> KeyBounds<'a> {
-        let inline = |index: usize| {
-            let run = self.flags(index) & KEY_RUN != 0;
-            (!run).then(|| self.stored_key(index))
-        };
-        let next = index + 1;
-        KeyBounds {
-            low: if index == 0 { own.low } else { inline(index) },
-            high: if next == self.count() {
-                own.high
-            } else {
-                inline(next)
-            },
+        let mut bounds = own;
+        if index > 0 {
+            bounds.low = self.inline_key(index);
         }
+        if index + 1 < self.count() {
+            bounds.high = self.inline_key(index + 1);
+        }
+        bounds
+    }
+
+    /// Returns a cell's key, unless it is stored in a run.
+    #[inline(always)]
+    fn inline_key(&self, index: usize) -> Option<&[u8]> {
+        let key = self.stored_key(index);
+        (self.flags(index) & KEY_RUN == 0).then_some(key)
     }
 
     /// Finds `key` in a leaf whose keys have these bounds. Returns its cell, or the index at which
@@ -145,15 +160,15 @@ impl Page {
         Ok(found.unwrap_or_else(|place| place - 1))
     }
 
-    /// Prefetches the page's second cache line, which contains slots. The first line is already in
-    /// the cache, because the page's level was read from it.
+    /// Prefetches the header and the slots of the page at `start`, without waiting for any of it.
     #[inline(always)]
-    pub fn prefetch_slots(&self) {
-        let start: *const Page = self;
-        prefetch(start.cast::<u8>().wrapping_add(64));
+    pub fn prefetch_slots(start: *const u8) {
+        for line in 0..SLOT_LINES {
+            prefetch(start.wrapping_add(line * CACHE_LINE));
+        }
     }
 
-    /// Prefetches the cells of a leaf at which a search for `key` would begin.
+    /// Prefetches the cells at which a search for `key` would begin.
     #[inline(always)]
     pub fn prefetch_guess(&self, key: &[u8], key_bounds: KeyBounds<'_>) {
         let count = self.count();
@@ -167,7 +182,7 @@ impl Page {
         self.prefetch_near(index);
     }
 
-    /// Prefetches the cells that a search in a leaf reads if it begins at `index`. If cells are
+    /// Prefetches the cells that a search reads if it begins at `index`. If cells are
     /// small, these are the cells around `index`, among which the search moves. A large cell is
     /// fetched whole, because it has few neighbours and a look-up that finds it reads all of it.
     #[inline(always)]
@@ -218,12 +233,12 @@ impl Page {
                     break;
                 }
                 let at = low + scale.guess(wanted, high - low);
-                let found = word(self.stored_key(at), scale.prefix_len);
-                if self.flags(at) & KEY_RUN != 0 {
+                let Some(stored) = self.inline_key(at) else {
                     break;
-                }
+                };
+                let found = word(stored, scale.prefix_len);
                 let order = match found.cmp(&wanted) {
-                    Ordering::Equal => self.stored_key(at).cmp(key),
+                    Ordering::Equal => stored.cmp(key),
                     other => other,
                 };
                 match order {
@@ -254,7 +269,7 @@ impl Page {
     ) -> Result<Ordering, E> {
         let stored = self.stored_key(index);
         if self.flags(index) & KEY_RUN == 0 {
-            return Ok(stored.cmp(key));
+            return Ok(compare_keys(stored, key));
         }
         let prefix = &stored[RUN_BYTES..];
         let prefix_len = prefix.len().min(key.len());

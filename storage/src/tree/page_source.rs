@@ -2,7 +2,8 @@
 #![forbid(unsafe_code)]
 
 use super::api::TreeError;
-use crate::page::{Page, PageId, PagePointer, Root, Run};
+use super::memory::Frames;
+use crate::page::{Page, PagePointer, Root, Run};
 
 /// Reads pages.
 pub(super) trait PageSource {
@@ -10,8 +11,8 @@ pub(super) trait PageSource {
     fn page(&self, page: PagePointer, level: u8) -> Result<&Page, TreeError>;
     /// Returns the bytes of a long key or value.
     fn run(&self, run: Run) -> Result<&[u8], TreeError>;
-    /// Prefetches into the processor's cache what `page` reads first.
-    fn prefetch(&self, id: PageId);
+    /// Returns the memory of the pages, for prefetching.
+    fn frames(&self) -> &Frames;
 }
 
 /// Returns the whole key of a cell.

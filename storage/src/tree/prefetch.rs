@@ -25,19 +25,23 @@ fn descend<'a>(
     let mut leaves = [(top, KeyBounds::default(), pointer); WARM_KEYS];
     let load = |run| source.run(run);
     for level in (0..root.level).rev() {
+        // Each loop prefetches what the next one reads: entries of the page table, slots, and cells.
         for ((page, key_bounds, pointer), key) in leaves.iter_mut().zip(keys) {
             let index = page.find_child(key, *key_bounds, &load).ok()?;
             *key_bounds = page.key_bounds(index, *key_bounds);
             *pointer = page.child(index).page;
-            source.prefetch(pointer.id);
+            source.frames().prefetch_entry(pointer.id);
         }
-        for (page, _, pointer) in &mut leaves[..keys.len()] {
+        for (_, _, pointer) in &leaves[..keys.len()] {
+            source.frames().prefetch_slots(pointer.id);
+        }
+        for ((page, key_bounds, pointer), key) in leaves.iter_mut().zip(keys) {
             *page = source.page(*pointer, level).ok()?;
-            page.prefetch_slots();
+            // The few pages of the higher levels are usually in the cache.
+            if level <= 1 {
+                page.prefetch_guess(key, *key_bounds);
+            }
         }
-    }
-    for ((page, key_bounds, _), key) in leaves.iter().zip(keys) {
-        page.prefetch_guess(key, *key_bounds);
     }
     Some(leaves)
 }

@@ -71,6 +71,24 @@ fn history(roots: Vec<Revision>, ranks: Vec<u8>) -> Vec<Digit> {
     trees
 }
 
+fn digits_of(trees: &[Digit]) -> Digits {
+    let mut stored = FixedBuf::<LATEST_MAX>::new();
+    for pair in trees.windows(2) {
+        pair[1].encode_after(pair[0], &mut stored);
+    }
+    let mut digits = Digits::new();
+    digits.decode(trees[0], stored.as_slice()).unwrap();
+    digits
+}
+
+/// Decodes a whole entry.
+fn read_entry(bytes: &[u8]) -> Result<(LatestFields, Digits), Error> {
+    let view = LatestView::decode(b"", bytes)?;
+    let mut digits = Digits::new();
+    view.read_digits(b"", &mut digits)?;
+    Ok((view.fields, digits))
+}
+
 proptest! {
     #[test]
     fn an_event_is_read_back_and_has_one_form(
@@ -91,8 +109,7 @@ proptest! {
     ) {
         let (roots, ranks) = trees.into_iter().unzip();
         let trees = history(roots, ranks);
-        let mut digits = Digits::new();
-        digits.fill(trees.iter().copied());
+        let digits = digits_of(&trees);
         let latest = trees[0].root;
         let (create, version, lease, value_len) = match tombstone {
             true => (0, 0, 0, 0),
@@ -100,12 +117,8 @@ proptest! {
         };
         let fields = LatestFields { latest, create, version, lease, value_len, tombstone };
         let entry = fields.entry(&digits);
-        let view = LatestView::decode(b"", entry.as_slice()).unwrap();
-        prop_assert_eq!(view.fields, fields);
-        prop_assert_eq!(view.digits().collect::<Vec<_>>(), trees);
-        let mut copy = Digits::new();
-        view.copy_digits(&mut copy);
-        prop_assert_eq!((copy.first(), copy.older()), (digits.first(), digits.older()));
+        let (read, digits) = read_entry(entry.as_slice()).unwrap();
+        prop_assert_eq!((read, digits.all()), (fields, &trees[..]));
     }
 
     #[test]
@@ -116,10 +129,8 @@ proptest! {
         if let Ok(view) = EventView::decode(at, &bytes) {
             let head = view.fields.head(at, view.key.len(), view.value.len());
             prop_assert_eq!([head.as_slice(), view.key, view.value].concat(), bytes);
-        } else if let Ok(view) = LatestView::decode(b"", &bytes) {
-            let mut digits = Digits::new();
-            view.copy_digits(&mut digits);
-            let entry = view.fields.entry(&digits);
+        } else if let Ok((fields, digits)) = read_entry(&bytes) {
+            let entry = fields.entry(&digits);
             prop_assert_eq!(entry.as_slice(), &bytes[..]);
         }
     }
@@ -147,14 +158,12 @@ fn example_entry() -> (LatestFields, Digits) {
         value_len: 5,
         tombstone: false,
     };
-    let mut digits = Digits::new();
     let trees = [(1000, 0, 0), (999, 1, 0), (700, 0, 2)];
     let trees = trees.map(|(main, sub, rank)| Digit {
         root: Revision { main, sub },
         rank,
     });
-    digits.fill(trees.into_iter());
-    (latest, digits)
+    (latest, digits_of(&trees))
 }
 
 /// docs/FORMAT.md explains these bytes.
@@ -215,8 +224,8 @@ fn every_flipped_byte_of_a_record_decodes_or_is_refused() {
                 bad[at_byte] ^= flip;
                 if is_event {
                     let _ = EventView::decode(at, &bad);
-                } else if let Ok(view) = LatestView::decode(b"", &bad) {
-                    view.copy_digits(&mut Digits::new());
+                } else {
+                    let _ = read_entry(&bad);
                 }
             }
         }
@@ -229,6 +238,26 @@ fn every_flipped_byte_of_a_record_decodes_or_is_refused() {
     for len in 0..8 {
         let entry = latest.entry(&digits);
         assert!(LatestView::decode(b"", &entry.as_slice()[..len]).is_err());
+    }
+}
+
+#[test]
+fn digits_that_are_out_of_order_are_refused() {
+    let (latest, digits) = example_entry();
+    let entry = latest.entry(&digits);
+    let with = |digit: &[u8]| read_entry(&[entry.as_slice(), digit].concat());
+    assert!(with(&[0x02, 1]).is_ok());
+    // The rank does not grow, or grows too much; the root is not older, or lies before all history;
+    // the digit is incomplete.
+    let wrong: [&[u8]; 5] = [
+        &[0x00, 1],
+        &[0x7a, 1],
+        &[0x02, 0],
+        &[0x02, 0xbc, 5],
+        &[0x02],
+    ];
+    for digit in wrong {
+        assert!(with(digit).is_err(), "{digit:?}");
     }
 }
 

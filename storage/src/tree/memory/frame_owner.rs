@@ -471,8 +471,8 @@ impl PageSource for FrameOwner {
     }
 
     #[inline(always)]
-    fn prefetch(&self, id: PageId) {
-        self.frames.prefetch_entry(id);
+    fn frames(&self) -> &Frames {
+        &self.frames
     }
 }
 

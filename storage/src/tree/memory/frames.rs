@@ -180,6 +180,18 @@ impl Frames {
         }
     }
 
+    /// Prefetches the header and the slots of a page. Waits for the page's entry in the table, so
+    /// [`Frames::prefetch_entry`] should come some time before.
+    #[inline(always)]
+    pub fn prefetch_slots(&self, id: PageId) {
+        if let Some(entry) = self.table.entry(id) {
+            match entry.load(Ordering::Relaxed) {
+                frame if is_frame(frame) => Page::prefetch_slots(frame),
+                _ => Page::prefetch_slots(self.map.hint(id.offset())),
+            }
+        }
+    }
+
     /// Returns a page, which must have the checksum and level that its parent records.
     ///
     /// # Safety

@@ -112,8 +112,8 @@ impl PageSource for Snapshot<'_> {
     }
 
     #[inline(always)]
-    fn prefetch(&self, id: PageId) {
-        self.reader.frames.prefetch_entry(id);
+    fn frames(&self) -> &Frames {
+        &self.reader.frames
     }
 }
 
