@@ -244,9 +244,11 @@ impl Server {
 
     /// Waits until the server's anonymous memory no longer shrinks; returns it in bytes.
     pub fn settled_memory(&self) -> Result<u64, String> {
+        // The server's allocator may keep freed memory for ten seconds.
+        let quiet = Duration::from_secs(11);
         let limit = Instant::now() + Duration::from_secs(60);
         let (mut least, mut since) = (self.anonymous_bytes()?, Instant::now());
-        while since.elapsed() < Duration::from_secs(5) && Instant::now() < limit {
+        while since.elapsed() < quiet && Instant::now() < limit {
             std::thread::sleep(Duration::from_millis(200));
             let now = self.anonymous_bytes()?;
             if now + (1 << 18) < least {
