@@ -237,6 +237,7 @@ impl Front {
             return;
         }
         self.next_scan_ns = now_ns + limits::DEADLINE_SCAN_MS * 1_000_000;
+        clients.shared.shrink_pool();
         router.locks.tick(now_ns);
         router.member.publish(&mut router.pending, reader);
         (router.leader_transfers).notify(clients, router.member.raft.leader);

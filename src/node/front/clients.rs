@@ -248,6 +248,11 @@ impl Shared {
         }
     }
 
+    /// Frees half of the buffers that are kept, so that a front soon has none after a burst.
+    pub fn shrink_pool(&mut self) {
+        self.pool.truncate(self.pool.len() / 2);
+    }
+
     /// Returns to the budgets what the buffers of a removed connection used.
     pub fn release(&mut self, mut connection: Connection) {
         let calls = connection.calls.take().unwrap_or_default();

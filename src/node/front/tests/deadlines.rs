@@ -42,6 +42,20 @@ fn how_long_a_write_has_waited_is_known_until_it_is_answered() {
 }
 
 #[test]
+fn an_idle_front_frees_the_buffers_that_it_kept_for_reuse() {
+    let mut bench = Bench::new();
+    let shared = &mut bench.front.clients.shared;
+    for _ in 0..limits::POOLED_BUFFERS {
+        shared.recycle(Vec::with_capacity(1));
+    }
+    assert!(shared.buffer().capacity() > 0);
+    for _ in 0..limits::POOLED_BUFFERS.ilog2() {
+        bench.later(limits::DEADLINE_SCAN_MS);
+    }
+    assert_eq!(bench.front.clients.shared.buffer().capacity(), 0);
+}
+
+#[test]
 fn deadlines_end_the_unfinished_and_not_the_idle() {
     let mut bench = Bench::new();
     let (silent, mut idle, mut partial) = (bench.connect(), bench.connect(), bench.connect());
