@@ -114,9 +114,7 @@ impl Engine<'_> {
         if !saved.contains_key(name) {
             saved.insert(name, self.setup.save(target, data)?);
         }
-        let server = saved[name].start()?;
-        server.settle()?;
-        Ok(server)
+        saved[name].start()
     }
 
     /// Runs the load with each tool; returns the best result.

@@ -298,13 +298,15 @@ pub struct SavedData {
 }
 
 impl SavedData {
-    /// Starts a server, or a cluster, on a copy of the data.
+    /// Starts a server, or a cluster, on a copy of the data, and lets it [settle](Server::settle).
     pub fn start(&self) -> Result<Server, String> {
         let members = || std::iter::once(self).chain(&self.followers);
         members().try_for_each(SavedData::copy)?;
         let spawn = |member: &SavedData| Server::spawn(member.launch.clone());
         let members: Result<Vec<Server>, String> = members().map(spawn).collect();
-        Server::join(members?)
+        let server = Server::join(members?)?;
+        server.settle()?;
+        Ok(server)
     }
 
     fn copy(&self) -> Result<(), String> {

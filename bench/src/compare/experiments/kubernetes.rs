@@ -48,7 +48,7 @@ fn prepare(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
     let rate = rate(setup)?;
     let saved = Saved::create(setup, side.target().ok_or("no server to load")?)?;
     Ok(Box::new(move || {
-        let server = saved.start()?;
+        let server = saved.data.start()?;
         let outcome = saved.load(&server, rate, SHORT)?;
         if let Some((failure, count)) = outcome.errors.first() {
             return Err(format!("{failure} ({count} times)"));
@@ -74,7 +74,7 @@ fn rate(setup: &Setup) -> Result<f64, String> {
     let (mut sustained, mut too_high) = RATES;
     for _ in 0..TRIALS {
         let rate = (sustained * too_high).sqrt();
-        let server = saved.start()?;
+        let server = saved.data.start()?;
         let outcome = saved.load(&server, rate, Duration::from_secs(60))?;
         let holds = is_sustained(&outcome);
         let verdict = if holds {
@@ -100,7 +100,7 @@ fn is_sustained(outcome: &Outcome) -> bool {
 fn run_long(setup: &Setup) -> Result<Sample, String> {
     let rate = rate(setup)?;
     let saved = Saved::create(setup, Target::Quoin)?;
-    let server = saved.start()?;
+    let server = saved.data.start()?;
     let (outcome, (first, later)) = while_running(
         |ended| largest_sizes(&server, ended),
         || saved.load(&server, rate, LONG),
@@ -150,12 +150,6 @@ impl Saved {
         let create = |server| kubernetes::create(&KubernetesPlan::new(server));
         let (data, cluster) = setup.save_written(target, 1, create)?;
         Ok(Saved { data, cluster })
-    }
-
-    fn start(&self) -> Result<Server, String> {
-        let server = self.data.start()?;
-        server.settle()?;
-        Ok(server)
     }
 
     fn load(&self, server: &Server, rate: f64, duration: Duration) -> Result<Outcome, String> {

@@ -38,7 +38,6 @@ fn prepare(setup: &Setup, side: Side, call: Call) -> Result<Round<'_>, String> {
     let saved = setup.save(side.target().ok_or("no server to query")?, DATA)?;
     Ok(Box::new(move || {
         let server = saved.start()?;
-        server.settle()?;
         let before = server.anonymous_bytes()?;
         let (found, peak) = server.peak_memory(|| {
             // Eight lists, one after the other. With windows of 1 GiB, the server never waits for
