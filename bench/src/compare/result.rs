@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::figure::{Figure, Sample};
 use super::load::{Call, Side, Tool};
-use super::rows::{MEMORY_LIMIT, Measurement, Peer, Row};
+use super::rows::{Measurement, Peer, Row};
 use super::samples::Samples;
 use crate::report::digits;
 use crate::spread::{Spread, spread};
@@ -91,7 +91,7 @@ impl ResultRow {
             rounds,
             invalid: invalid(&failure)
                 .or_else(|| invalid(&doubt))
-                .or_else(|| memory_excess(memory)),
+                .or_else(|| memory_excess(memory, row.memory_limit())),
             note: format!("{whose}{}", loads.join("; ")),
         }
     }
@@ -146,9 +146,9 @@ impl ResultRow {
 }
 
 /// Returns a message if a server needed more memory than it may.
-fn memory_excess(bytes: u64) -> Option<String> {
-    let (largest, limit) = (bytes / 1_000_000, MEMORY_LIMIT / 1_000_000);
-    (bytes > MEMORY_LIMIT)
+fn memory_excess(bytes: u64, bytes_max: u64) -> Option<String> {
+    let (largest, limit) = (bytes / 1_000_000, bytes_max / 1_000_000);
+    (bytes > bytes_max)
         .then(|| format!("quoin: RssAnon reached {largest} MB; the limit is {limit} MB"))
 }
 
@@ -203,6 +203,7 @@ pub fn table(rows: &[ResultRow]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::compare::rows::MEMORY_LIMIT;
 
     fn row(figure: Figure, bar: Option<f64>, rounds: &[(f64, f64)]) -> ResultRow {
         ResultRow {

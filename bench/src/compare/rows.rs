@@ -78,6 +78,15 @@ impl Row {
         [Side::Quoin].into_iter().chain(peer)
     }
 
+    /// Returns the most anonymous memory that the server may need, in bytes.
+    pub fn memory_limit(&self) -> u64 {
+        match self.measurement.name() == IDLE_WATCHES.name {
+            // A million watches may take 150 B each, besides the memory for the puts.
+            true => MEMORY_LIMIT + 150_000_000,
+            false => MEMORY_LIMIT,
+        }
+    }
+
     fn is_named(&self, name: &str) -> bool {
         let group = match self.measurement {
             // The names of a load's rows differ only in these endings.
@@ -163,8 +172,8 @@ const WATCH: Measurement = Measurement::Load(Load {
     ..Load::new(Call::Watch, Tool::Any, 10, 100)
 });
 
-/// The most anonymous memory (RssAnon) that a quoin server may need at any time of any measurement,
-/// in bytes.
+/// The most anonymous memory (RssAnon) that a quoin server may need at any time of a measurement, in
+/// bytes; see [`Row::memory_limit`] for the exception.
 pub const MEMORY_LIMIT: u64 = 300_000_000;
 
 /// All rows. Experiments and long loads run only if they are named.
