@@ -4,7 +4,7 @@
     dead_code,
     reason = "shared with the crash tests, which use more of it"
 )]
-#[path = "../crash/server.rs"]
+#[path = "../support/server.rs"]
 mod server;
 
 mod faults;

@@ -4,7 +4,7 @@
     dead_code,
     reason = "shared with the crash tests, which use more of it"
 )]
-#[path = "../crash/server.rs"]
+#[path = "../support/server.rs"]
 mod server;
 
 mod abuse;
@@ -32,10 +32,12 @@ mod metrics;
 
 mod kills;
 
+#[path = "../support/programs.rs"]
 mod programs;
 
 mod ranges;
 
+#[path = "../support/raw.rs"]
 mod raw;
 
 mod slow;

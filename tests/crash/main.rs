@@ -6,6 +6,7 @@
 
 mod link;
 
+#[path = "../support/server.rs"]
 mod server;
 
 mod journal;
@@ -20,7 +21,7 @@ mod discovery;
 
 mod forwarders;
 
-#[path = "../sim/cluster/history.rs"]
+#[path = "../support/history.rs"]
 mod history;
 
 mod leaderless;
@@ -37,19 +38,19 @@ mod namespaces;
     dead_code,
     reason = "shared with the conformance tests, which use more of it"
 )]
-#[path = "../conformance/programs.rs"]
+#[path = "../support/programs.rs"]
 mod programs;
 
 #[allow(
     dead_code,
     reason = "shared with the conformance tests, which use more of it"
 )]
-#[path = "../conformance/raw.rs"]
+#[path = "../support/raw.rs"]
 mod raw;
 
 mod steady_writes;
 
-#[path = "../sim/values.rs"]
+#[path = "../support/values.rs"]
 mod values;
 
 mod kill;

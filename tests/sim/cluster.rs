@@ -29,6 +29,7 @@ mod full_disk;
 
 mod held_leases;
 
+#[path = "../support/history.rs"]
 mod history;
 
 mod hung_disk;

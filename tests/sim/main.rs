@@ -32,6 +32,7 @@ mod watching;
 
 mod simulation;
 
+#[path = "../support/values.rs"]
 mod values;
 
 use simulation::{FaultConfig, Simulation};

@@ -2,17 +2,13 @@
 
 #![forbid(unsafe_code)]
 
-// The tests use the same module.
-#[path = "../../../tests/crash/ports.rs"]
-mod ports;
-
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use super::ports::free_address;
 use crate::options::Target;
-use ports::free_address;
 
 /// How a server is started: for the first time, after it was killed, and on a copy of its data.
 #[derive(Debug, Clone)]

@@ -23,6 +23,9 @@ mod launch;
 
 mod load;
 
+// The tests that start servers include this file, too.
+mod ports;
+
 mod programs;
 
 mod result;

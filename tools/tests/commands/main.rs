@@ -5,7 +5,7 @@ mod clusters;
 mod etcdctl;
 mod keys;
 mod long_running;
-#[path = "../../../tests/crash/ports.rs"]
+#[path = "../../../bench/src/compare/ports.rs"]
 mod ports;
 mod server;
 mod shell;

@@ -3,7 +3,7 @@
 //! With `QUOIN_TEST_SANDBOX=container` in the environment, the servers run under Docker's default
 //! seccomp rules.
 
-#[path = "ports.rs"]
+#[path = "../../bench/src/compare/ports.rs"]
 pub mod ports;
 
 #[path = "seccomp.rs"]
