@@ -55,7 +55,7 @@ spec:
           localhostProfile: quoin.json
       containers:
         - name: quoin
-          image: registry.example/quoin:0.1.0
+          image: registry.example/quoin:0.2.0
           args:
             - quoin
             - --data-dir=/var/lib/quoin/data
