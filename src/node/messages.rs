@@ -1,5 +1,6 @@
 //! The inputs and outputs of fronts and of the replica.
 
+use super::fatal::Fatal;
 use crate::api::Error;
 use crate::consensus::{MemberChange, RaftMessage};
 use crate::propose::MemberRun;
@@ -315,7 +316,7 @@ pub enum ReplicaOutput {
     Drained,
     /// The member cannot continue: the process must log the reason and stop at once. This is the
     /// last output.
-    Fatal(Box<super::replica::Fatal>),
+    Fatal(Box<Fatal>),
 }
 
 /// An input of a front: a message from the replica, or from the front's worker.

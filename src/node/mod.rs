@@ -4,6 +4,8 @@
 //! `step(input) -> outputs`: time, random numbers and I/O are passed in as values. `LogDriver`
 //! makes entries durable; like the others, it is driven by its caller, turn by turn.
 
+pub mod fatal;
+
 pub mod messages;
 
 pub mod front;

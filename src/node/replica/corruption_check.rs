@@ -22,12 +22,12 @@
 use super::applier::Applier;
 use super::config::{MS, ReplicaConfig};
 use super::data_range::{DataRange, PartHash, hash_changes, hash_entries};
-use super::fatal::Fatal;
 use crate::api::AlarmKind;
 use crate::apply::{HistoryHash, is_raised};
 use crate::consensus::{Committed, RaftCore};
 use crate::limits::{self, MEMBERS_MAX};
 use crate::node::cluster_version::{HASHES, STATE_HASHES, cluster_version};
+use crate::node::fatal::Fatal;
 use crate::node::messages::{HashRequest, HashResponse, PeerBody, StateHashRequest};
 use crate::propose::MemberRun;
 use quoin_storage::mvcc::Revision;

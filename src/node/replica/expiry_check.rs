@@ -8,10 +8,10 @@
 
 use super::applier::Applier;
 use super::config::MS;
-use super::fatal::Fatal;
 use crate::api::GrantedLease;
 use crate::apply::{LargeChange, SpaceEstimate};
 use crate::limits;
+use crate::node::fatal::Fatal;
 
 const RETRY_NS: u64 = limits::EXPIRY_RETRY_MS * MS;
 

@@ -1,9 +1,9 @@
 //! Accepts the inputs of the replica. The next turn does most of the work.
 
 use super::Replica;
-use super::fatal::Fatal;
 use super::reads::read_ready;
 use crate::consensus::PeerError;
+use crate::node::fatal::Fatal;
 use crate::node::messages::{LogRetention, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput};
 
 impl Replica {

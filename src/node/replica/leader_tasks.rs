@@ -5,7 +5,6 @@ use super::applier::Applier;
 use super::auto_compact::AutoCompactor;
 use super::config::ReplicaConfig;
 use super::expiry_check::{ExpiryCheck, SpaceCheck};
-use super::fatal::Fatal;
 use super::internal_commands::InternalCommands;
 use super::leases::{Leases, add_commands};
 use super::no_space_alarm::NoSpaceAlarm;
@@ -13,6 +12,7 @@ use crate::api::{AlarmKind, CompactRequest, Request};
 use crate::apply::is_raised;
 use crate::consensus::RaftCore;
 use crate::lease::LeaseProposals;
+use crate::node::fatal::Fatal;
 
 /// The state of the leader's tasks.
 #[derive(Debug)]

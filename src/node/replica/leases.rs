@@ -453,9 +453,9 @@ pub fn add_commands(proposals: &LeaseProposals, commands: &mut InternalCommands)
 
 #[cfg(test)]
 mod tests {
-    use super::super::config::ReplicaConfig;
     use super::*;
     use crate::node::messages::{ClusterId, LeaseTtlRequest};
+    use crate::node::replica::config::ReplicaConfig;
 
     const FRONT: FrontId = FrontId(1);
     const RUN: MemberRun = MemberRun { member: 2, boot: 1 };

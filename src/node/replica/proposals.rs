@@ -20,7 +20,6 @@ mod space;
 
 use super::applier::Applier;
 use super::config::ReplicaConfig;
-use super::fatal::Fatal;
 use super::forwarding::{self, ForwardedBatches};
 use super::in_flight::{InFlightBatch, InFlightBatches, ProposedBatch};
 use super::no_space_alarm::NoSpaceAlarm;
@@ -28,6 +27,7 @@ use super::space_estimator::SpaceEstimator;
 use crate::api::Error;
 use crate::consensus::{ProposeError, RaftCore};
 use crate::limits;
+use crate::node::fatal::Fatal;
 use crate::node::messages::{ForwardedWrites, FrontId, PeerBody, RefusedWrites};
 use crate::propose::MemberRun;
 use crate::propose::command::{Batch, BatchId, Command, EncodedBatch};

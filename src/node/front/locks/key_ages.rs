@@ -7,15 +7,15 @@
 //! of the known keys still exist.
 #![forbid(unsafe_code)]
 
-use super::super::clients::Shared;
-use super::super::ids::LockWorkflowId;
-use super::super::read_revisions::ReadRevisions;
-use super::super::turn::TurnContext;
 use super::registry::LockWorkflows;
 use super::workflow::LockEvent;
 use crate::api::{self, RangeRequest, RangeResponse, Response};
 use crate::apply::{self, Failure};
 use crate::limits;
+use crate::node::front::clients::Shared;
+use crate::node::front::ids::LockWorkflowId;
+use crate::node::front::read_revisions::ReadRevisions;
+use crate::node::front::turn::TurnContext;
 use quoin_storage::mvcc::{self, View};
 use quoin_storage::tree::{Interval, Reader, TreeRead};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,10 +1,10 @@
 //! The running lock workflows of a front, and the events that they have not processed yet.
 #![forbid(unsafe_code)]
 
-use super::super::fair_queue::FairQueue;
-use super::super::ids::{ConnectionId, LockWorkflowId};
 use super::workflow::{CallKind, LockEvent, LockWorkflow};
 use crate::api::{Event, EventKind, Header, KeyValue};
+use crate::node::front::fair_queue::FairQueue;
+use crate::node::front::ids::{ConnectionId, LockWorkflowId};
 use std::collections::BTreeMap;
 
 /// The running workflows of a front.

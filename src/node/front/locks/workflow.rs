@@ -7,7 +7,6 @@
 //! that each release wakes exactly one waiter.
 #![forbid(unsafe_code)]
 
-use super::super::ids::ConnectionId;
 use crate::api::{
     self, Compare, CompareTarget, DeleteRangeRequest, OwnedKeyValue, PutRequest, RangeRequest,
     Request, RequestOp, Response, SortOrder, SortTarget, TxnRequest, TxnResponse,
@@ -16,6 +15,7 @@ use crate::etcd::Status;
 use crate::etcd::election::{
     ElectionRequest, election_status, no_leader, not_leader, session_expired,
 };
+use crate::node::front::ids::ConnectionId;
 
 /// The kind of call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

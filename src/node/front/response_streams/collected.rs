@@ -2,10 +2,10 @@
 //! transactions and to lease requests.
 #![forbid(unsafe_code)]
 
-use super::super::budget::too_long;
-use super::super::turn::SliceResult;
 use crate::api::{self, Header, LeasesResponse, Response};
 use crate::apply::{Failure, LeaseReader, TxnReader};
+use crate::node::front::budget::too_long;
+use crate::node::front::turn::SliceResult;
 use crate::{etcd, limits, wire};
 use quoin_storage::mvcc::{View, lease};
 use quoin_storage::tree::TreeRead;

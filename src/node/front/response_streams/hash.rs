@@ -1,11 +1,11 @@
 //! Computes the hash of the history up to a revision, in slices, with the same result as etcd.
 #![forbid(unsafe_code)]
 
-use super::super::turn::SliceResult;
 use crate::api::Header;
 use crate::apply::{CompactionHash, Failure};
 use crate::etcd::hash::{self, Hasher};
 use crate::limits;
+use crate::node::front::turn::SliceResult;
 use crate::node::history::change;
 use quoin_storage::mvcc::state::StateKind;
 use quoin_storage::mvcc::{self, Event, Revision, View};

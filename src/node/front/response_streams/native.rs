@@ -3,10 +3,10 @@
 //! output when it is complete.
 #![forbid(unsafe_code)]
 
-use super::super::turn::SliceResult;
 use crate::api::{self, Header, KvSink as _, RangeSummary};
 use crate::apply::{Failure, RangeReader, StopReason};
 use crate::limits;
+use crate::node::front::turn::SliceResult;
 use crate::wire::{RangeDraft, RangeEncoder};
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::TreeRead;

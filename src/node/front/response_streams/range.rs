@@ -5,11 +5,11 @@
 //! pairs are sorted. In a stream of messages each piece is a message of its own.
 #![forbid(unsafe_code)]
 
-use super::super::turn::SliceResult;
 use crate::api::{self, Header, RangeSummary};
 use crate::apply::{self, Failure, RangeReader, RangeWalk, StopReason};
 use crate::etcd::{self, range_chunks};
 use crate::limits;
+use crate::node::front::turn::SliceResult;
 use quoin_storage::mvcc::{self, View};
 use quoin_storage::tree::{TreeId, TreeRead};
 

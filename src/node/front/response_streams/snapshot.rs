@@ -6,12 +6,12 @@
 //! next compaction ends the snapshot.
 #![forbid(unsafe_code)]
 
-use super::super::ids::ConnectionId;
-use super::super::turn::SliceResult;
 use crate::api;
 use crate::apply::Failure;
 use crate::etcd::{Code, Status, maintenance};
 use crate::limits;
+use crate::node::front::ids::ConnectionId;
+use crate::node::front::turn::SliceResult;
 use quoin_storage::mvcc::{Meta, View};
 use quoin_storage::snapshot::SnapshotWriter;
 use quoin_storage::tree::Snapshot;

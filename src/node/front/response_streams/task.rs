@@ -1,7 +1,6 @@
 //! A response that takes more than one turn, and the list of such responses of a connection.
 #![forbid(unsafe_code)]
 
-use super::super::turn::SliceResult;
 use super::collected::CollectedResponse;
 use super::hash::HashStream;
 use super::native::BufferedRange;
@@ -9,6 +8,7 @@ use super::range::StreamedRange;
 use super::snapshot::SnapshotStream;
 use crate::api;
 use crate::apply::Failure;
+use crate::node::front::turn::SliceResult;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::Snapshot;
 use std::collections::{BTreeMap, VecDeque};

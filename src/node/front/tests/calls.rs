@@ -1,10 +1,10 @@
 //! Calls of etcd's API at a front: admission, batches, barriers and limits are the same as for
 //! native requests.
 
-use super::super::HttpVersion;
 use super::*;
 use crate::etcd::pb::{Fields, Value};
 use crate::etcd::{Code, Method, Status, message};
+use crate::node::front::HttpVersion;
 use crate::propose::command::CommandKind;
 
 /// The preface of an HTTP/2 client, and the beginning of a frame.

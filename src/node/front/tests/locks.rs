@@ -1,12 +1,12 @@
 //! The workflow of locks and elections when clients give up, or the store refuses a request.
 
-use super::super::locks::workflow::{Action, LockEvent, LockWorkflow, StoreOp};
 use crate::api::{
     DeleteRangeResponse, Error, LeaseGrantResponse, OwnedKeyValue, PutResponse, RangeResponse,
     Response, TxnResponse,
 };
 use crate::etcd::election::ElectionRequest;
 use crate::node::front::ConnectionId;
+use crate::node::front::locks::workflow::{Action, LockEvent, LockWorkflow, StoreOp};
 
 const LOCK: ElectionRequest<'static> = ElectionRequest::Lock {
     name: b"name",

@@ -1,9 +1,9 @@
 //! Tests of a front whose member belongs to a cluster of several.
 
-use super::super::HttpVersion;
 use super::*;
 use crate::api::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LeasesResponse};
 use crate::etcd::{Code, Member, Method, Status};
+use crate::node::front::HttpVersion;
 use crate::node::messages::{LeaseRequests, LeaseResponses, ReplicaInput};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::state::{self, StateKind};

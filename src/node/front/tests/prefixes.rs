@@ -1,9 +1,9 @@
 //! Tests of the counts of calls by the prefix of their keys.
 
-use super::super::{CallCounts, PrefixCounts};
 use super::response_stream::{ALL, PAIRS, VALUE};
 use super::*;
 use crate::etcd::Method;
+use crate::node::front::{CallCounts, PrefixCounts};
 
 impl Bench {
     /// Returns the reads and the writes of a prefix.

@@ -1,10 +1,10 @@
 //! Responses in pieces: they may be of any length, and the front never holds more than one piece.
 
-use super::super::CallResponse;
 use super::parts::{key, message};
 use super::*;
 use crate::etcd::pb::{Fields, Value};
 use crate::etcd::{Code, Method, Status};
+use crate::node::front::CallResponse;
 use quoin_storage::mvcc;
 use quoin_storage::snapshot::SnapshotReader;
 

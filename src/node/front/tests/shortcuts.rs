@@ -7,7 +7,7 @@ use crate::node::front::CallResponses;
 use crate::node::front::watches::WatchState;
 use std::net::IpAddr;
 
-/// Calls a method of [`FrontConnection`](super::super::FrontConnection), if the connection exists.
+/// Calls a method of [`FrontConnection`](crate::node::front::FrontConnection), if the connection exists.
 macro_rules! by_id {
     ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {
         impl Front {

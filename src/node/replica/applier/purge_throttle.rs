@@ -14,8 +14,8 @@
 use super::reply_target::{ReplyTarget, TreeStateMachine};
 use crate::apply::{Failure, Outcome};
 use crate::limits;
+use crate::node::fatal::Fatal;
 use crate::node::replica::config::ReplicaConfig;
-use crate::node::replica::fatal::Fatal;
 
 /// Runs the purge within its budget; see the module. Times are in nanoseconds.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use super::reply_target::TreeStateMachine;
 use crate::apply::{Failure, Store, execute};
-use crate::node::replica::fatal::Fatal;
+use crate::node::fatal::Fatal;
 use crate::propose::command::{Batch, CommandKind};
 use bytes::Bytes;
 
