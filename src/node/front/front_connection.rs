@@ -1,9 +1,9 @@
 //! One connection of a front, as the runtime uses it.
 #![forbid(unsafe_code)]
 
-use super::call_response::CallResponses;
-use super::clients::Client;
-use super::connection::{HttpVersion, Phase, SocketAction};
+use super::connections::call_response::CallResponses;
+use super::connections::clients::Client;
+use super::connections::connection::{HttpVersion, Phase, SocketAction};
 use super::router::Router;
 use super::turn::TurnContext;
 use crate::etcd::Method;

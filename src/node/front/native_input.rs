@@ -2,8 +2,8 @@
 //! request.
 #![forbid(unsafe_code)]
 
-use super::clients::{Client, Notice};
-use super::connection::{HttpVersion, Phase};
+use super::connections::clients::{Client, Notice};
+use super::connections::connection::{HttpVersion, Phase};
 use super::front_connection::FrontConnection;
 use super::turn::TurnContext;
 use crate::api::{self, Request};

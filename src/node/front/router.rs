@@ -2,26 +2,26 @@
 //! dispatched to the part that serves it. The replies of the replica come back here.
 #![forbid(unsafe_code)]
 
-use super::admission::Admission;
-use super::clients::{Client, Clients, Notice};
 use super::config::FrontConfig;
-use super::connection::Connection;
+use super::connections::clients::{Client, Clients, Notice};
+use super::connections::connection::Connection;
+use super::connections::respond;
 use super::counts::FrontCounts;
 use super::ids::ConnectionId;
-use super::leader_transfers::LeaderTransfers;
-use super::leases::LeaseCalls;
 use super::locks::workflow::LockEvent;
 use super::locks::{LockContext, Locks};
 use super::member::MemberState;
-use super::operation::{Operation, StoreCall};
-use super::pending::{HeldRead, Pending, RequestInfo, Waiter};
-use super::reads::Reads;
-use super::respond;
-use super::response_size;
+use super::member::leader_transfers::LeaderTransfers;
+use super::requests::admission::Admission;
+use super::requests::leases::LeaseCalls;
+use super::requests::operation::{Operation, StoreCall};
+use super::requests::pending::{HeldRead, Pending, RequestInfo, Waiter};
+use super::requests::reads::Reads;
+use super::requests::response_size;
+use super::requests::writes::Writes;
 use super::turn::TurnContext;
-use super::watch_writer::{self, EventBuffers};
+use super::watches::writer::{self as watch_writer, EventBuffers};
 use super::watches::{FrontWatches, WatchState};
-use super::writes::Writes;
 use crate::api::{self, Request};
 use crate::apply;
 use crate::etcd::Method;

@@ -12,7 +12,7 @@ use super::workflow::LockEvent;
 use crate::api::{self, RangeRequest, RangeResponse, Response};
 use crate::apply::{self, Failure};
 use crate::limits;
-use crate::node::front::clients::Shared;
+use crate::node::front::connections::clients::Shared;
 use crate::node::front::ids::LockWorkflowId;
 use crate::node::front::read_revisions::ReadRevisions;
 use crate::node::front::turn::TurnContext;

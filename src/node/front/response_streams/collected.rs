@@ -4,7 +4,7 @@
 
 use crate::api::{self, Header, LeasesResponse, Response};
 use crate::apply::{Failure, LeaseReader, TxnReader};
-use crate::node::front::budget::too_long;
+use crate::node::front::connections::budget::too_long;
 use crate::node::front::turn::SliceResult;
 use crate::{etcd, limits, wire};
 use quoin_storage::mvcc::{View, lease};

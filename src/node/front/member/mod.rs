@@ -2,11 +2,13 @@
 //! information.
 #![forbid(unsafe_code)]
 
-use super::clients::Client;
+pub mod leader_transfers;
+
 use super::config::FrontConfig;
-use super::connection::{HttpVersion, Phase};
-use super::pending::Pending;
-use super::respond;
+use super::connections::clients::Client;
+use super::connections::connection::{HttpVersion, Phase};
+use super::connections::respond;
+use super::requests::pending::Pending;
 use super::turn::TurnContext;
 use crate::api::{AlarmKind, PublishMemberRequest, Request};
 use crate::apply::{Failure, alarms, is_raised, member_record};

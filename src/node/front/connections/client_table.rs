@@ -2,7 +2,7 @@
 //! the address that has the most.
 #![forbid(unsafe_code)]
 
-use super::ids::ConnectionId;
+use crate::node::front::ids::ConnectionId;
 use core::net::{IpAddr, Ipv6Addr};
 use std::collections::{BTreeMap, BTreeSet};
 

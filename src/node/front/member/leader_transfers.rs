@@ -1,11 +1,11 @@
 //! Calls that move the leadership: each is answered when the chosen member leads.
 #![forbid(unsafe_code)]
 
-use super::clients::{Client, Clients};
-use super::ids::ConnectionId;
-use super::member::MemberState;
+use super::MemberState;
 use crate::etcd::{Code, Status, maintenance};
 use crate::limits;
+use crate::node::front::connections::clients::{Client, Clients};
+use crate::node::front::ids::ConnectionId;
 
 /// A call that waits for the next leader.
 #[derive(Debug)]

@@ -2,14 +2,14 @@
 //! reads that wait for a barrier.
 #![forbid(unsafe_code)]
 
-use super::budget::Budgets;
-use super::clients::{Client, Clients, Shared};
-use super::config::FrontConfig;
-use super::fair_queue::FairQueue;
-use super::ids::{ConnectionId, LockWorkflowId};
 use crate::api::{self, Request};
 use crate::apply::large_changes;
 use crate::limits;
+use crate::node::front::config::FrontConfig;
+use crate::node::front::connections::budget::Budgets;
+use crate::node::front::connections::clients::{Client, Clients, Shared};
+use crate::node::front::fair_queue::FairQueue;
+use crate::node::front::ids::{ConnectionId, LockWorkflowId};
 use crate::node::messages::{FrontId, Replies, Reply};
 use crate::propose::MemberRun;
 use crate::propose::command::{BatchBuilder, EncodedBatch};

@@ -1,16 +1,16 @@
 //! Delivers events to watches: writes their messages to the outputs of their connections.
 #![forbid(unsafe_code)]
 
-use super::clients::Clients;
-use super::connection::{Connection, Phase};
-use super::ids::{LockWorkflowId, WatchOwner};
-use super::locks::registry::LockWorkflows;
-use super::locks::workflow::LockEvent;
-use super::respond;
-use super::watches::{FrontWatches, output_budget};
+use super::{FrontWatches, output_budget};
 use crate::api::{self, Event, WatchRefusal};
 use crate::etcd;
 use crate::limits;
+use crate::node::front::connections::clients::Clients;
+use crate::node::front::connections::connection::{Connection, Phase};
+use crate::node::front::connections::respond;
+use crate::node::front::ids::{LockWorkflowId, WatchOwner};
+use crate::node::front::locks::registry::LockWorkflows;
+use crate::node::front::locks::workflow::LockEvent;
 use crate::watch::{EventBatch, TooLarge, WatchSink, event_bytes};
 use crate::wire::{self, EventBlock};
 use quoin_storage::mvcc::{Horizon, View};

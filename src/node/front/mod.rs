@@ -12,39 +12,24 @@
 //! the connection's share of the front's budgets ([`limits::SharedBudget`]), it is refused.
 //!
 //! The [`router`] decodes each request, admits it, and calls the part that serves it. Each part has
-//! a file of its own and owns its state; the state of other parts is passed to its functions.
+//! a folder of its own and owns its state; the state of other parts is passed to its functions.
 #![forbid(unsafe_code)]
 
-mod admission;
-mod budget;
-mod call_response;
-mod client_table;
-mod clients;
 mod config;
-mod connection;
+mod connections;
 mod counts;
 mod fair_queue;
 mod front_connection;
 mod ids;
-mod leader_transfers;
-mod leases;
 mod locks;
 mod member;
 mod native_input;
-mod operation;
-mod pending;
-mod prefix_counts;
-mod quota;
 mod read_revisions;
-mod reads;
-mod respond;
-mod response_size;
+mod requests;
 mod response_streams;
 mod router;
 mod turn;
-mod watch_writer;
 mod watches;
-mod writes;
 
 #[cfg(test)]
 mod tests;
@@ -53,21 +38,21 @@ use crate::etcd::http::MemberMetrics;
 use crate::limits;
 use crate::node::messages::{FrontInput, ReplicaInput};
 use crate::wire;
-use clients::Clients;
-use connection::Phase;
+use connections::clients::Clients;
+use connections::connection::Phase;
 use core::net::IpAddr;
 use quoin_storage::tree::Reader;
 use router::Router;
 
 pub use crate::watch::WatchLimits;
-pub use call_response::{CallResponse, CallResponses};
-pub use clients::Notice;
 pub use config::FrontConfig;
-pub use connection::{HttpVersion, SocketAction};
+pub use connections::call_response::{CallResponse, CallResponses};
+pub use connections::clients::Notice;
+pub use connections::connection::{HttpVersion, SocketAction};
 pub use counts::FrontCounts;
 pub use front_connection::FrontConnection;
 pub use ids::ConnectionId;
-pub use prefix_counts::{CallCounts, PrefixCounts};
+pub use requests::prefix_counts::{CallCounts, PrefixCounts};
 
 /// Serves client connections; see the module.
 pub struct Front {

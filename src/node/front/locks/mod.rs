@@ -6,16 +6,16 @@ pub mod key_ages;
 pub mod registry;
 pub mod workflow;
 
-use super::admission::Admission;
-use super::clients::{Client, Clients};
+use super::connections::clients::{Client, Clients};
+use super::connections::respond;
 use super::ids::{LockWorkflowId, WatchOwner};
-use super::operation::{Operation, StoreCall};
-use super::pending::{HeldRead, Pending, Waiter, encode_body};
 use super::read_revisions::ReadRevisions;
-use super::respond;
+use super::requests::admission::Admission;
+use super::requests::operation::{Operation, StoreCall};
+use super::requests::pending::{HeldRead, Pending, Waiter, encode_body};
+use super::requests::writes::Writes;
 use super::turn::TurnContext;
 use super::watches::FrontWatches;
-use super::writes::Writes;
 use crate::api::{self, Header, OwnedKeyValue, RangeResponse, Request, Response, WatchCreate};
 use crate::apply::{self, Failure, validate};
 use crate::etcd::election::{

@@ -6,15 +6,15 @@
 
 use super::budget::Budgets;
 use super::client_table::ClientTable;
-use super::config::FrontConfig;
 use super::connection::{Connection, Phase};
-use super::ids::ConnectionId;
-use super::prefix_counts::PrefixCounter;
 use super::respond;
 use crate::api;
 use crate::apply::Failure;
 use crate::etcd::Status;
 use crate::limits;
+use crate::node::front::config::FrontConfig;
+use crate::node::front::ids::ConnectionId;
+use crate::node::front::requests::prefix_counts::PrefixCounter;
 use crate::wire::{self, Malformed, SniffedProtocol};
 use core::net::IpAddr;
 use quoin_storage::mvcc;

@@ -3,9 +3,9 @@
 
 use super::call_response::CallResponse;
 use super::client_table::ClientKey;
-use super::ids::LockWorkflowId;
-use super::response_streams::task::ConnectionStreams;
 use crate::limits;
+use crate::node::front::ids::LockWorkflowId;
+use crate::node::front::response_streams::task::ConnectionStreams;
 use crate::watch::StreamId;
 use std::collections::BTreeMap;
 
@@ -15,13 +15,13 @@ pub enum SocketAction {
     /// Keep it open.
     Open,
     /// The client uses HTTP: the runtime takes the first bytes from
-    /// [`FrontConnection::take_preamble`](super::FrontConnection::take_preamble), passes calls to
-    /// [`FrontConnection::call`](super::FrontConnection::call), and sends the messages of
-    /// [`FrontConnection::take_responses`](super::FrontConnection::take_responses).
+    /// [`FrontConnection::take_preamble`](crate::node::front::FrontConnection::take_preamble), passes calls to
+    /// [`FrontConnection::call`](crate::node::front::FrontConnection::call), and sends the messages of
+    /// [`FrontConnection::take_responses`](crate::node::front::FrontConnection::take_responses).
     Http(HttpVersion),
     /// Everything is sent: close the sending half, and discard what still arrives.
     CloseWrite,
-    /// Close the socket and call [`Front::disconnect`](super::Front::disconnect).
+    /// Close the socket and call [`Front::disconnect`](crate::node::front::Front::disconnect).
     Close,
 }
 

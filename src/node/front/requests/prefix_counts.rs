@@ -5,11 +5,11 @@
 //! calls for all others are counted together.
 #![forbid(unsafe_code)]
 
-use super::ids::ConnectionId;
 use super::operation::Operation;
 use crate::api::{Request, RequestOp, TxnRequest};
 use crate::apply;
 use crate::limits;
+use crate::node::front::ids::ConnectionId;
 use std::collections::BTreeMap;
 
 /// The calls of one kind for one prefix, since the front began to count.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallResponse {
     /// The stream of the call, as passed to
-    /// [`FrontConnection::call`](super::FrontConnection::call).
+    /// [`FrontConnection::call`](crate::node::front::FrontConnection::call).
     pub stream: u64,
     /// The end of the response's message in [`CallResponses::bytes`]; it begins at the end of the
     /// previous one.
@@ -21,7 +21,7 @@ pub struct CallResponse {
     /// The number of messages; more than one only after [`CallResponses::join_unasked`].
     pub count: usize,
     /// Whether the message is incomplete, or not the last one:
-    /// [`FrontConnection::continue_response`](super::FrontConnection::continue_response) produces
+    /// [`FrontConnection::continue_response`](crate::node::front::FrontConnection::continue_response) produces
     /// more.
     pub more: bool,
 }

@@ -6,11 +6,11 @@
 //! operator clears the alarm.
 #![forbid(unsafe_code)]
 
-use super::config::FrontConfig;
 use super::pending::Pending;
 use crate::api::{self, AlarmAction, AlarmKind, AlarmRequest, Request};
 use crate::apply::is_raised;
 use crate::limits;
+use crate::node::front::config::FrontConfig;
 use crate::propose::waiters::WaiterId;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::Reader;

@@ -3,15 +3,15 @@
 //! published root.
 #![forbid(unsafe_code)]
 
-use super::clients::{Client, Clients};
 use super::pending::{Pending, RequestInfo, Waiter};
-use super::respond;
-use super::response_streams::ResponseStreams;
-use super::response_streams::collected::{LeaseList, ResponseParts};
-use super::turn::TurnContext;
 use crate::api::{self, LeaseKeepAliveResponse, Request, Response};
 use crate::apply::{Failure, LeaseReader};
 use crate::limits;
+use crate::node::front::connections::clients::{Client, Clients};
+use crate::node::front::connections::respond;
+use crate::node::front::response_streams::ResponseStreams;
+use crate::node::front::response_streams::collected::{LeaseList, ResponseParts};
+use crate::node::front::turn::TurnContext;
 use crate::node::messages::{FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest};
 use crate::wire::{self, Kind};
 use quoin_storage::tree::Reader;

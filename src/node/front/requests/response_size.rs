@@ -2,14 +2,14 @@
 //! the response is reserved in advance.
 #![forbid(unsafe_code)]
 
-use super::clients::Client;
-use super::turn::TurnContext;
 use crate::api::{
     self, DeleteRangeRequest, KvSink, OwnedKeyValue, RangeRequest, Request, RequestOp, Response,
     TxnRequest,
 };
 use crate::apply::{self, Failure};
 use crate::limits;
+use crate::node::front::connections::clients::Client;
+use crate::node::front::turn::TurnContext;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::Snapshot;
 

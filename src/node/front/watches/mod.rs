@@ -1,12 +1,14 @@
 //! The watches of a front's connections: their requests, and their state as reported to the
-//! replica. `watch_writer` delivers the events.
+//! replica. [`writer`] delivers the events.
 #![forbid(unsafe_code)]
 
-use super::clients::Client;
+pub mod writer;
+
 use super::config::FrontConfig;
-use super::connection::{Connection, WatchStream};
+use super::connections::clients::Client;
+use super::connections::connection::{Connection, WatchStream};
+use super::connections::respond;
 use super::ids::WatchOwner;
-use super::respond;
 use super::turn::TurnContext;
 use crate::api::{self, WatchCreate, WatchRefusal, WatchRequest};
 use crate::limits;

@@ -18,12 +18,12 @@ pub mod range;
 pub mod snapshot;
 pub mod task;
 
-use super::budget::Budgets;
-use super::clients::{Client, Clients};
-use super::connection::Connection;
+use super::connections::budget::Budgets;
+use super::connections::clients::{Client, Clients};
+use super::connections::connection::Connection;
+use super::connections::respond;
 use super::ids::ConnectionId;
 use super::read_revisions::ReadRevisions;
-use super::respond;
 use super::turn::{SliceResult, TurnContext};
 use crate::api::{self, Header};
 use crate::apply::Failure;

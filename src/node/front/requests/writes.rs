@@ -1,15 +1,15 @@
 //! Checks writes as far as a member can do so alone, and proposes them.
 #![forbid(unsafe_code)]
 
-use super::clients::Client;
-use super::config::FrontConfig;
 use super::pending::{Pending, RequestInfo, Waiter};
 use super::quota::Quota;
 use super::response_size;
-use super::turn::TurnContext;
 use crate::api::{self, LeaseGrantRequest, Request};
 use crate::apply::{self, validate};
 use crate::limits;
+use crate::node::front::config::FrontConfig;
+use crate::node::front::connections::clients::Client;
+use crate::node::front::turn::TurnContext;
 use crate::rng::Rng;
 use crate::wire;
 

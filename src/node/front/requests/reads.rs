@@ -2,19 +2,19 @@
 //! once if the response is short.
 #![forbid(unsafe_code)]
 
-use super::budget::too_long;
-use super::clients::Client;
-use super::respond;
-use super::response_streams::ResponseStreams;
-use super::response_streams::collected::ResponseParts;
-use super::response_streams::native::{self, BufferedRange};
-use super::response_streams::range::StreamedRange;
-use super::response_streams::task::StreamTask;
-use super::turn::{SliceResult, TurnContext, entries_cost};
 use crate::api::{self, KvSink as _, RangeResponse, RangeSummary};
 use crate::apply::{self, Failure, RangeReader, StopReason, TxnReader};
 use crate::etcd::{self, range_chunks};
 use crate::limits;
+use crate::node::front::connections::budget::too_long;
+use crate::node::front::connections::clients::Client;
+use crate::node::front::connections::respond;
+use crate::node::front::response_streams::ResponseStreams;
+use crate::node::front::response_streams::collected::ResponseParts;
+use crate::node::front::response_streams::native::{self, BufferedRange};
+use crate::node::front::response_streams::range::StreamedRange;
+use crate::node::front::response_streams::task::StreamTask;
+use crate::node::front::turn::{SliceResult, TurnContext, entries_cost};
 use crate::wire::{RangeEncoder, RangeScratch};
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::Snapshot;

@@ -1,0 +1,8 @@
+//! The connections of a front: the state of each, the budgets that they share, and their output.
+
+pub mod budget;
+pub mod call_response;
+pub mod client_table;
+pub mod clients;
+pub mod connection;
+pub mod respond;
