@@ -1,7 +1,7 @@
 //! Accepts the inputs of the replica. The next turn does most of the work.
 
 use super::Replica;
-use super::reads::read_ready;
+use super::reads::barriers::read_ready;
 use crate::consensus::PeerError;
 use crate::node::fatal::Fatal;
 use crate::node::messages::{LogRetention, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput};

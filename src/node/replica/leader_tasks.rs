@@ -4,10 +4,10 @@
 use super::applier::Applier;
 use super::auto_compact::AutoCompactor;
 use super::config::ReplicaConfig;
-use super::expiry_check::{ExpiryCheck, SpaceCheck};
 use super::internal_commands::InternalCommands;
+use super::leases::expiry_check::{ExpiryCheck, SpaceCheck};
 use super::leases::{Leases, add_commands};
-use super::no_space_alarm::NoSpaceAlarm;
+use super::space::no_space_alarm::NoSpaceAlarm;
 use crate::api::{AlarmKind, CompactRequest, Request};
 use crate::apply::is_raised;
 use crate::consensus::RaftCore;

@@ -1,7 +1,7 @@
 //! Which member leads, whether this one can follow it, and the status that the fronts receive.
 
 use super::Replica;
-use super::start_barrier::StartBarrier;
+use super::reads::start_barrier::StartBarrier;
 use crate::api::Error;
 use crate::limits;
 use crate::node::messages::{FrontId, FrontInput, RaftStatus, ReplicaOutput};

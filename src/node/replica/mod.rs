@@ -7,8 +7,8 @@
 //! Each part owns its state:
 //!
 //! - [`Replica`]: Raft, read barriers, and the status that it sends to the fronts. The steps of a
-//!   turn are in this file, and its other methods in [`disks`], [`inputs`], [`leadership`],
-//!   [`lease_forwarding`] and [`reads`].
+//!   turn are in this file, and its other methods in [`inputs`], [`leadership`],
+//!   [`leases::forwarding`], [`reads::barriers`] and [`space::disks`].
 //! - [`Proposals`]: the fronts' writes until they are applied.
 //! - [`LeaderTasks`]: what only the leader does, such as expiring leases.
 //! - [`CorruptionCheck`]: the comparison of this member's data with that of the others.
@@ -22,28 +22,16 @@ mod applier;
 mod auto_compact;
 mod commit_notice;
 mod config;
-mod corruption_check;
+mod corruption;
 mod counts;
-mod data_range;
-mod disk_stall;
-mod disks;
-mod expiry_check;
-mod forwarding;
-mod in_flight;
 mod inputs;
 mod internal_commands;
 mod leader_tasks;
 mod leadership;
-mod lease_forwarding;
-mod lease_requests;
 mod leases;
-mod local_reads;
-mod no_space_alarm;
-mod pending_revocations;
-mod proposals;
 mod reads;
-mod space_estimator;
-mod start_barrier;
+mod space;
+mod writes;
 
 pub use self::applier::{PurgeCounts, TreeStateMachine};
 pub use self::auto_compact::AutoCompaction;
@@ -53,13 +41,13 @@ pub use self::counts::ReplicaCounts;
 use self::applier::Applier;
 use self::commit_notice::CommitNotice;
 use self::config::MS;
-use self::corruption_check::CorruptionCheck;
-use self::disk_stall::DiskStall;
+use self::corruption::check::CorruptionCheck;
 use self::leader_tasks::LeaderTasks;
-use self::local_reads::LocalReads;
-use self::pending_revocations::PendingRevocations;
-use self::proposals::Proposals;
-use self::start_barrier::StartBarrier;
+use self::leases::pending_revocations::PendingRevocations;
+use self::reads::local_reads::LocalReads;
+use self::reads::start_barrier::StartBarrier;
+use self::space::disk_stall::DiskStall;
+use self::writes::proposals::Proposals;
 use super::fatal::Fatal;
 use super::messages::{MembershipRequest, PeerBody, RaftStatus, ReplicaOutput};
 use crate::api::Error;

@@ -5,9 +5,9 @@
 //! that arrives twice does no harm: at worst the lease lives a little longer. If there is no leader
 //! for too long, the request is refused, so that the client goes on to another member.
 
-use super::config::ReplicaConfig;
 use crate::limits;
 use crate::node::messages::{FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest};
+use crate::node::replica::config::ReplicaConfig;
 use crate::propose::waiters::WaiterId;
 use std::collections::BTreeMap;
 

@@ -29,8 +29,8 @@ use crate::limits;
 use crate::node::fatal::Fatal;
 use crate::node::messages::FrontId;
 use crate::node::replica::applier::Applier;
-use crate::node::replica::in_flight::InFlightBatch;
-use crate::node::replica::space_estimator::{SpaceEstimator, has_large_changes};
+use crate::node::replica::space::estimator::{SpaceEstimator, has_large_changes};
+use crate::node::replica::writes::in_flight::InFlightBatch;
 use crate::propose::command::{Batch, Command};
 use bytes::Bytes;
 

@@ -19,8 +19,6 @@
 //! Data counts as right only if a majority of all members has it. Without a majority, the alarm
 //! names no member, because an operator would replace the data of the member that it names.
 
-use super::applier::Applier;
-use super::config::{MS, ReplicaConfig};
 use super::data_range::{DataRange, PartHash, hash_changes, hash_entries};
 use crate::api::AlarmKind;
 use crate::apply::{HistoryHash, is_raised};
@@ -29,6 +27,8 @@ use crate::limits::{self, MEMBERS_MAX};
 use crate::node::cluster_version::{HASHES, STATE_HASHES, cluster_version};
 use crate::node::fatal::Fatal;
 use crate::node::messages::{HashRequest, HashResponse, PeerBody, StateHashRequest};
+use crate::node::replica::applier::Applier;
+use crate::node::replica::config::{MS, ReplicaConfig};
 use crate::propose::MemberRun;
 use quoin_storage::mvcc::Revision;
 use std::collections::VecDeque;

@@ -6,12 +6,12 @@
 //! for it, as for the large deletes of clients (see `proposals::space`). Both use the extra space,
 //! but one after the other.
 
-use super::applier::Applier;
-use super::config::MS;
 use crate::api::GrantedLease;
 use crate::apply::{LargeChange, SpaceEstimate};
 use crate::limits;
 use crate::node::fatal::Fatal;
+use crate::node::replica::applier::Applier;
+use crate::node::replica::config::MS;
 
 const RETRY_NS: u64 = limits::EXPIRY_RETRY_MS * MS;
 

@@ -1,13 +1,13 @@
 //! Passes the lease requests of the fronts to the leader, and the responses back.
 
-use super::Replica;
 use crate::node::messages::{ForwardedLeaseResponses, LeaseRequests, PeerBody, ReplicaOutput};
+use crate::node::replica::Replica;
 
 impl Replica {
     /// Accepts the lease requests of a front. A sole voter answers them at once. Among several
     /// voters, another member may have become leader and may already renew or end the leases, so
     /// the answers wait until a quorum has confirmed the leader.
-    pub(super) fn accept_lease_requests(
+    pub(in crate::node::replica) fn accept_lease_requests(
         &mut self,
         requests: LeaseRequests,
         now_ns: u64,
@@ -25,7 +25,7 @@ impl Replica {
 
     /// Passes the lease requests of a front to the leader, which may be this member. Without a
     /// leader this has no effect; see [`Replica::check_leadership`].
-    pub(super) fn send_to_leader(
+    pub(in crate::node::replica) fn send_to_leader(
         &mut self,
         mut requests: LeaseRequests,
         now_ns: u64,
@@ -49,7 +49,11 @@ impl Replica {
     }
 
     /// Sends the responses to lease requests to this member's fronts and to other members.
-    pub(super) fn send_lease_responses(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+    pub(in crate::node::replica) fn send_lease_responses(
+        &mut self,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) {
         let applied = self.applier.meta().applied_index;
         let leases = &mut self.leader_tasks.leases;
         leases.send(applied, now_ns, out);

@@ -1,9 +1,9 @@
 //! Estimates how much space a batch needs for large changes, before the batch enters the log.
 
-use super::applier::Applier;
-use super::in_flight::InFlightBatch;
 use crate::apply::{SpaceEstimate, large_changes};
 use crate::node::fatal::Fatal;
+use crate::node::replica::applier::Applier;
+use crate::node::replica::writes::in_flight::InFlightBatch;
 use crate::propose::command::{Batch, BatchId, Command};
 
 /// Examines one batch after the other. A delete of millions of keys takes several turns.

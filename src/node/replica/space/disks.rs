@@ -1,14 +1,14 @@
 //! Whether the disks of this member are full or hang, and what the replica does about it.
 
-use super::Replica;
 use super::disk_stall::Progress;
 use crate::api::AlarmKind;
 use crate::apply::is_raised;
+use crate::node::replica::Replica;
 
 impl Replica {
     /// Records whether this member's disk is full, and decides from the state of all disks whether
     /// to raise the alarm *no space*.
-    pub(super) fn review_disk_space(&mut self) {
+    pub(in crate::node::replica) fn review_disk_space(&mut self) {
         self.raft.set_disk_full(self.is_disk_full());
         let is_raised = is_raised(self.applier.meta(), AlarmKind::NoSpace);
         (self.proposals.no_space_alarm).review(&self.raft, is_raised);
@@ -17,7 +17,7 @@ impl Replica {
     /// Records whether entries wait for this member's disk. If they, or writes that are not in the
     /// log yet, wait for a checkpoint, and the disk with the store hangs, a leader hands over its
     /// leadership. The log may be on another disk, which `RaftCore::tick` checks.
-    pub(super) fn review_disk_stall(&mut self, now_ns: u64) {
+    pub(in crate::node::replica) fn review_disk_stall(&mut self, now_ns: u64) {
         let (applied, machine) = (self.applier.meta().applied_index, &self.applier.machine);
         let has_entries = applied < self.raft.commit_index() || !self.raft.is_durable();
         let has_writes = self.proposals.need_checkpoint(&self.raft);
@@ -48,19 +48,19 @@ impl Replica {
     }
 
     /// Returns whether writes cannot be applied, or cannot enter the log, before a checkpoint ends.
-    pub(super) fn waits_for_checkpoint(&self) -> bool {
+    pub(in crate::node::replica) fn waits_for_checkpoint(&self) -> bool {
         self.applier.must_wait() || self.proposals.need_checkpoint(&self.raft)
     }
 
     /// Returns whether the log or the tree has no space for more data.
-    pub(super) fn is_disk_full(&self) -> bool {
+    pub(in crate::node::replica) fn is_disk_full(&self) -> bool {
         self.log_full || self.applier.is_full()
     }
 
     /// Returns whether this member leads and has no space for writes that add data. A follower
     /// forwards such writes although its disk is full: it has to store all writes of its leader
     /// anyway.
-    pub(super) fn lacks_space(&self) -> bool {
+    pub(in crate::node::replica) fn lacks_space(&self) -> bool {
         self.led_term().is_some() && self.is_disk_full()
     }
 }

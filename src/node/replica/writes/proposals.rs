@@ -18,17 +18,17 @@
 
 mod space;
 
-use super::applier::Applier;
-use super::config::ReplicaConfig;
 use super::forwarding::{self, ForwardedBatches};
 use super::in_flight::{InFlightBatch, InFlightBatches, ProposedBatch};
-use super::no_space_alarm::NoSpaceAlarm;
-use super::space_estimator::SpaceEstimator;
 use crate::api::Error;
 use crate::consensus::{ProposeError, RaftCore};
 use crate::limits;
 use crate::node::fatal::Fatal;
 use crate::node::messages::{ForwardedWrites, FrontId, PeerBody, RefusedWrites};
+use crate::node::replica::applier::Applier;
+use crate::node::replica::config::ReplicaConfig;
+use crate::node::replica::space::estimator::SpaceEstimator;
+use crate::node::replica::space::no_space_alarm::NoSpaceAlarm;
 use crate::propose::MemberRun;
 use crate::propose::command::{Batch, BatchId, Command, EncodedBatch};
 use crate::propose::waiters::WaiterId;

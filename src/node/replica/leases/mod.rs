@@ -1,9 +1,14 @@
 //! Leases on the leader: their deadlines, the fronts' lease requests, and the leader's own
 //! proposals. Followers forward the requests of their fronts to the leader.
 
+pub mod expiry_check;
+pub mod forwarding;
+pub mod pending_revocations;
+pub mod requests;
+
+use self::requests::UnansweredRequests;
 use super::applier::TreeStateMachine;
 use super::internal_commands::InternalCommands;
-use super::lease_requests::UnansweredRequests;
 use crate::api::{GrantedLease, LeaseCheckpointRequest, LeaseExpireRequest, Request};
 use crate::apply::{Failure, LeaseChange};
 use crate::lease::{LeaseProposals, Lessor};

@@ -1,12 +1,16 @@
 //! Serves the read barriers: those of the fronts, and those of the replica itself.
 
-use super::Replica;
-use super::leases::LEASE_BARRIER;
 use super::start_barrier::{START_BARRIER, StartBarrier};
 use crate::node::messages::{FrontId, FrontInput, ReplicaOutput};
+use crate::node::replica::Replica;
+use crate::node::replica::leases::LEASE_BARRIER;
 
 impl Replica {
-    pub(super) fn serve_reads(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+    pub(in crate::node::replica) fn serve_reads(
+        &mut self,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) {
         (self.leader_tasks.leases).request_barrier(&mut self.reads);
         // A new leader confirms no reads before an entry of its own term is committed, and no
         // member can serve reads before it has applied that entry. So requests wait until then.
@@ -40,7 +44,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn fail_reads(&mut self, out: &mut Vec<ReplicaOutput>) {
+    pub(in crate::node::replica) fn fail_reads(&mut self, out: &mut Vec<ReplicaOutput>) {
         let start = &mut self.start_barrier;
         self.reads.fail_all(|(front, token)| match front {
             LEASE_BARRIER => {}
@@ -78,6 +82,6 @@ impl Replica {
     }
 }
 
-pub(super) fn read_ready(front: FrontId, token: u64, ok: bool) -> ReplicaOutput {
+pub(in crate::node::replica) fn read_ready(front: FrontId, token: u64, ok: bool) -> ReplicaOutput {
     ReplicaOutput::Front(front, FrontInput::ReadReady { token, ok })
 }

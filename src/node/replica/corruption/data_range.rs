@@ -1,9 +1,9 @@
 //! The ranges of data that members compare part by part.
 
-use super::applier::Applier;
 use crate::apply::HistoryHash;
 use crate::node::fatal::Fatal;
 use crate::node::history::hash_change;
+use crate::node::replica::applier::Applier;
 use crate::node::state_hash::hash_state;
 use quoin_storage::mvcc::{Revision, View};
 

@@ -1,0 +1,5 @@
+//! The writes of the fronts, from their arrival at the replica until they are applied.
+
+pub mod forwarding;
+pub mod in_flight;
+pub mod proposals;
