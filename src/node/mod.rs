@@ -14,13 +14,7 @@ pub mod replica;
 
 pub mod log_driver;
 
-pub mod peer_frame;
-
-pub mod cluster_version;
-
-mod hash_frame;
-
-mod lease_frame;
+pub mod peer;
 
 mod history;
 

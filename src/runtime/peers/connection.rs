@@ -2,9 +2,9 @@
 
 use super::directories::Directories;
 use crate::limits;
-use crate::node::cluster_version::{SUPPORTED, cluster_version};
 use crate::node::messages::ClusterId;
-use crate::node::peer_frame::{Frame, FrameError, HEADER_BYTES, Header, Hello};
+use crate::node::peer::cluster_version::{SUPPORTED, cluster_version};
+use crate::node::peer::frame::{Frame, FrameError, HEADER_BYTES, Header, Hello};
 use crate::runtime::network::listen;
 use quoin_storage::tree::TreeHandle;
 use socket2::SockRef;

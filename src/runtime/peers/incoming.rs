@@ -6,7 +6,7 @@ use super::connection::{
 };
 use crate::limits;
 use crate::node::messages::{PeerBody, PeerMessage, ReplicaInput};
-use crate::node::peer_frame::Frame;
+use crate::node::peer::frame::Frame;
 use crate::runtime::observability::metrics::PeerMetrics;
 use crate::runtime::os;
 use crate::runtime::threads::messages::WorkerInput;

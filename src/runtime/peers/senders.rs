@@ -127,7 +127,7 @@ pub fn is_open(stream: &TcpStream) -> bool {
 mod tests {
     use super::*;
     use crate::node::messages::{ClusterId, ForwardedWrites};
-    use crate::node::peer_frame::{Frame, Hello};
+    use crate::node::peer::frame::{Frame, Hello};
     use crate::propose::MemberRun;
     use crate::propose::command::BatchId;
     use crate::runtime::peers::connection::{read_frame, read_hello};

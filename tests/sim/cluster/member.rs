@@ -8,10 +8,10 @@ use crate::values::value;
 use quoin::api::{PublishMemberRequest, PutRequest, Request};
 use quoin::apply::member_record;
 use quoin::limits::APPLY_STEPS_PER_TURN;
-use quoin::node::cluster_version::{HASHES, STATE_HASHES, SUPPORTED};
 use quoin::node::messages::{
     FrontId, FrontInput, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput,
 };
+use quoin::node::peer::cluster_version::{HASHES, STATE_HASHES, SUPPORTED};
 use quoin::node::replica::{CheckpointConfig, Replica};
 use quoin::propose::MemberRun;
 use quoin::propose::command::BatchBuilder;

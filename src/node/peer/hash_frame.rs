@@ -1,7 +1,7 @@
-//! Requests for hashes and their answers as bytes; see [`peer_frame`](super::peer_frame).
+//! Requests for hashes and their answers as bytes; see [`frame`](super::frame).
 //! `docs/PEERS.md` describes them.
 
-use super::messages::{HashRequest, HashResponse, PeerBody, StateHashRequest};
+use crate::node::messages::{HashRequest, HashResponse, PeerBody, StateHashRequest};
 use crate::propose::MemberRun;
 use quoin_storage::mvcc::Revision;
 

@@ -1,7 +1,7 @@
-//! Forwarded lease requests and their responses as bytes; see [`peer_frame`](super::peer_frame).
+//! Forwarded lease requests and their responses as bytes; see [`frame`](super::frame).
 //! `docs/PEERS.md` describes them.
 
-use super::messages::{
+use crate::node::messages::{
     ForwardedLeaseResponses, FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest, PeerBody,
 };
 use crate::propose::MemberRun;
