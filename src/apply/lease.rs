@@ -62,7 +62,16 @@ pub(super) fn append_changes(request: &Request<'_>, index: u64, changes: &mut Ve
                 leases.map(|&(lease, remaining)| LeaseChange::Checkpointed { lease, remaining }),
             );
         }
-        _ => {}
+        Request::Range(_)
+        | Request::Put(_)
+        | Request::DeleteRange(_)
+        | Request::Txn(_)
+        | Request::Compact(_)
+        | Request::LeaseKeepAlive(_)
+        | Request::LeaseTimeToLive(_)
+        | Request::Leases
+        | Request::Alarm(_)
+        | Request::PublishMember(_) => {}
     }
 }
 

@@ -29,7 +29,19 @@ pub fn large_changes<'r>(request: &Request<'r>) -> Vec<LargeChange<'r>> {
         }
         Request::LeaseRevoke(revoke) => found.push(LargeChange::RevokeLease(revoke.id)),
         Request::Txn(txn) => large_changes_of_txn(txn, &mut found),
-        _ => {}
+        // The leader checks the space for an expiry before it proposes one.
+        Request::LeaseExpire(_) => {}
+        Request::Range(_)
+        | Request::Put(_)
+        | Request::DeleteRange(_)
+        | Request::Compact(_)
+        | Request::LeaseGrant(_)
+        | Request::LeaseKeepAlive(_)
+        | Request::LeaseTimeToLive(_)
+        | Request::Leases
+        | Request::LeaseCheckpoint(_)
+        | Request::Alarm(_)
+        | Request::PublishMember(_) => {}
     }
     found
 }

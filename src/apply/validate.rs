@@ -72,7 +72,16 @@ fn check(request: &Request<'_>, txn_ops: usize) -> Result<(), Error> {
         Request::Put(put) => check_put(put),
         Request::DeleteRange(delete) => check_key(delete.key),
         Request::Txn(txn) => check_txn(txn, txn_ops),
-        _ => Ok(()),
+        Request::Compact(_)
+        | Request::LeaseGrant(_)
+        | Request::LeaseRevoke(_)
+        | Request::LeaseKeepAlive(_)
+        | Request::LeaseTimeToLive(_)
+        | Request::Leases
+        | Request::LeaseExpire(_)
+        | Request::LeaseCheckpoint(_)
+        | Request::Alarm(_)
+        | Request::PublishMember(_) => Ok(()),
     }
 }
 
@@ -226,7 +235,17 @@ fn written_bytes(request: &Request<'_>) -> usize {
         Request::Put(put) => put.key.len() + put.value.len(),
         Request::DeleteRange(delete) => delete.key.len() + delete.range_end.len(),
         Request::Txn(txn) => txn_bytes(txn),
-        _ => 0,
+        Request::Range(_)
+        | Request::Compact(_)
+        | Request::LeaseGrant(_)
+        | Request::LeaseRevoke(_)
+        | Request::LeaseKeepAlive(_)
+        | Request::LeaseTimeToLive(_)
+        | Request::Leases
+        | Request::LeaseExpire(_)
+        | Request::LeaseCheckpoint(_)
+        | Request::Alarm(_)
+        | Request::PublishMember(_) => 0,
     }
 }
 
@@ -253,7 +272,19 @@ pub fn adds_data(request: &Request<'_>) -> bool {
     match request {
         Request::Put(_) | Request::LeaseGrant(_) => true,
         Request::Txn(txn) => txn_adds_data(txn),
-        _ => false,
+        // These store nothing, free space, or store a few bytes without which a full store could
+        // not keep working.
+        Request::Range(_)
+        | Request::DeleteRange(_)
+        | Request::Compact(_)
+        | Request::LeaseRevoke(_)
+        | Request::LeaseKeepAlive(_)
+        | Request::LeaseTimeToLive(_)
+        | Request::Leases
+        | Request::LeaseExpire(_)
+        | Request::LeaseCheckpoint(_)
+        | Request::Alarm(_)
+        | Request::PublishMember(_) => false,
     }
 }
 

@@ -226,7 +226,17 @@ impl Router {
             Request::LeaseKeepAlive(_) | Request::LeaseTimeToLive(_) | Request::Leases => {
                 self.leases.queue(client, pending, (info, request))
             }
-            _ => (self.writes).propose(client, pending, (info, request), turn),
+            Request::Put(_)
+            | Request::DeleteRange(_)
+            | Request::Txn(_)
+            | Request::Compact(_)
+            | Request::LeaseRevoke(_)
+            | Request::LeaseExpire(_)
+            | Request::LeaseCheckpoint(_)
+            | Request::Alarm(_)
+            | Request::PublishMember(_) => {
+                (self.writes).propose(client, pending, (info, request), turn)
+            }
         }
     }
 

@@ -71,7 +71,17 @@ fn requested_pairs(request: &Request<'_>) -> (usize, usize) {
         Request::Put(put) => (usize::from(put.prev_kv), 0),
         Request::DeleteRange(delete) => pairs_of_delete(delete),
         Request::Txn(txn) => pairs_of_txn(txn),
-        _ => (0, 0),
+        Request::Range(_)
+        | Request::Compact(_)
+        | Request::LeaseGrant(_)
+        | Request::LeaseRevoke(_)
+        | Request::LeaseKeepAlive(_)
+        | Request::LeaseTimeToLive(_)
+        | Request::Leases
+        | Request::LeaseExpire(_)
+        | Request::LeaseCheckpoint(_)
+        | Request::Alarm(_)
+        | Request::PublishMember(_) => (0, 0),
     }
 }
 
