@@ -57,7 +57,9 @@ pub fn execute<T: TreeWrite>(
         true => ReadLimit::replicated(),
         false => ReadLimit::unbounded(),
     };
+    let before = (meta.revision, meta.compacted);
     let done = run(tree, meta, (request, reads), &mut progress, steps);
+    check_revisions(request, before, meta);
     let revision = meta.revision;
     Ok(Some(match done {
         Ok(CommandStatus::Paused) => {
@@ -78,6 +80,28 @@ pub fn execute<T: TreeWrite>(
         }
         Err(failure) => return Err(failure),
     }))
+}
+
+/// Checks how a command has moved the store from its earlier revision and compacted revision.
+#[inline]
+fn check_revisions(request: &Request<'_>, (revision, compacted): (i64, i64), meta: &Meta) {
+    let most = match request {
+        // Each lease ends in a revision of its own.
+        Request::LeaseExpire(expire) => expire.leases.len() as i64,
+        _ => 1,
+    };
+    assert!(
+        (0..=most).contains(&(meta.revision - revision)),
+        "a {} has moved the revision from {revision} to {}",
+        request.name(),
+        meta.revision
+    );
+    assert!(
+        (compacted..=meta.revision).contains(&meta.compacted),
+        "a {} has moved the compacted revision from {compacted} to {}",
+        request.name(),
+        meta.compacted
+    );
 }
 
 /// Runs or continues a command. This is the table of all commands; those that change keys are

@@ -224,6 +224,15 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             let mut open = open.unwrap_or_else(|| OpenTxn::new(self.meta.clone()));
             // After an error, the transaction and its results are dropped.
             if self.try_batch(batch, &mut open, budget, &mut steps)? {
+                assert_eq!(open.commands, 0, "a part of an entry was published");
+                assert!(
+                    open.unfinished.is_none(),
+                    "a part of a command was published"
+                );
+                assert!(
+                    open.meta.applied_index > self.meta.applied_index,
+                    "nothing was applied"
+                );
                 self.meta = open.meta;
                 outcomes.append(&mut open.outcomes);
                 self.purging.append(&mut open.purging);
@@ -265,6 +274,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         let (meta, done) = (&mut open.meta, &mut open.commands);
         for entry in entries {
             assert_eq!(entry.index, meta.applied_index + 1, "the log has a gap");
+            assert!(entry.term >= meta.applied_term, "the terms of the log fall");
             while let Some(command) = entry.commands.get(*done) {
                 if done.is_multiple_of(WARM_KEYS) {
                     prefetch(&txn, &entry.commands[*done..]);
@@ -388,6 +398,13 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         }
         let before = self.meta.clone();
         let purged = self.purge(events);
+        // Each member purges at its own pace, so a purge must leave the replicated position alone.
+        let position = |meta: &Meta| (meta.applied_index, meta.revision, meta.compacted);
+        assert_eq!(
+            position(&self.meta),
+            position(&before),
+            "a purge has moved the store"
+        );
         if purged.is_err() {
             self.meta = before;
             self.purger = Purger::open(&self.store.begin())?;

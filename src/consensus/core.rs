@@ -55,6 +55,8 @@ pub struct RaftCore {
     /// The term and role for which the election timeout was last chosen.
     timeout_set_for: (u64, StateRole),
     pending: VecDeque<PendingReady>,
+    /// The newest entry that the caller has received as committed, or had applied at the start.
+    delivered: EntryId,
     next_append: u64,
     /// The newest append that changes the term or the vote, and the newest durable append.
     vote_append: u64,
@@ -114,13 +116,13 @@ impl RaftCore {
             }
         }
         let membership = start.membership.clone();
-        let applied = start.applied.index;
+        let applied = start.applied;
         let written_vote = (start.log.hard_state.term, start.log.hard_state.vote);
         let tail = restored_tail(start, &config);
         // The raft crate's own log messages are discarded: they are useful only to its developers,
         // and the callers of this module log what matters.
         let silent = slog::Logger::root(slog::Discard, slog::o!());
-        let node = RawNode::new(&config.raft(applied), tail, &silent)
+        let node = RawNode::new(&config.raft(applied.index), tail, &silent)
             .map_err(|error| StartError::Raft(error.to_string()))?;
         let mut core = RaftCore {
             membership,
@@ -129,6 +131,7 @@ impl RaftCore {
             config,
             node,
             pending: VecDeque::new(),
+            delivered: applied,
             next_append: 1,
             vote_append: 0,
             durable_append: 0,
@@ -312,6 +315,11 @@ impl RaftCore {
 
     /// Records that the state machine has applied everything up to `index`.
     pub fn applied(&mut self, index: u64) {
+        let delivered = self.delivered.index;
+        assert!(
+            index <= delivered,
+            "entry {index} was applied, but only {delivered} is committed"
+        );
         self.node.advance_apply_to(index);
         let (entries, bytes) = if self.is_sole_voter() {
             (0, 0)

@@ -15,8 +15,8 @@ use std::collections::VecDeque;
 
 /// The in-memory end of the log.
 ///
-/// Invariant: `entries` is contiguous and starts at `base.index + 1`; `bytes` is the sum of the
-/// approximate sizes of its entries.
+/// Invariant: `entries` is contiguous and starts at `base.index + 1`, and its terms never fall;
+/// `bytes` is the sum of the approximate sizes of its entries.
 #[derive(Debug)]
 pub struct LogTail {
     /// The entry before the oldest one in memory.
@@ -76,8 +76,8 @@ impl LogTail {
     /// Appends entries; the first one may replace a suffix.
     ///
     /// # Panics
-    /// If this would leave a gap, or replace entries that were dropped. The raft crate never does
-    /// that.
+    /// If this would leave a gap, let the terms fall, or replace entries that were dropped. The
+    /// raft crate never does that.
     pub(super) fn append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first() else {
             return;
@@ -93,8 +93,17 @@ impl LogTail {
         for replaced in self.entries.drain(keep..) {
             self.bytes -= entry_approximate_size(&replaced);
         }
-        self.bytes += entries.iter().map(entry_approximate_size).sum::<usize>();
-        self.entries.extend(entries);
+        for entry in entries {
+            let (index, term) = (entry.index, entry.term);
+            assert_eq!(index, self.last() + 1, "the entries have a gap");
+            let before = self.entries.back().map_or(self.base.term, |last| last.term);
+            assert!(
+                term >= before,
+                "entry {index} has term {term} after term {before}"
+            );
+            self.bytes += entry_approximate_size(&entry);
+            self.entries.push_back(entry);
+        }
     }
 
     /// Drops the oldest entries while the limits are exceeded, but none after `applied`.
@@ -109,6 +118,11 @@ impl LogTail {
             (self.base.index, self.base.term) = (dropped.index, dropped.term);
             self.older.dropped(self.base);
         }
+        assert!(
+            !self.entries.is_empty() || self.bytes == 0,
+            "{} bytes without an entry",
+            self.bytes
+        );
     }
 
     fn at(&self, index: u64) -> Option<&Entry> {
@@ -268,6 +282,12 @@ mod tests {
         tail.shrink(9, 0, 0);
         assert_eq!(tail.first_index().unwrap(), 9);
         assert_eq!(tail.term(8).unwrap(), 2);
+    }
+
+    #[test]
+    #[should_panic(expected = "entry 8 has term 1 after term 2")]
+    fn a_falling_term_is_a_broken_invariant() {
+        tail(5, 9).append(vec![entry(8, 1, 0)]);
     }
 
     #[test]

@@ -2,7 +2,8 @@
 
 use super::{PendingReady, RaftCore};
 use crate::consensus::{
-    AppendRequest, Committed, CommittedData, LogEntry, RaftMessage, RaftOutput, ReadConfirmed,
+    AppendRequest, Committed, CommittedData, EntryId, LogEntry, RaftMessage, RaftOutput,
+    ReadConfirmed,
 };
 use crate::limits;
 use crate::propose::reads::ReadContext;
@@ -21,8 +22,9 @@ impl RaftCore {
     }
 
     fn handle_ready(&mut self, mut ready: Ready, out: &mut RaftOutput) {
-        out.committed
-            .extend(ready.take_committed_entries().into_iter().map(committed));
+        for entry in ready.take_committed_entries() {
+            out.committed.push_back(self.deliver(entry));
+        }
         for state in ready.take_read_states() {
             if let Some(context) = ReadContext::decode(&state.request_ctx) {
                 out.reads.push(ReadConfirmed {
@@ -38,6 +40,7 @@ impl RaftCore {
         );
 
         let entries = ready.take_entries();
+        self.check_append(&entries);
         self.hard_state_due |= ready.hs().is_some();
         let append = (ready.must_sync() || !entries.is_empty()).then(|| {
             let number = self.next_append;
@@ -75,6 +78,50 @@ impl RaftCore {
         // already durable.
         if append.is_none() && self.pending.len() == 1 {
             self.persisted(self.next_append - 1, out);
+        }
+    }
+
+    /// Converts the next committed entry for the caller, who receives each entry once, in order,
+    /// and only when it is durable here.
+    fn deliver(&mut self, entry: Entry) -> Committed {
+        let (index, term) = (entry.index, entry.term);
+        let before = std::mem::replace(&mut self.delivered, EntryId { index, term });
+        assert_eq!(index, before.index + 1, "the committed entries have a gap");
+        assert!(
+            term >= before.term,
+            "entry {index} has term {term} after {before:?}"
+        );
+        let log = &self.node.raft.raft_log;
+        assert!(index <= log.committed, "entry {index} is not committed");
+        assert!(index <= log.persisted, "entry {index} is not durable");
+        committed(entry)
+    }
+
+    /// Checks that writing these entries, with the current term and vote, takes back nothing that
+    /// other members rely on.
+    fn check_append(&self, entries: &[Entry]) {
+        let (term, vote) = (self.node.raft.term, self.node.raft.vote);
+        let (written_term, written_vote) = self.written_vote;
+        assert!(
+            term >= written_term,
+            "the term falls from {written_term} to {term}"
+        );
+        assert!(
+            term > written_term || written_vote == 0 || vote == written_vote,
+            "a second vote in term {term}: for {vote} after {written_vote}"
+        );
+        if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
+            let delivered = self.delivered.index;
+            assert!(
+                first.index > delivered,
+                "entry {} replaces a committed one",
+                first.index
+            );
+            assert!(
+                last.term <= term,
+                "an entry of term {} in term {term}",
+                last.term
+            );
         }
     }
 

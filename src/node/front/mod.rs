@@ -223,6 +223,8 @@ impl Front {
         }
         self.next_scan_ns = now_ns + limits::DEADLINE_SCAN_MS * 1_000_000;
         clients.shared.shrink_pool();
+        let (requests, lock_workflows) = (router.pending.len(), router.locks.workflows.len());
+        (clients.shared.budgets).check_returned(clients.len(), requests, lock_workflows);
         router.locks.tick(now_ns);
         router.member.publish(&mut router.pending, reader);
         (router.leader_transfers).notify(clients, router.member.raft.leader);

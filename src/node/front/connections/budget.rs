@@ -34,6 +34,30 @@ pub struct Budgets {
 }
 
 impl Budgets {
+    /// Checks that a budget is unused if nothing is left that could use it. What a leak takes, all
+    /// later clients would lack.
+    pub fn check_returned(&self, connections: usize, requests: usize, lock_workflows: usize) {
+        if requests == 0 {
+            let used = [self.request_bytes, self.reserved_bytes];
+            assert_eq!(used, [0; 2], "no request waits: {self:?}");
+        }
+        if connections == 0 {
+            let used = [
+                self.output_bytes,
+                self.buffered_bytes,
+                self.input_bytes,
+                self.calls,
+            ];
+            // Clients decide in which state their connections end. If one finds a state that leaks,
+            // that must not let it stop a server in production.
+            debug_assert_eq!(used, [0; 4], "there is no connection: {self:?}");
+            debug_assert!(
+                lock_workflows > 0 || self.long_call_bytes == 0,
+                "there is no call: {self:?}"
+            );
+        }
+    }
+
     /// Returns the bytes of unread responses, including those that are still being built.
     fn used_output_bytes(&self) -> usize {
         self.output_bytes + self.buffered_bytes

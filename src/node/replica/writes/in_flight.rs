@@ -109,7 +109,7 @@ impl InFlightBatches {
     /// Removes and returns the batches that wait to be proposed, so that they can be checked again.
     pub fn take_queued(&mut self) -> Vec<InFlightBatch> {
         let queued = std::mem::take(&mut self.queued);
-        queued.iter().for_each(|batch| self.forget(batch));
+        self.forget(&queued);
         queued
     }
 
@@ -165,7 +165,7 @@ impl InFlightBatches {
     pub fn take_proposed(&mut self, id: BatchId) -> Option<InFlightBatch> {
         let at = self.position(id)?;
         let proposed = self.proposed.remove(at)?;
-        self.forget(&proposed.batch);
+        self.forget([&proposed.batch]);
         Some(proposed.batch)
     }
 
@@ -178,7 +178,7 @@ impl InFlightBatches {
             return None;
         }
         let oldest = self.proposed.pop_front()?;
-        self.forget(&oldest.batch);
+        self.forget([&oldest.batch]);
         Some(InFlightBatch {
             first_proposed_ns: Some(oldest.since_ns),
             ..oldest.batch
@@ -191,9 +191,15 @@ impl InFlightBatches {
             .position(|proposed| proposed.batch.id == id)
     }
 
-    fn forget(&mut self, batch: &InFlightBatch) {
-        self.bytes -= batch.bytes.len();
-        self.commands -= batch.count as usize;
+    /// Subtracts batches that were removed from the totals.
+    fn forget<'b>(&mut self, batches: impl IntoIterator<Item = &'b InFlightBatch>) {
+        for batch in batches {
+            self.bytes -= batch.bytes.len();
+            self.commands -= batch.count as usize;
+        }
+        if self.is_empty() {
+            assert_eq!((self.bytes, self.commands), (0, 0), "no batch is in flight");
+        }
     }
 }
 
