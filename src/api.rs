@@ -5,6 +5,7 @@
 //! transaction; an empty store is at revision 1.
 
 mod alarm;
+mod deprecated;
 mod error;
 mod kv;
 mod lease;

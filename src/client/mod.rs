@@ -49,6 +49,7 @@
 
 mod asynchronous;
 mod blocking;
+mod deprecated;
 mod error;
 mod options;
 pub mod raw;
@@ -57,6 +58,8 @@ mod shared;
 
 pub use asynchronous::{Client, LeaseKeeper, WatchStream};
 pub use blocking::{BlockingClient, BlockingLeaseKeeper, BlockingWatchStream, PendingRequest};
+#[doc(hidden)]
+pub use deprecated::*;
 pub use error::{ClientError, Unreachable};
 pub use options::ClientOptions;
 pub use shared::{ClientResponse, LeaseLost, RangePages, WatchEnd, WatchId, WatchMessage};

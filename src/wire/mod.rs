@@ -11,6 +11,7 @@
 
 mod alarm;
 mod archive;
+mod deprecated;
 mod frame;
 pub mod fuzz;
 mod header;
@@ -30,6 +31,8 @@ mod view;
 mod watch;
 mod writer;
 
+#[doc(hidden)]
+pub use deprecated::*;
 pub use frame::{Decoded, Frame, FrameDecoder, peek_requests};
 pub use kind::Kind;
 pub use layout::{
