@@ -1,40 +1,56 @@
 //! quoin: a strongly consistent, replicated key-value store.
 //!
-//! docs/ARCHITECTURE.md follows a request through the modules, and says what each of them is for.
+//! The client library consists of `client`, [`api`] and [`wire`]. A program that uses them keeps
+//! working with later releases; docs/upgrades.md has the details.
+//!
+//! The hidden modules are the server's own. They are public only for quoin's programs and tests, and
+//! may change in any release. docs/ARCHITECTURE.md follows a request through them.
 
 pub mod wire;
 
 pub mod api;
 
-#[cfg(feature = "formats")]
-pub mod etcd;
-
 #[cfg(feature = "client")]
 pub mod client;
 
+// The lint `missing_docs` skips hidden modules, so these are visible to clippy.
+
+#[cfg(feature = "formats")]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod etcd;
+
 #[cfg(feature = "data")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod limits;
 
 #[cfg(feature = "server")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod rng;
 
 #[cfg(feature = "formats")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod propose;
 
 #[cfg(feature = "server")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod consensus;
 
 #[cfg(feature = "data")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod apply;
 
 #[cfg(feature = "server")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod lease;
 
 #[cfg(feature = "server")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod watch;
 
 #[cfg(feature = "server")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod node;
 
 #[cfg(feature = "data")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod runtime;
