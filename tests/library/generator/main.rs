@@ -1,0 +1,63 @@
+//! Writes the checks of one release of the client library; `tests/library/record` runs it.
+//!
+//!     library-checks RUSTDOC_JSON FOLDER
+//!
+//! Each check is one line of Rust that compiles only while an item is as the release had it. The
+//! checks that `FOLDER/exceptions.txt` names are left out.
+
+mod checks;
+mod functions;
+mod surface;
+mod syntax;
+
+use std::error::Error;
+use std::fs;
+use std::path::Path;
+
+use checks::Checks;
+use surface::{MODULES, Surface};
+
+const HEADER: &str = "Written by tests/library/record; do not edit.";
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [json, folder] = &arguments[..] else {
+        return Err("usage: library-checks RUSTDOC_JSON FOLDER".into());
+    };
+    let folder = Path::new(folder);
+    let surface = Surface::new(serde_json::from_slice(&fs::read(json)?)?);
+    let exceptions = fs::read_to_string(folder.join("exceptions.txt")).unwrap_or_default();
+    let mut checks = Checks::new(&surface, &exceptions);
+    for module in MODULES {
+        let lines = checks.of_module(module).join("\n");
+        let text = format!(
+            "//! Uses every public item of `quoin::{module}`. {HEADER}\n\n\
+             use crate::exactly::*;\n\n{lines}\n"
+        );
+        fs::write(folder.join(format!("{module}.rs")), text)?;
+    }
+    if let Some(unused) = checks.unused_exception() {
+        return Err(format!("exceptions.txt names no check; remove its line '{unused}'").into());
+    }
+    fs::write(folder.join("types.txt"), surface.types().join("\n") + "\n")?;
+    fs::write(folder.join("mod.rs"), release_module(folder)?)?;
+    Ok(())
+}
+
+/// Returns the text of the module that declares the checks and runs the release's examples.
+fn release_module(folder: &Path) -> Result<String, Box<dyn Error>> {
+    let mut examples = Vec::new();
+    for entry in fs::read_dir(folder.join("recipes"))? {
+        let name = entry?.file_name().to_string_lossy().replace(".rs", "");
+        if name != "main" {
+            examples.push(name);
+        }
+    }
+    examples.sort();
+    let modules = MODULES.map(|module| format!("mod {module};\n")).concat();
+    let examples = examples.join(", ");
+    Ok(format!(
+        "//! The checks and the examples of one release. {HEADER}\n\n\
+         {modules}\nexamples!({examples});\n"
+    ))
+}
