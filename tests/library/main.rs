@@ -1,0 +1,29 @@
+//! Checks that programs written for a release of the client library keep working.
+//!
+//! Most of the check is that this program compiles: `releases/` uses every public item of each
+//! release with its full signature. An error there means that a change breaks programs. Undo the
+//! change and add a new item instead (docs/upgrades.md); the recorded files stay as they are.
+
+#[allow(
+    dead_code,
+    reason = "shared with the crash tests, which use more of it"
+)]
+#[path = "../support/server.rs"]
+mod server;
+
+mod aliases;
+mod exactly;
+#[macro_use]
+mod examples;
+mod exports;
+mod rules;
+
+#[allow(
+    unused,
+    deprecated,
+    irrefutable_let_patterns,
+    clippy::all,
+    reason = "recorded from the releases, and mostly never run"
+)]
+#[rustfmt::skip]
+mod releases;

@@ -1,0 +1,4 @@
+//! The releases whose programs must keep working. `tests/library/record COMMIT` adds one.
+
+mod commit_4e4b940;
+mod commit_7a8a845a;
