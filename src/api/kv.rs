@@ -286,7 +286,7 @@ pub trait KvSink {
     fn push(&mut self, kv: KeyValue<'_>);
 
     /// Returns whether the sink can accept no more pairs. The read then fails with
-    /// [`Error::ResponseTooLarge`].
+    /// [`super::Error::ResponseTooLarge`].
     fn is_full(&self) -> bool {
         #[allow(deprecated, reason = "sinks written for release 4e4b940 implement it")]
         self.full()

@@ -1,4 +1,4 @@
-//! Executes commands of the log. [`run`] lists all of them.
+//! Executes commands of the log. `run` lists all of them.
 
 use super::failure::Failure;
 use super::outcome::Outcome;
@@ -21,7 +21,7 @@ use quoin_storage::tree::TreeWrite;
 ///
 /// `budget` limits the pairs in responses, and may be shared with other commands. The size of this
 /// response is subtracted from it. The last part of the budget is kept for small responses. See
-/// [`ResponseLimit`] for a response that does not fit.
+/// `ResponseLimit` for a response that does not fit.
 ///
 /// `steps` is the number of keys that may still be deleted in this turn. Other work that can take
 /// long, such as copying a long value, counts as several keys. `unfinished` is the progress of a

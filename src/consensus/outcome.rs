@@ -24,7 +24,7 @@ pub enum CommittedData {
     Empty,
     /// A batch of commands.
     Batch(Bytes),
-    /// A change of the membership, to be passed to [`RaftCore::apply_change`].
+    /// A change of the membership, to be passed to [`super::RaftCore::apply_change`].
     Change(Bytes),
 }
 
@@ -48,7 +48,7 @@ pub enum ProposeError {
     ChangeRefused,
 }
 
-/// The outputs of [`RaftCore`]. It appends to these fields, and the caller empties them.
+/// The outputs of [`super::RaftCore`]. It appends to these fields, and the caller empties them.
 #[derive(Debug, Default)]
 pub struct RaftOutput {
     /// Writes to be made durable, in this order.

@@ -1,5 +1,5 @@
 //! Inspects HTTP/2 frames before the codec receives them: detects incomplete frames, counts the
-//! work that they cause, and replaces an `:authority` that the codec would refuse (see [`hpack`]).
+//! work that they cause, and replaces an `:authority` that the codec would refuse (see `hpack`).
 
 use super::hpack;
 

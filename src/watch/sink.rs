@@ -28,8 +28,8 @@ pub struct TooLarge;
 /// Receives the messages of a front's watches.
 pub trait WatchSink<O> {
     /// Returns how many bytes of keys and values may be sent to the owner now. 0 means that the
-    /// client does not keep up; its watches then pause until [`Watches::wake`]. A revision is not
-    /// split: unless the result is 0, a lagging watch may receive a revision that is larger.
+    /// client does not keep up; its watches then pause until [`super::Watches::wake`]. A revision
+    /// is not split: unless the result is 0, a lagging watch may receive a revision that is larger.
     fn budget(&mut self, owner: O) -> usize;
 
     /// Announces that the next calls of [`WatchSink::send_events`] are for other events than the

@@ -25,7 +25,7 @@ fn ops<'t, 'r>(txn: &'t TxnRequest<'r>) -> impl Iterator<Item = &'t RequestOp<'r
     txn.success.iter().chain(&txn.failure)
 }
 
-/// Returns whether a transaction may access more than single keys; see [`check_reads`].
+/// Returns whether a transaction may access more than single keys; see `check_reads`.
 pub fn has_intervals(txn: &TxnRequest<'_>) -> bool {
     let compares = txn
         .compare

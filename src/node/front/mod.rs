@@ -11,7 +11,7 @@
 //! stops reading from it until its responses have been sent (back-pressure). If a request exceeds
 //! the connection's share of the front's budgets ([`limits::SharedBudget`]), it is refused.
 //!
-//! The [`router`] decodes each request, admits it, and calls the part that serves it. Each part has
+//! The `router` decodes each request, admits it, and calls the part that serves it. Each part has
 //! a folder of its own and owns its state; the state of other parts is passed to its functions.
 #![forbid(unsafe_code)]
 

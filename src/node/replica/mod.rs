@@ -7,12 +7,12 @@
 //! Each part owns its state:
 //!
 //! - [`Replica`]: Raft, read barriers, and the status that it sends to the fronts. The steps of a
-//!   turn are in this file, and its other methods in [`inputs`], [`leadership`],
-//!   [`leases::forwarding`], [`reads::barriers`] and [`space::disks`].
-//! - [`Proposals`]: the fronts' writes until they are applied.
-//! - [`LeaderTasks`]: what only the leader does, such as expiring leases.
-//! - [`CorruptionCheck`]: the comparison of this member's data with that of the others.
-//! - [`Applier`]: the store, which it changes, purges and makes durable, and the responses.
+//!   turn are in this file, and its other methods in `inputs`, `leadership`,
+//!   `leases::forwarding`, `reads::barriers` and `space::disks`.
+//! - `Proposals`: the fronts' writes until they are applied.
+//! - `LeaderTasks`: what only the leader does, such as expiring leases.
+//! - `CorruptionCheck`: the comparison of this member's data with that of the others.
+//! - `Applier`: the store, which it changes, purges and makes durable, and the responses.
 //!
 //! Two rules follow from the order of the steps: only durable entries are applied, and a response
 //! leaves only after the transaction that contains its write is published.
