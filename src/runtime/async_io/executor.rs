@@ -159,22 +159,34 @@ mod tests {
     use std::sync::mpsc::{self, RecvTimeoutError};
     use std::time::Duration;
 
-    /// Starts an executor that is preempted again and again before it has run its first task, as on a
-    /// busy machine, and interrupts it until that task runs.
+    /// Starts executors that are preempted before they have run their first task, as on a busy
+    /// machine, and interrupts each until that task runs.
+    ///
+    /// The time until the preemption shrinks only until executors fall asleep. With a time that is
+    /// much too short for this machine, they would be preempted after nearly every interrupt, too.
     #[test]
     fn an_executor_that_sleeps_with_a_ready_task_can_be_interrupted() {
         os::accept_interrupts().unwrap();
-        for _ in 0..20 {
+        let (mut preempt, mut sleepers) = (Duration::from_micros(200), 0);
+        while sleepers < 20 && preempt >= Duration::from_micros(1) {
             let settings = ExecutorSettings {
                 name: "test",
                 core: os::allowed_cores().unwrap()[0],
-                preempt: Duration::from_micros(5),
+                preempt,
             };
             let (sender, started) = mpsc::channel();
             let main = move || async move { sender.send(()).unwrap() };
             let executor = Executor::start(IoBackend::IoUring, settings, main).unwrap();
-            while started.recv_timeout(Duration::from_millis(1)) == Err(RecvTimeoutError::Timeout) {
-                os::interrupt(executor.thread());
+            let waits = |ms| {
+                started.recv_timeout(Duration::from_millis(ms)) == Err(RecvTimeoutError::Timeout)
+            };
+            if waits(100) {
+                sleepers += 1;
+                while waits(1) {
+                    os::interrupt(executor.thread());
+                }
+            } else {
+                preempt = preempt * 19 / 20;
             }
             // The executor may also fall asleep just after its task has ended.
             while !executor.thread.is_finished() {
