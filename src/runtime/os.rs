@@ -247,6 +247,10 @@ fn write_number(mut number: usize) {
 }
 
 #[cfg(test)]
+#[path = "../../tests/support/skip.rs"]
+mod skip;
+
+#[cfg(test)]
 mod tests {
     use super::{allowed_cores, prefer_short_slices};
 
@@ -259,8 +263,9 @@ mod tests {
         assert_eq!((nice(), allowed_cores().unwrap()), before);
         let name = std::fs::read_to_string("/proc/thread-self/sched").unwrap_or_default();
         // Kernels that support the request show the slice in this file.
-        if let Some(line) = name.lines().find(|line| line.starts_with("se.slice")) {
-            assert!(line.ends_with(" 100000"), "{line}");
+        match name.lines().find(|line| line.starts_with("se.slice")) {
+            Some(line) => assert!(line.ends_with(" 100000"), "{line}"),
+            None => super::skip::skip("the kernel does not show time slices"),
         }
     }
 }

@@ -7,6 +7,9 @@
 #[path = "../support/server.rs"]
 mod server;
 
+#[path = "../support/skip.rs"]
+mod skip;
+
 mod faults;
 mod native;
 mod recipes;

@@ -505,8 +505,7 @@ fn whoever_is_refused_is_named_in_the_log_with_what_to_do() {
 #[test]
 fn the_python_client_agrees() {
     let Ok(version) = Command::new("python3").arg("--version").output() else {
-        // Nothing else here needs Python; without it, the test only reports that it did not run.
-        println!("NOT RUN: there is no python3 on this machine");
+        crate::skip::skip("python3 is not installed");
         return;
     };
     assert!(version.status.success());

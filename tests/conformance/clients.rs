@@ -4,6 +4,7 @@
 use super::{start, start_with};
 use crate::programs::program;
 use crate::server::ports::free_address;
+use crate::skip::skip;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -40,7 +41,7 @@ fn assert_same(asked_of_etcd: &str, asked_of_quoin: &str) {
 
 #[test]
 fn etcds_client_hears_from_quoin_what_it_heard_from_etcd() {
-    let Some(client) = program("conformance", "the comparison with etcd's answers") else {
+    let Some(client) = program("conformance") else {
         return;
     };
     let server = start();
@@ -139,13 +140,13 @@ fn run_client(command: &mut Command, address: SocketAddr, steps: usize) {
     assert_eq!(held, steps, "{said}");
 }
 
-/// Runs a program with quoin, and also with etcd if it is available and time allows: if a step fails
+/// Runs a program with quoin, and in long runs also with etcd: if a step fails
 /// with both, quoin is not the cause.
 fn both(command: &str, args: &[&str], steps: usize) {
     let server = start();
     run_client(Command::new(command).args(args), server.address, steps);
     let long = std::env::var("QUOIN_TEST_BUDGET").is_ok_and(|budget| budget != "1");
-    if let Some(etcd) = program("etcd", "the same with etcd").filter(|_| long) {
+    if long && let Some(etcd) = program("etcd") {
         let etcd = Etcd::start(&etcd);
         run_client(Command::new(command).args(args), etcd.address, steps);
     }
@@ -156,30 +157,30 @@ fn client(place: &str) -> String {
     format!("{}/{place}", env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Returns whether `tools/test` has installed a client; prints a message if not.
+/// Returns whether `tools/test` has installed a client; reports a skip if not.
 fn installed(name: &str) -> bool {
     let there = Path::new(&client(&format!("build/clients/{name}/built"))).exists();
     if !there {
-        eprintln!("{name} skipped: build/clients/{name} is not there (tools/test installs it)");
+        skip(&format!("build/clients/{name} is missing"));
     }
     there
 }
 
-/// Returns the path of an installed program; prints a message if there is none.
-pub fn on_the_path(name: &str) -> Option<PathBuf> {
-    let folders = std::env::var_os("PATH")?;
+/// Returns the path of an installed program; reports a skip if there is none.
+fn on_the_path(name: &str) -> Option<PathBuf> {
+    let folders = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&folders)
         .map(|folder| folder.join(name))
         .find(|path| path.exists());
     if found.is_none() {
-        eprintln!("{name} skipped: it is not installed");
+        skip(&format!("{name} is not installed"));
     }
     found
 }
 
 #[test]
 fn the_packages_of_etcds_client_work() {
-    let Some(conformance) = program("conformance", "the packages of etcd's client") else {
+    let Some(conformance) = program("conformance") else {
         return;
     };
     // The client connects to the advertised address, so this address has to be correct.
@@ -201,7 +202,7 @@ fn the_packages_of_etcds_client_work() {
 
 #[test]
 fn what_kube_apiserver_does_with_its_storage_works() {
-    let Some(conformance) = program("conformance", "what kube-apiserver does") else {
+    let Some(conformance) = program("conformance") else {
         return;
     };
     // The flags that kubeadm uses.
@@ -231,7 +232,7 @@ fn etcdctl_of_debian_works() {
 
 #[test]
 fn etcdctl_of_this_release_works() {
-    if let Some(program) = program("etcdctl", "etcdctl 3.7.3") {
+    if let Some(program) = program("etcdctl") {
         etcdctl(&program);
     }
 }

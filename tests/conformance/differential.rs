@@ -12,9 +12,7 @@ use crate::server::{Server, from_env};
 
 #[test]
 fn random_histories_are_alike_on_etcd_and_on_quoin() {
-    let what = "the comparison with a running etcd";
-    let (Some(client), Some(etcd_program)) = (program("conformance", what), program("etcd", what))
-    else {
+    let (Some(client), Some(etcd_program)) = (program("conformance"), program("etcd")) else {
         return;
     };
     let calls = from_env("QUOIN_ALIKE_CALLS", 3000);

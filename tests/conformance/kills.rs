@@ -13,7 +13,7 @@ use std::time::Duration;
 
 #[test]
 fn what_etcds_client_was_acknowledged_survives_every_kill() {
-    let Some(client) = program("conformance", "kill -9 before etcd's own client") else {
+    let Some(client) = program("conformance") else {
         return;
     };
     let (rounds, seed) = rounds_and_seed();

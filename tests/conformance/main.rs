@@ -11,8 +11,10 @@ mod abuse;
 
 mod clients;
 
+#[cfg(feature = "etcd-client")]
 mod crate_client;
 
+#[cfg(feature = "etcd-client")]
 mod crate_kills;
 
 mod differential;
@@ -40,6 +42,9 @@ mod ranges;
 #[path = "../support/raw.rs"]
 mod raw;
 
+#[path = "../support/skip.rs"]
+mod skip;
+
 mod slow;
 
 mod snapshots;
@@ -54,3 +59,9 @@ use server::{start, start_with};
 const MEMBERS_ARE_FIXED: &str = "this version of quoin cannot change the members of a cluster; to \
                                  replace some, restore a backup into a new cluster ('quoinctl \
                                  snapshot restore --help')";
+
+#[cfg(not(feature = "etcd-client"))]
+#[test]
+fn etcds_client_for_rust_works() {
+    skip::skip("the feature etcd-client is off; it needs protoc");
+}

@@ -1,8 +1,8 @@
 //! Tests `/metrics`: a strict parser of Prometheus' text format must accept it, its metrics must be
 //! those that docs/compatibility.md lists, and its counters must match what was done.
 
-use super::clients::on_the_path;
 use super::http1::{Stream, ask};
+use super::programs::program;
 use super::raw::{self, PUT, RANGE, call, connect, expect_ok, framed, get, put};
 use super::{start, start_with};
 use std::collections::BTreeMap;
@@ -285,7 +285,7 @@ fn the_alerts_and_the_dashboard_use_metrics_that_the_server_has() {
 
 #[test]
 fn the_alerts_fire_only_for_their_reasons() {
-    let Some(promtool) = on_the_path("promtool") else {
+    let Some(promtool) = program("promtool") else {
         return;
     };
     let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conformance/alerts.yml");

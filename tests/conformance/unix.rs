@@ -55,7 +55,7 @@ fn clients_may_come_through_a_unix_socket() {
         assert!(read.bytes.len() > 500_000, "{}", read.bytes.len());
     });
 
-    if let Some(etcdctl) = program("etcdctl", "etcdctl over a Unix socket") {
+    if let Some(etcdctl) = program("etcdctl") {
         for (args, said) in [
             (&["put", "ctl", "1"][..], "OK\n"),
             (&["get", "ctl"], "ctl\n1\n"),

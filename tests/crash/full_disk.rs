@@ -3,6 +3,7 @@
 
 use crate::link::{Link, Response};
 use crate::server::{Server, unconfined_command};
+use crate::skip::skip;
 use quoin::api::{CompactRequest, DeleteRangeRequest, Error, Request};
 use std::ffi::OsStr;
 use std::io::Read as _;
@@ -36,8 +37,16 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Returns `None` if no file system with direct I/O can be mounted here.
+    /// If no file system with direct I/O can be mounted here, reports a skip and returns `None`.
     pub fn mount(at: &Path, mib: u32) -> Option<SmallDisk> {
+        let disk = SmallDisk::try_mount(at, mib);
+        if disk.is_none() {
+            skip("no tmpfs with direct I/O can be mounted in a user namespace");
+        }
+        disk
+    }
+
+    fn try_mount(at: &Path, mib: u32) -> Option<SmallDisk> {
         let script = format!(
             "mount -t tmpfs -o mode=700,size={mib}m none \"$1\" && \
              dd if=/dev/zero of=\"$1\"/direct bs=4096 count=1 oflag=direct && \
@@ -123,7 +132,6 @@ fn ask(link: &mut Link, request: &Request<'_>) -> Result<i64, Option<Error>> {
 fn deletes_compaction_and_starts_go_on_while_another_process_takes_all_space() {
     let parent = tempfile::tempdir().expect("a folder");
     let Some(disk) = SmallDisk::mount(parent.path(), 800) else {
-        eprintln!("skipped: no file system with direct I/O can be mounted here");
         return;
     };
     let (mut server, mut link) = disk.start();

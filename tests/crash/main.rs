@@ -48,6 +48,9 @@ mod programs;
 #[path = "../support/raw.rs"]
 mod raw;
 
+#[path = "../support/skip.rs"]
+mod skip;
+
 mod steady_writes;
 
 #[path = "../support/values.rs"]

@@ -106,15 +106,14 @@ impl Namespaces {
     /// all threads and processes that it starts reach these machines and nothing else. Each test has
     /// a thread of its own, so other tests are not affected.
     ///
-    /// If there is no permission or a program is missing, prints that the test is skipped, and returns
-    /// `None`.
+    /// If there is no permission or a program is missing, reports a skip and returns `None`.
     pub fn connect(size: usize) -> Option<Namespaces> {
         let needed = "ip link set lo up && nft list ruleset";
         let tried = Command::new("unshare")
             .args(["--net", "sh", "-c", needed])
             .output();
         if !tried.is_ok_and(|tried| tried.status.success()) {
-            eprintln!("network namespaces skipped: they need root, and the programs ip and nft");
+            crate::skip::skip("network namespaces need root, and the programs ip and nft");
             return None;
         }
         enter(&new_namespace());

@@ -6,7 +6,9 @@ use crate::cluster::metrics;
 use crate::full_disk::SmallDisk;
 use crate::link::Link;
 use crate::server::seccomp::{forbid, forbid_flags};
-use crate::server::{Server, command, refused, unconfined_command, under, under_container_rules};
+use crate::server::{PROGRAM, Server, command, command_of, refused, unconfined_command};
+use crate::server::{under, under_container_rules};
+use crate::skip::skip;
 use crate::startup::{assert_refused, folder};
 use libc::c_long;
 use std::fs::{self, Permissions};
@@ -257,19 +259,22 @@ fn a_directory_of_the_processes_group_is_served() {
         chown(path, Some(0), Some(GROUP))?;
         fs::set_permissions(path, Permissions::from_mode(mode))
     };
+    if give(&dir, 0o2770).is_err() {
+        skip("changing the owner of a file needs root");
+        return;
+    }
+    // Other users may have no access to the folder in which the program was built. Another process
+    // writes the copy: children of other tests would inherit the open file, and keep it from running.
+    let program = parent.path().join("quoin");
+    let mut install = Command::new("install");
+    let copied = install.arg(PROGRAM).arg(&program).status();
+    assert!(copied.expect("install runs").success());
+    fs::set_permissions(parent.path(), Permissions::from_mode(0o755)).expect("it is ours");
     let as_user = |user| {
-        let mut command = command(&dir);
+        let mut command = command_of(&program, &dir);
         command.uid(user).gid(GROUP);
         command
     };
-    fs::set_permissions(parent.path(), Permissions::from_mode(0o755)).expect("it is ours");
-    if give(&dir, 0o2770).is_err() || as_user(20_001).arg("--version").status().is_err() {
-        eprintln!(
-            "a_directory_of_the_processes_group_is_served skipped: it takes root, and a program \
-             that other users may run"
-        );
-        return;
-    }
     for (round, user) in [20_001, 20_002].into_iter().enumerate() {
         let server = Server::start_as(&mut as_user(user));
         let mut link = server.link();
@@ -336,10 +341,10 @@ fn a_server_runs_without_proc_and_sys() {
         command
     };
     if !hidden("true").status().is_ok_and(|status| status.success()) {
-        eprintln!("a_server_runs_without_proc_and_sys skipped: nothing can be mounted here");
+        skip("nothing can be mounted in a user namespace");
         return;
     }
-    let mut command = hidden(env!("CARGO_BIN_EXE_quoin"));
+    let mut command = hidden(PROGRAM);
     command.arg("--data-dir").arg(&dir);
     command.args(["--listen-client-urls", "http://127.0.0.1:0"]);
     let server = Server::start_as(&mut command);
@@ -353,7 +358,6 @@ fn a_disk_without_room_for_the_log_is_refused() {
     for mib in [1, 16, 31] {
         let (parent, dir) = folder();
         let Some(disk) = SmallDisk::mount(parent.path(), mib) else {
-            eprintln!("skipped: no file system with direct I/O can be mounted here");
             return;
         };
         let refusal = refused(&mut disk.enter(&unconfined_command(&dir)));

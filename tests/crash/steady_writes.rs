@@ -24,7 +24,7 @@ fn wait_for_puts(client: &mut ClientProcess, count: u64) {
 
 #[test]
 fn no_write_fails_when_a_follower_stops_and_then_cannot_catch_up() {
-    let Some(program) = program("conformance", "steady writes by etcd's own client") else {
+    let Some(program) = program("conformance") else {
         return;
     };
     // With these flags, the log keeps no old entries for members that are behind. Only the newest

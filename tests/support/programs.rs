@@ -5,13 +5,13 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-/// Returns a program of the build folder; if it was not built, prints a message and returns `None`.
-pub fn program(name: &str, test: &str) -> Option<PathBuf> {
+/// Returns a program of the build folder; if it is missing, reports a skip and returns `None`.
+pub fn program(name: &str) -> Option<PathBuf> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("build/bin")
         .join(name);
     if !path.exists() {
-        eprintln!("{test} skipped: build/bin/{name} is not there (tools/test builds it if it can)");
+        crate::skip::skip(&format!("build/bin/{name} is missing"));
         return None;
     }
     if name == "conformance" {

@@ -23,6 +23,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
+/// The server program that cargo has built for the tests.
+pub const PROGRAM: &str = env!("CARGO_BIN_EXE_quoin");
+
 /// Time limit for a server to start serving, and to stop.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -97,7 +100,12 @@ pub fn flags_of_round(round: u64) -> Vec<&'static str> {
 
 /// Returns the command for a server with a data directory and a free port.
 pub fn command(dir: &Path) -> Command {
-    let mut command = unconfined_command(dir);
+    command_of(Path::new(PROGRAM), dir)
+}
+
+/// Like `command`, for another server program.
+pub fn command_of(program: &Path, dir: &Path) -> Command {
+    let mut command = unconfined_command_of(program, dir);
     match std::env::var("QUOIN_TEST_SANDBOX").as_deref() {
         Err(_) => {}
         Ok("container") => {
@@ -110,7 +118,11 @@ pub fn command(dir: &Path) -> Command {
 
 /// Like `command`, but ignores `QUOIN_TEST_SANDBOX`.
 pub fn unconfined_command(dir: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_quoin"));
+    unconfined_command_of(Path::new(PROGRAM), dir)
+}
+
+fn unconfined_command_of(program: &Path, dir: &Path) -> Command {
+    let mut command = Command::new(program);
     command
         .arg("--data-dir")
         .arg(dir)

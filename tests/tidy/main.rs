@@ -4,6 +4,9 @@
 mod docs;
 mod imports;
 mod pages;
+#[path = "../support/skip.rs"]
+mod skip;
+mod skips;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -472,8 +475,9 @@ fn the_bugs_of_the_drill_fit_the_sources() {
 #[test]
 fn the_top_folder_holds_only_the_house() {
     // Files that are not in the repository, such as the data of a server that was started here, do
-    // not matter. An archive of the sources has no repository.
+    // not matter.
     if !root().join(".git").exists() {
+        skip::skip("the sources are not in a git repository");
         return;
     }
     let listed = Command::new("git")

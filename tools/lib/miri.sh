@@ -4,7 +4,7 @@
 #
 #   tools/lib/miri.sh --available    installs miri if necessary; fails if that is impossible
 #   tools/lib/miri.sh --left-out     lists the files with unsafe code that are not tested, with the
-#                                    reasons, one per line
+#                                    reasons, one per line; fails if the lists below are incomplete
 #   tools/lib/miri.sh                runs the tests
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -34,16 +34,16 @@ if [ "${1:-}" = --available ]; then
     rustup --quiet component add --toolchain nightly miri rust-src >&2
     exit
 fi
-if [ "${1:-}" = --left-out ]; then
-    printf '%s' "$left_out" | grep .
-    exit
-fi
 
 unsafe=$(grep -rlE '^[^/]*\bunsafe (\{|fn|impl)' --include='*.rs' src storage/src bench/src | sort)
 listed=$(printf '%s%s' "$reached" "$left_out" | grep . | sed 's/:.*//' | sort)
 if [ "$unsafe" != "$listed" ]; then
     echo "tools/lib/miri.sh does not list what has unsafe code (<: has some, >: is listed):" >&2
     diff <(echo "$unsafe") <(echo "$listed") >&2 || exit 1
+fi
+if [ "${1:-}" = --left-out ]; then
+    printf '%s' "$left_out" | grep .
+    exit
 fi
 
 export MIRIFLAGS="-Zmiri-disable-isolation -Zmiri-permissive-provenance"

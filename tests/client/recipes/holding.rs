@@ -342,12 +342,11 @@ fn threads_without_a_runtime_may_hold_a_lock() {
     );
 }
 
-/// Runs `etcdctl lock` on the same name; if there is no etcdctl, prints a message and returns
-/// `None`.
+/// Runs `etcdctl lock` on the same name; if there is no etcdctl, reports a skip and returns `None`.
 fn etcdctl(testbed: &Testbed, args: &[&str]) -> Option<std::process::Child> {
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/build/bin/etcdctl");
     if !std::path::Path::new(program).exists() {
-        eprintln!("the lock shared with etcdctl skipped: build/bin/etcdctl is not there");
+        crate::skip::skip("build/bin/etcdctl is missing");
         return None;
     }
     let child = std::process::Command::new(program)

@@ -5,11 +5,11 @@ use super::server::{QUOINCTL, Server};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Returns the path of etcdctl if `tools/test` has built it; otherwise prints a message.
+/// Returns the path of etcdctl if `tools/test` has built it; otherwise reports a skip.
 fn etcdctl() -> Option<PathBuf> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../build/bin/etcdctl");
     if !path.exists() {
-        eprintln!("skipped: build/bin/etcdctl is not there (tools/test builds it if it can)");
+        crate::skip::skip("build/bin/etcdctl is missing");
         return None;
     }
     Some(path)

@@ -9,3 +9,5 @@ mod long_running;
 mod ports;
 mod server;
 mod shell;
+#[path = "../../../tests/support/skip.rs"]
+mod skip;

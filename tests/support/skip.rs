@@ -1,0 +1,24 @@
+//! Reports a test that cannot run on this machine.
+//!
+//! Rust's test harness has no such result: the test returns and counts as passed. So `tools/test`
+//! collects these reports, lists them at the end, and fails in CI unless it expects them.
+
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::{env, thread};
+
+/// Reports that the calling test, or a part of it, does not run; `reason` names what is missing.
+pub fn skip(reason: &str) {
+    // The harness names the thread after the test.
+    let thread = thread::current();
+    let test = thread.name().unwrap_or("a helper thread");
+    let line = format!("{}::{test}: {reason}\n", env!("CARGO_CRATE_NAME"));
+    // The harness hides what a passing test prints through the macros, but not this.
+    write!(io::stderr(), "skipped: {line}").expect("standard error is open");
+    if let Some(list) = env::var_os("QUOIN_SKIPS") {
+        // One write for each line, so that the lines of concurrent tests do not mix.
+        let list = OpenOptions::new().append(true).open(list);
+        let written = list.and_then(|mut list| list.write_all(line.as_bytes()));
+        written.expect("QUOIN_SKIPS names a writable file");
+    }
+}
