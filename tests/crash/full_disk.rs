@@ -134,9 +134,9 @@ fn deletes_compaction_and_starts_go_on_while_another_process_takes_all_space() {
     let Some(disk) = SmallDisk::mount(parent.path(), 800) else {
         return;
     };
-    let (mut server, mut link) = disk.start();
     let key = |number: u32| [&number.to_be_bytes()[..], &[b'k'; 1_000_000]].concat();
     let keys: Vec<Vec<u8>> = (0..160).map(key).collect();
+    let (mut server, mut link) = disk.start();
     for key in &keys {
         link.put(key, b"value").expect("there is space");
     }
