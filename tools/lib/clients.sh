@@ -36,6 +36,7 @@ need_clients() {
             echo "the comparison with a running etcd (it could not be built)"
     fi
     need_packages etcdctl=etcd-client >&2 || echo "Debian's etcdctl (could not be installed)"
+    need_promtool || echo "promtool (could not be installed)"
     need_packages curl=curl >&2 || echo "curl (could not be installed)"
     if ! python3 -c 'import venv, ensurepip' 2>/dev/null; then
         echo "Python's clients etcd-sdk-python and etcd3gw (no venv module here)"

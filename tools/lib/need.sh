@@ -17,6 +17,8 @@ time_sections() {
     [ -z "${QUOIN_SECTIONS:-}" ] || return 0
     QUOIN_SECTIONS=$(mktemp)
     export QUOIN_SECTIONS
+    # For a script that replaces the trap.
+    prints_sections=yes
     trap print_sections EXIT
 }
 
@@ -106,4 +108,24 @@ go_client() {
         return 1
     }
     echo "$stamp" >"$work/built"
+}
+
+# need_promtool: puts promtool into build/bin. Debian's package prometheus is only unpacked, because
+# installing it would start a server on this machine.
+need_promtool() {
+    [ ! -x build/bin/promtool ] || return 0
+    mkdir -p build/bin
+    if command -v promtool >/dev/null 2>&1; then
+        ln -sf "$(command -v promtool)" build/bin/promtool
+        return
+    fi
+    say "unpacking promtool" >&2
+    local work=build/peers/promtool package=prometheus
+    rm -rf "$work"
+    mkdir -p "$work"
+    [ "$(id -u)" -ne 0 ] || apt-get update -qq >&2
+    # From Debian 13 on, promtool has a package of its own.
+    ! apt-cache show promtool >/dev/null 2>&1 || package=promtool
+    (cd "$work" && apt-get download -qq "$package" && dpkg-deb --extract ./*.deb .) >&2 &&
+        mv "$work/usr/bin/promtool" build/bin && rm -r "$work"
 }

@@ -1,9 +1,16 @@
-# Functions that start nodes. Other scripts source this file.
+# Functions that build and start nodes. Other scripts source this file.
 
 # Where cargo puts the programs.
 programs=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/release")
 # The process of each node, by the node's directory.
 declare -A nodes_running
+
+# build_release [-p PACKAGE]...: builds the server, the load tool, and the programs of these
+# packages. The server is built apart, so that the others are linked without its code.
+build_release() {
+    cargo build --release --quiet --bin quoin &&
+        cargo build --release --quiet -p quoin-bench "$@"
+}
 
 # launch_node DIR FLAGS...: starts the built server in the new directory DIR, with its log in
 # DIR/quoin.log. The node stops when the script ends.
