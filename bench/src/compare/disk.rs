@@ -25,7 +25,7 @@ pub enum SyncCounter {
 }
 
 /// The devices that hold a directory.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Disk {
     devices: Vec<PathBuf>,
     /// The counter of durable writes.

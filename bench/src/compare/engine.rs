@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -13,10 +14,9 @@ use super::figure::{Figure, Figures, Sample};
 use super::load::{DataSet, Load, Side};
 use super::rows::{Measurement, Row};
 use super::samples::Samples;
-use super::servers::{PEAK_MEMORY, SavedData, Server};
+use super::servers::{SavedData, Server};
 use super::setup::Setup;
 use super::tools::{self, load_tool::LoadTool, load_tool::RunLength};
-use crate::options::Target;
 use crate::report::micros;
 
 /// Measures what the rows compare.
@@ -60,7 +60,7 @@ impl Engine<'_> {
     /// Runs all loads over one data set, which each server writes only once: every round starts the
     /// servers on copies.
     fn run_loads(&mut self, data: DataSet) {
-        let order = [Side::Quoin, Side::Etcd, Side::Redis, Side::Disk];
+        let order = turns(self.rows, data);
         let mut saved = BTreeMap::new();
         for round in 0..self.setup.rounds {
             for turn in 0..order.len() {
@@ -69,10 +69,7 @@ impl Engine<'_> {
                 if loads.is_empty() {
                     continue;
                 }
-                let running = match server.target() {
-                    Some(target) => self.start(target, data, &mut saved).map(Some),
-                    None => Ok(None),
-                };
+                let running = self.start(server, data, &mut saved);
                 for (side, load, tools) in loads {
                     let sample = match &running {
                         Ok(Some(running)) => self.run_load(running, load, &tools),
@@ -103,18 +100,21 @@ impl Engine<'_> {
     }
 
     /// Starts a server on a copy of the data. If `saved` does not contain the data yet, writes it
-    /// first.
+    /// first. Returns `None` for a side without a server.
     fn start(
         &self,
-        target: Target,
+        side: Side,
         data: DataSet,
-        saved: &mut BTreeMap<&'static str, SavedData>,
-    ) -> Result<Server, String> {
-        let name = target.name();
-        if !saved.contains_key(name) {
-            saved.insert(name, self.setup.save(target, data)?);
-        }
-        saved[name].start()
+        saved: &mut BTreeMap<Side, SavedData>,
+    ) -> Result<Option<Server>, String> {
+        let Some(target) = side.target() else {
+            return Ok(None);
+        };
+        let saved = match saved.entry(side) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(self.setup.of(side).0.save(target, data)?),
+        };
+        saved.start().map(Some)
     }
 
     /// Runs the load with each tool; returns the best result.
@@ -207,7 +207,7 @@ impl Engine<'_> {
 
     /// Records quoin's largest memory since the last call as that of a measurement.
     fn record_memory(&mut self, measurement: &str) {
-        let bytes = PEAK_MEMORY.swap(0, Ordering::Relaxed);
+        let bytes = self.setup.peak_memory.swap(0, Ordering::Relaxed);
         self.samples.record_memory(measurement, bytes);
     }
 
@@ -229,10 +229,11 @@ impl Engine<'_> {
                 if has_failed(Side::Quoin) || has_failed(*side) {
                     continue;
                 }
+                let (setup, role) = self.setup.of(*side);
                 let sample = match prepared {
                     Some(run) => run(),
                     None => experiment
-                        .prepare(self.setup, *side)
+                        .prepare(setup, role)
                         .and_then(|run| prepared.insert(run)()),
                 };
                 match sample {
@@ -265,10 +266,16 @@ fn compact_regularly(
     Ok(())
 }
 
+/// Returns the sides that take turns with the loads over a data set. A side without loads is left
+/// out, so that each of the others begins equally often.
+fn turns(rows: &[Row], data: DataSet) -> Vec<Side> {
+    let sides: BTreeSet<Side> = rows.iter().flat_map(Row::sides).map(Side::turn).collect();
+    let has_loads = |side: &Side| !loads(rows, *side, data).is_empty();
+    sides.into_iter().filter(has_loads).collect()
+}
+
 /// Returns the loads over a data set that the rows need of a server, in the order in which they run.
 fn loads(rows: &[Row], server: Side, data: DataSet) -> Vec<(Side, Load)> {
-    let is_on_server =
-        |side: Side| side == server || side.target().is_some() && side.target() == server.target();
     let mut wanted = BTreeSet::new();
     for row in rows {
         if let Measurement::Load(load) = row.measurement
@@ -276,7 +283,7 @@ fn loads(rows: &[Row], server: Side, data: DataSet) -> Vec<(Side, Load)> {
         {
             wanted.extend(
                 row.sides()
-                    .filter(|side| is_on_server(*side))
+                    .filter(|side| side.turn() == server)
                     .map(|side| (load, side)),
             );
         }
@@ -289,10 +296,12 @@ fn loads(rows: &[Row], server: Side, data: DataSet) -> Vec<(Side, Load)> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::OnceLock;
+    use std::path::Path;
+    use std::sync::{Arc, OnceLock};
 
     use super::*;
     use crate::compare::programs::Programs;
+    use crate::compare::release;
     use crate::compare::result::ResultRow;
     use crate::compare::rows::{self, Peer};
     use crate::compare::setup::Sizes;
@@ -335,8 +344,8 @@ mod tests {
 
     #[test]
     fn a_single_measurement_is_one_round_and_its_memory_counts() {
-        let once = Experiment::once("once", |_| {
-            PEAK_MEMORY.store(400_000_000, Ordering::Relaxed);
+        let once = Experiment::once("once", |setup| {
+            setup.peak_memory.store(400_000_000, Ordering::Relaxed);
             Ok(Sample {
                 figures: Figures::from([(Figure::Rate, 2.0)]),
                 ..Sample::default()
@@ -350,9 +359,59 @@ mod tests {
             bar: None,
         };
         let folder = tempfile::tempdir().unwrap();
-        let setup = Setup {
-            programs: Programs::find(folder.path()),
-            data: folder.path().to_path_buf(),
+        let samples = measure(&setup(folder.path()), &[row]);
+        let result = ResultRow::new(&row, &samples).to_json();
+        assert_eq!(result["rounds"], 1);
+        assert_eq!(result["reached"], false);
+    }
+
+    #[test]
+    fn a_release_takes_turns_with_quoin_and_gets_the_same_loads() {
+        let rows = release::select(Some(&["put-50x32", "put-1x1"])).unwrap();
+        assert_eq!(turns(&rows, DataSet::SMALL), [Side::Quoin, Side::Release]);
+        let of = |side| -> Vec<Load> {
+            let loads = loads(&rows, side, DataSet::SMALL);
+            loads.into_iter().map(|(_, load)| load).collect()
+        };
+        assert_eq!(of(Side::Quoin).len(), 2);
+        assert_eq!(of(Side::Quoin), of(Side::Release));
+    }
+
+    #[test]
+    fn a_release_has_its_own_program_data_and_memory() {
+        let experiment = Experiment::alone("own", |setup| {
+            let program = setup.programs.quoin.as_ref();
+            let is_release = program.is_some_and(|program| program.ends_with("old-quoin"));
+            assert_eq!(is_release, setup.data.ends_with("release"));
+            let (rate, memory) = if is_release { (4.0, 1 << 40) } else { (3.0, 1) };
+            setup.peak_memory.fetch_max(memory, Ordering::Relaxed);
+            Ok(Sample {
+                figures: Figures::from([(Figure::Rate, rate)]),
+                ..Sample::default()
+            })
+        });
+        let row = Row {
+            name: "own",
+            measurement: Measurement::Experiment(experiment),
+            figure: Figure::Rate,
+            peer: Peer::Side(Side::Release),
+            bar: None,
+        };
+        let folder = tempfile::tempdir().unwrap();
+        let program = folder.path().join("old-quoin");
+        let missing = setup(folder.path()).with_release(&program).err().unwrap();
+        assert!(missing.contains("old-quoin: there is no such program"));
+        std::fs::write(&program, "").unwrap();
+        let setup = setup(folder.path()).with_release(&program).unwrap();
+        let result = ResultRow::new(&row, &measure(&setup, &[row]));
+        assert_eq!(result.rounds, [(3.0, 4.0); 5]);
+        assert_eq!(result.invalid, None);
+    }
+
+    fn setup(folder: &Path) -> Setup {
+        Setup {
+            programs: Programs::find(folder),
+            data: folder.to_path_buf(),
             disk: Err("no server runs".into()),
             rounds: 5,
             span: Duration::from_secs(1),
@@ -364,10 +423,8 @@ mod tests {
                 expiring: 1,
             },
             kubernetes_rate: OnceLock::new(),
-        };
-        let samples = measure(&setup, &[row]);
-        let result = ResultRow::new(&row, &samples).to_json();
-        assert_eq!(result["rounds"], 1);
-        assert_eq!(result["reached"], false);
+            peak_memory: Arc::default(),
+            release: None,
+        }
     }
 }

@@ -6,6 +6,8 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use super::ports::free_address;
 use crate::options::Target;
@@ -18,6 +20,8 @@ pub struct Launch {
     pub address: SocketAddr,
     /// The directory of its files.
     pub folder: PathBuf,
+    /// For quoin: is raised to the largest anonymous memory of the process, in bytes.
+    pub peak_memory: Arc<AtomicU64>,
     program: PathBuf,
     mode: Mode,
     /// The ports that the members of its cluster use among themselves.
@@ -45,6 +49,7 @@ impl Launch {
         folder: &Path,
         mode: Mode,
         size: usize,
+        peak_memory: &Arc<AtomicU64>,
     ) -> Vec<Launch> {
         let peer_ports: Vec<u16> = (0..size).map(|_| free_address().port()).collect();
         let member = |member: usize| Launch {
@@ -54,6 +59,7 @@ impl Launch {
                 1 => folder.to_path_buf(),
                 _ => folder.join(member.to_string()),
             },
+            peak_memory: peak_memory.clone(),
             program: program.to_path_buf(),
             mode,
             peer_ports: peer_ports.clone(),

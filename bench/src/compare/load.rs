@@ -8,6 +8,8 @@ use crate::options::Target;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Side {
     Quoin,
+    /// Another quoin program, usually an earlier release. It is driven exactly like quoin.
+    Release,
     /// etcd, driven by its own load tool and ours.
     Etcd,
     /// etcd, driven by h2load.
@@ -25,6 +27,7 @@ impl Side {
     pub fn name(self) -> &'static str {
         match self {
             Side::Quoin => "quoin",
+            Side::Release => "release",
             Side::Etcd => "etcd",
             Side::EtcdByH2load => "etcd by h2load",
             Side::Redis => "redis",
@@ -36,10 +39,18 @@ impl Side {
     /// Returns the server that must run, if any.
     pub fn target(self) -> Option<Target> {
         match self {
-            Side::Quoin => Some(Target::Quoin),
+            Side::Quoin | Side::Release => Some(Target::Quoin),
             Side::Etcd | Side::EtcdByH2load => Some(Target::Etcd),
             Side::Redis => Some(Target::Redis),
             Side::Disk | Side::Lmdb => None,
+        }
+    }
+
+    /// Returns the side in whose turn this one is measured, because they share a server.
+    pub fn turn(self) -> Side {
+        match self {
+            Side::EtcdByH2load => Side::Etcd,
+            other => other,
         }
     }
 }

@@ -5,7 +5,8 @@
 //! `engine` runs them, and `result` compares the results with the bars. In each round, each server
 //! starts on a copy of its keys and gets its loads; then it is killed. The order changes from round
 //! to round. Other servers are measured with their own load tool and with ours, and the best result
-//! counts. The rows about gRPC drive both sides with the same tool instead.
+//! counts. The rows about gRPC drive both sides with the same tool instead. With
+//! `--release`, another quoin is the peer of every row (`release`).
 
 #![forbid(unsafe_code)]
 
@@ -28,6 +29,8 @@ mod ports;
 
 mod programs;
 
+mod release;
+
 mod result;
 
 mod rows;
@@ -42,7 +45,7 @@ mod tools;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::args::{Flags, Parsed, flag, switch};
@@ -62,6 +65,12 @@ pub const FLAGS: &Flags = &[&[
         "LIST",
         "rows or experiments, by name, separated by commas; an unknown name lists all [the short \
          rows]",
+    ),
+    flag(
+        "release",
+        "PROGRAM",
+        "compare with this quoin instead of other servers, with a bar of 0.9; tools/compare also \
+         accepts a commit, and builds it",
     ),
     flag("restart-keys", "N", "keys of the row 'restart' [5m]"),
     flag(
@@ -83,7 +92,7 @@ pub const FLAGS: &Flags = &[&[
         "kubernetes-rate",
         "N",
         "row 'kubernetes': changes of objects per second [70 % of what etcd sustains, which takes 7 \
-         minutes to find]",
+         minutes to find; with --release, 2000]",
     ),
     flag(
         "clients",
@@ -123,9 +132,14 @@ pub fn main(parsed: &Parsed) -> Result<bool, String> {
     let names = parsed
         .text("rows")
         .map(|list| list.split(',').collect::<Vec<_>>());
-    let rows = rows::select(names.as_deref())?;
-    let setup = setup(parsed, rounds)?;
-    print_programs(&setup.programs);
+    let (rows, setup) = match parsed.text("release") {
+        None => (rows::select(names.as_deref())?, setup(parsed, rounds)?),
+        Some(program) => (
+            release::select(names.as_deref())?,
+            setup(parsed, rounds)?.with_release(Path::new(program))?,
+        ),
+    };
+    print_programs(&setup);
     let syncs = match &setup.disk {
         Ok(disk) if disk.sync_counter == SyncCounter::Flushes => {
             println!("disk: its flushes are counted");
@@ -177,8 +191,11 @@ fn setup(parsed: &Parsed, rounds: usize) -> Result<Setup, String> {
         },
         kubernetes_rate: match parsed.fraction("kubernetes-rate", 1.0, 1e6)? {
             Some(rate) => OnceLock::from(rate),
+            None if parsed.has("release") => OnceLock::from(release::KUBERNETES_RATE),
             None => OnceLock::new(),
         },
+        peak_memory: Arc::default(),
+        release: None,
     })
 }
 
@@ -194,16 +211,21 @@ fn counts(list: &str) -> Result<Vec<usize>, String> {
 }
 
 /// Prints the participants.
-fn print_programs(programs: &Programs) {
-    let list = [
-        ("quoin", &programs.quoin, true),
+fn print_programs(setup: &Setup) {
+    let programs = &setup.programs;
+    let others = vec![
         ("etcd", &programs.etcd, true),
         ("etcd's benchmark tool", &programs.benchmark, false),
         ("h2load", &programs.h2load, true),
         ("redis-server", &programs.redis, true),
         ("redis-benchmark", &programs.redis_benchmark, true),
     ];
-    for (name, program, has_version) in list {
+    let peers = match &setup.release {
+        Some(release) => vec![("release", &release.programs.quoin, true)],
+        None => others,
+    };
+    for (name, program, has_version) in [("quoin", &programs.quoin, true)].into_iter().chain(peers)
+    {
         match program {
             Some(file) if has_version => {
                 let version = programs::version(file);

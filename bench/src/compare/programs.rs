@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use crate::options::Target;
 
 /// The available programs.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Programs {
     pub quoin: Option<PathBuf>,
     pub etcd: Option<PathBuf>,
@@ -52,6 +52,15 @@ impl Programs {
             etcdctl: find("etcdctl"),
             redis: find("redis-server"),
             redis_benchmark: find("redis-benchmark"),
+        }
+    }
+
+    /// Returns the same programs, but with another quoin and the `quoinctl` in its directory.
+    pub fn with_quoin(&self, quoin: &Path) -> Programs {
+        Programs {
+            quoin: Some(quoin.to_path_buf()),
+            quoinctl: Some(quoin.with_file_name("quoinctl")).filter(|file| file.is_file()),
+            ..self.clone()
         }
     }
 

@@ -67,6 +67,7 @@ impl ResultRow {
         loads.sort_unstable();
         loads.dedup();
         let whose = match (row.measurement, row.peer) {
+            (Measurement::Load(_), Peer::Side(Side::Release)) if !loads.is_empty() => "both: ",
             (Measurement::Load(load), Peer::Side(_)) if !loads.is_empty() => match load.tool {
                 Tool::Any => "peer: ",
                 _ => "both: ",

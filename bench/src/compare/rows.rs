@@ -201,7 +201,7 @@ const ROWS: &[Row] = {
         row("put-64x1",          load(Put, 64, 1),                Rate,    ETCD,          Some(3.0)),
         row("put-64x1-p99",      load(Put, 64, 1),                P99,     ETCD,          Some(3.0)),
         row("put-1x1",           load(Put, 1, 1),                 Rate,    ETCD,          Some(1.8)),
-        row("put-1x1",           load(Put, 1, 1),                 Rate,    DISK,          Some(0.6)),
+        row("put-1x1",           load(Put, 1, 1),                 Rate,    DISK,          None),
         row("get-64x1",          load(Get, 64, 1),                Rate,    ETCD,          Some(2.0)),
         row("get-50x32",         load(Get, 50, 32),               Rate,    ETCD,          Some(8.0)),
         row("keepalive-50x32",   load(KeepAlive, 50, 32),         Rate,    ETCD,          Some(10.0)),

@@ -15,14 +15,11 @@ use serde_json::{Value, json};
 
 use super::background::while_running;
 use super::disk;
-use super::launch::{Launch, Mode};
+use super::launch::Launch;
 use crate::options::{Options, Stop, Target};
 
 /// The interval at which a server's memory is read.
 const MEMORY_INTERVAL: Duration = Duration::from_millis(5);
-
-/// The largest anonymous memory that a quoin server has had since this was last reset, in bytes.
-pub static PEAK_MEMORY: AtomicU64 = AtomicU64::new(0);
 
 /// The pause after which quoin has written a checkpoint with the last change, if nothing else is
 /// written.
@@ -39,16 +36,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// Empties `folder`, starts a cluster of `size` members on it, and waits until each one serves.
-    pub fn start(
-        target: Target,
-        program: &Path,
-        folder: &Path,
-        mode: Mode,
-        size: usize,
-    ) -> Result<Server, String> {
-        remove(folder)?;
-        let members = Launch::members(target, program, folder, mode, size);
+    /// Starts the members of a cluster, and waits until each one serves.
+    pub fn start(members: Vec<Launch>) -> Result<Server, String> {
         let members: Result<Vec<Server>, String> = members.into_iter().map(Server::spawn).collect();
         Server::join(members?)
     }
@@ -341,8 +330,8 @@ impl Drop for SavedData {
 fn start_process(launch: &Launch) -> Result<Child, String> {
     let child = launch.start()?;
     if launch.target == Target::Quoin {
-        let process = child.id();
-        std::thread::spawn(move || sample_memory(process, &PEAK_MEMORY));
+        let (process, peak) = (child.id(), launch.peak_memory.clone());
+        std::thread::spawn(move || sample_memory(process, &peak));
     }
     Ok(child)
 }

@@ -2,20 +2,23 @@
 
 #![forbid(unsafe_code)]
 
+use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::disk::Disk;
-use super::launch::Mode;
-use super::load::DataSet;
+use super::launch::{Launch, Mode};
+use super::load::{DataSet, Side};
 use super::programs::Programs;
 use super::servers::{SavedData, Server, remove};
 use super::tools::ours;
 use crate::options::Target;
 
 /// The settings of a comparison.
+#[derive(Clone)]
 pub struct Setup {
     pub programs: Programs,
     /// The directory for the servers' data.
@@ -30,9 +33,14 @@ pub struct Setup {
     pub sizes: Sizes,
     /// The changes of objects per second in the Kubernetes rows, once they are known.
     pub kubernetes_rate: OnceLock<f64>,
+    /// The largest anonymous memory that a quoin server has had since this was last reset, in bytes.
+    pub peak_memory: Arc<AtomicU64>,
+    /// The settings of the release that is the peer, if one is.
+    pub release: Option<Box<Setup>>,
 }
 
 /// The sizes of experiments that a flag can change.
+#[derive(Clone)]
 pub struct Sizes {
     /// The keys of a restarted server.
     pub restart_keys: u64,
@@ -45,6 +53,39 @@ pub struct Sizes {
 }
 
 impl Setup {
+    /// Adds the quoin at `program` as the peer. It gets a directory of its own, so it reads only
+    /// data that it wrote, and its memory does not count as ours.
+    pub fn with_release(self, program: &Path) -> Result<Setup, String> {
+        if !program.is_file() {
+            return Err(format!(
+                "--release {0}: there is no such program; to build a commit and compare with it, \
+                 run 'tools/compare --release {0}'",
+                program.display()
+            ));
+        }
+        let data = self.data.join("release");
+        fs::create_dir_all(&data).map_err(|error| format!("{}: {error}", data.display()))?;
+        let release = Setup {
+            programs: self.programs.with_quoin(program),
+            data,
+            peak_memory: Arc::default(),
+            ..self.clone()
+        };
+        Ok(Setup {
+            release: Some(Box::new(release)),
+            ..self
+        })
+    }
+
+    /// Returns the settings with which a side is measured, and the side that it is in them: within
+    /// its own settings, a release is quoin.
+    pub fn of(&self, side: Side) -> (&Setup, Side) {
+        match (side, &self.release) {
+            (Side::Release, Some(release)) => (release, Side::Quoin),
+            _ => (self, side),
+        }
+    }
+
     /// Starts a server on an empty directory.
     pub fn start(&self, target: Target, mode: Mode) -> Result<Server, String> {
         self.start_in(&self.data, target, mode, 1)
@@ -93,7 +134,10 @@ impl Setup {
         let name = target.name();
         let program = self.programs.server(target);
         let program = program.ok_or_else(|| format!("{name} is missing"))?;
-        Server::start(target, program, &data.join(name), mode, size)
+        let folder = data.join(name);
+        remove(&folder)?;
+        let members = Launch::members(target, program, &folder, mode, size, &self.peak_memory);
+        Server::start(members)
     }
 
     /// Removes the data of all servers.
@@ -101,6 +145,9 @@ impl Setup {
         for folder in ["quoin", "etcd", "redis", "second"] {
             // Errors are ignored, because leftover files only use space.
             let _ = remove(&self.data.join(folder));
+        }
+        if let Some(release) = &self.release {
+            release.clean();
         }
     }
 }

@@ -41,6 +41,8 @@ pub struct Experiment {
     pub name: &'static str,
     /// The name by which `--rows` selects all of its rows.
     pub group: &'static str,
+    /// Whether it measures code that is linked into this program, rather than a server.
+    pub in_process: bool,
     method: Method,
 }
 
@@ -81,10 +83,19 @@ impl Experiment {
         Experiment::new(name, Method::Prepared(prepare))
     }
 
+    /// Marks the experiment as one that starts no server.
+    pub const fn in_process(self) -> Experiment {
+        Experiment {
+            in_process: true,
+            ..self
+        }
+    }
+
     const fn new(name: &'static str, method: Method) -> Experiment {
         Experiment {
             name,
             group: name,
+            in_process: false,
             method,
         }
     }

@@ -11,12 +11,13 @@ use crate::storage::{BoxError, LoadedStore, Options, measure_space};
 
 /// The experiment with 100,000 keys.
 pub const STORAGE: Experiment =
-    Experiment::prepared("storage", |setup, side| prepare(setup, side, 100_000));
+    Experiment::prepared("storage", |setup, side| prepare(setup, side, 100_000)).in_process();
 
 /// The experiment with ten million keys.
 pub const STORAGE_LARGE: Experiment = Experiment::prepared("storage-large", |setup, side| {
     prepare(setup, side, 10_000_000)
-});
+})
+.in_process();
 
 /// The disk space of a tree whose keys are overwritten repeatedly. All rounds together are one
 /// measurement, because the tree keeps growing over several of them.
@@ -31,7 +32,8 @@ pub const OVERWRITE: Experiment = Experiment::once("overwrite", |setup| {
         load: "the most blocks of the tree file; compacted down to the live keys".into(),
         ..Sample::default()
     })
-});
+})
+.in_process();
 
 fn prepare(setup: &Setup, side: Side, keys: u64) -> Result<Round<'_>, String> {
     let name = match side {
