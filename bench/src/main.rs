@@ -13,6 +13,10 @@ mod watching;
 
 mod kubernetes;
 
+mod grpc_messages;
+
+mod misbehaving;
+
 mod pacer;
 
 mod record;

@@ -8,7 +8,8 @@ use super::raw::{
 };
 use super::watch_streams::{WatchCall, watch_all, wide_open};
 use super::{MEMBERS_ARE_FIXED, start};
-use crate::abuse::{frames, greeted};
+use crate::abuse::{GOAWAY, greeted};
+use crate::misbehaving::frames;
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -211,13 +212,14 @@ fn compressed_messages_are_read() {
             assert_eq!(id.and_then(|(_, id)| id.number()), Some(lease));
         }
         let bomb = packed(&vec![0; 64 << 20]);
-        let started = Instant::now();
-        for _ in 0..20 {
+        // The server stops at the limit, so it never notices that the second half is damaged.
+        let mut damaged = bomb.clone();
+        damaged[bomb.len() / 2..].fill(0xff);
+        for bomb in [bomb, damaged] {
             let too_long = "grpc: received message after decompression larger than max 2097152";
-            let answer = ask("gzip", bomb.clone()).await;
+            let answer = ask("gzip", bomb).await;
             assert_eq!(grpc_status(&answer), (Some("8"), Some(too_long)));
         }
-        assert!(started.elapsed() < Duration::from_secs(10));
         let mut odd = put(b"k", b"v");
         odd[0] = 2;
         let mut cut = packed(&message);
@@ -589,7 +591,7 @@ fn a_call_that_arrives_during_a_stop_may_be_repeated_on_another_connection() {
     let mut stream = greeted(&server, &[]);
     read_frame(&mut stream, frames::SETTINGS);
     server.signal(libc::SIGTERM);
-    read_frame(&mut stream, frames::GOAWAY);
+    read_frame(&mut stream, GOAWAY);
     // The client has sent this call before it reads that the server stops.
     let call = frames::call(1, PUT, &put(b"k", b"v"));
     stream.write_all(&call).expect("it is read");

@@ -34,6 +34,10 @@ mod metrics;
 
 mod kills;
 
+#[allow(dead_code, reason = "shared with the load tool, which uses more of it")]
+#[path = "../../bench/src/misbehaving/mod.rs"]
+mod misbehaving;
+
 #[path = "../support/programs.rs"]
 mod programs;
 
@@ -53,6 +57,7 @@ mod unix;
 
 mod watch_streams;
 
+use raw::grpc_messages;
 use server::{start, start_with};
 
 /// The response to calls that would change the members.

@@ -1,5 +1,10 @@
 //! A small gRPC client: HTTP/2 through the h2 crate, messages encoded by hand.
 
+#[path = "../../bench/src/grpc_messages.rs"]
+pub mod grpc_messages;
+
+pub use grpc_messages::*;
+
 use crate::server::runtime;
 use bytes::Bytes;
 use h2::client::{Builder, ResponseFuture, SendRequest};
@@ -10,24 +15,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-pub const RANGE: &str = "/etcdserverpb.KV/Range";
 pub const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
-pub const PUT: &str = "/etcdserverpb.KV/Put";
-pub const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
-pub const TXN: &str = "/etcdserverpb.KV/Txn";
 pub const COMPACT: &str = "/etcdserverpb.KV/Compact";
-pub const WATCH: &str = "/etcdserverpb.Watch/Watch";
-pub const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 pub const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
-pub const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
-pub const TIME_TO_LIVE: &str = "/etcdserverpb.Lease/LeaseTimeToLive";
-pub const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
 pub const HASH_KV: &str = "/etcdserverpb.Maintenance/HashKV";
 pub const HEALTH: &str = "/grpc.health.v1.Health/Check";
-pub const LOCK: &str = "/v3lockpb.Lock/Lock";
-pub const CAMPAIGN: &str = "/v3electionpb.Election/Campaign";
-pub const LEADER: &str = "/v3electionpb.Election/Leader";
-pub const OBSERVE: &str = "/v3electionpb.Election/Observe";
 
 /// A response: the messages' bytes with their prefixes, and the gRPC status.
 #[derive(Debug)]
@@ -70,43 +62,6 @@ pub async fn connect_with(address: SocketAddr, builder: &Builder) -> Connected {
     stream.set_nodelay(true).expect("a socket");
     let (client, connection) = builder.handshake(stream).await.expect("it speaks HTTP/2");
     (client, tokio::spawn(connection))
-}
-
-/// Encodes a field that contains bytes, text or a nested message.
-pub fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
-    [&tagged(number << 3 | 2, bytes.len() as u64), bytes].concat()
-}
-
-/// Encodes a number field.
-pub fn number(field: u8, value: u64) -> Vec<u8> {
-    tagged(field << 3, value)
-}
-
-/// Returns the tag of a field, followed by a varint.
-fn tagged(tag: u8, mut value: u64) -> Vec<u8> {
-    let mut out = vec![tag];
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-    out
-}
-
-/// Adds gRPC's prefix to a message.
-pub fn framed(message: &[u8]) -> Vec<u8> {
-    let mut out = vec![0];
-    out.extend_from_slice(&u32::try_from(message.len()).expect("short").to_be_bytes());
-    out.extend_from_slice(message);
-    out
-}
-
-pub fn put(key: &[u8], value: &[u8]) -> Vec<u8> {
-    framed(&[field(1, key), field(2, value)].concat())
-}
-
-pub fn get(key: &[u8]) -> Vec<u8> {
-    framed(&field(1, key))
 }
 
 pub fn request(path: &str) -> http::request::Builder {

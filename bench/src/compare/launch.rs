@@ -39,6 +39,8 @@ pub enum Mode {
     DebugLog,
     /// On epoll, for quoin. Other servers start as usual.
     Epoll,
+    /// With additional flags, for quoin. Other servers start as usual.
+    Flags(&'static [&'static str]),
 }
 
 impl Launch {
@@ -100,7 +102,7 @@ impl Launch {
     fn add_arguments(&self, command: &mut Command) {
         let level = match self.mode {
             Mode::DebugLog => "debug",
-            Mode::Usual | Mode::Epoll => "warn",
+            Mode::Usual | Mode::Epoll | Mode::Flags(_) => "warn",
         };
         let client = format!("http://{}", self.address);
         let peer = self.peer_url(self.member);
@@ -109,6 +111,9 @@ impl Launch {
                 command.args(["--data-dir", "data", "--log-level", level]);
                 if self.mode == Mode::Epoll {
                     command.args(["--io-backend", "epoll"]);
+                }
+                if let Mode::Flags(flags) = self.mode {
+                    command.args(flags);
                 }
                 command.args(["--listen-client-urls", &client, "--listen-peer-urls", &peer]);
                 command.args(["--quota-backend-bytes", "17179869184"]);

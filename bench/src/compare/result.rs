@@ -62,8 +62,12 @@ impl ResultRow {
             row.sides()
                 .find_map(|side| Some(format!("{}: {}", side.name(), reason(side)?)))
         };
-        let peer = row.sides().last().unwrap_or(Side::Quoin);
-        let mut loads: Vec<&str> = of(peer).iter().map(|it| it.load.as_str()).collect();
+        // The note names the tool that was best for the peer, or what happened to quoin.
+        let noted = match row.measurement {
+            Measurement::Load(_) => row.sides().last().unwrap_or(Side::Quoin),
+            Measurement::Experiment(_) => Side::Quoin,
+        };
+        let mut loads: Vec<&str> = of(noted).iter().map(|it| it.load.as_str()).collect();
         loads.sort_unstable();
         loads.dedup();
         let whose = match (row.measurement, row.peer) {
@@ -153,12 +157,20 @@ fn memory_excess(bytes: u64, bytes_max: u64) -> Option<String> {
         .then(|| format!("quoin: RssAnon reached {largest} MB; the limit is {limit} MB"))
 }
 
+/// Formats a ratio. One that two decimal places cannot show becomes a fraction.
+fn ratio_text(ratio: f64) -> String {
+    match ratio > 0.0 && ratio < 0.1 {
+        true => format!("1/{:.0}", 1.0 / ratio),
+        false => digits(ratio),
+    }
+}
+
 /// Formats the rows as a table.
 pub fn table(rows: &[ResultRow]) -> String {
     let mut text = String::new();
     let _ = writeln!(
         text,
-        "{:<20} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}",
+        "{:<22} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}",
         "row", "peer", "ours", "theirs", "ratio", "spread", "bar"
     );
     for row in rows {
@@ -168,15 +180,15 @@ pub fn table(rows: &[ResultRow]) -> String {
         };
         let (ratio, range) = match row.ratio() {
             Some(ratio) => (
-                format!("{}x", digits(ratio.median)),
+                format!("{}x", ratio_text(ratio.median)),
                 match row.rounds.len() {
                     1 => "one round".into(),
-                    _ => format!("{} to {}", digits(ratio.min), digits(ratio.max)),
+                    _ => format!("{} to {}", ratio_text(ratio.min), ratio_text(ratio.max)),
                 },
             ),
             None => ("-".into(), "-".into()),
         };
-        let bar = row.bar.map_or("-".to_string(), digits);
+        let bar = row.bar.map_or("-".to_string(), ratio_text);
         let verdict = match (&row.invalid, row.bar) {
             (Some(why), _) => format!("FAILED: {why}"),
             (None, None) => String::new(),
@@ -184,7 +196,7 @@ pub fn table(rows: &[ResultRow]) -> String {
             (None, Some(_)) => "MISSED".to_string(),
         };
         let line = format!(
-            "{:<20} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}  {verdict}",
+            "{:<22} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}  {verdict}",
             row.name,
             row.peer,
             middle(|round| round.0),
@@ -246,6 +258,15 @@ mod tests {
         let p99 = row(Figure::P99, Some(3.0), &[(100.0, 300.0), (100.0, 290.0)]);
         assert_eq!(p99.ratio().unwrap().median, 2.95);
         assert!(!p99.meets_bar());
+    }
+
+    #[test]
+    fn small_ratios_are_printed_as_fractions() {
+        let text = table(&[row(Figure::Max, Some(0.002), &[(300.0, 1.0)])]);
+        assert!(
+            text.contains(" 1/300x ") && text.contains(" 1/500 "),
+            "{text}"
+        );
     }
 
     #[test]

@@ -9,10 +9,10 @@
 use super::experiments::{
     Experiment, checkpoint::CHECKPOINT, command_line::COMMAND_LINE, compaction::COMPACTION,
     compaction::COMPACTION_LARGE, epoll::EPOLL_GRPC, epoll::EPOLL_PUT, expiry::EXPIRY,
-    idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES, kubernetes::KUBERNETES_LONG,
-    leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY, restart::RESTART,
-    scraped::SCRAPED, stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE,
-    storage::STORAGE_LARGE,
+    failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
+    kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY,
+    neighbour, restart::RESTART, scraped::SCRAPED, stalled_watches::STALLED_WATCHES,
+    storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -80,10 +80,15 @@ impl Row {
 
     /// Returns the most anonymous memory that the server may need, in bytes.
     pub fn memory_limit(&self) -> u64 {
-        match self.measurement.name() == IDLE_WATCHES.name {
+        let Measurement::Experiment(experiment) = self.measurement else {
+            return MEMORY_LIMIT;
+        };
+        match experiment.group {
             // A million watches may take 150 B each, besides the memory for the puts.
-            true => MEMORY_LIMIT + 150_000_000,
-            false => MEMORY_LIMIT,
+            group if group == IDLE_WATCHES.group => MEMORY_LIMIT + 150_000_000,
+            // Misbehaving clients exhaust the server's budgets.
+            neighbour::GROUP => 1 << 30,
+            _ => MEMORY_LIMIT,
         }
     }
 
@@ -93,7 +98,7 @@ impl Row {
             Measurement::Load(_) => self.name.trim_end_matches("-p99").trim_end_matches("-max"),
             Measurement::Experiment(experiment) => experiment.group,
         };
-        name == self.name || name == group
+        name == self.name || name == group || name == self.measurement.name()
     }
 }
 
@@ -173,7 +178,7 @@ const WATCH: Measurement = Measurement::Load(Load {
 });
 
 /// The most anonymous memory (RssAnon) that a quoin server may need at any time of a measurement, in
-/// bytes; see [`Row::memory_limit`] for the exception.
+/// bytes; see [`Row::memory_limit`] for the exceptions.
 pub const MEMORY_LIMIT: u64 = 300_000_000;
 
 /// All rows. Experiments and long loads run only if they are named.
@@ -192,6 +197,8 @@ const ROWS: &[Row] = {
     const LMDB: Peer = Peer::Side(Side::Lmdb);
     const WRITTEN: Peer = Limit("limit 2.3 B/B", 2.3);
     const FIRST: Peer = Undisturbed("first 5 minutes");
+    const USUAL: Peer = Undisturbed("usual p99");
+    const LIST: Figure = neighbour::LIST_P99;
     const MIB: f64 = (1 << 20) as f64;
     &[
         // name                  measurement                      figure   compared with  bar
@@ -291,6 +298,28 @@ const ROWS: &[Row] = {
         row("storage-large-put",  run(STORAGE_LARGE),    Rate,       LMDB,                              Some(1.5)),
         row("storage-large-get",  run(STORAGE_LARGE),    GetRate,    LMDB,                              Some(0.5)),
         row("overwrite",          run(OVERWRITE),        DiskSpace,  Undisturbed("live bytes"),         Some(0.5)),
+
+        // The time without writes after the leader of three is killed.
+        row("failover",               run(FAILOVER),            P50,     ETCD,                    Some(2.0)),
+        row("failover-max",           run(FAILOVER),            Max,     ETCD,                    Some(1.0)),
+
+        // The delay of a neighbour beside the worst misbehaving client of a kind. On an idle server a
+        // put takes one or two milliseconds (p99), so a bar of 1/30 allows about 50 ms.
+        row("neighbour-http2",        run(neighbour::HTTP2),    Max,     ETCD,                    Some(1.0)),
+        row("neighbour-http1",        run(neighbour::HTTP1),    Max,     ETCD,                    Some(0.5)),
+        row("neighbour-progress",     run(neighbour::PROGRESS), P50,     ETCD,                    Some(0.5)),
+        row("neighbour-progress-max", run(neighbour::PROGRESS), Max,     ETCD,                    Some(0.2)),
+        row("neighbour-crowds",       run(neighbour::CROWDS),   Max,     USUAL,                   Some(1.0 / 300.0)),
+        row("neighbour-unread",       run(neighbour::UNREAD),   Max,     USUAL,                   Some(1.0 / 1000.0)),
+        row("neighbour-lists",        run(neighbour::LISTS),    P99,     USUAL,                   Some(1.0 / 10.0)),
+        row("neighbour-lists-list",   run(neighbour::LISTS),    LIST,    USUAL,                   Some(1.0 / 10.0)),
+        row("neighbour-calls",        run(neighbour::CALLS),    P99,     USUAL,                   Some(1.0 / 30.0)),
+        row("neighbour-watches",      run(neighbour::WATCHES),  P99,     USUAL,                   Some(1.0 / 30.0)),
+        row("neighbour-requests",     run(neighbour::REQUESTS), P99,     USUAL,                   Some(1.0 / 30.0)),
+        // What these clients leave in the log must not delay the next start.
+        row("restart-after-calls",    run(neighbour::CALLS),    Seconds, Limit("limit 5 s", 5.0), Some(1.0)),
+        row("restart-after-watches",  run(neighbour::WATCHES),  Seconds, Limit("limit 5 s", 5.0), Some(1.0)),
+        row("restart-after-requests", run(neighbour::REQUESTS), Seconds, Limit("limit 3 s", 3.0), Some(1.0)),
     ]
 };
 
@@ -343,6 +372,8 @@ mod tests {
         assert_eq!(count(&["listing"]), 4);
         assert_eq!(count(&["compaction"]), 3);
         assert_eq!(count(&["steady"]), 2);
+        assert_eq!(count(&["neighbour"]), 14);
+        assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
         let short = select(None).unwrap();
         let named = |name| short.iter().any(|row| row.name == name);
         assert!(named("put-50x32") && !named("put-1k") && !named("steady-p99"));

@@ -84,6 +84,15 @@ impl Server {
         Ok(begin.elapsed())
     }
 
+    /// Starts this member again after it was killed; returns the leader of its cluster once all
+    /// members serve.
+    pub fn rejoin(mut self) -> Result<Server, String> {
+        self.child = start_process(&self.launch)?;
+        let mut members = std::mem::take(&mut self.followers);
+        members.push(self);
+        Server::join(members)
+    }
+
     /// Sends requests until a write succeeds.
     fn wait_until_ready(&mut self) -> Result<(), String> {
         let (begin, limit) = (Instant::now(), Duration::from_secs(60));
@@ -265,7 +274,8 @@ impl Server {
         )
     }
 
-    fn kill(&mut self) {
+    /// Sends SIGKILL, and waits until the process has ended. Its followers keep running.
+    pub fn kill(&mut self) {
         // The process may already have ended.
         let _ = self.child.kill();
         let _ = self.child.wait();

@@ -98,6 +98,11 @@ impl Setup {
         Ok(server)
     }
 
+    /// Starts a cluster of `size` members on empty directories; returns its leader.
+    pub fn start_cluster(&self, target: Target, size: usize) -> Result<Server, String> {
+        self.start_in(&self.data, target, Mode::Usual, size)
+    }
+
     /// Starts a second quoin beside the first.
     pub fn start_second(&self) -> Result<Server, String> {
         self.start_in(&self.data.join("second"), Target::Quoin, Mode::Usual, 1)
@@ -118,7 +123,7 @@ impl Setup {
         size: usize,
         write: impl FnOnce(SocketAddr) -> Result<T, String>,
     ) -> Result<(SavedData, T), String> {
-        let server = self.start_in(&self.data, target, Mode::Usual, size)?;
+        let server = self.start_cluster(target, size)?;
         let written = write(server.address())?;
         server.settle()?;
         Ok((server.keep()?, written))

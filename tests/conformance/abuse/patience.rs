@@ -1,7 +1,7 @@
 //! Tests time limits: incomplete requests end after a limited time, idle connections may stay.
 
 use super::call_once;
-use super::frames::*;
+use crate::misbehaving::frames::*;
 use crate::raw::{PUT, RANGE, get, put};
 use crate::server::{Server, open_tcp};
 use crate::start;

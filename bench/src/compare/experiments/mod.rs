@@ -13,6 +13,8 @@ pub mod epoll;
 
 pub mod expiry;
 
+pub mod failover;
+
 pub mod idle_watches;
 
 pub mod kubernetes;
@@ -20,6 +22,8 @@ pub mod kubernetes;
 pub mod leases;
 
 pub mod listing;
+
+pub mod neighbour;
 
 pub mod pair;
 

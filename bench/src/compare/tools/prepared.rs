@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 use crate::compare::load::Call;
+use crate::grpc_messages::{field, framed, get, put};
 
 /// The key that the prepared messages and etcd's own tool read; it is one of the loaded keys.
 pub const KEY: &str = "000000000000000000004711";
@@ -20,34 +21,15 @@ pub fn path(call: Call) -> &'static str {
 
 /// Returns the message of a call as gRPC sends it; a put writes a value of `value_size` bytes.
 pub fn message(call: Call, value_size: usize) -> Vec<u8> {
-    let mut message = Vec::new();
-    let mut field = |number: u8, bytes: &[u8]| {
-        message.push(number << 3 | 2);
-        let mut length = bytes.len();
-        while length >= 0x80 {
-            message.push(length as u8 | 0x80);
-            length >>= 7;
-        }
-        message.push(length as u8);
-        message.extend_from_slice(bytes);
-    };
     match call {
         Call::Put => {
             let value: Vec<u8> = (0..value_size).map(|at| (at * 7) as u8).collect();
-            field(1, KEY.as_bytes());
-            field(2, &value);
+            put(KEY.as_bytes(), &value)
         }
         // From the first key on, without an end.
-        Call::List | Call::ListStream => {
-            field(1, &[0]);
-            field(2, &[0]);
-        }
-        _ => field(1, KEY.as_bytes()),
+        Call::List | Call::ListStream => framed(&[field(1, &[0]), field(2, &[0])].concat()),
+        _ => get(KEY.as_bytes()),
     }
-    let mut frame = vec![0];
-    frame.extend_from_slice(&(message.len() as u32).to_be_bytes());
-    frame.extend_from_slice(&message);
-    frame
 }
 
 #[cfg(test)]

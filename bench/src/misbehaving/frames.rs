@@ -8,7 +8,6 @@ pub const PRIORITY: u8 = 2;
 pub const RST_STREAM: u8 = 3;
 pub const SETTINGS: u8 = 4;
 pub const PING: u8 = 6;
-pub const GOAWAY: u8 = 7;
 pub const WINDOW_UPDATE: u8 = 8;
 pub const CONTINUATION: u8 = 9;
 
@@ -25,14 +24,25 @@ pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
+/// The setting for the window with which each stream begins.
+pub const INITIAL_WINDOW_SIZE: u16 = 4;
+
+/// Settings under which no stream accepts any data.
+pub const CLOSED_WINDOWS: &[(u16, u32)] = &[(INITIAL_WINDOW_SIZE, 0)];
+
 /// Returns what a client sends first, with these settings.
 pub fn greeting(settings: &[(u16, u32)]) -> Vec<u8> {
+    [PREFACE, &settings_frame(settings)].concat()
+}
+
+/// Returns the frame that changes these settings.
+pub fn settings_frame(settings: &[(u16, u32)]) -> Vec<u8> {
     let mut payload = Vec::new();
     for (name, value) in settings {
         payload.extend_from_slice(&name.to_be_bytes());
         payload.extend_from_slice(&value.to_be_bytes());
     }
-    [PREFACE, &frame(SETTINGS, 0, 0, &payload)].concat()
+    frame(SETTINGS, 0, 0, &payload)
 }
 
 /// Encodes an HPACK integer, which begins in the lower `bits` bits of the first byte. `first`
@@ -79,10 +89,21 @@ pub fn call_headers(path: &str) -> Vec<u8> {
     .concat()
 }
 
+/// Returns the frame that opens a call.
+pub fn open_call(stream: u32, path: &str) -> Vec<u8> {
+    frame(HEADERS, END_HEADERS, stream, &call_headers(path))
+}
+
+/// Returns the frames of the first `count` streams of a connection. `frames` receives each id.
+pub fn on_streams(count: u32, frames: impl Fn(u32) -> Vec<u8>) -> Vec<u8> {
+    let streams: Vec<Vec<u8>> = (0..count).map(|at| frames(2 * at + 1)).collect();
+    streams.concat()
+}
+
 /// Returns all frames of a call.
 pub fn call(stream: u32, path: &str, message: &[u8]) -> Vec<u8> {
     [
-        frame(HEADERS, END_HEADERS, stream, &call_headers(path)),
+        open_call(stream, path),
         frame(DATA, END_STREAM, stream, message),
     ]
     .concat()

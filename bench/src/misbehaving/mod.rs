@@ -1,0 +1,128 @@
+//! Clients that misbehave, and a neighbour that uses the same server meanwhile.
+//!
+//! The tests in `tests/conformance/abuse` include this folder, and check that the neighbour is
+//! served and memory stays bounded. The rows `neighbour-…` of the comparison measure how long the
+//! neighbour waits. Both run these clients only against servers that they have started.
+
+#![forbid(unsafe_code)]
+
+pub mod calls;
+
+pub mod crowds;
+
+pub mod floods;
+
+pub mod frames;
+
+pub mod grpc;
+
+pub mod neighbour;
+
+pub mod progress;
+
+pub mod requests;
+
+pub mod sockets;
+
+pub mod unread;
+
+pub mod watches;
+
+use std::any::Any;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// An error means that the server did not treat a client as it should.
+pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+/// Connections and calls that stay open until this is dropped.
+pub type Held = Box<dyn Any>;
+
+/// The time after which a server that has not answered counts as hung.
+pub const PATIENCE: Duration = Duration::from_secs(30);
+
+/// How long connections are held, and also how long the server is observed after they are closed.
+const HOLD: Duration = Duration::from_secs(2);
+
+/// The shortest time for which a request is repeated.
+const REPEAT: Duration = Duration::from_secs(3);
+
+/// The fewest puts that the neighbour makes while a request is repeated. With fewer, the 99th
+/// percentile would be the single put that waits until a delete of everything is applied.
+const PUTS_MIN: usize = 300;
+
+/// A client that misbehaves, with the server that it needs.
+#[derive(Clone, Copy)]
+pub struct Misbehaviour {
+    /// What the client does.
+    pub name: &'static str,
+    /// Additional flags of the server.
+    pub flags: &'static [&'static str],
+    /// Fills the store.
+    pub prepare: fn(SocketAddr) -> Result<()>,
+    pub action: Action,
+}
+
+/// What a misbehaving client does, and for how long.
+#[derive(Clone, Copy)]
+pub enum Action {
+    /// Ends by itself.
+    Once(fn(SocketAddr) -> Result<()>),
+    /// Is repeated for some seconds.
+    Repeat(fn(SocketAddr) -> Result<()>),
+    /// Opens connections, which stay open for a while and then close all at once.
+    Hold(fn(SocketAddr) -> Result<Held>),
+}
+
+impl Misbehaviour {
+    /// Returns a client of an empty server with the usual flags.
+    pub const fn new(name: &'static str, action: Action) -> Misbehaviour {
+        Misbehaviour {
+            name,
+            flags: &[],
+            prepare: |_| Ok(()),
+            action,
+        }
+    }
+
+    /// Returns the same client for a store that `prepare` fills.
+    pub const fn after(self, prepare: fn(SocketAddr) -> Result<()>) -> Misbehaviour {
+        Misbehaviour { prepare, ..self }
+    }
+
+    /// Returns the same client for a server with additional flags.
+    pub const fn with_flags(self, flags: &'static [&'static str]) -> Misbehaviour {
+        Misbehaviour { flags, ..self }
+    }
+
+    /// Runs the client against a prepared server. `puts` counts the puts of the neighbour.
+    pub fn run(&self, server: SocketAddr, puts: &AtomicUsize) -> Result<()> {
+        match self.action {
+            Action::Once(act) => act(server)?,
+            Action::Repeat(act) => {
+                let began = Instant::now();
+                while began.elapsed() < REPEAT || puts.load(Ordering::Relaxed) < PUTS_MIN {
+                    act(server)?;
+                    ensure(
+                        began.elapsed() < 4 * PATIENCE,
+                        "the neighbour is not served",
+                    )?;
+                }
+            }
+            Action::Hold(act) => {
+                let held = act(server)?;
+                thread::sleep(HOLD);
+                drop(held);
+                thread::sleep(HOLD);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns an error with this text unless the condition holds.
+pub fn ensure(holds: bool, otherwise: &str) -> Result<()> {
+    holds.then_some(()).ok_or_else(|| otherwise.into())
+}

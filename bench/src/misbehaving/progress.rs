@@ -1,0 +1,86 @@
+//! A watch that asks for its progress while four other streams of the same connection read 5 MB
+//! again and again. Its small responses should not wait for the large ones.
+
+use std::cell::Cell;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use h2::RecvStream;
+use h2::client::Builder;
+
+use super::grpc::{self, Client};
+use super::{Result, ensure};
+use crate::grpc_messages::{PUT, RANGE, WATCH, field, framed, put};
+
+/// The number of keys that are read together, and the size of each value.
+const KEYS: u8 = 50;
+const VALUE: usize = 100_000;
+
+/// The interval at which progress is requested.
+const EVERY: Duration = Duration::from_millis(100);
+
+/// The number of requests for progress.
+pub const REQUESTS: usize = 48;
+
+/// Returns how long each request for progress took, and the bytes that the other streams read
+/// meanwhile. Each request must be answered, and each read must be complete.
+pub async fn beside_large_reads(server: SocketAddr) -> Result<(Vec<Duration>, usize)> {
+    let mut builder = Builder::new();
+    builder
+        .initial_window_size(256 << 10)
+        .initial_connection_window_size(1 << 20);
+    let client = grpc::connect_with(server, &builder).await?;
+    let (response, mut requests) = grpc::open(&client, grpc::request(WATCH)).await?;
+    requests.send_data(framed(&field(1, &field(1, b"other"))).into(), false)?;
+    let mut responses = grpc::patiently(response).await??.into_body();
+    next_message(&mut responses).await?;
+    // etcd reports no progress before the first write that follows the creation of the watch.
+    for key in 0..KEYS {
+        let message = put(&[b'l', key], &vec![b'v'; VALUE]);
+        grpc::call(&client, PUT, message).await?.ok()?;
+    }
+    let ended = Cell::new(false);
+    let ask = async {
+        let mut times = Vec::new();
+        for _ in 0..REQUESTS {
+            let asked = Instant::now();
+            requests.send_data(framed(&field(3, b"")).into(), false)?;
+            next_message(&mut responses).await?;
+            times.push(asked.elapsed());
+            tokio::time::sleep_until((asked + EVERY).into()).await;
+        }
+        ended.set(true);
+        Ok(times)
+    };
+    let read = || read_all_keys(&client, &ended);
+    let (times, a, b, c, d) = tokio::try_join!(ask, read(), read(), read(), read())?;
+    Ok((times, a + b + c + d))
+}
+
+/// Reads all keys again and again until the end; returns the number of bytes.
+async fn read_all_keys(client: &Client, ended: &Cell<bool>) -> Result<usize> {
+    let mut bytes = 0;
+    while !ended.get() {
+        let range = framed(&[field(1, b"l"), field(2, b"m")].concat());
+        let answer = grpc::call(client, RANGE, range).await?.ok()?;
+        ensure(
+            answer.len() > usize::from(KEYS) * VALUE,
+            "a read lacks keys",
+        )?;
+        bytes += answer.len();
+    }
+    Ok(bytes)
+}
+
+/// Waits for the next message of a watch. A server may send it in several frames.
+async fn next_message(responses: &mut RecvStream) -> Result<()> {
+    let mut message = Vec::new();
+    // These messages are shorter than 256 bytes, so the last byte of the prefix is their length.
+    while message.len() < 5 || message.len() < 5 + usize::from(message[4]) {
+        let chunk = grpc::patiently(responses.data()).await?;
+        let chunk = chunk.ok_or("the server has ended the watch")??;
+        responses.flow_control().release_capacity(chunk.len())?;
+        message.extend_from_slice(&chunk);
+    }
+    Ok(())
+}
