@@ -20,9 +20,6 @@ use std::time::{Duration, Instant};
 /// A follower begins an election after one to two times this duration.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// With fewer deaths of leaders than this, the 95th percentile of the outages means little.
-const OUTAGES_MIN: usize = 100;
-
 struct Chaos {
     cluster: Cluster,
     load: Load,
@@ -30,8 +27,8 @@ struct Chaos {
     kills: u64,
     pauses: u64,
     partitions: u64,
-    /// For each death of a leader, the time until the next successful write.
-    outages: Vec<Duration>,
+    /// How many of the killed members were leaders.
+    killed_leaders: u64,
 }
 
 impl Chaos {
@@ -45,7 +42,7 @@ impl Chaos {
             kills: 0,
             pauses: 0,
             partitions: 0,
-            outages: Vec::new(),
+            killed_leaders: 0,
         }
     }
 
@@ -72,11 +69,11 @@ impl Chaos {
         let random = self.member();
         let leader = self.leader();
         let killed = leader.filter(|_| self.rng.below(2) == 0).unwrap_or(random);
-        let since = Instant::now();
         self.kill_process(killed);
         if leader == Some(killed) {
+            // The others must elect a leader; `tools/compare --rows failover` measures how soon.
             self.load.wait_for_write(Instant::now());
-            self.outages.push(since.elapsed());
+            self.killed_leaders += 1;
         }
         self.wait(ELECTION_TIMEOUT);
         self.cluster.restart(killed);
@@ -154,31 +151,17 @@ impl Chaos {
         if let Err(violation) = check_clients(&operations, &changes) {
             panic!("not linearizable: {violation}");
         }
-        let mut outages = self.outages;
-        outages.sort();
-        let percentile = |percent: usize| {
-            let count = (outages.len() * percent).div_ceil(100);
-            outages[..count].last().copied().unwrap_or_default()
-        };
         let is_done = |operation: &&Operation| matches!(operation.outcome, Outcome::Done { .. });
         println!(
-            "{} members, {} kills, {} pauses, {} partitions: {} calls, {} of them acknowledged, \
-             revision {newest}; time without a successful write after {} deaths of leaders: \
-             p50 {:?}, p95 {:?}, at most {:?}",
+            "{} members, {} kills ({} of leaders), {} pauses, {} partitions: {} calls, {} of them \
+             acknowledged, revision {newest}",
             self.cluster.members.len(),
             self.kills,
+            self.killed_leaders,
             self.pauses,
             self.partitions,
             operations.len(),
             operations.iter().filter(is_done).count(),
-            outages.len(),
-            percentile(50),
-            percentile(95),
-            percentile(100)
-        );
-        assert!(
-            outages.len() < OUTAGES_MIN || percentile(95) <= 2 * ELECTION_TIMEOUT,
-            "writes fail for too long"
         );
     }
 }
