@@ -97,9 +97,12 @@ fn a_stall_counts_for_every_request_that_was_due() {
         _ => Behavior::Respond,
     };
     let flags = "--connections 1 --in-flight 1 --rate 500 --total 300";
+    let began = std::time::Instant::now();
     let outcome = load(serve(stall), flags).unwrap();
-    let p90 = outcome.percentile(90.0) / 1_000_000;
-    assert!((100..=400).contains(&p90), "p90 {p90} ms");
+    let p90 = u128::from(outcome.percentile(90.0) / 1_000_000);
+    // The stalled request was due 200 ms after the start, so none has waited for longer than the rest.
+    let most = began.elapsed().as_millis() - 200;
+    assert!((100..=most).contains(&p90), "p90 {p90} ms");
     assert_eq!(outcome.failed(), 0);
 }
 

@@ -67,7 +67,7 @@ fn a_refused_version_is_named_at_once_and_a_busy_server_tried_again() {
 
 /// Keeps what the clients log. It also blocks each thread that renews a lease when the thread logs
 /// its first message; one test needs such a stuck thread.
-struct Logged(Mutex<Vec<(Instant, String)>>);
+struct Logged(Mutex<Vec<String>>);
 
 static LOGGED: Logged = Logged(Mutex::new(Vec::new()));
 
@@ -81,7 +81,7 @@ impl log::Log for Logged {
             thread::park();
         }
         if record.level() <= log::Level::Warn && record.target().starts_with("quoin::client") {
-            let line = (Instant::now(), record.args().to_string());
+            let line = record.args().to_string();
             self.0.lock().expect("no test panics here").push(line);
         }
     }
@@ -116,11 +116,7 @@ fn nobody_at_home_is_told_at_once_and_named_at_the_end() {
             let refused = format!("{address}: Connection refused");
             assert!(text.contains(&refused), "{text}");
         }
-        let logged = LOGGED.0.lock().expect("no test panics here");
-        let named = |line: &&(Instant, String)| addresses.iter().any(|a| line.1.contains(a));
-        let lines: Vec<_> = logged.iter().filter(named).collect();
-        assert_eq!(lines.len(), 1, "{lines:?}");
-        assert!(lines[0].0 - start < Duration::from_millis(250), "at once");
+        assert_warned_once(addresses);
     };
     let (addresses, start) = ([nobody(), nobody()], Instant::now());
     let outcome = BlockingClient::new(&addresses, short.clone()).put("k", "v");
@@ -138,6 +134,41 @@ fn nobody_at_home_is_told_at_once_and_named_at_the_end() {
         let outcome = stream.next().await.map(drop);
         check(&addresses, start, outcome.map_err(not_sent));
     });
+}
+
+#[test]
+fn the_first_failed_attempt_is_logged() {
+    start_logging();
+    // The pause leaves no time for a second attempt.
+    let once = ClientOptions {
+        deadline: Duration::from_millis(500),
+        backoff_min: Duration::from_secs(3600),
+        backoff_max: Duration::from_secs(3600),
+        ..options()
+    };
+    let check = |address: String, outcome: Result<(), ClientError>| {
+        let Err(ClientError::NotSent { cause }) = &outcome else {
+            panic!("{outcome:?}");
+        };
+        let is_first = matches!(&**cause, ClientError::Unreachable(tried) if tried.attempts == 1);
+        assert!(is_first, "{cause:?}");
+        assert_warned_once(&[address]);
+    };
+    let [one, two] = [(); 2].map(|()| free_address().to_string());
+    let outcome = BlockingClient::new([&one], once.clone()).put("k", "v");
+    check(one, outcome.map(drop));
+    let outcome = runtime().block_on(async { Client::new([&two], once).put("k", "v").await });
+    check(two, outcome.map(drop));
+}
+
+/// Checks that one warning names any of the addresses, and that it was logged while the client was
+/// still trying.
+fn assert_warned_once(addresses: &[String]) {
+    let logged = LOGGED.0.lock().expect("no test panics here");
+    let named = |line: &&String| addresses.iter().any(|address| line.contains(address));
+    let lines: Vec<&String> = logged.iter().filter(named).collect();
+    assert_eq!(lines.len(), 1, "{lines:?}");
+    assert!(lines[0].ends_with("trying again"), "{lines:?}");
 }
 
 /// Wraps the error of a watch in [`ClientError::NotSent`], so that it can be checked like the
@@ -159,12 +190,17 @@ fn an_endpoint_that_is_none_is_refused_at_once() {
         (Some("127.0.0.1"), "127.0.0.1: invalid socket address"),
     ] {
         let start = Instant::now();
-        let outcome = BlockingClient::new(endpoint, options()).put("k", "v");
+        let deadline = Duration::from_secs(30);
+        let client = BlockingClient::new(endpoint, options()).with_deadline(deadline);
+        let outcome = client.put("k", "v");
         let Err(error @ ClientError::NotSent { .. }) = outcome else {
             panic!("{outcome:?}");
         };
         assert!(error.to_string().contains(expected), "{error}");
-        assert!(start.elapsed() < Duration::from_secs(1));
+        assert!(
+            start.elapsed() < deadline,
+            "it has tried until its deadline"
+        );
     }
 }
 

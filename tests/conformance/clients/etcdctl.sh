@@ -116,8 +116,11 @@ locks() {
     same "$(tr '\n' ' ' <"$work/lock")" 'held let go mine '
     "$program" elect ctl/election one >"$work/elect" &
     heard "$work/elect" " one "
-    same "$(timeout 1 "$program" elect -l ctl/election | tail -n 1)" one
-    kill %% 2>/dev/null
+    local leader=$!
+    "$program" elect -l ctl/election >"$work/observe" &
+    heard "$work/observe" " one "
+    same "$(tail -n 1 "$work/observe")" one
+    kill $! "$leader" 2>/dev/null
 }
 
 member() {

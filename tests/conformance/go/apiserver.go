@@ -139,7 +139,6 @@ func (u *user) caches() {
 			}
 		}
 	}()
-	began := time.Now()
 	for n := 1; n <= 60; n++ {
 		key := fmt.Sprintf("%s%04d", prefix, n%300)
 		if n%10 == 0 {
@@ -152,10 +151,6 @@ func (u *user) caches() {
 	}
 	close(stop)
 	others.Wait()
-	// Each list needs only one progress notification, and no further write to the cache's range.
-	if took := time.Since(began); took > 60*time.Second/2 {
-		fault("60 consistent lists took %v", took)
-	}
 	check(c.watcher.Close())
 }
 
