@@ -361,6 +361,36 @@ fn there_are_no_import_cycles() {
     }
 }
 
+/// Returns whether code includes a file from a folder `tests`.
+fn includes_from_tests(code: &str) -> bool {
+    let inclusions = ["path = ", "include!(", "include_str!(", "include_bytes!("];
+    let mut rests = inclusions
+        .iter()
+        .flat_map(|start| code.split(start).skip(1));
+    rests.any(|rest| {
+        let inclusion = rest.split([';', ']']).next().unwrap_or(rest);
+        inclusion.contains("/tests/") || inclusion.contains("\"tests/")
+    })
+}
+
+/// Tests may include files of the load tool, but it must build without them.
+#[test]
+fn the_load_tool_includes_nothing_from_the_tests() {
+    let mut wrong = sources(&["bench"]);
+    wrong.retain(|(_, text)| includes_from_tests(text));
+    let advice = |(name, _)| format!("{name}: move what it includes from tests/ to bench/");
+    report(wrong.into_iter().map(advice).collect());
+}
+
+#[test]
+fn the_inclusion_check_sees_modules_and_macros() {
+    assert!(includes_from_tests(
+        "#[path = \"../../tests/a.rs\"]\nmod a;"
+    ));
+    assert!(includes_from_tests("include_str!(\n\"../../tests/a\"\n);"));
+    assert!(!includes_from_tests("include_str!(\"a\"); // ../tests/a"));
+}
+
 #[test]
 fn quarantined_crates_stay_in_their_folder() {
     let mut wrong = Vec::new();
