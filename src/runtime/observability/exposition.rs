@@ -86,10 +86,12 @@ fn put_threads(text: &mut String, metrics: &Metrics) {
         let label = format!("core=\"{}\",", worker.core);
         histogram(text, name, &label, &[&worker.tick_delay]);
     }
-    let name = "quoin_replica_turn_seconds";
-    let what = "The duration of the replica's turns that had something to do.";
-    family(text, name, "histogram", what);
-    histogram(text, name, "", &[metrics.replica_turns()]);
+    // The second name is the one that dashboards for the first release use.
+    for name in ["quoin_replica_turn_seconds", "quoin_order_turn_seconds"] {
+        let what = "The duration of the replica's turns that had something to do.";
+        family(text, name, "histogram", what);
+        histogram(text, name, "", &[metrics.replica_turns()]);
+    }
     for (name, what, of) in [
         (
             "quoin_write_answer_seconds",
