@@ -52,9 +52,9 @@ impl SharedBudget {
 
 /// Default of `--max-request-bytes`: the largest request body, as in etcd.
 pub const REQUEST_BYTES_DEFAULT: usize = 1536 * KIB;
-/// The largest value that `--max-request-bytes` accepts: a request of this size fits in a log
-/// entry.
-pub const REQUEST_BYTES_CEILING: usize = 15 * MIB;
+/// The largest value that `--max-request-bytes` accepts. A write is also limited by
+/// [`COMMAND_BYTES_MAX`], which is slightly less.
+pub const REQUEST_BYTES_CEILING: usize = 16 * MIB;
 /// Allowance for the parts of a request other than keys and values.
 pub const REQUEST_OVERHEAD_BYTES: usize = 512 * KIB;
 /// Default of `--max-txn-ops`. The limit applies separately to the compares of a transaction and to
@@ -454,9 +454,11 @@ pub const LOG_BYTES_KEPT: usize = 256 * MIB;
 /// takes at least one block of a file.
 pub const LOG_FILES_FACTOR: u64 = 4;
 
-/// The longest body of a command. It may be longer than the gRPC request that it comes from: each
-/// small operation of a transaction takes more bytes in the log.
-pub const COMMAND_BYTES_MAX: usize = REQUEST_BYTES_CEILING + REQUEST_OVERHEAD_BYTES;
+/// The longest body of a command: what fits in one write to the log, beside all headers. The body may
+/// be longer than the gRPC request that it comes from: each small operation of a transaction takes
+/// more bytes in the log. Only the member that proposes a command checks this limit, so members with
+/// a lower one apply the command, too.
+pub const COMMAND_BYTES_MAX: usize = 16 * MIB - 325;
 /// Commands in one log entry. Entries are kept short because a turn applies whole entries.
 pub const BATCH_COMMANDS_MAX: usize = 256;
 /// Size at which a front starts another log entry. A longer command is an entry of its own.

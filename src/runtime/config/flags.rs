@@ -155,7 +155,7 @@ pub const FLAGS: &[Flag] = &[
     flag("quota-backend-bytes", Number, "0", ConfigBuilder::set_quota,
         "the size of the store at which writes are refused; 0 means 64 GiB, a negative number means no limit, and the maximum is 512 GiB"),
     flag("max-request-bytes", Number, "1572864", ConfigBuilder::set_request_bytes,
-        "the size limit of a request; the maximum is 15 MiB"),
+        "the size limit of a request; the maximum is 16 MiB"),
     flag("max-txn-ops", Number, "128", |b, value| set(&mut b.config.txn_ops_max, value.number()),
         "the maximum number of operations in a transaction"),
     flag("max-concurrent-streams", Number, "4096", ConfigBuilder::set_streams,

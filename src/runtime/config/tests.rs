@@ -381,7 +381,7 @@ fn values_that_etcd_takes_start_the_server_and_those_beyond_its_range_are_told()
         ("--watch-progress-notify-interval=1ms", Some("to 100ms")),
         ("--auto-compaction-retention=1.5h", None),
         ("--auto-compaction-retention=100ms", Some("to a second")),
-        ("--max-request-bytes=134217728", Some("to 15728640")),
+        ("--max-request-bytes=134217728", Some("to 16777216")),
         (
             "--quota-backend-bytes=9000000000000",
             Some("to 549755813888"),

@@ -337,6 +337,9 @@ fn send_store_op(
     let kind = encode_body(&request, &mut body)?;
     let operation = Operation::Store(StoreCall::from(request.clone()));
     context.admission.admit(&operation)?;
+    if body.len() > limits::COMMAND_BYTES_MAX {
+        return Err(api::Error::RequestTooLarge);
+    }
     let command = CommandKind::from_wire(kind);
     if command.is_none() && context.pending.local_reads {
         return Ok(Some(body));
