@@ -556,8 +556,11 @@ pub const LOG_RETRY_MS: u64 = 100;
 pub const START_CLIENTS_MS: u64 = 5_000;
 /// How long clients may take to read their last responses when the server stops.
 pub const STOP_CLIENTS_MS: u64 = 5_000;
-/// How long gRPC clients may take to confirm that they send no more calls when the server stops.
+/// How long a server that stops waits for requests that are on their way: until gRPC clients have
+/// confirmed that they send no more, and native clients without the notice *going away* are quiet.
 pub const STOP_CALLS_MS: u64 = 1_000;
+/// A native client is quiet if it has sent and received nothing for this long.
+pub const STOP_QUIET_MS: u64 = 50;
 /// After a signal has begun a graceful stop, further signals are ignored for this long: `timeout`
 /// and service managers send one signal to the process and another to its process group.
 pub const STOP_REPEAT_MS: u64 = 2_000;

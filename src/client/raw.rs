@@ -29,9 +29,13 @@ use std::fmt;
 
 use crate::api::{Header, Request, WatchRequest};
 use crate::wire::{
-    self, Decoded, FRAME_HEADER_BYTES, FrameDecoder, HelloStatus, Malformed, Reply,
+    self, Decoded, FRAME_HEADER_BYTES, Features, FrameDecoder, HelloStatus, Malformed, Reply,
     SERVER_PREAMBLE_BYTES, ServerHello, Unencodable,
 };
+
+/// The id of the frame that negotiates. Its reply precedes all others, so a request may have the same
+/// id.
+const NEGOTIATE_ID: u64 = 1;
 
 /// Limits of a connection.
 #[derive(Debug, Clone)]
@@ -98,6 +102,13 @@ impl From<Malformed> for ConnectionError {
     }
 }
 
+fn closed(refusal: &wire::Refusal<'_>) -> ConnectionError {
+    ConnectionError::Closed {
+        code: refusal.code,
+        message: refusal.message.to_owned(),
+    }
+}
+
 /// A reply, still in the receive buffer.
 #[derive(Debug)]
 pub struct RawReply<'a> {
@@ -115,6 +126,8 @@ pub struct Receiver {
     decoder: FrameDecoder,
     read_bytes: usize,
     hello: Option<ServerHello>,
+    /// The additions that the connection may use; `None` while they are negotiated.
+    features: Option<Features>,
     /// Invariant: `read <= filled <= input.len()`. The bytes between `read` and `filled` were
     /// received and not yet returned as replies.
     input: Vec<u8>,
@@ -131,11 +144,29 @@ impl Receiver {
             decoder: FrameDecoder::replies(options.reply_bytes_max),
             read_bytes: options.read_bytes.max(SERVER_PREAMBLE_BYTES),
             hello: None,
+            features: Some(Features::NONE),
             input: Vec::new(),
             read: 0,
             filled: 0,
             wanted: SERVER_PREAMBLE_BYTES,
         }
+    }
+
+    /// Creates the receiver of a newly opened connection, and the first bytes to send on it.
+    pub(super) fn opening(options: &Options, negotiates: bool) -> (Self, Vec<u8>) {
+        let mut receiver = Receiver::new(options);
+        let mut out = wire::client_preamble().to_vec();
+        if negotiates {
+            wire::encode_negotiate(Features::SUPPORTED, NEGOTIATE_ID, &mut out);
+            receiver.features = None;
+        }
+        (receiver, out)
+    }
+
+    /// The additions to the protocol that the connection may use: none unless they were negotiated,
+    /// and none before the server has replied.
+    pub fn features(&self) -> Features {
+        self.features.unwrap_or(Features::NONE)
     }
 
     /// The server's preamble, once it has been received.
@@ -185,8 +216,42 @@ impl Receiver {
         self.filled += bytes;
     }
 
-    /// Whether the server's preamble has arrived; an error if it refuses the connection.
+    /// Whether the server's preamble has arrived, and also its reply to the negotiation if there is
+    /// one; an error if the server refuses the connection.
     pub fn handshake_done(&mut self) -> Result<bool, ConnectionError> {
+        if self.read_preamble()? && self.features.is_none() {
+            self.features = self.read_features()?;
+        }
+        Ok(self.hello.is_some() && self.features.is_some())
+    }
+
+    /// Reads the server's first frame, which answers the negotiation; `None` if it is incomplete.
+    fn read_features(&mut self) -> Result<Option<Features>, ConnectionError> {
+        let input = &self.input[self.read..self.filled];
+        let (features, consumed) = match self.decoder.decode(input)? {
+            Decoded::NeedMore { total } => {
+                self.wanted = total;
+                return Ok(None);
+            }
+            Decoded::Unsupported { consumed, .. } => {
+                (wire::decode_negotiate_reply(&input[..consumed])?, consumed)
+            }
+            Decoded::Frame { frame, consumed } => match wire::decode_reply(&frame)?.1 {
+                Reply::Refused(refusal) if frame.id == 0 => return Err(closed(&refusal)),
+                // Only servers with these additions refuse an unknown kind and keep the connection.
+                Reply::Refused(_) => (Features::IMPLIED, consumed),
+                Reply::GoingAway { .. } => {
+                    return Err(ConnectionError::ConnectionRejected(HelloStatus::Stopping));
+                }
+                _ => return Err(Malformed::UnknownKind(frame.kind.number()).into()),
+            },
+        };
+        self.read += consumed;
+        self.wanted = FRAME_HEADER_BYTES;
+        Ok(Some(features.intersection(Features::SUPPORTED)))
+    }
+
+    fn read_preamble(&mut self) -> Result<bool, ConnectionError> {
         if self.hello.is_some() {
             return Ok(true);
         }
@@ -229,10 +294,7 @@ impl Receiver {
         };
         let (header, body) = wire::decode_reply(&frame)?;
         match body {
-            Reply::Refused(refusal) if frame.id == 0 => Err(ConnectionError::Closed {
-                code: refusal.code,
-                message: refusal.message.to_owned(),
-            }),
+            Reply::Refused(refusal) if frame.id == 0 => Err(closed(&refusal)),
             body => Ok(Some(RawReply {
                 id: frame.id,
                 header,
@@ -255,12 +317,29 @@ pub struct Connection {
 impl Connection {
     /// Creates a newly opened connection; its send buffer begins with the preamble.
     pub fn new(options: Options) -> Self {
+        Connection::opening(&options, false)
+    }
+
+    /// Like [`Connection::new`], but also negotiates the additions to the protocol, such as
+    /// [`Reply::GoingAway`]. The servers of the first release close such a connection with the code
+    /// 0x8006 before they execute any request; connect to them again with [`Connection::new`].
+    pub fn negotiating(options: Options) -> Self {
+        Connection::opening(&options, true)
+    }
+
+    fn opening(options: &Options, negotiates: bool) -> Self {
+        let (receiver, out) = Receiver::opening(options, negotiates);
         Connection {
-            receiver: Receiver::new(&options),
+            receiver,
             in_flight: 0,
-            out: wire::client_preamble().to_vec(),
+            out,
             out_sent: 0,
         }
+    }
+
+    /// See [`Receiver::features`].
+    pub fn features(&self) -> Features {
+        self.receiver.features()
     }
 
     /// Creates a connection whose preambles have been exchanged.

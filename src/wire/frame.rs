@@ -196,13 +196,19 @@ pub(super) fn finish(
         out.truncate(start);
         return Err(Unencodable::TooLong);
     }
-    let frame = &mut out[start..];
+    seal(&mut out[start..], kind.number(), id);
+    Ok(())
+}
+
+/// Fills in the length, kind, id and checksum of a frame whose body is not too long.
+#[inline]
+pub(super) fn seal(frame: &mut [u8], kind: u8, id: u64) {
+    let length = frame.len() - FRAME_HEADER_BYTES;
     frame[LENGTH_AT..KIND_AT].copy_from_slice(&(length as u32).to_le_bytes());
-    frame[KIND_AT] = kind.number();
+    frame[KIND_AT] = kind;
     frame[ID_AT..FRAME_HEADER_BYTES].copy_from_slice(&id.to_le_bytes());
     let crc = crc32fast::hash(&frame[LENGTH_AT..]);
     frame[CRC_AT..LENGTH_AT].copy_from_slice(&crc.to_le_bytes());
-    Ok(())
 }
 
 /// Completes a request whose client waits `timeout_ms` for the reply.

@@ -4,7 +4,7 @@
 //! Reading order: `layout` shows the formats, `preamble` opens a connection, `frame` finds the
 //! frames in it, and `kind` lists the kinds of messages. `request` and `reply` encode all bodies and
 //! decode them in place, with one module for each group of messages: `kv_request` and `kv_reply`,
-//! `lease`, `alarm` and `watch`.
+//! `lease`, `alarm` and `watch`. `features` negotiates additions to the protocol.
 //!
 //! Received bytes are never trusted: every length is checked against a limit before memory is
 //! allocated for it, every access is within the validated range, and the recursion is bounded.
@@ -12,6 +12,7 @@
 mod alarm;
 mod archive;
 mod deprecated;
+mod features;
 mod frame;
 pub mod fuzz;
 mod header;
@@ -33,6 +34,9 @@ mod writer;
 
 #[doc(hidden)]
 pub use deprecated::*;
+pub use features::{
+    Features, decode_negotiate, decode_negotiate_reply, encode_negotiate, encode_negotiate_reply,
+};
 pub use frame::{Decoded, Frame, FrameDecoder, peek_requests};
 pub use kind::Kind;
 pub use layout::{

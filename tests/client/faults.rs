@@ -7,6 +7,7 @@
 mod connecting;
 mod failover;
 mod leader;
+mod negotiation;
 mod watches;
 
 use std::io::{Read, Write};
@@ -41,12 +42,30 @@ struct Peer {
 
 impl Peer {
     fn greet(&mut self, hello: &ServerHello) {
+        self.read_preamble();
+        let (id, offered) = self.read_offer();
+        let mut out = wire::server_preamble(hello).to_vec();
+        wire::encode_negotiate_reply(&Header::default(), offered, id, &mut out);
+        self.send(&out);
+    }
+
+    /// Reads the frame that negotiates, and returns its id and its features.
+    fn read_offer(&mut self) -> (u64, wire::Features) {
+        let mut frame = [0; wire::FRAME_HEADER_BYTES + 8];
+        self.stream.read_exact(&mut frame).expect("an offer");
+        let decoded = FrameDecoder::requests(frame.len()).decode(&frame);
+        let Ok(Decoded::Unsupported { id, .. }) = decoded else {
+            panic!("no offer: {decoded:?}");
+        };
+        (id, wire::decode_negotiate(&frame).expect("an offer"))
+    }
+
+    fn read_preamble(&mut self) {
         let mut preamble = [0; CLIENT_PREAMBLE_BYTES];
         self.stream
             .read_exact(&mut preamble)
             .expect("a client says who it is");
         assert_eq!(wire::read_client_preamble(&preamble), Ok(Some(())));
-        self.send(&wire::server_preamble(hello));
     }
 
     fn send(&mut self, bytes: &[u8]) {

@@ -16,7 +16,8 @@ FRAME_HEADER = struct.Struct("<IIBBHQ")
 BODY_MAX = 1 << 30
 
 RANGE, PUT, DELETE_RANGE, TXN, COMPACT, PING, STATUS = 1, 2, 3, 4, 5, 0x10, 0x11
-ALARM, CANCEL, LEADER = 0x12, 0x13, 0x40
+ALARM, CANCEL, NEGOTIATE, LEADER = 0x12, 0x13, 0x14, 0x40
+FEATURES = 0b1111
 GET, ACTIVATE, DEACTIVATE = range(3)
 NO_ALARM, NO_SPACE, CORRUPT = range(3)
 WATCH_CREATE, WATCH_CANCEL, WATCH_PROGRESS, WATCH_CLOSE = range(0x20, 0x24)
@@ -122,6 +123,11 @@ class Status:
 @dataclass
 class Leader:
     pass
+
+
+@dataclass
+class Negotiate:
+    features: int
 
 
 @dataclass
@@ -326,6 +332,11 @@ class LeaderReply:
 
 
 @dataclass
+class NegotiateReply:
+    features: int
+
+
+@dataclass
 class ErrorReply:
     code: int
     message: str
@@ -415,6 +426,8 @@ def body_of(request):
         kind = STATUS
     elif isinstance(request, Leader):
         kind = LEADER
+    elif isinstance(request, Negotiate):
+        return NEGOTIATE, struct.pack("<Q", request.features)
     elif isinstance(request, Cancel):
         kind = CANCEL
     elif isinstance(request, WatchCreate):
@@ -602,6 +615,7 @@ RESULT_BYTES = {
     PING | REPLY: 0,
     STATUS | REPLY: 8,
     LEADER | REPLY: 8,
+    NEGOTIATE | REPLY: 8,
     WATCH_CREATED: 16,
     WATCH_CANCELLED: 24,
     WATCH_PROGRESSED: 8,
@@ -643,6 +657,8 @@ def read_body(kind, body, with_header=True):
         result = TxnReply(reader.flag(), responses)
     elif kind == STATUS | REPLY:
         result = StatusReply(reader.bytes().decode())
+    elif kind == NEGOTIATE | REPLY:
+        result = NegotiateReply(reader.number("Q"))
     elif kind == LEADER | REPLY:
         result = LeaderReply(reader.number("Q"))
     elif kind in (LEASE_GRANT | REPLY, LEASE_KEEP_ALIVE | REPLY):

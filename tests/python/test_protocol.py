@@ -32,6 +32,8 @@ from quoin_client import (
     LeaseGrant,
     LeaseKeepAlive,
     LeaseReply,
+    Negotiate,
+    NegotiateReply,
     LeaseRevoke,
     Leases,
     LeasesReply,
@@ -109,6 +111,7 @@ REQUESTS = {
     "ping": (6, Ping()),
     "status": (7, Status()),
     "leader": (15, Leader()),
+    "negotiate": (16, Negotiate(quoin.FEATURES)),
     "cancel": (2, Cancel()),
     "watch-create": (
         8,
@@ -135,6 +138,7 @@ REPLIES = {
     "ping-reply": (6, Empty()),
     "status-reply": (7, StatusReply("0.1.0")),
     "leader-reply": (15, LeaderReply(HEADER.member_id)),
+    "negotiate-reply": (16, NegotiateReply(quoin.FEATURES)),
     "watch-created": (8, WatchCreated(9, "")),
     "watch-refused": (8, WatchCreated(-1, "mvcc: watcher range is empty")),
     "watch-cancelled": (8, WatchCancelled(9, 40, "")),
@@ -362,6 +366,8 @@ class LiveServer(unittest.TestCase):
         self.assertEqual(header.member_id, self.client.hello.member_id)
         _, found = self.client.call(Leader())
         self.assertEqual(found.leader, header.member_id)
+        _, agreed = self.client.call(Negotiate(1 << 63 | 0b101))
+        self.assertEqual(agreed.features, 0b101)
         _, status = self.client.call(Status())
         self.assertRegex(status.version, r"^\d+\.\d+\.\d+")
         puts = [Put(b"py/p%04d" % number, b"x" * 100) for number in range(1000)]

@@ -13,10 +13,9 @@ use tokio::time::timeout_at;
 
 use crate::client::shared::{
     Call, ClientResponse, PooledConnection, ReceivedReply, Requests, ResponseBody, Waiter,
-    check_address, first_part, lock,
+    cannot_negotiate, check_address, first_part, lock,
 };
 use crate::client::{ClientError, ClientOptions, raw::Receiver};
-use crate::wire;
 
 /// An open connection and the two tasks that serve it.
 #[derive(Debug)]
@@ -48,16 +47,28 @@ impl Waiter for WaitingTask {
     }
 }
 
-/// Connects and exchanges preambles. The caller enforces the limit.
+/// Connects, exchanges preambles, and negotiates the additions to the protocol. The caller enforces the limit.
 pub async fn handshake(
     address: &str,
     options: &ClientOptions,
     limit: Instant,
 ) -> Result<(TcpStream, Receiver), ClientError> {
+    match greet(address, options, limit, true).await {
+        Err(error) if cannot_negotiate(&error) => greet(address, options, limit, false).await,
+        greeted => greeted,
+    }
+}
+
+async fn greet(
+    address: &str,
+    options: &ClientOptions,
+    limit: Instant,
+    negotiates: bool,
+) -> Result<(TcpStream, Receiver), ClientError> {
     let mut stream = connect(address, limit).await?;
     stream.set_nodelay(true)?;
-    stream.write_all(&wire::client_preamble()).await?;
-    let mut receiver = Receiver::new(&options.buffers);
+    let (mut receiver, first_bytes) = Receiver::opening(&options.buffers, negotiates);
+    stream.write_all(&first_bytes).await?;
     while !receiver.handshake_done()? {
         match stream.read(receiver.space()).await? {
             0 => return Err(ClientError::io(io::ErrorKind::UnexpectedEof)),

@@ -10,10 +10,9 @@ use std::time::{Duration, Instant};
 use crate::api::Response;
 use crate::client::shared::{
     Call, ClientResponse, PooledConnection, ReceivedReply, Requests, ResponseBody, Waiter,
-    check_address, content, first_part, lock,
+    cannot_negotiate, check_address, content, first_part, lock,
 };
 use crate::client::{ClientError, ClientOptions, raw::Receiver};
-use crate::wire;
 
 /// Queued requests are sent once they have this many bytes, even if no thread waits for a response.
 const GATHERED_BYTES: usize = 16 << 10;
@@ -97,19 +96,31 @@ impl PendingRequest {
     }
 }
 
-/// Connects and exchanges preambles.
+/// Connects, exchanges preambles, and negotiates the additions to the protocol.
 pub fn handshake(
     address: &str,
     options: &ClientOptions,
     limit: Instant,
+) -> Result<(TcpStream, Receiver), ClientError> {
+    match greet(address, options, limit, true) {
+        Err(error) if cannot_negotiate(&error) => greet(address, options, limit, false),
+        greeted => greeted,
+    }
+}
+
+fn greet(
+    address: &str,
+    options: &ClientOptions,
+    limit: Instant,
+    negotiates: bool,
 ) -> Result<(TcpStream, Receiver), ClientError> {
     let mut stream = connect(address, limit)?;
     stream.set_nodelay(true)?;
     // This also applies after the handshake: a peer that accepts no byte for this long is
     // considered gone.
     stream.set_write_timeout(Some(options.connect_timeout))?;
-    stream.write_all(&wire::client_preamble())?;
-    let mut receiver = Receiver::new(&options.buffers);
+    let (mut receiver, first_bytes) = Receiver::opening(&options.buffers, negotiates);
+    stream.write_all(&first_bytes)?;
     while !receiver.handshake_done()? {
         stream.set_read_timeout(Some(remaining(limit)?))?;
         match stream.read(receiver.space()) {

@@ -10,7 +10,7 @@ use super::calls::{Call, ReceivedReply};
 use super::lock::lock;
 use crate::api::Error;
 use crate::client::{ClientError, ClientOptions, raw::Receiver};
-use crate::wire::{self, Reply};
+use crate::wire::{self, Features, Reply};
 
 /// If a request has no reply after this time, its server may be cut off from the leader, even if it
 /// answers other requests. Just below a second, so that requests with a deadline of a second count.
@@ -64,6 +64,7 @@ impl<W: Waiter> Requests<W> {
         let pending = Pending {
             out: Vec::new(),
             frame_bytes_max: hello.map_or(0, |hello| hello.frame_bytes_max as usize),
+            features: receiver.features(),
             batch: 0,
             slots: Vec::new(),
             free: Vec::new(),
@@ -251,6 +252,8 @@ pub struct Pending<W> {
     out: Vec<u8>,
     /// The longest frame that the server accepts.
     frame_bytes_max: usize,
+    /// The additions to the protocol that the server supports.
+    features: Features,
     /// The number of the batch that is being collected in `out`; all earlier batches may have been
     /// sent.
     batch: u64,
@@ -335,6 +338,9 @@ impl<W> Pending<W> {
         if let Some(refusal) = self.refusal() {
             return Err(refusal.clone().not_sent());
         }
+        if matches!(call, Call::Leader) && !self.features.contains(Features::LEADER) {
+            return Err(ClientError::Refused(Error::Unimplemented));
+        }
         let slot = match self.free.pop() {
             Some(slot) => slot,
             None => {
@@ -353,7 +359,10 @@ impl<W> Pending<W> {
         let id = request_id(entry.generation, slot);
         let start = self.out.len();
         // 0 stands for no timeout, and is also sent if the timeout is too long for the field.
-        let timeout_ms = u16::try_from(time.as_millis() + 1).unwrap_or(0);
+        let timeout_ms = match self.features.contains(Features::TIMEOUTS) {
+            true => u16::try_from(time.as_millis() + 1).unwrap_or(0),
+            false => 0,
+        };
         let encoded = call.encode(id, timeout_ms, &mut self.out).and_then(|()| {
             match self.out.len() - start <= self.frame_bytes_max {
                 true => Ok(()),
@@ -388,8 +397,11 @@ impl<W> Pending<W> {
             return false;
         };
         waiting.cancelled = true;
-        wire::encode_cancel(id, &mut self.out);
-        true
+        let may_cancel = self.features.contains(Features::CANCEL);
+        if may_cancel {
+            wire::encode_cancel(id, &mut self.out);
+        }
+        may_cancel
     }
 
     /// Removes and returns the request that a reply belongs to; `None` if the id is unknown or was

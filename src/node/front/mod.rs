@@ -24,6 +24,7 @@ mod ids;
 mod locks;
 mod member;
 mod native_input;
+mod native_stop;
 mod read_revisions;
 mod requests;
 mod response_streams;
@@ -37,7 +38,6 @@ mod tests;
 use crate::etcd::http::MemberMetrics;
 use crate::limits;
 use crate::node::messages::{FrontInput, ReplicaInput};
-use crate::wire;
 use connections::clients::Clients;
 use connections::connection::Phase;
 use core::net::IpAddr;
@@ -207,6 +207,7 @@ impl Front {
     /// Returns whether, after [`FrontInput::Stop`], no request and no response is pending any more.
     pub fn is_drained(&self) -> bool {
         self.router.pending.len() == 0
+            && self.router.lingering.is_empty()
             && self.clients.shared.budgets.output_bytes == 0
             && self.router.reads.streams.is_empty()
     }
@@ -217,6 +218,7 @@ impl Front {
         router.tick_watches(clients);
         router.writes.quota.measure_store(reader);
         router.expire(clients);
+        router.close_quiet(clients);
         let now_ns = clients.shared.now_ns;
         if now_ns < self.next_scan_ns {
             return;
@@ -256,8 +258,8 @@ impl Front {
     }
 
     /// Stops serving new requests. Pending ones are still answered, and each connection ends when
-    /// it has nothing left to send. Native clients receive the list of their pending requests, and
-    /// can send all others to another server.
+    /// it has nothing left to send. Native clients learn which of their requests they can send to
+    /// another server ([`native_stop`]).
     fn stop(&mut self) {
         let (clients, router) = (&mut self.clients, &mut self.router);
         router.admission.stopping = true;
@@ -268,12 +270,10 @@ impl Front {
             if client.connection.phase == Phase::Serving {
                 let mut unanswered = pending.remove(&client.id).unwrap_or_default();
                 unanswered.extend(client.connection.response_streams.calls());
-                let header = client.shared.header;
-                client.write(|connection| {
-                    wire::encode_going_away(&header, &unanswered, &mut connection.output);
-                });
+                router.stop_native(client, &unanswered);
+            } else {
+                router.end_input(client);
             }
-            router.end_input(client);
             client.mark_changed();
         });
     }

@@ -8,7 +8,10 @@ use super::front_connection::FrontConnection;
 use super::turn::TurnContext;
 use crate::api::{self, Request};
 use crate::limits;
-use crate::wire::{self, Decoded, FrameDecoder, HelloStatus, Kind, ServerHello, SniffedProtocol};
+use crate::wire::{
+    self, Decoded, Features, FrameDecoder, HelloStatus, Kind, Malformed, ServerHello,
+    SniffedProtocol,
+};
 use quoin_storage::tree::WARM_KEYS;
 
 impl FrontConnection<'_> {
@@ -201,18 +204,45 @@ impl FrontConnection<'_> {
             match decoder.decode(&bytes[used..]) {
                 Ok(Decoded::Frame { frame, consumed }) => {
                     used += consumed;
-                    self.router.serve_frame(&mut self.client, &frame, &mut turn);
+                    let features = &mut self.client.connection.features;
+                    if features.is_none() {
+                        *features = Features::implied_by(&frame);
+                    }
+                    if self.router.admission.stopping {
+                        turn.cost += 1 + consumed / 4096;
+                        self.router.hold_late_request(&mut self.client, &frame);
+                    } else {
+                        self.router.serve_frame(&mut self.client, &frame, &mut turn);
+                    }
                 }
                 Ok(Decoded::NeedMore { .. }) => break,
                 Ok(Decoded::Unsupported { id, consumed, what }) => {
+                    self.serve_unsupported(id, &bytes[used..][..consumed], what);
                     used += consumed;
                     turn.cost += 1 + consumed / 4096;
-                    self.client.refuse_undecodable(id, what);
                 }
                 Err(malformed) => self.router.refuse_malformed(&mut self.client, malformed),
             }
         }
         used
+    }
+
+    /// Answers a frame that the frame decoder refuses because of `what`, which includes the frame
+    /// that negotiates.
+    #[cold]
+    fn serve_unsupported(&mut self, id: u64, frame: &[u8], what: Malformed) {
+        match wire::decode_negotiate(frame) {
+            Ok(offered) => {
+                let agreed = offered.intersection(Features::SUPPORTED);
+                let header = self.client.shared.header;
+                self.client.write(|connection| {
+                    connection.features = Some(agreed);
+                    wire::encode_negotiate_reply(&header, agreed, id, &mut connection.output);
+                });
+            }
+            Err(Malformed::UnknownKind(_)) => self.client.refuse_undecodable(id, what),
+            Err(malformed) => self.client.refuse_undecodable(id, malformed),
+        }
     }
 
     /// Looks up the keys of the next few requests together, so that their memory is fetched in

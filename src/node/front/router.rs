@@ -5,6 +5,7 @@
 use super::config::FrontConfig;
 use super::connections::clients::{Client, Clients, Notice};
 use super::connections::connection::Connection;
+use super::connections::lingering::LingeringConnections;
 use super::connections::respond;
 use super::counts::FrontCounts;
 use super::ids::ConnectionId;
@@ -43,6 +44,7 @@ pub struct Router {
     event_buffers: EventBuffers,
     pub locks: Locks,
     pub leader_transfers: LeaderTransfers,
+    pub lingering: LingeringConnections,
     /// Counters since the start; the fields for current values are unused here.
     pub counts: FrontCounts,
 }
@@ -59,6 +61,7 @@ impl Router {
             event_buffers: EventBuffers::default(),
             locks: Locks::default(),
             leader_transfers: LeaderTransfers::default(),
+            lingering: LingeringConnections::new(),
             counts: FrontCounts::default(),
             member: MemberState::new(config),
         }

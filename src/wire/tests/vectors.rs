@@ -255,6 +255,12 @@ fn ours() -> BTreeMap<String, Vec<u8>> {
     add("server-preamble", &|out| {
         out.extend_from_slice(&wire::server_preamble(&hello))
     });
+    add("negotiate", &|out| {
+        wire::encode_negotiate(wire::Features::IMPLIED, 16, out)
+    });
+    add("negotiate-reply", &|out| {
+        wire::encode_negotiate_reply(&HEADER, wire::Features::IMPLIED, 16, out)
+    });
     add("ping", &|out| wire::encode_ping(6, out));
     add("cancel", &|out| wire::encode_cancel(2, out));
     add("range-with-timeout", &|out| {

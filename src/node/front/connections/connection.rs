@@ -7,6 +7,7 @@ use crate::limits;
 use crate::node::front::ids::LockWorkflowId;
 use crate::node::front::response_streams::task::ConnectionStreams;
 use crate::watch::StreamId;
+use crate::wire::Features;
 use std::collections::BTreeMap;
 
 /// The runtime's next step with a connection's socket.
@@ -87,6 +88,9 @@ pub struct Connection {
     /// The position of this connection among those of the same address.
     pub client_key: ClientKey,
     pub phase: Phase,
+    /// The additions to the native protocol that the connection may use; `None` until the client has
+    /// negotiated them, or has used one of [`Features::IMPLIED`].
+    pub features: Option<Features>,
     /// Received and unprocessed bytes: the beginning of a frame, or whole frames while `held`.
     pub input: Vec<u8>,
     /// When the phase, or the frame in `input`, began.
@@ -132,6 +136,7 @@ impl Connection {
             generation,
             client_key,
             phase: Phase::Preamble,
+            features: None,
             input: Vec::new(),
             since_ns: now_ns,
             held: false,

@@ -5,4 +5,5 @@ pub mod call_response;
 pub mod client_table;
 pub mod clients;
 pub mod connection;
+pub mod lingering;
 pub mod respond;

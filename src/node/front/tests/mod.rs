@@ -13,6 +13,7 @@ mod prefixes;
 mod response_stream;
 mod shares;
 mod shortcuts;
+mod stopping;
 mod streams;
 mod watching;
 
@@ -560,6 +561,7 @@ fn what_members_alone_may_propose_is_refused_from_a_client() {
 fn a_stop_answers_what_waits_and_serves_nothing_new() {
     let mut bench = Bench::new();
     let mut client = bench.connect();
+    client.raw = Connection::negotiating(Options::default());
     client.put(b"key", 1);
     client.send(&mut bench);
     let batches = bench.batches();

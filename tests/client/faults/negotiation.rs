@@ -1,0 +1,140 @@
+//! The clients use only those additions to the protocol that the server supports.
+
+use super::*;
+use quoin::wire::{Features, Malformed};
+
+/// Answers puts, and reports in the revision whether each had a timeout: 1 if so, and 0 if not.
+fn report_timeouts(peer: &mut Peer) {
+    while let Some((kind, id, timeout_ms)) = peer.frame(|it| (it.kind, it.id, it.timeout_ms)) {
+        assert_eq!(kind, Kind::Put);
+        let header = Header {
+            revision: i64::from(timeout_ms != 0),
+            ..Header::default()
+        };
+        let mut out = Vec::new();
+        wire::encode_put_reply(&header, id, &mut out);
+        peer.send(&out);
+    }
+}
+
+/// Sends the preamble, and answers the client's offer with the frame that `answer` encodes.
+fn answer_offer(peer: &mut Peer, answer: impl FnOnce(&Header, u64, &mut Vec<u8>)) {
+    peer.read_preamble();
+    let (id, offered) = peer.read_offer();
+    assert_eq!(offered, Features::SUPPORTED);
+    let mut out = wire::server_preamble(&HELLO).to_vec();
+    answer(&Header::default(), id, &mut out);
+    peer.send(&out);
+}
+
+fn close_like_the_first_release(peer: &mut Peer) {
+    answer_offer(peer, |header, _, out| {
+        wire::encode_malformed(header, Malformed::UnknownKind(0x14), 0, out);
+    });
+}
+
+/// Checks whether a put has a timeout, and how many connections each client opens for it.
+fn check_put(script: fn() -> Vec<Script>, has_timeout: bool, connections: usize) {
+    both(
+        script,
+        &options(),
+        |client| client.put("k", "v"),
+        async |client| client.put("k", "v").await,
+        |written, accepted| {
+            let revision = written.expect("a write").header.revision;
+            assert_eq!((revision == 1, accepted), (has_timeout, connections));
+        },
+    );
+}
+
+#[test]
+fn a_server_that_closes_the_connection_is_used_without_features() {
+    let script = || -> Vec<Script> {
+        let without_offer = |peer: &mut Peer| {
+            peer.read_preamble();
+            peer.send(&wire::server_preamble(&HELLO));
+            report_timeouts(peer);
+        };
+        vec![
+            Box::new(close_like_the_first_release),
+            Box::new(without_offer),
+        ]
+    };
+    check_put(script, false, 2);
+}
+
+#[test]
+fn a_server_that_refuses_the_offer_has_the_implied_features() {
+    let script = || -> Vec<Script> {
+        vec![Box::new(|peer: &mut Peer| {
+            answer_offer(peer, |header, id, out| {
+                wire::encode_error(header, Error::Unimplemented, id, out);
+            });
+            report_timeouts(peer);
+        })]
+    };
+    check_put(script, true, 1);
+}
+
+#[test]
+fn a_server_that_stops_before_it_reads_the_offer_is_left() {
+    let script = || -> Vec<Script> {
+        vec![Box::new(|peer: &mut Peer| {
+            answer_offer(peer, |header, _, out| {
+                wire::encode_going_away(header, &[], out);
+            });
+        })]
+    };
+    both_put(script, |written, accepted| {
+        written.expect("the next server writes");
+        assert_eq!(accepted, 2);
+    });
+}
+
+#[test]
+fn features_that_the_server_does_not_name_are_not_used() {
+    let script = || -> Vec<Script> {
+        vec![Box::new(|peer: &mut Peer| {
+            answer_offer(peer, |header, id, out| {
+                wire::encode_negotiate_reply(header, Features::GOING_AWAY, id, out);
+            });
+            report_timeouts(peer);
+        })]
+    };
+    check_put(script, false, 1);
+}
+
+#[test]
+fn an_abandoned_request_is_cancelled_only_if_the_server_supports_it() {
+    for (features, next) in [
+        (Features::CANCEL, Kind::Cancel),
+        (Features::NONE, Kind::Put),
+    ] {
+        let (report, reported) = channel();
+        let (address, _) = server(vec![Box::new(move |peer: &mut Peer| {
+            answer_offer(peer, |header, id, out| {
+                wire::encode_negotiate_reply(header, features, id, out);
+            });
+            while let Some(kind) = peer.frame(|frame| frame.kind) {
+                let _ = report.send(kind);
+            }
+        })]);
+        runtime().block_on(async {
+            let client = Client::new([address.to_string()], options());
+            for expected in [Kind::Put, next] {
+                let received = async {
+                    loop {
+                        match reported.try_recv() {
+                            Ok(kind) => return kind,
+                            Err(_) => tokio::time::sleep(Duration::from_millis(1)).await,
+                        }
+                    }
+                };
+                tokio::select! {
+                    written = client.put("k", "v") => panic!("nothing is answered: {written:?}"),
+                    kind = received => assert_eq!(kind, expected),
+                }
+            }
+        });
+    }
+}
