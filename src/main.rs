@@ -4,6 +4,15 @@ use quoin::runtime::config::{self, Command};
 use quoin::runtime::{observability::logger, server, troubleshooting, version};
 use std::process::ExitCode;
 
+/// The commit that the program was built from. `QUOIN_GIT_SHA` names it for sources without git.
+const COMMIT: &str = match option_env!("QUOIN_GIT_SHA") {
+    Some(commit) => commit,
+    None => git_version::git_version!(
+        args = ["--always", "--abbrev=9", "--exclude=*"],
+        fallback = "not provided"
+    ),
+};
+
 /// The size limit of a configuration file. A larger file was probably named by mistake.
 const CONFIG_BYTES_MAX: u64 = 1 << 20;
 
@@ -31,7 +40,7 @@ fn main() -> ExitCode {
     let config = match config::parse(args, &variables, read_file) {
         Ok(Command::Serve(config)) => config,
         Ok(Command::Version) => {
-            print!("{}", version::text());
+            print!("{}", version::text(COMMIT));
             return ExitCode::SUCCESS;
         }
         Ok(Command::Help) => {

@@ -48,6 +48,15 @@ use options::{Options, Workload};
 use report::Outcome;
 use watching::{WatchLoad, WatchPlan};
 
+/// The commit that the program was built from. `QUOIN_GIT_SHA` names it for sources without git.
+const COMMIT: &str = match option_env!("QUOIN_GIT_SHA") {
+    Some(commit) => commit,
+    None => git_version::git_version!(
+        args = ["--always", "--abbrev=9", "--exclude=*"],
+        fallback = "not provided"
+    ),
+};
+
 const COMMANDS: &[(&str, &str)] = &[
     ("put", "write single keys"),
     ("get", "read single keys"),
@@ -132,6 +141,7 @@ fn dispatch(args: &[String]) -> Result<ExitCode, String> {
         }
         "--version" | "-V" => {
             println!("quoin-bench {}", env!("CARGO_PKG_VERSION"));
+            println!("Git SHA: {COMMIT}");
             Ok(ExitCode::SUCCESS)
         }
         other => {

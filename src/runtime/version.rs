@@ -9,9 +9,8 @@ use crate::etcd::member::ETCD_VERSION;
 /// The version of the server.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Returns the text; each line ends with a line break.
-pub fn text() -> String {
-    let commit = option_env!("QUOIN_GIT_SHA").unwrap_or("not provided");
+/// Returns the text for a program that was built from `commit`; each line ends with a line break.
+pub fn text(commit: &str) -> String {
     format!(
         "quoin Version: {VERSION}\n\
          etcd Version: {ETCD_VERSION}\n\
@@ -37,11 +36,12 @@ fn go_arch(arch: &str) -> &str {
 mod tests {
     #[test]
     fn scripts_find_what_they_look_for() {
-        let text = super::text();
+        let text = super::text("0123abcde");
         let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name));
         assert_eq!(field("etcd Version: "), Some(super::ETCD_VERSION));
         assert!(text.starts_with("quoin Version: "));
-        for name in ["Git SHA: ", "Go Version: ", "quoin Version: "] {
+        assert_eq!(field("Git SHA: "), Some("0123abcde"));
+        for name in ["Go Version: ", "quoin Version: "] {
             assert!(field(name).is_some_and(|value| !value.is_empty()), "{name}");
         }
         let (system, arch) = field("Go OS/Arch: ").unwrap().split_once('/').unwrap();

@@ -50,6 +50,9 @@ pub enum Command {
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
     /// Checks and shows the data directory of a stopped server
+    ///
+    /// The word 'data' may be left out, as in 'quoinctl check DIR'. The exit code is 0 if the files
+    /// are sound, 1 if they are damaged, and 2 if they could not be examined.
     #[command(subcommand)]
     Data(DataCommand),
     /// Reads commands from a prompt, which completes commands and keys, or from a script
@@ -112,6 +115,8 @@ pub enum ServerCommand {
     /// Takes part in the election of a leader, or prints the leaders
     Elect(ElectArgs),
     /// Tests the speed and memory of a cluster under load
+    ///
+    /// With a directory instead of one of these commands, 'check' is short for 'data check'.
     #[command(subcommand)]
     Check(CheckCommand),
     /// Copies all keys and values to another server, then each change, until it is stopped

@@ -9,19 +9,47 @@ mod gateway;
 mod go_text;
 mod logger;
 mod output;
+#[cfg(test)]
+mod reference_tests;
 mod run;
 mod shell;
+mod short_forms;
 
+use clap::error::ErrorKind;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+/// The commit that the program was built from. `QUOIN_GIT_SHA` names it for sources without git.
+const COMMIT: &str = match option_env!("QUOIN_GIT_SHA") {
+    Some(commit) => commit,
+    None => git_version::git_version!(
+        args = ["--always", "--abbrev=9", "--exclude=*"],
+        fallback = "not provided"
+    ),
+};
+
 fn main() -> ExitCode {
-    let cli = match cli::parse(std::env::args_os(), |name| std::env::var_os(name)) {
+    let arguments: Vec<_> = std::env::args_os().collect();
+    let short_form = short_forms::expand(&arguments);
+    let parsed = match &short_form {
+        // The variables concern only commands for servers.
+        Some(expanded) => cli::parse(expanded.clone(), |_| None),
+        None => cli::parse(arguments, |name| std::env::var_os(name)),
+    };
+    let cli = match parsed {
         Ok(cli) => cli,
+        Err(error) if error.kind() == ErrorKind::DisplayVersion => {
+            // If standard output is closed, nobody reads the version.
+            let _ = writeln!(io::stdout(), "{error}Git SHA: {COMMIT}");
+            return ExitCode::SUCCESS;
+        }
         Err(error) => {
             // If standard error is closed, the error cannot be reported.
             let _ = error.print();
-            return ExitCode::from(cli::exit_code(&error));
+            return ExitCode::from(match short_form {
+                Some(_) => short_forms::exit_code(&error),
+                None => cli::exit_code(&error),
+            });
         }
     };
     logger::start(cli.flags.debug);

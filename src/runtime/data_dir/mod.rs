@@ -11,4 +11,4 @@ pub mod restore;
 pub mod storage;
 
 pub use directory::{DataDir, MEMBERS, TREE};
-pub use identity::Identity;
+pub use identity::{IDENTITY, Identity};
