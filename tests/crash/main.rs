@@ -68,6 +68,4 @@ mod sandbox;
 
 mod damage;
 
-mod first_format;
-
 mod full_disk;

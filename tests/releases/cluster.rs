@@ -1,0 +1,92 @@
+//! Three members, each of which may run any version.
+
+use crate::programs::Programs;
+use crate::server::Server;
+use crate::server::ports::free_address;
+use quoin::client::{BlockingClient, ClientOptions};
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The stores of a cluster contain the peer URLs, so these never change. No other test uses these
+/// loopback addresses.
+const PEERS: [&str; 3] = [
+    "http://127.81.0.1:2380",
+    "http://127.81.0.2:2380",
+    "http://127.81.0.3:2380",
+];
+/// Only the test that listens here may use [`PEERS`], also among several processes.
+const LOCK: &str = "127.81.0.4:2380";
+
+/// The members have the data directories `m0`, `m1` and `m2`.
+pub struct Cluster {
+    /// `None` for a member that does not run.
+    members: [Option<Server>; 3],
+    /// The addresses for clients; they stay the same when a member restarts.
+    pub addresses: [SocketAddr; 3],
+    dir: PathBuf,
+    /// The last field, so that the members end before it is released.
+    _lock: TcpListener,
+}
+
+/// Repeats `attempt` until it succeeds.
+pub fn eventually<T, E: std::fmt::Debug>(mut attempt: impl FnMut() -> Result<T, E>) -> T {
+    let deadline = Instant::now() + Duration::from_secs(300);
+    loop {
+        match attempt() {
+            Ok(result) => return result,
+            Err(error) => assert!(Instant::now() < deadline, "still {error:?}"),
+        }
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+impl Cluster {
+    /// Starts all members on the stores in `dir`, or on new ones, and waits until they serve.
+    pub fn start(programs: &Programs, dir: &Path) -> Cluster {
+        let mut cluster = Cluster {
+            _lock: eventually(|| TcpListener::bind(LOCK)),
+            members: [None, None, None],
+            addresses: [(); 3].map(|()| free_address()),
+            dir: dir.to_owned(),
+        };
+        let (dir, addresses) = (&cluster.dir, cluster.addresses);
+        cluster.members = thread::scope(|scope| {
+            let start = |n| scope.spawn(move || serve(programs, dir, n, addresses[n]));
+            let starting = [0, 1, 2].map(start);
+            starting.map(|member| Some(member.join().expect("it starts")))
+        });
+        cluster
+    }
+
+    /// Returns a member, so that the caller can end it.
+    pub fn take(&mut self, member: usize) -> Server {
+        self.members[member].take().expect("it runs")
+    }
+
+    /// Starts a member that has ended, and waits until it serves.
+    pub fn restart(&mut self, member: usize, programs: &Programs) {
+        self.members[member] = Some(serve(programs, &self.dir, member, self.addresses[member]));
+    }
+
+    /// Returns a client that uses only this member.
+    pub fn client(&self, member: usize) -> BlockingClient {
+        let address = self.addresses[member].to_string();
+        BlockingClient::new([address], ClientOptions::default())
+    }
+}
+
+fn serve(programs: &Programs, dir: &Path, member: usize, address: SocketAddr) -> Server {
+    let [m0, m1, m2] = PEERS;
+    let flags = [
+        &format!("--name=m{member}"),
+        &format!("--listen-client-urls=http://{address}"),
+        &format!("--advertise-client-urls=http://{address}"),
+        &format!("--listen-peer-urls={}", PEERS[member]),
+        &format!("--initial-advertise-peer-urls={}", PEERS[member]),
+        &format!("--initial-cluster=m0={m0},m1={m1},m2={m2}"),
+        crate::contents::LARGE_REQUESTS,
+    ];
+    programs.serve(&dir.join(format!("m{member}")), &flags)
+}

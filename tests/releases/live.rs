@@ -1,0 +1,207 @@
+//! Tests with the running programs of releases. They build these from the repository's history, so
+//! they run only on demand:
+//!
+//! ```text
+//! cargo test --workspace --all-features --test releases live -- --ignored
+//! ```
+
+use crate::RELEASES;
+use crate::cluster::{Cluster, eventually};
+use crate::contents::{self, PATIENCE};
+use crate::programs::{Programs, stop};
+use crate::server::ports::free_address;
+use quoin::api::RangeRequest;
+use quoin::client::{BlockingClient, ClientOptions};
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::thread;
+use std::time::Duration;
+
+/// Writers of new keys, and readers that check each member.
+#[derive(Default)]
+struct Load {
+    /// The key of each acknowledged write, by its revision. The value equals the key.
+    acknowledged: Mutex<BTreeMap<i64, String>>,
+    failed_writes: AtomicUsize,
+    /// The number of checked reads of each member.
+    reads: [AtomicUsize; 3],
+    is_over: AtomicBool,
+}
+
+/// Ends the load when dropped, so that a failure in one thread does not leave the others running.
+struct Running<'l>(&'l Load);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Load {
+    fn acknowledged(&self) -> std::sync::MutexGuard<'_, BTreeMap<i64, String>> {
+        self.acknowledged.lock().expect("no panic")
+    }
+
+    fn is_over(&self) -> bool {
+        self.is_over.load(Ordering::Relaxed)
+    }
+
+    fn write(&self, writer: usize, client: &BlockingClient) {
+        let _running = Running(self);
+        for number in (0..).take_while(|_| !self.is_over()) {
+            let key = format!("load/{writer}/{number}");
+            let Ok(written) = client.put(&key, &key) else {
+                self.failed_writes.fetch_add(1, Ordering::Relaxed);
+                continue;
+            };
+            let other = self.acknowledged().insert(written.header.revision, key);
+            assert_eq!(other, None, "two writes have the same revision");
+        }
+    }
+
+    /// Reads the newest acknowledged write again and again. A member may fail to answer while it
+    /// restarts, but it must never answer without that write.
+    fn read(&self, member: usize, client: &BlockingClient) {
+        let _running = Running(self);
+        while !self.is_over() {
+            let newest = (self.acknowledged().last_key_value()).map(|(at, key)| (*at, key.clone()));
+            if let Some((revision, key)) = newest
+                && let Ok(read) = client.get(&key)
+            {
+                let found = read.body.map(|pair| pair.mod_revision);
+                assert_eq!(found, Some(revision), "m{member} has read a stale {key}");
+                self.reads[member].fetch_add(1, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Waits until there are many more writes, and many more reads of each member.
+    fn wait_for_progress(&self) {
+        let counts = || {
+            let reads = self.reads.iter().map(|it| it.load(Ordering::Relaxed));
+            reads.chain([self.acknowledged().len()]).collect::<Vec<_>>()
+        };
+        let before = counts();
+        eventually(|| {
+            assert!(!self.is_over(), "the load has failed");
+            let now = counts();
+            let has_grown = now.iter().zip(&before).all(|(now, old)| *now > old + 1_000);
+            has_grown.then_some(()).ok_or(now)
+        });
+    }
+
+    fn assert_stored(&self, member: usize, client: &BlockingClient) {
+        let all = client.range(RangeRequest::new(b"load/", b"load0"));
+        let pairs = all.expect("a read").body.kvs.into_iter();
+        let stored: BTreeMap<_, _> = pairs.map(|pair| (pair.mod_revision, pair)).collect();
+        for (revision, key) in self.acknowledged().iter() {
+            let found = stored.get(revision).map(|it| (&it.key[..], &it.value[..]));
+            let written = (key.as_bytes(), key.as_bytes());
+            assert_eq!(found, Some(written), "m{member} has lost {key}");
+        }
+    }
+}
+
+/// Writes a value that only today's members accept through one of them, and reads it from all.
+fn check_large_value(cluster: &Cluster, upgraded: usize) {
+    let client = |member| cluster.client(member).with_deadline(PATIENCE);
+    let value = contents::value(contents::LARGE_VALUE_BYTES + upgraded);
+    client(upgraded).put("largest", &value).expect("a write");
+    for member in 0..3 {
+        let read = client(member).get("largest").expect("a read").body;
+        assert!(read.is_some_and(|pair| pair.value == value), "m{member}");
+    }
+}
+
+#[test]
+#[ignore = "builds the newest release from the repository's history, which takes minutes"]
+fn three_members_are_upgraded_one_by_one_under_load() {
+    let release = Programs::of_release(RELEASES.last().expect("a release"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::start(&release, dir.path());
+    let load = &Load::default();
+    thread::scope(|scope| {
+        let _running = Running(load);
+        for member in 0..3 {
+            let mut addresses = cluster.addresses.map(|address| address.to_string());
+            addresses.rotate_left(member);
+            let writer = BlockingClient::new(addresses, ClientOptions::default());
+            scope.spawn(move || load.write(member, &writer));
+            let reader = cluster.client(member);
+            scope.spawn(move || load.read(member, &reader));
+        }
+        load.wait_for_progress();
+        for member in 0..3 {
+            stop(cluster.take(member));
+            cluster.restart(member, &Programs::today());
+            load.wait_for_progress();
+            check_large_value(&cluster, member);
+        }
+        load.wait_for_progress();
+    });
+    for member in 0..3 {
+        let client = cluster.client(member).with_deadline(PATIENCE);
+        let version = client.status().expect("a reply").body;
+        assert_eq!(version, env!("CARGO_PKG_VERSION"));
+        load.assert_stored(member, &client);
+    }
+    let (writes, failed) = (load.acknowledged().len(), &load.failed_writes);
+    println!("{writes} writes, {failed:?} failed; reads {:?}", load.reads);
+}
+
+/// Restarts today's server under the load of a release's client, and returns the client's errors.
+fn errors_during_restarts(commit: &str, deadline_s: &str) -> String {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let address = free_address();
+    let start = || crate::server::Server::start_at(&dir.path().join("data"), address);
+    let mut server = start();
+    let arguments = ["writes", &address.to_string(), deadline_s];
+    let mut client = Programs::of_release(commit).start_client(&arguments);
+    client.wait_until_ready();
+    for _ in 0..10 {
+        let observer = server.client();
+        let revision = || observer.ping().expect("a reply").revision;
+        let goal = revision() + 200;
+        while revision() < goal {
+            thread::sleep(Duration::from_millis(5));
+        }
+        stop(server);
+        server = start();
+    }
+    client.end()
+}
+
+#[test]
+#[ignore = "builds the clients of all releases from the repository's history, which takes minutes"]
+fn the_clients_of_releases_understand_a_server_that_stops() {
+    // The first release never repeats a write, so it reports those that the server has refused.
+    let errors = errors_during_restarts(RELEASES[0], "60");
+    println!("{errors}");
+    let is_expected = |line: &str| line.starts_with("put: ") && !line.contains("Malformed");
+    assert!(errors.lines().all(is_expected), "{errors}");
+    for commit in &RELEASES[1..] {
+        // A deadline of 100 s does not fit in a frame, so those requests show no feature.
+        for deadline_s in ["60", "100"] {
+            let errors = errors_during_restarts(commit, deadline_s);
+            assert_eq!(errors, "", "{commit} with a deadline of {deadline_s} s");
+        }
+    }
+}
+
+#[test]
+#[ignore = "builds all releases from the repository's history, which takes minutes"]
+fn the_client_of_today_uses_the_servers_of_releases() {
+    for commit in RELEASES {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let server = Programs::of_release(commit).serve(&dir.path().join("data"), &[]);
+        // With several addresses, the client also searches for the leader.
+        let addresses = [(); 2].map(|()| server.address.to_string());
+        let client = BlockingClient::new(addresses, ClientOptions::default());
+        contents::write_first_part(&client);
+        contents::write_second_part(&client);
+        contents::raise_alarm(&client);
+        let recorded = crate::Fixtures::of(commit).read("stopped.txt");
+        assert_eq!(contents::describe(&client), recorded, "{commit}");
+    }
+}

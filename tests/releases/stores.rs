@@ -1,0 +1,182 @@
+//! What a release has stored. Each `NAME.tar.gz` has a `NAME.txt` with the contents that the
+//! release's server reports for these files.
+//!
+//! | name | files |
+//! |---|---|
+//! | `stopped` | a server that was stopped with SIGTERM |
+//! | `killed` | a server with a `--wal-dir` that was killed; its last writes are only in the log |
+//! | `backup` | a snapshot |
+//! | `cluster` | three members: two were killed, and the third was stopped earlier and is behind |
+
+use crate::cluster::{Cluster, eventually};
+use crate::contents::{self, LARGE_REQUESTS, LATE_VALUE, PATIENCE, describe};
+use crate::fixtures::Fixtures;
+use crate::programs::{Programs, stop, succeed};
+use crate::server::Server;
+use quoin::api::{CompactRequest, DeleteRangeRequest, Error};
+use quoin::client::{BlockingClient, ClientError};
+use std::path::Path;
+use std::process::Command;
+
+/// Starts a server on `dir/data`, with its log in `dir/log` if `has_log_dir`.
+fn serve(programs: &Programs, dir: &Path, has_log_dir: bool) -> (Server, BlockingClient) {
+    let log_dir = format!("--wal-dir={}", dir.join("log").display());
+    let flags = [LARGE_REQUESTS, &log_dir];
+    let server = programs.serve(&dir.join("data"), &flags[..1 + usize::from(has_log_dir)]);
+    let client = server.client().with_deadline(PATIENCE);
+    (server, client)
+}
+
+fn quoinctl(dir: &Path) -> Command {
+    let mut command = Programs::today().command("quoinctl");
+    command.current_dir(dir);
+    command
+}
+
+/// Fails unless a server can have the last writes only from its log.
+fn assert_tree_is_behind(data_dir: &Path) {
+    let tree = std::fs::read(data_dir.join("tree")).expect("the tree");
+    let has_it = tree.windows(LATE_VALUE.len()).any(|it| it == LATE_VALUE);
+    assert!(!has_it, "a checkpoint came before the kill; record again");
+}
+
+fn record_stopped(programs: &Programs, fixtures: &Fixtures) {
+    let [dir, backup] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
+    let (server, client) = serve(programs, dir.path(), false);
+    contents::write_first_part(&client);
+    contents::write_second_part(&client);
+    contents::raise_alarm(&client);
+    fixtures.write("stopped.txt", describe(&client));
+    stop(server);
+    fixtures.pack("stopped", dir.path());
+
+    let (server, client) = serve(programs, dir.path(), false);
+    disarm(&client);
+    contents::write_largest_value(&client);
+    fixtures.write("backup.txt", describe(&client));
+    let endpoints = format!("--endpoints={}", server.address);
+    succeed(quoinctl(backup.path()).args([&endpoints, "snapshot", "save", "backup.db"]));
+    fixtures.pack("backup", backup.path());
+}
+
+fn record_killed(programs: &Programs, fixtures: &Fixtures) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (server, client) = serve(programs, dir.path(), true);
+    contents::write_first_part(&client);
+    stop(server);
+    let (server, client) = serve(programs, dir.path(), true);
+    contents::write_second_part(&client);
+    contents::write_largest_value(&client);
+    contents::raise_alarm(&client);
+    contents::compact_lazily(&client);
+    server.kill();
+    assert_tree_is_behind(&dir.path().join("data"));
+    fixtures.pack("killed", dir.path());
+    let (_server, client) = serve(programs, dir.path(), true);
+    fixtures.write("killed.txt", describe(&client));
+}
+
+fn record_cluster(programs: &Programs, fixtures: &Fixtures) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::start(programs, dir.path());
+    let client = cluster.client(0).with_deadline(PATIENCE);
+    contents::write_first_part(&client);
+    stop(cluster.take(2));
+    contents::write_second_part(&client);
+    contents::compact_lazily(&client);
+    cluster.take(0).kill();
+    cluster.take(1).kill();
+    assert_tree_is_behind(&dir.path().join("m0"));
+    fixtures.pack("cluster", dir.path());
+    drop(cluster);
+    let cluster = Cluster::start(programs, dir.path());
+    fixtures.write("cluster.txt", describe(&cluster.client(0)));
+}
+
+pub fn record(programs: &Programs, fixtures: &Fixtures) {
+    record_stopped(programs, fixtures);
+    record_killed(programs, fixtures);
+    if programs.has_clusters() {
+        record_cluster(programs, fixtures);
+    }
+}
+
+/// Clears all alarms, each of which must have made the server refuse writes.
+fn disarm(client: &BlockingClient) {
+    for alarm in client.alarms().expect("the alarms").body {
+        let refused = client.put("new", "refused");
+        let is_refused = matches!(refused, Err(ClientError::Refused(Error::NoSpace)));
+        assert!(is_refused, "{refused:?}");
+        assert!(client.disarm(alarm).expect("a write").body);
+    }
+}
+
+/// Checks that today's server finds the `expected` contents in `dir`, and that they survive a stop,
+/// a new write and a kill. At last it deletes them, which visits every old page.
+fn check_store(dir: &Path, has_log_dir: bool, expected: &[String]) {
+    let today = Programs::today();
+    let check_files = || {
+        let arguments = ["data", "check", "data", "--wal-dir=log"];
+        succeed(quoinctl(dir).args(&arguments[..3 + usize::from(has_log_dir)]));
+    };
+    check_files();
+    let (server, client) = serve(&today, dir, has_log_dir);
+    assert_eq!(describe(&client), expected);
+    stop(server);
+
+    let (server, client) = serve(&today, dir, has_log_dir);
+    assert_eq!(describe(&client), expected, "after a restart");
+    disarm(&client);
+    client.put("new", "value").expect("a write");
+    let extended = describe(&client);
+    server.kill();
+
+    let (server, client) = serve(&today, dir, has_log_dir);
+    assert_eq!(describe(&client), extended, "after a kill");
+    let deleted = client.delete_range(DeleteRangeRequest::new(b"\0", b"\0"));
+    let compact = CompactRequest {
+        revision: deleted.expect("a delete").header.revision,
+        physical: true,
+    };
+    client.compact(compact).expect("a compaction");
+    stop(server);
+    check_files();
+}
+
+pub fn check_stopped(fixtures: &Fixtures) {
+    let dir = fixtures.unpack("stopped");
+    check_store(dir.path(), false, &fixtures.read("stopped.txt"));
+}
+
+pub fn check_killed(fixtures: &Fixtures) {
+    let dir = fixtures.unpack("killed");
+    check_store(dir.path(), true, &fixtures.read("killed.txt"));
+    if fixtures.has("cluster.txt") {
+        check_cluster(fixtures);
+    }
+}
+
+pub fn check_backup(fixtures: &Fixtures) {
+    let dir = fixtures.unpack("backup");
+    succeed(quoinctl(dir.path()).args(["snapshot", "restore", "backup.db", "--data-dir=data"]));
+    check_store(dir.path(), false, &fixtures.read("backup.txt"));
+}
+
+fn check_cluster(fixtures: &Fixtures) {
+    let dir = fixtures.unpack("cluster");
+    let cluster = Cluster::start(&Programs::today(), dir.path());
+    let expected = fixtures.read("cluster.txt");
+    for member in 0..3 {
+        eventually(|| cluster.client(member).get("config"));
+        assert_eq!(describe(&cluster.client(member)), expected, "m{member}");
+    }
+    // Two of the three members are followers, which forward the write to the leader.
+    let value = contents::value(contents::LARGE_VALUE_BYTES);
+    for writer in 0..2 {
+        let key = format!("largest/{writer}");
+        let client = |member| cluster.client(member).with_deadline(PATIENCE);
+        client(writer).put(&key, &value).expect("a write");
+        let read = client(2).get(&key).expect("a read").body;
+        assert!(read.is_some_and(|pair| pair.value == value));
+    }
+}
