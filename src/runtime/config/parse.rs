@@ -1,7 +1,7 @@
 //! Reads the flags from the command line, the environment or a file. The syntax is that of Go's flag
 //! package.
 
-use super::builder::ConfigBuilder;
+use super::builder::{ConfigBuilder, DoubtfulFlag};
 use super::error::{FlagError, FlagNotice};
 use super::file;
 use super::flags::{self, FLAGS, Flag, GivenFlag, Support, ValueType};
@@ -201,6 +201,13 @@ fn set_flag(builder: &mut ConfigBuilder, flag: &'static Flag, text: &str) -> Res
         Support::Rejected(why) if !flag.is_default(text) => {
             return Err(FlagError(format!("--{name} {why}")));
         }
+        Support::RejectedIf(concerns, why) if !flag.is_default(text) => {
+            builder.doubtful.push(DoubtfulFlag {
+                name: flag.name,
+                concerns,
+                why,
+            });
+        }
         Support::Ignored(why) => {
             builder.add_notice(FlagNotice::info(format!("--{name} has no effect: {why}")))
         }
@@ -209,7 +216,7 @@ fn set_flag(builder: &mut ConfigBuilder, flag: &'static Flag, text: &str) -> Res
                 "--{name} is not supported: {what}"
             )));
         }
-        Support::Rejected(_) | Support::Unsupported(_) => {}
+        Support::Rejected(_) | Support::RejectedIf(..) | Support::Unsupported(_) => {}
     }
     Ok(())
 }
