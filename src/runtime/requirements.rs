@@ -7,7 +7,7 @@ use crate::runtime::async_io::IoBackend;
 use crate::runtime::data_dir::DataDir;
 use crate::runtime::os;
 use crate::runtime::start_error::{KERNEL_OLDEST, StartError};
-use io_uring::{IoUring, Probe};
+use quoin_storage::disk::{Ring, RingRefused};
 
 /// The memory that an executor locks.
 const LOCKED_BYTES_PER_EXECUTOR: u64 = 512 * 1024;
@@ -19,35 +19,38 @@ const FILES_PER_EXECUTOR: u64 = 4;
 /// The files of a listening address.
 const FILES_PER_ADDRESS: u64 = 2;
 
-/// Returns how the server is to access its sockets: as the operator chose, or through io_uring if
-/// this process may use it with the given number of executors.
+/// Returns how the server is to access its sockets and its log: as the operator chose, or through
+/// io_uring if this process may use it with the given number of executors. With io_uring, also
+/// returns the ring for the log.
 pub fn choose_io_backend(
     chosen: Option<IoBackend>,
     executors: usize,
-) -> Result<IoBackend, StartError> {
+) -> Result<(IoBackend, Option<Ring>), StartError> {
     if chosen == Some(IoBackend::Epoll) {
         crate::log_info!("the server uses epoll instead of io_uring, as --io-backend says");
-        return Ok(IoBackend::Epoll);
+        return Ok((IoBackend::Epoll, None));
     }
     match check_io_uring(executors) {
-        Ok(()) => Ok(IoBackend::IoUring),
+        Ok(ring) => Ok((IoBackend::IoUring, Some(ring))),
         Err(error) if chosen.is_some() => Err(error),
         Err(error) => {
             crate::log_warn!("the server uses epoll instead of io_uring, because {error}");
-            Ok(IoBackend::Epoll)
+            Ok((IoBackend::Epoll, None))
         }
     }
 }
 
-/// Checks that this process can use io_uring with the given number of executors.
-fn check_io_uring(executors: usize) -> Result<(), StartError> {
+/// Checks that this process can use io_uring with the given number of executors; returns the ring
+/// with which it has tried that.
+fn check_io_uring(executors: usize) -> Result<Ring, StartError> {
     let system = rustix::system::uname();
     let release = system.release().to_string_lossy();
-    // If the release cannot be parsed, the probe decides.
+    // If the release cannot be parsed, the attempt decides.
     if version_of(&release).is_some_and(|version| version < KERNEL_OLDEST) {
         return Err(StartError::OldKernel(release.into_owned()));
     }
-    probe_io_uring()?;
+    let ring =
+        Ring::new().map_err(|RingRefused { call, error }| StartError::NoIoUring { call, error })?;
     // glommio reads the layout of the cores from /sys, and panics if it cannot. A plain chroot has
     // no /sys.
     std::fs::metadata("/sys/devices/system/cpu/online")
@@ -59,21 +62,7 @@ fn check_io_uring(executors: usize) -> Result<(), StartError> {
     if limit < needed {
         return Err(StartError::LockedMemory { limit, needed });
     }
-    Ok(())
-}
-
-/// Makes each of the three io_uring system calls once, because a seccomp filter may allow some of
-/// them and forbid others.
-fn probe_io_uring() -> Result<(), StartError> {
-    let refused = |call| move |error| StartError::NoIoUring { call, error };
-    let ring = IoUring::new(1).map_err(refused("io_uring_setup"))?;
-    // The queue is empty, so this submits nothing.
-    ring.submitter()
-        .submit()
-        .map_err(refused("io_uring_enter"))?;
-    ring.submitter()
-        .register_probe(&mut Probe::new())
-        .map_err(refused("io_uring_register"))
+    Ok(ring)
 }
 
 /// Checks that enough files may be open for the given numbers of executors and listening addresses.
@@ -134,13 +123,13 @@ pub fn warn_if_nearly_full(free: u64) {
 
 #[cfg(test)]
 mod tests {
-    use super::{probe_io_uring, version_of};
+    use super::{Ring, version_of};
     use crate::runtime::os;
 
     #[test]
     fn this_machine_can_run_the_server() {
         assert!(!os::allowed_cores().unwrap().is_empty());
-        probe_io_uring().unwrap();
+        Ring::new().unwrap();
     }
 
     #[test]

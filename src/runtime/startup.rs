@@ -27,7 +27,7 @@ use crate::runtime::start_error::StartError;
 use crate::runtime::threads::placement::{self, Placement};
 use crate::runtime::version::VERSION;
 use crate::runtime::{os, requirements};
-use quoin_storage::disk::Disk;
+use quoin_storage::disk::{Disk, Ring};
 use quoin_storage::log::{LogOptions, LogWriter};
 use quoin_storage::tree::{TreeHandle, TreeOptions};
 use std::net::TcpListener;
@@ -59,7 +59,8 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     ];
     let addresses = addresses.iter().map(|urls| urls.len()).sum();
     requirements::check_open_files(placement.workers.len(), addresses)?;
-    let io_backend = requirements::choose_io_backend(config.io_backend, placement.workers.len())?;
+    let (io_backend, ring) =
+        requirements::choose_io_backend(config.io_backend, placement.workers.len())?;
     let dir = DataDir::open(&config.data_dir)?;
     let log_dir = match &config.wal_dir {
         Some(path) => Some(DataDir::open_for_log(path)?),
@@ -71,10 +72,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     let listeners = listen::open(config)?;
     let disk: Arc<dyn Disk> = Arc::new(dir.disk()?);
     requirements::warn_if_nearly_full(disk.free_bytes()?);
-    let log_disk: Arc<dyn Disk> = match &log_dir {
-        Some(dir) => Arc::new(dir.disk()?),
-        None => Arc::clone(&disk),
-    };
+    let log_disk = open_log_disk(log_dir.as_ref().unwrap_or(&dir), ring)?;
     requirements::warn_if_nearly_full(log_disk.free_bytes()?);
     let config = &discovery::find_members(config, &dir, &*disk, ids::random()?)?;
     let stored = dir.identity(&*disk)?;
@@ -104,6 +102,20 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         listeners,
         directories: std::iter::once(dir).chain(log_dir).collect(),
     })
+}
+
+/// Returns the files of the log's directory; with a ring, the log is written through it.
+fn open_log_disk(dir: &DataDir, ring: Option<Ring>) -> Result<Arc<dyn Disk>, StartError> {
+    let disk = dir.disk()?.on_wait(|segment| {
+        crate::log_warn!(
+            "the server waits until the disk has completed a write of the previous process to \
+             {segment} (quoin explain 'The start waits for a write')"
+        );
+    });
+    Ok(Arc::new(match ring {
+        Some(ring) => disk.with_ring(ring),
+        None => disk,
+    }))
 }
 
 /// Assigns the threads to cores; also returns the claim to the first core. Restricts the calling

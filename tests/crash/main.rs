@@ -28,6 +28,8 @@ mod leaderless;
 
 mod load;
 
+mod log_writer;
+
 mod lost_data;
 
 mod memory;

@@ -248,6 +248,11 @@ impl Server {
         }
     }
 
+    /// Returns the id of the process.
+    pub fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Returns a client of this server.
     pub fn client(&self) -> BlockingClient {
         BlockingClient::new([self.address.to_string()], ClientOptions::default())

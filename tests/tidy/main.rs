@@ -72,7 +72,7 @@ const STORAGE_MAY_USE: &Directions = &[
 /// allowed.
 const QUARANTINED: &[(&str, &[&str])] = &[
     ("glommio", &["src/runtime/async_io/", "src/runtime/os.rs"]),
-    ("io_uring", &["src/runtime/requirements.rs"]),
+    ("io_uring", &["storage/src/disk/ring.rs"]),
     ("raft", &["src/consensus/"]),
     (
         "h2",

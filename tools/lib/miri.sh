@@ -22,6 +22,7 @@ storage/src/tree/memory/snapshot.rs
 "
 left_out="
 storage/src/disk/mmap.rs: maps of files and the size of a file system (maps of memory are run)
+storage/src/disk/ring.rs: io_uring
 src/runtime/os.rs: calls of Linux
 bench/src/os.rs: calls of Linux
 bench/src/storage/lmdb.rs: LMDB, which is C

@@ -18,12 +18,12 @@ use std::cell::Cell;
 /// both backends.
 pub use tokio::sync::Mutex;
 
-/// How a server accesses its sockets.
+/// How a server accesses its sockets, and writes its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IoBackend {
     /// Through io_uring.
     IoUring,
-    /// Through epoll, which every common container runtime allows.
+    /// Through epoll and plain system calls, which every common container runtime allows.
     Epoll,
 }
 

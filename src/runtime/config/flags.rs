@@ -205,7 +205,7 @@ pub const FLAGS: &[Flag] = &[
     flag("fronts", Text, "", |b, value| set(&mut b.config.fronts, value.number().map(Some)),
         "the number of threads that serve clients; 0 means one thread for everything; if not given, it depends on the number of cores"),
     flag("io-backend", Text, "auto", |b, value| set(&mut b.config.io_backend, syntax::io_backend(value)),
-        "how to access sockets: io_uring, epoll, or auto, which means io_uring if this process may use it and epoll otherwise"),
+        "how to access sockets and the log: io_uring, epoll, or auto, which means io_uring if this process may use it and epoll otherwise"),
     flag("version", Bool, "", |_, _| Ok(()),
         "print the version"),
     flag("help", Bool, "", |_, _| Ok(()),

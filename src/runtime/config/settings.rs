@@ -89,7 +89,7 @@ pub struct Config {
     /// The number of workers with fronts, in addition to the worker of the replica; 0 means one
     /// worker for both. `None` chooses by the number of cores.
     pub fronts: Option<u16>,
-    /// How to access sockets; `None` chooses io_uring if this process may use it.
+    /// How to access sockets and the log; `None` chooses io_uring if this process may use it.
     pub io_backend: Option<IoBackend>,
     /// Messages about the flags, for the log.
     pub notices: Vec<FlagNotice>,

@@ -229,10 +229,10 @@ fn is_segment(name: &str) -> bool {
 /// Takes the exclusive lock of an open file or directory; `false` if another process has it. The
 /// lock is held until the file is closed or the process ends.
 ///
-/// So when the lock is free, no write of an earlier process is in progress that could overwrite
-/// what this process writes. This also holds if the earlier process was killed: a process ends only
-/// after all of its threads, and on local file systems a thread cannot end while the disk executes
-/// its write, not even a direct one (`O_DIRECT`).
+/// When the lock is free, no system call of an earlier process is still writing, even if that
+/// process was killed: a process ends only after all of its threads, and on local file systems a
+/// thread cannot end while the disk executes its write. A write through io_uring can outlive its
+/// process, so the segments of the log have locks of their own.
 fn lock_exclusive(file: &File) -> io::Result<bool> {
     match flock(file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(true),

@@ -38,7 +38,7 @@ impl LoneWriter {
                 self.lone_appends = 0;
                 return;
             }
-            // The log thread may need this core.
+            // The log thread usually needs this core.
             thread::yield_now();
         }
     }

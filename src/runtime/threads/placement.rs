@@ -48,6 +48,8 @@ pub struct WorkerPlacement {
 pub struct Placement {
     /// The workers. The first one runs the replica, and the fronts are in the order of their numbers.
     pub workers: Vec<WorkerPlacement>,
+    /// The core to which the log thread is pinned.
+    pub log_core: usize,
     /// The cores for the threads that write checkpoints, prepare the log's segments, and check the
     /// tree file.
     pub background_cores: Vec<usize>,
@@ -58,8 +60,12 @@ impl Placement {
     ///
     /// With one or two cores, a single worker has both the front and the replica, because waking
     /// another core would cost more than a second worker saves. The second core is for the
-    /// checkpoints, the kernel and usually the log. With three cores, one has the replica and two
-    /// have fronts. With four or more, the last core is left to the other threads.
+    /// checkpoints and the kernel. With three cores, one has the replica and two have fronts. With
+    /// four or more, the last core is left to the other threads.
+    ///
+    /// The log thread joins those other threads if there are four or more cores. Otherwise it shares
+    /// the replica's core, where neither has to wake an idle core for the other
+    /// (docs/decisions/log-thread.md).
     ///
     /// `fronts` overrides the number of fronts: 0 means one worker with both a front and the
     /// replica. If there are more fronts than cores, several fronts share a core.
@@ -84,11 +90,16 @@ impl Placement {
         let workers: Vec<WorkerPlacement> = std::iter::once(replica).chain(fronts).collect();
         let idle = |core: &&usize| workers.iter().all(|worker| worker.core != **core);
         let mut background_cores: Vec<usize> = cores.iter().filter(idle).copied().collect();
+        let log_core = match background_cores.last() {
+            Some(last) if cores.len() >= 4 => *last,
+            _ => cores[0],
+        };
         if background_cores.is_empty() {
             background_cores = cores.to_vec();
         }
         Placement {
             workers,
+            log_core,
             background_cores,
         }
     }
@@ -123,6 +134,16 @@ mod tests {
         // When a server ends, the next one takes its place.
         drop(third);
         assert_eq!(start().0, [2, 0, 1]);
+    }
+
+    #[test]
+    fn the_log_thread_shares_the_core_of_the_replica_unless_many_cores_leave_one_over() {
+        let log_core = |count, fronts| Placement::new(&[4, 5, 6, 7, 8][..count], fronts).log_core;
+        assert_eq!(
+            [1, 2, 3, 4, 5].map(|count| log_core(count, None)),
+            [4, 4, 4, 7, 8]
+        );
+        assert_eq!(log_core(5, Some(4)), 4);
     }
 
     #[test]

@@ -191,9 +191,7 @@ fn start_log(
         used,
         Arc::clone(metrics),
     );
-    // While a client waits for a write to the log, the workers have little to do, but other threads
-    // and processes may use the background cores. So this thread may run on every core.
-    start_thread("quoin-log", &[], move || {
+    start_thread("quoin-log", &[placement.log_core], move || {
         os::prefer_short_slices(limits::SLICE_NS);
         thread.run();
     })?;

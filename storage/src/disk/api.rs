@@ -64,8 +64,10 @@ pub trait LogFile: Send {
     /// Fills `into` with the bytes at `offset`, a multiple of [`super::BLOCK_SIZE`]. Reads from the
     /// device, not from the page cache.
     fn read(&self, offset: u64, into: &mut AlignedBuf) -> Result<(), DiskError>;
-    /// Makes durable whatever an earlier process left in the page cache. Must be called once, before
-    /// anything is written, and before recovery reads the file.
+    /// Waits until no write of an earlier process is in progress, and makes durable whatever that
+    /// process left in the page cache. Must be called once, before anything is written, and before
+    /// recovery reads the file. From then on, this call waits for every other opener of the file
+    /// until this one has closed it.
     fn sync(&mut self) -> Result<(), DiskError>;
     /// Returns the size in bytes.
     fn len(&self) -> Result<u64, DiskError>;

@@ -9,6 +9,7 @@ mod api;
 mod error;
 mod mmap;
 mod real;
+mod ring;
 #[cfg(any(test, feature = "sim"))]
 pub mod sim;
 #[cfg(test)]
@@ -19,3 +20,4 @@ pub use api::{Disk, LogFile, PageFile, at_once};
 pub use error::{DiskError, DiskErrorKind};
 pub use mmap::MemoryMap;
 pub use real::RealDisk;
+pub use ring::{Ring, RingRefused};

@@ -11,14 +11,15 @@ mod write;
 use super::aligned::assert_block_aligned;
 use super::api::{Disk, LogFile, PageFile};
 use super::error::{DiskError, DiskErrorKind};
-use log_file::RealLogFile;
+use super::ring::Ring;
+use log_file::{LogAccess, RealLogFile};
 use page_file::RealPageFile;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags};
 use std::fs::{DirBuilder, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 /// Suffix of the temporary name under which a file is written until it is complete.
 const TEMPORARY: &str = ".tmp";
@@ -30,6 +31,7 @@ pub struct RealDisk {
     /// The directory's path when it was opened; for messages.
     path: PathBuf,
     directory: File,
+    log_access: LogAccess,
 }
 
 impl RealDisk {
@@ -66,7 +68,21 @@ impl RealDisk {
         Ok(RealDisk {
             path: path.to_owned(),
             directory,
+            log_access: LogAccess::default(),
         })
+    }
+
+    /// Makes the durable writes of the log go through `ring` instead of a plain system call.
+    pub fn with_ring(mut self, ring: Ring) -> RealDisk {
+        self.log_access.ring = Some(Arc::new(Mutex::new(ring)));
+        self
+    }
+
+    /// Sets the function that receives the name of a log segment before [`LogFile::sync`] waits for
+    /// a write of an earlier process to that segment.
+    pub fn on_wait(mut self, report: fn(&str)) -> RealDisk {
+        self.log_access.on_wait = Some(report);
+        self
     }
 
     /// Returns the directory's path.
@@ -136,7 +152,7 @@ impl Disk for RealDisk {
         assert_block_aligned(0, len);
         let created = self.create_temporary(name, OFlags::DIRECT);
         let (file, temporary) = created.map_err(no_descriptor_as_no_space)?;
-        let mut log = RealLogFile::new(name, file);
+        let mut log = RealLogFile::new(name, file, self.log_access.clone());
         let filled = log.fill_with_zeros(len, pace);
         if let Err(e) = filled.and_then(|()| log.sync()) {
             // Removes the file to free its blocks. An error does not matter: the next attempt
@@ -150,7 +166,8 @@ impl Disk for RealDisk {
 
     fn open_log(&self, name: &str) -> Result<Box<dyn LogFile>, DiskError> {
         let file = self.open_existing_file(name, OFlags::DIRECT)?;
-        Ok(Box::new(RealLogFile::new(name, file)))
+        let access = self.log_access.clone();
+        Ok(Box::new(RealLogFile::new(name, file, access)))
     }
 
     fn open_pages(&self, name: &str, address_space: u64) -> Result<Arc<dyn PageFile>, DiskError> {

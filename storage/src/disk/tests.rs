@@ -2,7 +2,7 @@
 //! fails where a real one may fail.
 
 use super::sim::{Fault, SimDisk};
-use super::{AlignedBuf, BLOCK_SIZE, Disk, DiskErrorKind, PageFile, RealDisk, at_once};
+use super::{AlignedBuf, BLOCK_SIZE, Disk, DiskErrorKind, PageFile, RealDisk, Ring, at_once};
 use std::sync::Arc;
 
 /// The unit of file sizes in these tests; small under miri, which is slow.
@@ -119,7 +119,9 @@ fn keeps_its_promises(disk: &dyn Disk) {
 #[cfg_attr(miri, ignore = "maps of files")]
 fn the_real_disk_keeps_its_promises() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    keeps_its_promises(&RealDisk::open(dir.path()).expect("opened"));
+    let open = |name| RealDisk::open(&dir.path().join(name)).expect("opened");
+    keeps_its_promises(&open("plain"));
+    keeps_its_promises(&open("ring").with_ring(Ring::new().expect("io_uring is allowed")));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests of behaviour that only the real disk has.
 
-use super::log_file::RealLogFile;
+use super::log_file::{LogAccess, RealLogFile};
 use super::page_file::RealPageFile;
 use super::write::write_fully;
 use crate::disk::{
@@ -98,7 +98,7 @@ fn a_failed_write_latches_the_file() {
     );
     // A write fails because the file is open only for reading.
     let file = disk.open_at("a.log", OFlags::RDONLY).expect("opened");
-    let mut log = RealLogFile::new("a.log", file);
+    let mut log = RealLogFile::new("a.log", file, LogAccess::default());
     let buf = AlignedBuf::new(1);
     let error = log.write_durable(0, &buf).expect_err("refused");
     assert!(matches!(error.kind, DiskErrorKind::Io(_)), "{error}");

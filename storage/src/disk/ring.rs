@@ -1,0 +1,76 @@
+//! The io_uring through which the log is written: one durable write at a time.
+
+use io_uring::{IoUring, Probe, opcode, types};
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd;
+
+/// This process may not use io_uring.
+#[derive(Debug)]
+pub struct RingRefused {
+    /// The system call that failed.
+    pub call: &'static str,
+    /// The error that the kernel or a seccomp filter returned.
+    pub error: io::Error,
+}
+
+/// An io_uring for durable writes; see [`RealDisk::with_ring`](super::RealDisk::with_ring).
+pub struct Ring {
+    /// `None` while a write is in flight, and for good if the kernel did not report its end. So a
+    /// completion always belongs to the write that waits for it.
+    idle: Option<IoUring>,
+}
+
+impl Ring {
+    /// Creates a ring. Makes each of the three system calls of io_uring once, because a seccomp
+    /// filter may allow some of them and forbid others.
+    pub fn new() -> Result<Ring, RingRefused> {
+        let refused = |call| move |error| RingRefused { call, error };
+        let ring = IoUring::new(1).map_err(refused("io_uring_setup"))?;
+        // The queue is empty, so this submits nothing.
+        ring.submit().map_err(refused("io_uring_enter"))?;
+        let probed = ring.submitter().register_probe(&mut Probe::new());
+        probed.map_err(refused("io_uring_register"))?;
+        Ok(Ring { idle: Some(ring) })
+    }
+
+    /// Writes `bytes` at `offset`, and sleeps until the write has ended. Returns how many bytes
+    /// were written; they are on stable storage.
+    pub(super) fn write_durable(
+        &mut self,
+        file: &File,
+        offset: u64,
+        bytes: &[u8],
+    ) -> io::Result<usize> {
+        let len = u32::try_from(bytes.len()).expect("a write is smaller than a segment");
+        let write = opcode::Write::new(types::Fd(file.as_raw_fd()), bytes.as_ptr(), len)
+            .offset(offset)
+            .rw_flags(libc::RWF_DSYNC)
+            .build();
+        let failed_before = || io::Error::other("io_uring has failed in an earlier write");
+        let mut ring = self.idle.take().ok_or_else(failed_before)?;
+        // SAFETY: `file` and `bytes` are borrowed until the completion has arrived. If waiting for
+        // it fails, the ring is closed, and a write that has begun keeps the file and the pages of
+        // `bytes` alive. It only reads them, and the caller treats the written range as undefined.
+        let pushed = unsafe { ring.submission().push(&write) };
+        pushed.expect("the queue is empty between writes");
+        let result = complete(&mut ring)?;
+        self.idle = Some(ring);
+        usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result))
+    }
+}
+
+/// Submits the one operation in the queue, and returns its result.
+fn complete(ring: &mut IoUring) -> io::Result<i32> {
+    loop {
+        match ring.submit_and_wait(1) {
+            Ok(_) => {}
+            // A signal has arrived, or the kernel was short of memory.
+            Err(e) if matches!(e.raw_os_error(), Some(libc::EINTR | libc::EAGAIN)) => {}
+            Err(e) => return Err(io::Error::other(format!("io_uring_enter: {e}"))),
+        }
+        if let Some(completion) = ring.completion().next() {
+            return Ok(completion.result());
+        }
+    }
+}

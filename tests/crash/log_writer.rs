@@ -1,0 +1,126 @@
+//! Tests how a server writes its log: from a pinned thread, through io_uring where that is allowed,
+//! and never while a write of the previous process may still reach the disk.
+
+use crate::server::seccomp::forbid;
+use crate::server::{Server, refused, unconfined_command, under};
+use crate::startup::folder;
+use rustix::fs::{FlockOperation, flock};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+const BACKENDS: [&str; 2] = ["io_uring", "epoll"];
+
+fn command(dir: &Path, backend: &str) -> Command {
+    let mut command = unconfined_command(dir);
+    command.args(["--io-backend", backend]);
+    command
+}
+
+fn segments(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).expect("the data directory");
+    let paths = entries.map(|entry| entry.expect("a file").path());
+    paths
+        .filter(|path| path.extension().is_some_and(|end| end == "seg"))
+        .collect()
+}
+
+fn is_locked(segment: &Path) -> bool {
+    let file = File::open(segment).expect("a segment");
+    flock(&file, FlockOperation::NonBlockingLockExclusive).is_err()
+}
+
+#[test]
+fn only_a_server_without_io_uring_writes_its_log_with_a_system_call() {
+    let (_parent, dir) = folder();
+    let filter = || forbid(&[libc::SYS_pwritev2], libc::EIO);
+    let server = Server::start_as(under(&mut command(&dir, "io_uring"), filter()));
+    server.link().put(b"key", b"value").expect("it is served");
+    server.kill();
+    let (code, said) = refused(under(&mut command(&dir, "epoll"), filter()));
+    assert_ne!(code, Some(0));
+    assert!(said.contains("Input/output error"), "{said}");
+}
+
+#[test]
+fn the_log_thread_is_pinned_to_one_core() {
+    let (_parent, dir) = folder();
+    let server = Server::start_as(&mut unconfined_command(&dir));
+    server.link().put(b"key", b"value").expect("it is served");
+    let threads = fs::read_dir(format!("/proc/{}/task", server.id())).expect("it runs");
+    let statuses =
+        threads.filter_map(|thread| fs::read_to_string(thread.ok()?.path().join("status")).ok());
+    let cores: Vec<String> = statuses
+        .filter(|status| status.starts_with("Name:\tquoin-log\n"))
+        .filter_map(|status| {
+            let mut lines = status.lines();
+            lines.find_map(|line| Some(line.strip_prefix("Cpus_allowed_list:\t")?.to_owned()))
+        })
+        .collect();
+    assert!(
+        matches!(&cores[..], [core] if core.parse::<u32>().is_ok()),
+        "{cores:?}"
+    );
+}
+
+/// The kernel keeps the file of a write in flight open, and so its lock.
+#[test]
+fn a_server_holds_the_lock_of_each_segment_that_it_has_created_or_found() {
+    for backend in BACKENDS {
+        let (_parent, dir) = folder();
+        for start in ["created", "found"] {
+            let _server = Server::start_as(&mut command(&dir, backend));
+            let segments = segments(&dir);
+            assert!(segments.len() >= 2, "{segments:?}");
+            for segment in segments {
+                assert!(is_locked(&segment), "{backend}, {start}: {segment:?}");
+            }
+        }
+    }
+}
+
+/// The test completes the last write of a killed server itself, late, and holds the segment's lock
+/// until then, as the kernel does.
+#[test]
+fn a_server_reads_its_log_only_after_the_last_write_of_the_previous_process() {
+    for backend in BACKENDS {
+        let (parent, dir) = folder();
+        let server = Server::start_as(&mut command(&dir, "io_uring"));
+        server.link().put(b"k1", b"early").expect("it is served");
+        server.kill();
+        let segment = dir.join("log-000001.seg");
+        let before = fs::read(&segment).expect("a segment");
+        let server = Server::start_as(&mut command(&dir, "io_uring"));
+        server.link().put(b"k2", b"late").expect("it is served");
+        server.kill();
+        let in_flight = File::open(&segment).expect("a segment");
+        flock(&in_flight, FlockOperation::LockExclusive).expect("locked");
+        let after = fs::read(&segment).expect("a segment");
+        assert!(before != after, "the log is in another segment");
+        fs::write(&segment, before).expect("written");
+
+        let messages = parent.path().join("messages");
+        let mut next = command(&dir, backend);
+        next.arg(format!("--log-outputs=stderr,{}", messages.display()));
+        let starting = thread::spawn(move || Server::start_as(&mut next));
+        let deadline = Instant::now() + Duration::from_secs(30);
+        let has_said = |what| fs::read_to_string(&messages).is_ok_and(|said| said.contains(what));
+        while !has_said("a write of the previous process to log-000001.seg") {
+            assert!(!starting.is_finished(), "the server does not wait");
+            assert!(
+                Instant::now() < deadline,
+                "the server does not say why it waits"
+            );
+            thread::sleep(Duration::from_millis(5));
+        }
+        fs::write(&segment, after).expect("written");
+        drop(in_flight);
+
+        let server = starting.join().expect("it starts");
+        let (pairs, _) = server.link().all(b"k").expect("it is served");
+        let values: Vec<&[u8]> = pairs.iter().map(|pair| &pair.value[..]).collect();
+        assert_eq!(values, [&b"early"[..], b"late"], "{backend}");
+    }
+}
