@@ -1,6 +1,6 @@
-//! The limits of the server, except those that decide the result of a logged command: these must
-//! never change, and are in `src/apply/replicated_limits.rs`. Where one limit depends on another,
-//! an assertion checks that at compile time.
+//! The sizes of the server's budgets, queues and turns, and its time limits. Limits that decide the
+//! result of a logged command must never change, and are in `src/apply/replicated_limits.rs`. Where
+//! one limit depends on another, an assertion checks that at compile time.
 
 #![forbid(unsafe_code)]
 
