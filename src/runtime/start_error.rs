@@ -41,6 +41,7 @@ pub enum StartError {
         what: &'static str,
     },
     Discovery(String),
+    RefusedInCluster(String),
     Foreign {
         path: PathBuf,
         what: String,
@@ -123,6 +124,7 @@ impl StartError {
             StartError::NoMember(_) => "The data directory holds no member",
             StartError::OtherCluster { .. } => "The data belongs to another cluster",
             StartError::Discovery(_) => "The members are not found",
+            StartError::RefusedInCluster(_) => "The majority is lost",
             StartError::Foreign { .. } => "The data directory belongs to another program",
             StartError::BadIdentity { .. } | StartError::Storage(_) => "The data is damaged",
             StartError::Full => "The disk is full",
@@ -206,6 +208,8 @@ impl fmt::Display for StartError {
                 write!(f, "the data directory {} belongs to {what}", path.display())
             }
             StartError::Discovery(what) => write!(f, "the members are not found: {what}"),
+            // The refusal of a flag names its section itself.
+            StartError::RefusedInCluster(refusal) => return f.write_str(refusal),
             StartError::Foreign { path, what } => write!(
                 f,
                 "the data directory {} does not belong to quoin: {what}; choose another with \

@@ -75,6 +75,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     let log_disk = open_log_disk(log_dir.as_ref().unwrap_or(&dir), ring)?;
     requirements::warn_if_nearly_full(log_disk.free_bytes()?);
     let config = &discovery::find_members(config, &dir, &*disk, ids::random()?)?;
+    check_conditional_flags(config)?;
     let stored = dir.identity(&*disk)?;
     let identity = match stored {
         Some(identity) => identity,
@@ -102,6 +103,16 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         listeners,
         directories: std::iter::once(dir).chain(log_dir).collect(),
     })
+}
+
+/// Refuses the flags that matter with the members that were found, and logs the others.
+fn check_conditional_flags(config: &Config) -> Result<(), StartError> {
+    let checked = config.check_conditional_flags();
+    checked.map_err(|refusal| StartError::RefusedInCluster(refusal.to_string()))?;
+    for flag in &config.conditional_flags {
+        crate::log_info!("--{} has no effect with the other settings", flag.name);
+    }
+    Ok(())
 }
 
 /// Returns the files of the log's directory; with a ring, the log is written through it.

@@ -363,8 +363,13 @@ fn a_member_starts_again_without_the_list_of_members_but_not_without_its_data() 
     cluster.members[2] = Some(Server::start_as(&mut again));
     assert_eq!(cluster.get(2, "key").as_deref(), Some(&b"value"[..]));
 
-    // As if its disk were not mounted.
+    // The stored list shows that this member must not go on alone.
     cluster.kill(2);
+    let mut alone = command(&cluster.data_dir(2));
+    let refusal = refused(alone.args(["--name=m2", "--force-new-cluster"]));
+    assert_refused(refusal, "--force-new-cluster", "The majority is lost");
+
+    // As if its disk were not mounted.
     fs::remove_dir_all(cluster.data_dir(2)).expect("it is ours");
     let refusal = refused(&mut again);
     assert_refused(refusal, "'existing'", "The data directory holds no member");

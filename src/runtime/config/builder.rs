@@ -12,14 +12,6 @@ use std::time::Duration;
 /// Stores the value of a flag.
 pub type Setter = fn(&mut ConfigBuilder, FlagValue<'_>) -> Result<(), FlagError>;
 
-/// A flag that is refused only if it concerns the other settings.
-pub struct DoubtfulFlag {
-    pub name: &'static str,
-    pub concerns: fn(&Config) -> bool,
-    /// The end of the error message.
-    pub why: &'static str,
-}
-
 /// The settings so far, and the values whose meaning depends on other flags.
 #[derive(Default)]
 pub struct ConfigBuilder {
@@ -31,7 +23,6 @@ pub struct ConfigBuilder {
     pub discovery_service: DiscoveryService,
     pub compaction_mode: String,
     pub compaction_retention: String,
-    pub doubtful: Vec<DoubtfulFlag>,
     gates: Vec<GateSetting>,
 }
 
@@ -219,18 +210,7 @@ impl ConfigBuilder {
             check_members(&members, &config)?;
             config.cluster = members;
         }
-        for DoubtfulFlag {
-            name,
-            concerns,
-            why,
-        } in self.doubtful
-        {
-            if concerns(&config) {
-                return Err(FlagError(format!("--{name} {why}")));
-            }
-            let notice = format!("--{name} has no effect with the other settings");
-            config.notices.push(FlagNotice::info(notice));
-        }
+        config.check_conditional_flags()?;
         check_ranges(&config)?;
         Ok(config)
     }

@@ -2,10 +2,12 @@
 //!
 //! A new flag needs an entry in [`FLAGS`] and a field in [`Config`]; docs/ARCHITECTURE.md lists all
 //! steps.
+//!
+//! [`Config`]: super::settings::Config
 
 use super::builder::{ConfigBuilder, Setter, set};
+use super::conditional::Condition;
 use super::error::FlagError;
-use super::settings::{Config, Discovery};
 use super::spelling::nearest;
 use super::syntax;
 use super::value::boolean;
@@ -38,9 +40,8 @@ pub enum Support {
     Unsupported(&'static str),
     /// Asks for something that the server must not run without; the text says what is missing.
     Rejected(&'static str),
-    /// Like `Rejected` if the function finds that the flag concerns these settings, and without any
-    /// effect otherwise.
-    RejectedIf(fn(&Config) -> bool, &'static str),
+    /// Like `Rejected` if the condition holds, and without any effect otherwise.
+    RejectedIf(Condition, &'static str),
 }
 
 /// A flag: its name, type, default, treatment and help text.
@@ -91,7 +92,7 @@ const ENGINE: Support =
     Support::Ignored("it tunes etcd's storage engine, and quoin has a different one");
 const PEERS: Support = Support::Ignored("quoin's members have no such setting");
 const NEW_CLUSTER: Support = Support::RejectedIf(
-    |config| config.cluster.len() > 1 || config.discovery.is_some(),
+    Condition::Cluster,
     "asks this member to go on alone, which this version cannot do: save a backup of it, and restore that as a new cluster (quoin explain 'The majority is lost')",
 );
 const USERS: Support =
@@ -103,7 +104,7 @@ const OLD_DISCOVERY_DETAIL: Support = Support::Ignored("it concerns etcd's old d
 const DISCOVERY_CONNECTION: Support =
     Support::Ignored("the server sends the discovery service single calls, without TLS");
 const DISCOVERY_PROTECTION: Support = Support::RejectedIf(
-    |config| matches!(config.discovery, Some(Discovery::Registry(_))),
+    Condition::DiscoveryService,
     "asks for TLS or users at the discovery service, which this version does not offer",
 );
 const PROTECTION: Support = Support::Rejected(

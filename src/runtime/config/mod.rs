@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod builder;
+mod conditional;
 mod error;
 mod file;
 mod flags;

@@ -1,7 +1,8 @@
 //! Reads the flags from the command line, the environment or a file. The syntax is that of Go's flag
 //! package.
 
-use super::builder::{ConfigBuilder, DoubtfulFlag};
+use super::builder::ConfigBuilder;
+use super::conditional::ConditionalFlag;
 use super::error::{FlagError, FlagNotice};
 use super::file;
 use super::flags::{self, FLAGS, Flag, GivenFlag, Support, ValueType};
@@ -201,10 +202,10 @@ fn set_flag(builder: &mut ConfigBuilder, flag: &'static Flag, text: &str) -> Res
         Support::Rejected(why) if !flag.is_default(text) => {
             return Err(FlagError(format!("--{name} {why}")));
         }
-        Support::RejectedIf(concerns, why) if !flag.is_default(text) => {
-            builder.doubtful.push(DoubtfulFlag {
+        Support::RejectedIf(condition, why) if !flag.is_default(text) => {
+            builder.config.conditional_flags.push(ConditionalFlag {
                 name: flag.name,
-                concerns,
+                condition,
                 why,
             });
         }

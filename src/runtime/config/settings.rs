@@ -1,6 +1,7 @@
 //! The settings of a server.
 
-use super::error::FlagNotice;
+use super::conditional::{Condition, ConditionalFlag};
+use super::error::{FlagError, FlagNotice};
 use super::url::Url;
 use crate::node::replica::AutoCompaction;
 use crate::runtime::async_io::IoBackend;
@@ -93,6 +94,8 @@ pub struct Config {
     pub io_backend: Option<IoBackend>,
     /// Messages about the flags, for the log.
     pub notices: Vec<FlagNotice>,
+    /// The flags that have no effect, unless [`Config::check_conditional_flags`] refuses them.
+    pub conditional_flags: Vec<ConditionalFlag>,
 }
 
 /// How the founding members of a cluster find each other.
@@ -135,6 +138,19 @@ pub struct ClusterMember {
 }
 
 impl Config {
+    /// Refuses a flag for a missing feature if it matters with these settings. Call this again when
+    /// the list of members is known, because the data directory may contain it.
+    pub fn check_conditional_flags(&self) -> Result<(), FlagError> {
+        let matters = |flag: &&ConditionalFlag| match flag.condition {
+            Condition::Cluster => self.cluster.len() > 1 || self.discovery.is_some(),
+            Condition::DiscoveryService => matches!(self.discovery, Some(Discovery::Registry(_))),
+        };
+        match self.conditional_flags.iter().find(matters) {
+            Some(flag) => Err(FlagError(format!("--{} {}", flag.name, flag.why))),
+            None => Ok(()),
+        }
+    }
+
     /// The number of Raft ticks in an election timeout.
     pub fn election_ticks(&self) -> usize {
         usize::try_from(self.election_ms / self.heartbeat_ms).unwrap_or(usize::MAX)
