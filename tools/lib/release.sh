@@ -20,7 +20,8 @@ if [ ! -d "$programs" ]; then
     work=$releases/$commit
     rm -rf "$work"
     mkdir -p "$work/source" "$work/new"
-    git archive "$commit" | tar -x -C "$work/source"
+    # With the time of the commit, cargo could take the build of another release as current.
+    git archive "$commit" | tar -x --touch -C "$work/source"
     (
         cd "$work/source"
         # The releases share most dependencies, so they share the folder in which these are built.
