@@ -37,10 +37,20 @@ fn checks_load(arguments: &[OsString]) -> bool {
     let has_log_dir = |argument: &OsString| argument.as_bytes().starts_with(b"--wal-dir");
     let is_command = |argument: &OsString| {
         let is_help = argument == "-h" || argument == "--help";
-        // `data` is both a common name of a directory and an abbreviation of `datascale`.
-        is_help || abbreviates_load_check(argument) && !Path::new(argument).join(IDENTITY).exists()
+        is_help || abbreviates_load_check(argument) && !names_directory(argument)
     };
     !arguments.iter().any(has_log_dir) && arguments.iter().any(is_command)
+}
+
+/// Returns whether a word that could be a subcommand means a directory. `data` is both a common name
+/// of a directory and an abbreviation of `datascale`, and a directory that has lost its files must
+/// be reported as damaged, not answered with a load of writes.
+fn names_directory(word: &OsStr) -> bool {
+    let path = Path::new(word);
+    match LOAD_CHECKS.iter().any(|name| word == *name) {
+        true => path.join(IDENTITY).exists(),
+        false => path.is_dir(),
+    }
 }
 
 fn abbreviates_load_check(word: &OsStr) -> bool {

@@ -35,7 +35,9 @@ impl Directory {
             ))
         };
         let dir = dir.ok_or_else(nothing)?;
-        let disk = dir.disk().map_err(failed)?;
+        let disk = dir.disk().map_err(failed)?.on_wait(|segment| {
+            eprintln!("waiting until the disk has completed the server's last write to {segment}");
+        });
         Ok(Directory { dir, disk })
     }
 }

@@ -2,6 +2,7 @@
 
 mod backups;
 mod clusters;
+mod directories;
 mod etcdctl;
 mod keys;
 mod long_running;
