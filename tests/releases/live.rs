@@ -146,8 +146,12 @@ fn three_members_are_upgraded_one_by_one_under_load() {
         assert_eq!(version, env!("CARGO_PKG_VERSION"));
         load.assert_stored(member, &client);
     }
-    let (writes, failed) = (load.acknowledged().len(), &load.failed_writes);
-    println!("{writes} writes, {failed:?} failed; reads {:?}", load.reads);
+    let (writes, failed) = (
+        load.acknowledged().len(),
+        load.failed_writes.load(Ordering::Relaxed),
+    );
+    println!("{writes} writes, {failed} failed; reads {:?}", load.reads);
+    assert_eq!(failed, 0, "clients have noticed the upgrade");
 }
 
 /// Restarts today's server under the load of a release's client, and returns the client's errors.

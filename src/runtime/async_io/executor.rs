@@ -194,5 +194,9 @@ mod tests {
                 std::thread::yield_now();
             }
         }
+        assert!(
+            sleepers > 0,
+            "no executor has fallen asleep; perhaps none needs interrupts any more"
+        );
     }
 }
