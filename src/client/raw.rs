@@ -126,7 +126,7 @@ pub struct Receiver {
     decoder: FrameDecoder,
     read_bytes: usize,
     hello: Option<ServerHello>,
-    /// The additions that the connection may use; `None` while they are negotiated.
+    /// The features that the connection may use; `None` while they are negotiated.
     features: Option<Features>,
     /// Invariant: `read <= filled <= input.len()`. The bytes between `read` and `filled` were
     /// received and not yet returned as replies.
@@ -163,7 +163,7 @@ impl Receiver {
         (receiver, out)
     }
 
-    /// The additions to the protocol that the connection may use: none unless they were negotiated,
+    /// The features of the protocol that the connection may use: none unless they were negotiated,
     /// and none before the server has replied.
     pub fn features(&self) -> Features {
         self.features.unwrap_or(Features::NONE)
@@ -238,7 +238,7 @@ impl Receiver {
             }
             Decoded::Frame { frame, consumed } => match wire::decode_reply(&frame)?.1 {
                 Reply::Refused(refusal) if frame.id == 0 => return Err(closed(&refusal)),
-                // Only servers with these additions refuse an unknown kind and keep the connection.
+                // Only servers with these features refuse an unknown kind and keep the connection.
                 Reply::Refused(_) => (Features::IMPLIED, consumed),
                 Reply::GoingAway { .. } => {
                     return Err(ConnectionError::ConnectionRejected(HelloStatus::Stopping));
@@ -320,7 +320,7 @@ impl Connection {
         Connection::opening(&options, false)
     }
 
-    /// Like [`Connection::new`], but also negotiates the additions to the protocol, such as
+    /// Like [`Connection::new`], but also negotiates the features of the protocol, such as
     /// [`Reply::GoingAway`]. The servers of the first release close such a connection with the code
     /// 0x8006 before they execute any request; connect to them again with [`Connection::new`].
     pub fn negotiating(options: Options) -> Self {

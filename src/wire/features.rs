@@ -1,4 +1,4 @@
-//! The negotiation of additions to the protocol.
+//! The negotiation of features of the protocol.
 //!
 //! The two frames have no [`Kind`](super::Kind), because programs may match that enum exhaustively.
 //! [`FrameDecoder`](super::FrameDecoder) checks them like any frame, and reports them as
@@ -14,12 +14,13 @@ use crate::api::Header;
 const NEGOTIATE: u8 = 0x14;
 const NEGOTIATE_REPLY: u8 = NEGOTIATE | 0x80;
 
-/// A set of additions to the protocol. A connection may use those that both sides support.
+/// A set of features: things that were added to the protocol after its first release. A
+/// connection may use those that both sides support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Features(u64);
 
 impl Features {
-    /// No additions: what every client and every server supports.
+    /// No features: what every client and every server supports.
     pub const NONE: Features = Features(0);
     /// A request may have a timeout in its header.
     pub const TIMEOUTS: Features = Features(1);
@@ -29,31 +30,31 @@ impl Features {
     pub const LEADER: Features = Features(1 << 2);
     /// The server may announce that it stops.
     pub const GOING_AWAY: Features = Features(1 << 3);
-    /// The additions of clients and servers that do not negotiate. Each of them supports either all
+    /// The features of clients and servers that do not negotiate. Each of them supports either all
     /// of these or none, so this set never changes.
     pub const IMPLIED: Features = Features::TIMEOUTS
         .union(Features::CANCEL)
         .union(Features::LEADER)
         .union(Features::GOING_AWAY);
-    /// The additions that this version supports.
+    /// The features that this version supports.
     pub const SUPPORTED: Features = Features::IMPLIED;
 
-    /// Returns whether this set has every addition of `other`.
+    /// Returns whether this set has every feature of `other`.
     pub const fn contains(self, other: Features) -> bool {
         self.0 & other.0 == other.0
     }
 
-    /// Returns the additions that are in either set.
+    /// Returns the features that are in either set.
     pub const fn union(self, other: Features) -> Features {
         Features(self.0 | other.0)
     }
 
-    /// Returns the additions that are in both sets.
+    /// Returns the features that are in both sets.
     pub const fn intersection(self, other: Features) -> Features {
         Features(self.0 & other.0)
     }
 
-    /// Returns [`Features::IMPLIED`] if the request uses one of these additions.
+    /// Returns [`Features::IMPLIED`] if the request uses one of these features.
     #[inline]
     pub fn implied_by(request: &Frame<'_>) -> Option<Features> {
         let uses_one =
@@ -62,14 +63,14 @@ impl Features {
     }
 }
 
-/// Appends the request that offers the client's additions.
+/// Appends the request that offers the client's features.
 pub fn encode_negotiate(offered: Features, id: u64, out: &mut Vec<u8>) {
     let start = frame::begin(out);
     out.extend_from_slice(&offered.0.to_le_bytes());
     frame::seal(&mut out[start..], NEGOTIATE, id);
 }
 
-/// Appends the reply that names the additions of a connection.
+/// Appends the reply that names the features of a connection.
 pub fn encode_negotiate_reply(header: &Header, agreed: Features, id: u64, out: &mut Vec<u8>) {
     let start = frame::begin(out);
     write_header(header, out);
@@ -78,7 +79,7 @@ pub fn encode_negotiate_reply(header: &Header, agreed: Features, id: u64, out: &
 }
 
 /// Decodes a whole frame, including its header, that the frame decoder has reported as unsupported.
-/// Returns the additions that the client offers, or why the frame is no such offer.
+/// Returns the features that the client offers, or why the frame is no such offer.
 pub fn decode_negotiate(frame: &[u8]) -> Result<Features, Malformed> {
     decode(frame, NEGOTIATE, 0)
 }

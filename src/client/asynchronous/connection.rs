@@ -47,7 +47,8 @@ impl Waiter for WaitingTask {
     }
 }
 
-/// Connects, exchanges preambles, and negotiates the additions to the protocol. The caller enforces the limit.
+/// Connects, exchanges preambles, and negotiates the features of the protocol. The caller
+/// enforces the limit.
 pub async fn handshake(
     address: &str,
     options: &ClientOptions,

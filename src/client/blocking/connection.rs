@@ -96,7 +96,7 @@ impl PendingRequest {
     }
 }
 
-/// Connects, exchanges preambles, and negotiates the additions to the protocol.
+/// Connects, exchanges preambles, and negotiates the features of the protocol.
 pub fn handshake(
     address: &str,
     options: &ClientOptions,

@@ -252,7 +252,7 @@ pub struct Pending<W> {
     out: Vec<u8>,
     /// The longest frame that the server accepts.
     frame_bytes_max: usize,
-    /// The additions to the protocol that the server supports.
+    /// The features of the protocol that the server supports.
     features: Features,
     /// The number of the batch that is being collected in `out`; all earlier batches may have been
     /// sent.

@@ -66,7 +66,7 @@ pub trait LogFile: Send {
     fn read(&self, offset: u64, into: &mut AlignedBuf) -> Result<(), DiskError>;
     /// Waits until no write of an earlier process is in progress, and makes durable whatever that
     /// process left in the page cache. Must be called once, before anything is written, and before
-    /// recovery reads the file. From then on, this call waits for every other opener of the file
+    /// recovery reads the file. From then on, the same call of any other opener of the file waits
     /// until this one has closed it.
     fn sync(&mut self) -> Result<(), DiskError>;
     /// Returns the size in bytes.

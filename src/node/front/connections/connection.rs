@@ -88,7 +88,7 @@ pub struct Connection {
     /// The position of this connection among those of the same address.
     pub client_key: ClientKey,
     pub phase: Phase,
-    /// The additions to the native protocol that the connection may use; `None` until the client has
+    /// The features of the native protocol that the connection may use; `None` until the client has
     /// negotiated them, or has used one of [`Features::IMPLIED`].
     pub features: Option<Features>,
     /// Received and unprocessed bytes: the beginning of a frame, or whole frames while `held`.
