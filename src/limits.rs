@@ -127,6 +127,13 @@ pub const KEYS_BY_AGE_MS: u64 = 10_000;
 /// in the kernel's backlog, so that thousands of new clients do not delay existing ones.
 pub const ACCEPTS_PER_TURN: usize = 8;
 
+/// How long the TLS handshake of a client may take, from the moment at which it is accepted.
+pub const HANDSHAKE_MS: u64 = 5_000;
+/// The bytes that a client may send in its handshake, which are mostly its certificates.
+pub const HANDSHAKE_BYTES_MAX: usize = 32 * KIB;
+/// Unfinished handshakes of all clients; one more ends the oldest.
+pub const HANDSHAKES_MAX: usize = 2_048;
+
 /// File descriptors reserved for the server itself: the log opens segments, and the server reads
 /// its memory statistics from files, however many clients are connected.
 pub const DESCRIPTORS_RESERVED: u64 = 64;

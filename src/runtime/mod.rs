@@ -38,4 +38,6 @@ mod startup;
 #[cfg(feature = "server")]
 mod threads;
 #[cfg(feature = "server")]
+mod tls;
+#[cfg(feature = "server")]
 pub mod version;

@@ -42,6 +42,7 @@ pub enum StartError {
     },
     Discovery(String),
     RefusedInCluster(String),
+    Tls(String),
     Foreign {
         path: PathBuf,
         what: String,
@@ -124,6 +125,7 @@ impl StartError {
             StartError::NoMember(_) => "The data directory holds no member",
             StartError::OtherCluster { .. } => "The data belongs to another cluster",
             StartError::Discovery(_) => "The members are not found",
+            StartError::Tls(_) => "The certificates cannot be used",
             StartError::RefusedInCluster(_) => "The majority is lost",
             StartError::Foreign { .. } => "The data directory belongs to another program",
             StartError::BadIdentity { .. } | StartError::Storage(_) => "The data is damaged",
@@ -221,7 +223,7 @@ impl fmt::Display for StartError {
             }
             StartError::Full => f.write_str("no space is left on the data directory's file system"),
             StartError::Disk(error) => error.fmt(f),
-            StartError::Storage(what) => f.write_str(what),
+            StartError::Storage(what) | StartError::Tls(what) => f.write_str(what),
             StartError::Listen { url, error } => write!(f, "cannot listen on {url}: {error}"),
             StartError::CoresNotAllowed { asked, allowed } => write!(
                 f,
@@ -269,6 +271,7 @@ mod tests {
         let what = String::new;
         for error in [
             StartError::OldKernel(what()),
+            StartError::Tls(what()),
             StartError::NoIoUring {
                 call: "io_uring_enter",
                 error: io(io::ErrorKind::PermissionDenied),

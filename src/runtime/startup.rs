@@ -21,10 +21,13 @@ use crate::runtime::data_dir::{self, DataDir, Identity, ids};
 use crate::runtime::discovery;
 use crate::runtime::network::access::HttpAccess;
 use crate::runtime::network::listen::{self, Listener};
+use crate::runtime::network::tls::acceptor::TlsAcceptor;
 use crate::runtime::observability::metrics::MetricsSettings;
-use crate::runtime::peers::{Directories, PeerSettings};
+use crate::runtime::peers::{Directories, Endpoint, PeerSettings};
 use crate::runtime::start_error::StartError;
 use crate::runtime::threads::placement::{self, Placement};
+use crate::runtime::threads::spawn::start_thread;
+use crate::runtime::tls::{self, TlsContext, TlsContexts};
 use crate::runtime::version::VERSION;
 use crate::runtime::{os, requirements};
 use quoin_storage::disk::{Disk, Ring};
@@ -69,7 +72,9 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     for dir in std::iter::once(&dir).chain(&log_dir) {
         requirements::warn_if_not_private(dir)?;
     }
-    let listeners = listen::open(config)?;
+    let tls = TlsContexts::open(config)?;
+    let acceptor = start_tls_threads(&tls, &placement)?;
+    let listeners = listen::open(config, acceptor.as_ref())?;
     let disk: Arc<dyn Disk> = Arc::new(dir.disk()?);
     requirements::warn_if_nearly_full(disk.free_bytes()?);
     let log_disk = open_log_disk(log_dir.as_ref().unwrap_or(&dir), ring)?;
@@ -95,7 +100,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     }
     let disks = (disk, log_disk);
     let fronts = placement.fronts();
-    let sockets = (peers, io_backend);
+    let sockets = (peers, io_backend, tls);
     Ok(OpenedServer {
         node: Node::open(config, &dir, disks, identity, clock, fronts, sockets)?,
         placement,
@@ -103,6 +108,24 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         listeners,
         directories: std::iter::once(dir).chain(log_dir).collect(),
     })
+}
+
+/// Starts the threads that watch the certificates, and those for the handshakes of clients.
+fn start_tls_threads(
+    contexts: &TlsContexts,
+    placement: &Placement,
+) -> Result<Option<Arc<TlsAcceptor>>, StartError> {
+    let cores = &placement.background_cores;
+    for context in contexts.iter().map(Arc::clone) {
+        start_thread("quoin-certs", cores, move || tls::watch_files(&context))?;
+    }
+    // With three cores, none is left for the background; then the fronts share theirs.
+    let mut cores = cores.clone();
+    if cores.len() > 1 {
+        cores.retain(|core| *core != placement.workers[0].core);
+    }
+    let start = |context| TlsAcceptor::start(context, &cores).map(Arc::new);
+    contexts.clients.clone().map(start).transpose()
 }
 
 /// Refuses the flags that matter with the members that were found, and logs the others.
@@ -274,8 +297,8 @@ type Disks = (Arc<dyn Disk>, Arc<dyn Disk>);
 
 impl Node {
     /// Recovers the state in the data directory. `disks` are those of the tree and of the log;
-    /// `peer_listeners` are the sockets for other members, and `io_backend` is how the workers
-    /// access all sockets.
+    /// `peer_listeners` are the sockets for other members, `io_backend` is how the workers access all
+    /// sockets, and `tls` secures them.
     fn open(
         config: &Config,
         dir: &DataDir,
@@ -283,7 +306,7 @@ impl Node {
         identity: Identity,
         clock: Clock,
         fronts: usize,
-        (peer_listeners, io_backend): (Vec<TcpListener>, IoBackend),
+        (peer_listeners, io_backend, tls): (Vec<(TcpListener, bool)>, IoBackend, TlsContexts),
     ) -> Result<Node, StartError> {
         let started = Instant::now();
         let boot = ids::random()?;
@@ -313,7 +336,8 @@ impl Node {
             recovered.last_index,
             started.elapsed().as_millis()
         );
-        let peers = peer_settings(config, &identity, disk, &recovered, peer_listeners)?;
+        let sockets = (peer_listeners, tls.peers.clone());
+        let peers = peer_settings(config, &identity, disk, &recovered, sockets)?;
         let settings = replica_config(config, &identity, boot, fronts);
         check_voters(&applier.meta().conf_state, &settings.voters, dir)?;
         let replica = Replica::new(settings, recovered, applier, ids::random()?, clock.now_ns())
@@ -331,6 +355,7 @@ impl Node {
                 slow_turn_ns: config.slow_apply_ns,
                 slow_call_ns: config.slow_call_ns,
                 io_backend,
+                tls: tls.iter().cloned().collect(),
             },
         })
     }
@@ -342,14 +367,18 @@ fn peer_settings(
     identity: &Identity,
     disk: Arc<dyn Disk>,
     log: &RecoveredLog,
-    listeners: Vec<TcpListener>,
+    (listeners, tls): (Vec<(TcpListener, bool)>, Option<Arc<TlsContext>>),
 ) -> Result<PeerSettings, StartError> {
     let mut members = Vec::new();
     for member in &config.cluster {
         if member.name != config.name {
             let urls = member.peer_urls.iter();
             let endpoints = urls.filter_map(|url| match &url.address {
-                Address::Tcp { host, port } => Some((host.clone(), *port)),
+                Address::Tcp { host, port } => Some(Endpoint {
+                    host: host.clone(),
+                    port: *port,
+                    secure: url.secure,
+                }),
                 Address::Unix(_) => None,
             });
             let id = founding_id(config, &member.peer_urls);
@@ -367,6 +396,8 @@ fn peer_settings(
         members,
         directories: Directories::open(disk, identity.log_id, missing)?,
         listeners,
+        tls,
+        checks_addresses: !config.tls.skips_peer_addresses,
     })
 }
 

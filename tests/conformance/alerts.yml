@@ -70,3 +70,17 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="QuoinNearlyFull", alertstate="firing", instance="c", job="quoin", severity="warning"}'
             value: 1
+
+  # One certificate expires after 13 days, the other after 15.
+  - interval: 1m
+    input_series:
+      - series: quoin_certificate_expiry_timestamp_seconds{job="quoin", instance="a", file="soon"}
+        values: 1123200x20
+      - series: quoin_certificate_expiry_timestamp_seconds{job="quoin", instance="a", file="later"}
+        values: 1296000x20
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="QuoinCertificateExpires", alertstate="firing", file="soon", instance="a", job="quoin", severity="warning"}'
+            value: 1

@@ -223,7 +223,10 @@ fn the_page_on_compatibility_lists_every_metric_as_it_is() {
                 None => family == name,
             };
             let served = families.keys().any(|family| fits(family));
-            let is_expected = is_served && !remark.contains("only in clusters");
+            let is_expected = is_served
+                && !["only in clusters", "only with TLS"]
+                    .iter()
+                    .any(|only| remark.contains(only));
             assert_eq!(served, is_expected, "{name}: {row}");
             let known = of_etcd.keys().any(|family| fits(family));
             assert_eq!(known, grade != "own", "{name}: {row}");
@@ -260,7 +263,10 @@ fn the_alerts_and_the_dashboard_use_metrics_that_the_server_has() {
     let is_about_others =
         |name: &str| name.starts_with("etcd_network_") && !name.contains("client");
     let has = |name: &str| {
-        is_about_others(name) || families.values().any(|f| f.samples.contains_key(name))
+        // tests/tls checks the metric that exists only with certificates.
+        name == "quoin_certificate_expiry_timestamp_seconds"
+            || is_about_others(name)
+            || families.values().any(|f| f.samples.contains_key(name))
     };
     for (file, text) in [
         (

@@ -284,7 +284,8 @@ fn flags_that_cannot_be_followed_are_refused() {
             &["--quota-backend-byte", "1"][..],
             "did you mean --quota-backend-bytes?",
         ),
-        (&["--cert-file", "x"], "protection"),
+        (&["--cert-file", "x"], "needs --key-file"),
+        (&["--auth-token", "jwt"], "protection"),
         (&["--cores", "4000"], "this process may only use"),
         (&["stray"], "not a flag"),
     ] {

@@ -75,6 +75,14 @@ const QUARANTINED: &[(&str, &[&str])] = &[
     ("io_uring", &["storage/src/disk/ring.rs"]),
     ("raft", &["src/consensus/"]),
     (
+        "rustls",
+        &[
+            "src/runtime/tls/",
+            "src/runtime/network/tls/",
+            "src/runtime/peers/stream.rs",
+        ],
+    ),
+    (
         "h2",
         &[
             "src/runtime/network/http2",

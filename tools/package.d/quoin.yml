@@ -4,7 +4,7 @@
 name: default
 data-dir: /var/lib/quoin
 
-# The server has neither TLS nor users yet: listen only where every machine may read and write all
+# Without TLS and client certificates, listen only where every machine may read and write all
 # keys.
 listen-client-urls: http://127.0.0.1:2379
 

@@ -1,6 +1,6 @@
 # One quoin for the programs of a Kubernetes cluster. docs/kubernetes.md explains each step.
 #
-# The server has neither TLS nor users yet. The network policy therefore admits only pods with the
+# This example uses neither TLS nor users. The network policy therefore admits only pods with the
 # label quoin-client: "true"; your network plugin must support policies.
 apiVersion: v1
 kind: Service

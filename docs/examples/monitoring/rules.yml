@@ -106,3 +106,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} files open, more than 80 % of its limit"
           description: "Each connection needs one. Raise LimitNOFILE."
+
+      - alert: QuoinCertificateExpires
+        expr: quoin_certificate_expiry_timestamp_seconds{job="quoin"} - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.name }} in {{ $labels.file }} on {{ $labels.instance }} expires within two weeks"
+          description: "Replace the file; the server reads it without a restart."

@@ -17,6 +17,8 @@ use std::cell::Cell;
 /// A lock for the tasks of one executor, which get it in the order in which they ask. Works with
 /// both backends.
 pub use tokio::sync::Mutex;
+/// A channel through which another thread sends one value to a task. Works with both backends.
+pub use tokio::sync::oneshot;
 
 /// How a server accesses its sockets, and writes its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,6 +4,7 @@ use super::error::{FlagError, FlagNotice};
 use super::gates::{self, GateSetting};
 use super::retention;
 use super::settings::{ClusterMember, Config, Discovery, DiscoveryService, DnsService};
+use super::tls::{CertificateSettings, Side};
 use super::url::{self, Address, Url};
 use super::value::FlagValue;
 use crate::limits;
@@ -137,7 +138,7 @@ impl ConfigBuilder {
         let text = endpoints.join(",");
         let urls = match value.text {
             "" => Vec::new(),
-            _ => url::parse_listen_urls(value.name, &text)?,
+            _ => plain_urls(value.name, &text)?,
         };
         let addresses = urls.iter().map(|url| match &url.address {
             Address::Tcp { host, port } => Ok(format!("{host}:{port}")),
@@ -211,6 +212,7 @@ impl ConfigBuilder {
             config.cluster = members;
         }
         config.check_conditional_flags()?;
+        check_tls(&mut config)?;
         check_ranges(&config)?;
         Ok(config)
     }
@@ -228,6 +230,36 @@ impl Config {
         self.cluster = members;
         Ok(())
     }
+}
+
+/// Parses the URLs of a discovery service.
+fn plain_urls(name: &str, text: &str) -> Result<Vec<Url>, FlagError> {
+    let urls = url::parse_urls(name, text)?;
+    match urls.iter().find(|url| url.secure) {
+        Some(url) => Err(FlagError(format!(
+            "--{name}: '{url}' asks for TLS, which this version does not use for a discovery service"
+        ))),
+        None => Ok(urls),
+    }
+}
+
+/// Checks the certificates against the addresses at which the server listens.
+fn check_tls(config: &mut Config) -> Result<(), FlagError> {
+    // It is usual to serve the metrics without TLS, so that causes no warning.
+    let metrics = config.listen_metrics.iter().filter(|url| url.secure);
+    let clients = config
+        .listen_client
+        .iter()
+        .chain(&config.listen_http)
+        .chain(metrics);
+    let clients = config.tls.clients.check(Side::Clients, clients)?;
+    // `check_dialled` decides about the other members' URLs with TLS.
+    let dialled = config.cluster.iter().flat_map(|member| &member.peer_urls);
+    let dialled = dialled.filter(|url| !url.secure && !config.listen_peer.contains(url));
+    let peers = config.listen_peer.iter().chain(dialled);
+    let peers = config.tls.peers.check(Side::Peers, peers)?;
+    config.notices.extend(clients.into_iter().chain(peers));
+    Ok(())
 }
 
 fn check_ranges(config: &Config) -> Result<(), FlagError> {
@@ -269,7 +301,7 @@ fn parse_members(cluster: &str) -> Result<Vec<ClusterMember>, FlagError> {
                 "--initial-cluster: '{part}' does not have the form NAME=URL"
             )));
         };
-        let mut peer_urls = url::parse_advertised_urls("initial-cluster", url)?;
+        let mut peer_urls = url::parse_urls("initial-cluster", url)?;
         match members.iter_mut().find(|member| member.name == name) {
             Some(member) => member.peer_urls.append(&mut peer_urls),
             None => members.push(ClusterMember {
@@ -311,14 +343,9 @@ fn check_members(members: &[ClusterMember], config: &Config) -> Result<(), FlagE
             members[at].name
         )));
     }
-    let mut urls = members.iter().flat_map(|member| &member.peer_urls);
-    let is_plain = |url: &Url| !url.secure && matches!(url.address, Address::Tcp { .. });
-    if members.len() > 1
-        && let Some(url) = urls.find(|url| !is_plain(url))
-    {
-        return Err(FlagError(format!(
-            "--initial-cluster: members reach each other only over TCP without TLS, not at '{url}'"
-        )));
+    if members.len() > 1 {
+        let mut urls = members.iter().flat_map(|member| &member.peer_urls);
+        urls.try_for_each(|url| check_dialled(url, &config.tls.peers))?;
     }
     if members.len() > limits::MEMBERS_MAX {
         return Err(FlagError(format!(
@@ -328,4 +355,20 @@ fn check_members(members: &[ClusterMember], config: &Config) -> Result<(), FlagE
         )));
     }
     Ok(())
+}
+
+/// Checks that this member can connect to another one at this URL.
+fn check_dialled(url: &Url, certificates: &CertificateSettings) -> Result<(), FlagError> {
+    // A member with a certificate of its own making cannot check those of the others.
+    let is_automatic = certificates.is_automatic && certificates.cert_file.is_none();
+    let why = match url.address {
+        Address::Unix(_) => "members reach each other only over TCP",
+        _ if url.secure && certificates.trusted_ca_file.is_none() && !is_automatic => {
+            "TLS between members needs --peer-cert-file and --peer-trusted-ca-file, or --peer-auto-tls"
+        }
+        Address::Tcp { .. } => return Ok(()),
+    };
+    Err(FlagError(format!(
+        "--initial-cluster lists '{url}', but {why}"
+    )))
 }

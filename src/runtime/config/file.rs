@@ -87,13 +87,15 @@ impl Contents {
             let name = key.to_ascii_lowercase();
             let flag = match &*name {
                 // etcd uses other names for these flags in the file than on the command line.
+                "allowed-cn" if prefix.is_empty() => "client-cert-allowed-cn".to_owned(),
                 "allowed-cn" => format!("{prefix}cert-allowed-cn"),
                 "allowed-hostname" | "allowed-hostnames" if prefix.is_empty() => {
                     "client-cert-allowed-hostname".to_owned()
                 }
                 "allowed-hostname" | "allowed-hostnames" => "peer-cert-allowed-hostname".to_owned(),
                 "crl-file" if prefix.is_empty() => "client-crl-file".to_owned(),
-                "skip-client-san-verification" => "peer-skip-client-san-verification".to_owned(),
+                // The addresses of clients are never compared with their certificates.
+                "skip-client-san-verification" if prefix.is_empty() => continue,
                 other => format!("{prefix}{other}"),
             };
             let displayed_name = format!("{section}.{key}");
@@ -479,10 +481,10 @@ no-such-key: 1
         let Ok(Command::Serve(config)) = parsed else {
             panic!("it is refused: {parsed:?}");
         };
-        for name in ["cipher-suites", "tls-max-version"] {
-            let mut notices = config.notices.iter();
-            let notice = notices.find(|notice| notice.text.contains(name));
-            assert!(notice.is_some_and(|notice| notice.text.contains("needs a certificate")));
-        }
+        assert_eq!(
+            config.tls.cipher_suites,
+            ["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"]
+        );
+        assert_eq!(config.tls.version_max, "TLS1.3");
     }
 }

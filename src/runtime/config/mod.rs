@@ -19,6 +19,7 @@ mod retention;
 mod settings;
 mod spelling;
 mod syntax;
+mod tls;
 mod url;
 mod value;
 
@@ -26,6 +27,7 @@ pub use error::{FlagError, FlagNotice};
 pub use help::help;
 pub use parse::{Command, parse};
 pub use settings::{ClusterMember, Config, Discovery, DiscoveryService, DnsService};
+pub use tls::{CertificateSettings, Side, TlsSettings};
 pub use url::{Address, Url};
 
 #[cfg(test)]

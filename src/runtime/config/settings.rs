@@ -2,6 +2,7 @@
 
 use super::conditional::{Condition, ConditionalFlag};
 use super::error::{FlagError, FlagNotice};
+use super::tls::TlsSettings;
 use super::url::Url;
 use crate::node::replica::AutoCompaction;
 use crate::runtime::async_io::IoBackend;
@@ -25,6 +26,8 @@ pub struct Config {
     pub listen_http: Vec<Url>,
     /// Additional addresses that serve only metrics and health.
     pub listen_metrics: Vec<Url>,
+    /// The certificates, and what else concerns TLS.
+    pub tls: TlsSettings,
     /// Whether other processes may listen on the same ports.
     pub reuse_port: bool,
     /// The client URLs that this member advertises.

@@ -141,7 +141,7 @@ fn flags_that_are_not_given_are_read_from_the_environment() {
     let refused = given(&[], &[("ETCD_MAX_TXN_OPS", "x")]).unwrap_err();
     assert!(refused.0.starts_with("ETCD_MAX_TXN_OPS: "), "{refused}");
     let refused = given(&[], &[("ETCD_CERT_FILE", "x")]).unwrap_err();
-    assert!(refused.0.contains("protection"), "{refused}");
+    assert!(refused.0.contains("needs --key-file"), "{refused}");
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn a_configuration_file_replaces_all_other_settings() {
 }
 
 #[test]
-fn a_static_pod_of_kubeadm_starts_without_tls_and_not_with_it() {
+fn a_static_pod_of_kubeadm_starts_with_and_without_tls() {
     let plain = [
         "--advertise-client-urls=http://10.0.0.5:2379",
         "--data-dir=/var/lib/etcd",
@@ -204,16 +204,39 @@ fn a_static_pod_of_kubeadm_starts_without_tls_and_not_with_it() {
         "--peer-trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt",
         "--trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt",
     ];
-    for flag in protected {
-        let mut args = plain.to_vec();
-        args.push(flag);
-        let refused = refusal(&args);
-        let name = flag.split('=').next().unwrap();
-        assert!(
-            refused.starts_with(name) && refused.contains("protection"),
-            "{refused}"
-        );
+    let secure = plain.map(|flag| match flag.contains("metrics") {
+        true => flag.to_owned(),
+        false => flag.replace("http://", "https://"),
+    });
+    let secure: Vec<&str> = secure.iter().map(String::as_str).collect();
+    let with_tls = self::config(&[&secure[..], &protected].concat());
+    assert_eq!(with_tls.notices, config.notices);
+    for side in [&with_tls.tls.clients, &with_tls.tls.peers] {
+        assert!(side.is_enabled() && side.client_cert_auth && side.trusted_ca_file.is_some());
     }
+    assert!(refusal(&secure).contains("needs a certificate"));
+    // Certificates do not protect addresses with http://, and the operator is warned of that.
+    let unprotected = self::config(&[&plain[..], &protected].concat());
+    assert_eq!(unprotected.notices.len(), config.notices.len() + 3);
+}
+
+#[test]
+fn each_section_for_certificates_concerns_only_its_own_side() {
+    let read = |section: &str| {
+        let text = format!(
+            "{section}-transport-security: {{cert-file: a, key-file: b, trusted-ca-file: c, \
+             allowed-cn: [a, b], skip-client-san-verification: true}}"
+        );
+        match parse(["--config-file=f".to_owned()], &[], |_| Ok(text.clone())) {
+            Ok(Command::Serve(config)) => config.tls,
+            other => panic!("{other:?}"),
+        }
+    };
+    let (clients, peers) = (read("client"), read("peer"));
+    assert_eq!(clients.clients.allowed_names, ["a", "b"]);
+    assert_eq!(clients.clients, peers.peers);
+    assert!(!clients.peers.is_enabled() && !peers.clients.is_enabled());
+    assert!(!clients.skips_peer_addresses && peers.skips_peer_addresses);
 }
 
 #[test]
@@ -282,7 +305,7 @@ fn invalid_values_are_refused_with_an_explanation() {
     for (args, why) in [
         (&["--data-dri", "x"][..], "did you mean --data-dir?"),
         (&["--zzzzzzzz"], "--help"),
-        (&["--cert-file", "x"], "protection"),
+        (&["--cert-file", "x"], "needs --key-file"),
         (&["--auth-token=jwt,pub-key=x"], "protection"),
         (&["--discovery-token", "x"], "need each other"),
         (&["--discovery", "http://x"], "old discovery service"),
@@ -335,7 +358,7 @@ fn invalid_values_are_refused_with_an_explanation() {
                 "--initial-cluster",
                 "default=http://localhost:2380,b=https://b:1",
             ],
-            "without TLS",
+            "needs --peer-cert-file",
         ),
         (
             &["--initial-cluster", "default=http://b:1"],

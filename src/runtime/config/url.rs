@@ -3,11 +3,10 @@
 use super::error::FlagError;
 use std::fmt;
 
-/// `http://host:port` or `unix:///path`. `https://` and `unixs://` are valid only in URLs that are
-/// advertised.
+/// `http://host:port` or `unix:///path`; with TLS, `https://` or `unixs://`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Url {
-    /// Whether the URL asks for TLS, which a proxy in front of this server must then provide.
+    /// Whether the URL asks for TLS.
     pub secure: bool,
     /// The address.
     pub address: Address,
@@ -63,19 +62,8 @@ impl Url {
 /// The longest path of a Unix socket.
 const UNIX_PATH_BYTES_MAX: usize = 107;
 
-/// Parses a comma-separated list of URLs to listen on.
-pub fn parse_listen_urls(name: &str, value: &str) -> Result<Vec<Url>, FlagError> {
-    let urls = parse_advertised_urls(name, value)?;
-    match urls.iter().find(|url| url.secure) {
-        Some(url) => Err(FlagError(format!(
-            "--{name}: '{url}' asks for TLS, which this version does not support"
-        ))),
-        None => Ok(urls),
-    }
-}
-
-/// Parses a comma-separated list of URLs to advertise.
-pub fn parse_advertised_urls(name: &str, value: &str) -> Result<Vec<Url>, FlagError> {
+/// Parses a comma-separated list of URLs.
+pub fn parse_urls(name: &str, value: &str) -> Result<Vec<Url>, FlagError> {
     value.split(',').map(|url| read(name, url.trim())).collect()
 }
 
@@ -96,7 +84,7 @@ fn read(name: &str, value: &str) -> Result<Url, FlagError> {
                 address: Address::Unix(rest.to_owned()),
             });
         }
-        _ => return refuse("must begin with http:// or unix://"),
+        _ => return refuse("must begin with http://, https://, unix:// or unixs://"),
     };
     let rest = rest.strip_suffix('/').unwrap_or(rest);
     let Some((host, port)) = rest.rsplit_once(':') else {

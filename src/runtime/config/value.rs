@@ -57,20 +57,21 @@ impl FlagValue<'_> {
         boolean(self.text) == Some(true)
     }
 
-    /// Returns a list of URLs to listen on, separated by commas.
-    pub fn listen_urls(self) -> Result<Vec<Url>, FlagError> {
+    /// Returns a list of URLs, separated by commas.
+    pub fn urls(self) -> Result<Vec<Url>, FlagError> {
         match self.text {
             "" => Ok(Vec::new()),
-            text => url::parse_listen_urls(self.name, text),
+            text => url::parse_urls(self.name, text),
         }
     }
 
-    /// Returns a list of URLs to advertise, separated by commas.
-    pub fn advertised_urls(self) -> Result<Vec<Url>, FlagError> {
-        match self.text {
-            "" => Ok(Vec::new()),
-            text => url::parse_advertised_urls(self.name, text),
-        }
+    /// Returns a list of words, separated by commas.
+    pub fn words(self) -> Vec<String> {
+        let words = self.text.split(',').map(str::trim);
+        words
+            .filter(|word| !word.is_empty())
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Returns the error for a value that is not allowed; `expected` describes the valid ones.

@@ -8,7 +8,7 @@ use crate::limits;
 use crate::runtime::async_io::socket::{AcceptedStream, AsyncListener};
 use crate::runtime::async_io::task::{Task, spawn_cancellable, yield_now};
 use crate::runtime::async_io::timer::sleep;
-use crate::runtime::network::listen::{Listener, ListenerKind};
+use crate::runtime::network::listen::{Listener, ListenerKind, ListenerTls};
 use crate::runtime::observability::log_limit::LogLimit;
 use crate::runtime::observability::logger;
 use crate::runtime::os;
@@ -61,6 +61,8 @@ pub struct Accepted {
     pub stream: AcceptedStream,
     /// The kind of listener that accepted it.
     pub listener_kind: ListenerKind,
+    /// How to secure the connection, if its listener has TLS.
+    pub tls: Option<ListenerTls>,
     /// The maximum number of connections of the front.
     pub per_front: usize,
     /// Must be kept for as long as the connection is open.
@@ -80,6 +82,7 @@ pub fn accept(
     let Listener {
         socket,
         listener_kind,
+        tls,
         ..
     } = listener;
     spawn_cancellable(async move {
@@ -94,6 +97,7 @@ pub fn accept(
                         let accepted = Accepted {
                             stream,
                             listener_kind,
+                            tls: tls.clone(),
                             per_front: connection_limit.per_front,
                             permit,
                         };

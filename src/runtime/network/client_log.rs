@@ -21,8 +21,8 @@ impl fmt::Display for ClientAddress {
 pub fn log_notice(notice: &Notice, client: impl Fn(ConnectionId) -> ClientAddress) {
     match notice {
         Notice::UnsupportedProtocol(id, SniffedProtocol::Tls) => crate::log_warn!(
-            "{} was refused: it uses TLS, which this version does not support; connect to http:// \
-             endpoints, without certificates",
+            "{} was refused: it uses TLS, and this address does not; connect to http://, or make the \
+             server listen on https://",
             client(*id)
         ),
         Notice::UnsupportedProtocol(id, _) => crate::log_warn!(

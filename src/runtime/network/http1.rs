@@ -26,8 +26,9 @@ use std::task::Poll;
 
 /// Serves a connection until it ends.
 pub async fn serve(handle: ConnectionHandle, transport: Transport) {
+    let is_encrypted = transport.is_encrypted();
     let io = HttpSocket::new(transport, handle.take_preamble());
-    let conn = Rc::new(Http1Connection::new(handle));
+    let conn = Rc::new(Http1Connection::new(handle, is_encrypted));
     let server = Rc::clone(&conn);
     let service = service_fn(move |request| router::handle_request(Rc::clone(&server), request));
     let connection = Builder::new()

@@ -4,6 +4,7 @@
 //! by the standard library instead, which fails if another server has the port.
 
 use crate::runtime::config::{Address, Config, Url};
+use crate::runtime::network::tls::acceptor::TlsAcceptor;
 use crate::runtime::start_error::StartError;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
@@ -11,6 +12,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::{UnixListener, UnixStream};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The maximum number of clients that can wait to be accepted.
@@ -52,6 +54,14 @@ impl ListenerKind {
     }
 }
 
+/// The TLS of a listener.
+#[derive(Debug, Clone)]
+pub struct ListenerTls {
+    pub acceptor: Arc<TlsAcceptor>,
+    /// Whether the operator has also listed the address without TLS.
+    pub allows_plain: bool,
+}
+
 /// A listening socket.
 #[derive(Debug)]
 pub struct Listener {
@@ -60,6 +70,8 @@ pub struct Listener {
     pub socket: TcpListener,
     /// Which protocols and pages it serves.
     pub listener_kind: ListenerKind,
+    /// How it secures its connections, if it does.
+    pub tls: Option<ListenerTls>,
     /// The address for clients.
     address: String,
 }
@@ -71,8 +83,11 @@ impl Listener {
     }
 }
 
-/// Opens a socket for each URL of the settings.
-pub fn open(config: &Config) -> Result<Vec<Listener>, StartError> {
+/// Opens a socket for each address of the settings. `acceptor` is needed if any of them has TLS.
+pub fn open(
+    config: &Config,
+    acceptor: Option<&Arc<TlsAcceptor>>,
+) -> Result<Vec<Listener>, StartError> {
     let (clients, http) = match config.listen_http.is_empty() {
         true => (ListenerKind::AllProtocols, &[][..]),
         false => (ListenerKind::GrpcAndNative, &config.listen_http[..]),
@@ -84,6 +99,17 @@ pub fn open(config: &Config) -> Result<Vec<Listener>, StartError> {
         (ListenerKind::Metrics, &config.listen_metrics),
     ] {
         for url in urls {
+            // As in etcd, one socket serves an address that is listed both with and without TLS.
+            let is_twin = |other: &Url| other.address == url.address && other.secure != url.secure;
+            let has_twin =
+                urls.iter().any(is_twin) && !matches!(url.address, Address::Tcp { port: 0, .. });
+            if has_twin && !url.secure {
+                continue;
+            }
+            let tls = url.secure.then(|| ListenerTls {
+                acceptor: Arc::clone(acceptor.expect("the flags were checked for a certificate")),
+                allows_plain: has_twin,
+            });
             let socket = open_listener(url, config.reuse_port)?;
             // A Unix socket has no IP address, so its URL is shown instead.
             let address = socket.local_addr();
@@ -91,6 +117,7 @@ pub fn open(config: &Config) -> Result<Vec<Listener>, StartError> {
             listeners.push(Listener {
                 socket,
                 listener_kind,
+                tls,
                 address,
             });
         }
@@ -98,14 +125,15 @@ pub fn open(config: &Config) -> Result<Vec<Listener>, StartError> {
     Ok(listeners)
 }
 
-/// Opens a socket for each address for peers, if the cluster has other members.
-pub fn open_for_peers(config: &Config) -> Result<Vec<TcpListener>, StartError> {
+/// Opens a socket for each address for peers, if the cluster has other members. Returns with each
+/// whether it has TLS.
+pub fn open_for_peers(config: &Config) -> Result<Vec<(TcpListener, bool)>, StartError> {
     let mut members = config.cluster.iter();
     if members.all(|member| member.name == config.name) {
         return Ok(Vec::new());
     }
     let urls = config.listen_peer.iter();
-    urls.map(|url| open_listener(url, config.reuse_port))
+    urls.map(|url| Ok((open_listener(url, config.reuse_port)?, url.secure)))
         .collect()
 }
 

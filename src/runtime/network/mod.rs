@@ -2,14 +2,15 @@
 //!
 //! `listen` opens the sockets, `accept` accepts connections, and `serve` gives each a task of its
 //! own, which runs one of the protocols: `native`, `http2` (gRPC) or `http1` (JSON, metrics and
-//! health). Below them, `transport` moves the bytes. Above them, `connection` and `front_context`
-//! connect them with the worker's front.
+//! health). Below them, `transport` moves the bytes, and `tls` encrypts them. Above them, `connection`
+//! and `front_context` connect them with the worker's front.
 
 #![forbid(unsafe_code)]
 
 pub mod accept;
 pub mod access;
 pub mod client_log;
+mod client_socket;
 mod connection;
 mod connection_tasks;
 pub mod front_context;
@@ -19,5 +20,6 @@ mod http_io;
 pub mod listen;
 mod native;
 pub mod serve;
+pub mod tls;
 mod transport;
 mod wake_timers;

@@ -7,12 +7,14 @@ use crate::runtime::network::accept::Accepted;
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::front_context::FrontContext;
 use crate::runtime::network::listen::ListenerKind;
+use crate::runtime::network::tls::handshake;
 use crate::runtime::network::transport::Transport;
 use crate::runtime::network::{http1, http2, native};
 use std::rc::Rc;
 
 /// Starts a task that serves a connection until it ends.
-pub fn serve(context: &Rc<FrontContext>, accepted: Accepted) {
+pub fn serve(context: &Rc<FrontContext>, mut accepted: Accepted) {
+    let tls = accepted.tls.take();
     let mut transport = match Transport::new(accepted) {
         Ok(transport) => transport,
         Err(error) => {
@@ -26,6 +28,12 @@ pub fn serve(context: &Rc<FrontContext>, accepted: Accepted) {
         return;
     };
     spawn(async move {
+        // The box keeps the state of a handshake out of the tasks of all other connections.
+        if let Some(tls) = tls
+            && !Box::pin(handshake::secure(&handle, &mut transport, &tls)).await
+        {
+            return;
+        }
         match native::serve(&handle, &mut transport).await {
             Some(HttpVersion::One) if handle.listener_kind == ListenerKind::GrpcAndNative => {
                 handle.log_refusal(

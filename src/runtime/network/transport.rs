@@ -1,12 +1,13 @@
-//! The stream of bytes below every protocol: an accepted connection over TCP or a Unix socket.
+//! The stream of bytes below every protocol: an accepted connection over TCP or a Unix socket, with
+//! or without TLS.
 //!
-//! Nothing else reads from or writes to the sockets of clients, so encryption would be added here.
+//! Nothing else reads from or writes to the sockets of clients.
 
 use crate::limits;
-use crate::runtime::async_io::socket::AsyncStream;
 use crate::runtime::network::accept::{Accepted, ConnectionPermit};
+use crate::runtime::network::client_socket::ClientSocket;
 use crate::runtime::network::listen::ListenerKind;
-use crate::runtime::os;
+use crate::runtime::network::tls::session::TlsSession;
 use socket2::{SockAddr, SockRef};
 use std::io;
 use std::net::SocketAddr;
@@ -14,18 +15,16 @@ use std::task::{Context, Poll};
 
 /// A connection to a client. Dropping the value closes it.
 pub struct Transport {
-    /// A TCP or a Unix socket: only reads, writes and the peer's address are used.
-    stream: AsyncStream,
+    socket: ClientSocket,
+    session: Option<Box<TlsSession>>,
+    /// Bytes that were read to find out whether the client uses TLS, and that are read again.
+    unread: Vec<u8>,
     /// The client's address; `None` for a Unix socket.
     pub peer: Option<SocketAddr>,
     /// The kind of listener that accepted the connection.
     pub listener_kind: ListenerKind,
     /// The maximum number of connections of the front.
     pub per_front: usize,
-    /// The bytes that the socket had accepted and the client had not received, when last checked.
-    unreceived: i32,
-    /// Whether the client has received something since the last call of [`Transport::has_read`].
-    read: bool,
     _permit: ConnectionPermit,
 }
 
@@ -50,46 +49,67 @@ impl Transport {
             let _ = socket.set_tcp_congestion(b"reno");
         }
         Ok(Transport {
-            stream,
+            socket: ClientSocket::new(stream),
+            session: None,
+            unread: Vec::new(),
             peer,
             listener_kind: accepted.listener_kind,
             per_front: accepted.per_front,
-            unreceived: 0,
-            read: false,
             _permit: accepted.permit,
         })
     }
 
-    /// Reads into `bytes`; returns how many were read, and 0 at the end of the stream.
-    pub fn poll_read(&mut self, cx: &mut Context<'_>, bytes: &mut [u8]) -> Poll<io::Result<usize>> {
-        self.stream.poll_read(cx, bytes)
+    /// Encrypts everything from here on.
+    pub fn encrypt(&mut self, session: TlsSession) {
+        self.session = Some(Box::new(session));
     }
 
-    /// Writes as many of `bytes` as the socket accepts; returns their number.
-    pub fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let written = self.stream.poll_write(cx, bytes);
-        match &written {
-            Poll::Ready(written) => self.read |= written.as_ref().is_ok_and(|count| *count > 0),
-            // The kernel accepts data in pieces of up to 64 KiB, so the socket of a slow client may
-            // accept nothing for a minute although the client reads steadily.
-            Poll::Pending => {
-                let unreceived = os::unreceived(&self.stream).unwrap_or(0);
-                self.read |= std::mem::replace(&mut self.unreceived, unreceived) > unreceived;
+    /// Whether the connection uses TLS.
+    pub fn is_encrypted(&self) -> bool {
+        self.session.is_some()
+    }
+
+    /// Puts the first bytes of a connection without TLS back.
+    pub fn unread(&mut self, bytes: Vec<u8>) {
+        self.unread = bytes;
+    }
+
+    /// Reads into `bytes`; returns how many were read, and 0 at the end of the stream.
+    pub fn poll_read(&mut self, cx: &mut Context<'_>, bytes: &mut [u8]) -> Poll<io::Result<usize>> {
+        match &mut self.session {
+            Some(session) => session.poll_read(&mut self.socket, cx, bytes),
+            None if self.unread.is_empty() => self.socket.stream.poll_read(cx, bytes),
+            None => {
+                let count = self.unread.len().min(bytes.len());
+                bytes[..count].copy_from_slice(&self.unread[..count]);
+                self.unread = self.unread.split_off(count);
+                Poll::Ready(Ok(count))
             }
         }
-        written
+    }
+
+    /// Writes as many of `bytes` as the socket accepts; returns their number. After `Pending`, the
+    /// bytes of the next call must begin with the same ones.
+    pub fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        match &mut self.session {
+            Some(session) => session.poll_write(&mut self.socket, cx, bytes),
+            None => self.socket.poll_write(cx, bytes),
+        }
     }
 
     /// Whether the client has received anything since the last call.
     pub fn has_read(&mut self) -> bool {
-        std::mem::take(&mut self.read)
+        self.socket.has_read()
     }
 
     /// Closes the sending half, so that the client receives everything that was written and then
     /// the end of the stream. Completes at once. If it fails, the client is gone, and the next read
     /// reports it.
     pub fn poll_close_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.stream.poll_close_write(cx)
+        if let Some(session) = &mut self.session {
+            session.close_write(&mut self.socket, cx);
+        }
+        self.socket.stream.poll_close_write(cx)
     }
 }
 

@@ -3,6 +3,7 @@
 //! The cost depends only on the number of workers, not on anything that clients can increase.
 
 use super::call_metrics::{put_calls, put_requests};
+use super::certificate_metrics::put_certificates;
 use super::metrics::{DurationHistogram, Metrics, WorkerMetrics};
 use super::peer_metrics::put_peers;
 use super::store_metrics::put_store;
@@ -25,6 +26,7 @@ pub fn text(metrics: &Metrics, member_metrics: &MemberMetrics, keys: u64) -> Str
     put_checks(&mut text, metrics, &member_metrics.member_status);
     put_threads(&mut text, metrics);
     put_peers(&mut text, &metrics.peers, member_metrics.member_id);
+    put_certificates(&mut text, &metrics.settings.tls);
     process::put_metrics(&mut text);
     text
 }

@@ -10,6 +10,7 @@ use crate::limits;
 use crate::node::front::{FrontCounts, PrefixCounts};
 use crate::node::replica::ReplicaCounts;
 use crate::runtime::async_io::IoBackend;
+use crate::runtime::tls::TlsContext;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -324,6 +325,8 @@ pub struct MetricsSettings {
     pub slow_call_ns: u64,
     /// How the server accesses its sockets.
     pub io_backend: IoBackend,
+    /// The certificates, whose expiry is a metric.
+    pub tls: Vec<Arc<TlsContext>>,
 }
 
 impl Metrics {

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod call_metrics;
+mod certificate_metrics;
 pub mod exposition;
 pub mod log_limit;
 pub mod logger;

@@ -1,20 +1,26 @@
 //! The code that both ends of a connection between members share.
 
 use super::directories::Directories;
+use super::stream::PeerStream;
 use crate::limits;
 use crate::node::messages::ClusterId;
 use crate::node::peer::cluster_version::{SUPPORTED, cluster_version};
 use crate::node::peer::frame::{Frame, FrameError, HEADER_BYTES, Header, Hello};
 use crate::runtime::network::listen;
+use crate::runtime::tls::TlsContext;
 use quoin_storage::tree::TreeHandle;
 use socket2::SockRef;
-use std::io::{self, Read, Write as _};
+use std::io::{self, Read};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// Both sides of a new connection must send their first frame within this time.
+/// Both sides of a new connection must complete the handshake and send their first frame within this
+/// time.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// More than any first frame takes.
+const HELLO_BYTES_MAX: u64 = 4 << 10;
 
 /// The memory that is allocated for the body of a frame before it arrives. Longer bodies get more
 /// only as their bytes arrive, because the other side may announce a long frame and never send it.
@@ -30,9 +36,30 @@ pub struct LocalMember {
     /// The store, which contains the cluster version.
     pub tree: TreeHandle,
     pub directories: Arc<Directories>,
+    pub tls: Option<Arc<TlsContext>>,
 }
 
 impl LocalMember {
+    /// Prepares a new connection, with a handshake if it is `secure`. `host` is the host that this
+    /// member has dialled, if it has opened the connection.
+    pub fn open_stream(
+        &self,
+        socket: TcpStream,
+        (secure, host): (bool, Option<&str>),
+        deadline: Instant,
+    ) -> io::Result<PeerStream> {
+        socket.set_nodelay(true)?;
+        socket.set_write_timeout(Some(HELLO_TIMEOUT))?;
+        if !secure {
+            return Ok(PeerStream::plain(socket));
+        }
+        let tls = self
+            .tls
+            .as_ref()
+            .expect("the URLs were checked for a certificate");
+        PeerStream::secure(socket, tls, host, deadline)
+    }
+
     /// Returns the first frame for another member.
     pub fn hello(&self, to: u64) -> Hello {
         let members = self.members.iter().copied();
@@ -65,8 +92,14 @@ pub fn check_versions(own: &Hello, other: &Hello) -> Result<(), PeerFailure> {
     }
 }
 
-/// A host and a port at which a member can be reached.
-pub type Endpoint = (String, u16);
+/// Where a member can be reached.
+#[derive(Debug, Clone)]
+pub struct Endpoint {
+    pub host: String,
+    pub port: u16,
+    /// Whether the member expects TLS there.
+    pub secure: bool,
+}
 
 /// Connects to another member at the first endpoint that accepts the connection, and introduces this
 /// member.
@@ -74,22 +107,32 @@ pub fn connect(
     endpoints: &[Endpoint],
     local: &LocalMember,
     to: u64,
-) -> Result<TcpStream, PeerFailure> {
-    let attempts = endpoints
-        .iter()
-        .map(|(host, port)| connect_any(&listen::addresses(host, *port)?));
-    let mut stream = first_success(attempts)?;
-    stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(HELLO_TIMEOUT))?;
-    stream.set_write_timeout(Some(HELLO_TIMEOUT))?;
-    // Without this limit, the kernel would send lost packets again at ever longer intervals, and
-    // after a long partition the other member would stay unreachable for up to two minutes.
-    SockRef::from(&stream).set_tcp_user_timeout(Some(HELLO_TIMEOUT))?;
+) -> Result<PeerStream, PeerFailure> {
+    let attempts = endpoints.iter().map(|Endpoint { host, port, secure }| {
+        let socket = connect_any(&listen::addresses(host, *port)?)?;
+        // Without this limit, the kernel would send lost packets again at ever longer intervals,
+        // and after a long partition the other member would stay unreachable for up to two minutes.
+        SockRef::from(&socket).set_tcp_user_timeout(Some(HELLO_TIMEOUT))?;
+        let deadline = Instant::now() + HELLO_TIMEOUT;
+        Ok((
+            local.open_stream(socket, (*secure, Some(host)), deadline)?,
+            deadline,
+        ))
+    });
+    let (stream, deadline) = first_success(attempts)?;
     let mut bytes = Vec::new();
     let hello = local.hello(to);
     hello.encode(&mut bytes);
     stream.write_all(&bytes)?;
-    let answer = read_hello(&mut stream)?;
+    let answer =
+        read_hello(&mut stream.reader(Some(deadline))).map_err(|failure| match failure {
+            PeerFailure::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                let why =
+                    "it has closed the connection without an answer; if it runs, its log says why";
+                io::Error::new(error.kind(), why).into()
+            }
+            failure => failure,
+        })?;
     if (answer.cluster, answer.to, answer.from) != (hello.cluster, hello.from, hello.to) {
         return Err(PeerFailure::Stranger(answer));
     }
@@ -116,7 +159,7 @@ fn connect_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
 }
 
 /// Returns the first connection; if all attempts fail, returns the first error.
-fn first_success(attempts: impl Iterator<Item = io::Result<TcpStream>>) -> io::Result<TcpStream> {
+fn first_success<S>(attempts: impl Iterator<Item = io::Result<S>>) -> io::Result<S> {
     let mut first_error = None;
     for attempt in attempts {
         match attempt {
@@ -134,6 +177,8 @@ pub enum PeerFailure {
     Io(io::Error),
     /// The other side sent something that is not a frame.
     Frame(FrameError),
+    /// The same, for the first bytes of a connection.
+    NoHello(FrameError),
     /// The other side is not a member of this cluster, or not the expected one.
     Stranger(Hello),
     /// One of the two members does not support the cluster version.
@@ -154,6 +199,13 @@ pub enum PeerFailure {
 }
 
 impl PeerFailure {
+    fn in_hello(self) -> PeerFailure {
+        match self {
+            PeerFailure::Frame(error) => PeerFailure::NoHello(error),
+            other => other,
+        }
+    }
+
     /// Whether the other side's process has ended, or is ending: its system refuses connections, or
     /// closes them.
     pub fn is_ended(&self) -> bool {
@@ -190,6 +242,10 @@ impl std::fmt::Display for PeerFailure {
         match self {
             PeerFailure::Io(error) => error.fmt(f),
             PeerFailure::Frame(error) => error.fmt(f),
+            PeerFailure::NoHello(error) => write!(
+                f,
+                "{error}; it is no member of quoin, or only one of the two ends uses https://"
+            ),
             PeerFailure::Stranger(hello) => write!(
                 f,
                 "it is member {:x} of cluster {:x}, and tried to reach member {:x}: check that all \
@@ -237,7 +293,8 @@ pub fn read_frame(stream: &mut impl Read) -> Result<Frame, PeerFailure> {
 
 /// Reads the first frame of the other side.
 pub fn read_hello(stream: &mut impl Read) -> Result<Hello, PeerFailure> {
-    match read_frame(stream)? {
+    let frame = read_frame(&mut stream.take(HELLO_BYTES_MAX));
+    match frame.map_err(PeerFailure::in_hello)? {
         Frame::Hello(hello) => Ok(hello),
         Frame::Message(_) => Err(PeerFailure::Unexpected),
     }

@@ -4,34 +4,36 @@ use super::connection::{
     Endpoint, HELLO_TIMEOUT, LocalMember, PeerFailure, check_versions, connect, read_frame,
     read_hello,
 };
+use super::strangers::{Strangers, check_address};
+use super::stream::PeerStream;
 use crate::limits;
 use crate::node::messages::{PeerBody, PeerMessage, ReplicaInput};
-use crate::node::peer::frame::Frame;
+use crate::node::peer::frame::{Frame, Hello};
 use crate::runtime::observability::metrics::PeerMetrics;
 use crate::runtime::os;
 use crate::runtime::threads::messages::WorkerInput;
 use crate::runtime::threads::queue::{Full, Sender};
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, BufReader, Read};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// The maximum number of open connections. Each member uses one, but connections that it has
-/// abandoned may still be open here.
+/// The maximum number of open connections, including those of strangers. Each member uses one, but
+/// connections that it has abandoned may still be open here.
 const CONNECTIONS_MAX: usize = 64;
 
 /// The pause while the replica's inbox is full, and after a failed accept.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// Counts the bytes that it reads.
-struct CountingReader<'m> {
-    stream: TcpStream,
+struct CountingReader<'m, R> {
+    stream: R,
     received: &'m AtomicU64,
 }
 
-impl Read for CountingReader<'_> {
+impl<R: Read> Read for CountingReader<'_, R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let count = self.stream.read(into)?;
         self.received.fetch_add(count as u64, Ordering::Relaxed);
@@ -46,25 +48,41 @@ pub struct IncomingPeers {
     pub replica: Sender<WorkerInput>,
     /// The counters for each other member, and where the member can be reached.
     pub others: Vec<(Arc<PeerMetrics>, Vec<Endpoint>)>,
+    /// Whether the certificate of a member must name the address from which it connects.
+    pub checks_addresses: bool,
 }
 
 impl IncomingPeers {
     /// Accepts connections for the life of the process, and starts a thread for each.
-    pub fn accept(self, listener: &TcpListener) {
-        let open = Arc::new(());
-        for stream in listener.incoming() {
-            let Ok(stream) = stream else {
+    pub fn accept(self, listener: &TcpListener, secure: bool) {
+        let (open, strangers) = (Arc::new(()), Arc::<Strangers>::default());
+        loop {
+            let Ok((socket, address)) = listener.accept() else {
                 thread::sleep(PAUSE);
                 continue;
             };
             if Arc::strong_count(&open) > CONNECTIONS_MAX {
                 continue;
             }
+            let Ok(stranger) = strangers.add(&socket, address.ip()) else {
+                continue;
+            };
             let (peers, permit) = (self.clone(), Arc::clone(&open));
             let serve = move || {
                 os::prefer_short_slices(limits::SLICE_NS);
-                if let Err(failure) = peers.serve(stream) {
-                    crate::log_warn!("a connection from another member ended: {failure}");
+                match peers.introduce(socket, secure) {
+                    Ok((stream, hello)) => {
+                        drop(stranger);
+                        if let Err(failure) = peers.serve(stream, hello) {
+                            crate::log_warn!("a connection from another member ended: {failure}");
+                        }
+                    }
+                    Err(failure) if stranger.may_log() => {
+                        crate::log_warn!(
+                            "a connection from {address} to the address for peers was refused: {failure}"
+                        );
+                    }
+                    Err(_) => {}
                 }
                 drop(permit);
             };
@@ -75,10 +93,23 @@ impl IncomingPeers {
         }
     }
 
-    fn serve(&self, mut stream: TcpStream) -> Result<(), PeerFailure> {
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(HELLO_TIMEOUT))?;
-        let hello = read_hello(&mut stream)?;
+    /// Completes the handshake, if there is one, and reads the first frame.
+    fn introduce(
+        &self,
+        socket: TcpStream,
+        secure: bool,
+    ) -> Result<(PeerStream, Hello), PeerFailure> {
+        let deadline = Instant::now() + HELLO_TIMEOUT;
+        let stream = self.local.open_stream(socket, (secure, None), deadline)?;
+        let hello = read_hello(&mut stream.reader(Some(deadline)))?;
+        if let Some(admission) = stream.admission().filter(|_| self.checks_addresses) {
+            let members = self.others.iter().flat_map(|(_, endpoints)| endpoints);
+            check_address(admission, stream.socket.peer_addr()?.ip(), members)?;
+        }
+        Ok((stream, hello))
+    }
+
+    fn serve(&self, stream: PeerStream, hello: Hello) -> Result<(), PeerFailure> {
         let mut answer = self.local.hello(hello.from);
         let is_for_this = (hello.cluster, hello.to) == (answer.cluster, answer.from);
         let mut others = self.others.iter();
@@ -97,7 +128,7 @@ impl IncomingPeers {
         if answer.directory != hello.directory && answer.directory != 0 && hello.directory != 0 {
             return Err(PeerFailure::LostData(hello.from));
         }
-        stream.set_read_timeout(None)?;
+        stream.socket.set_read_timeout(None)?;
         let mut has_messages = false;
         let received = self.receive(stream, hello.from, metrics, &mut has_messages);
         // The other member has closed the connection, but may have opened a new one. So connect to
@@ -123,12 +154,12 @@ impl IncomingPeers {
     /// `has_messages` when there is one.
     fn receive(
         &self,
-        stream: TcpStream,
+        stream: PeerStream,
         from: u64,
         metrics: &PeerMetrics,
         has_messages: &mut bool,
     ) -> Result<(), PeerFailure> {
-        let received = &metrics.received_bytes;
+        let (stream, received) = (stream.reader(None), &metrics.received_bytes);
         let mut stream = BufReader::with_capacity(64 << 10, CountingReader { stream, received });
         let mut needs_snapshot = false;
         loop {

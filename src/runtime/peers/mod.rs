@@ -12,7 +12,10 @@ mod incoming;
 mod outgoing;
 mod senders;
 mod start;
+mod strangers;
+mod stream;
 
+pub use connection::Endpoint;
 pub use directories::Directories;
 pub use senders::PeerSenders;
 pub use start::{PeerSettings, start};

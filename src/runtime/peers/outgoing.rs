@@ -1,15 +1,14 @@
 //! Sends messages to one other member.
 
 use super::connection::{Endpoint, LocalMember, connect};
-use super::senders::{IdleConnection, QueuedMessage, encode, is_open};
+use super::senders::{IdleConnection, QueuedMessage, encode};
+use super::stream::PeerStream;
 use crate::api::Error;
 use crate::node::messages::{PeerBody, PeerMessage, RefusedWrites, ReplicaInput};
 use crate::runtime::observability::logger;
 use crate::runtime::observability::metrics::{PeerMetrics, lock};
 use crate::runtime::threads::messages::WorkerInput;
 use crate::runtime::threads::queue::{Receiver, Sender};
-use std::io::Write as _;
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -39,7 +38,7 @@ impl OutgoingPeer {
     /// Runs for the life of the process.
     pub fn run(self) {
         let (mut waiting, mut bytes) = (Vec::new(), Vec::new());
-        let mut connection: Option<Arc<TcpStream>> = None;
+        let mut connection: Option<Arc<PeerStream>> = None;
         let mut retry_at = Instant::now();
         let mut was_reachable = true;
         loop {
@@ -48,7 +47,7 @@ impl OutgoingPeer {
                 None => retry_at.saturating_duration_since(Instant::now()),
             };
             self.wait(connection.as_ref(), timeout, &mut waiting);
-            connection = connection.filter(|stream| is_open(stream));
+            connection = connection.filter(|stream| stream.is_open());
             self.metrics.set_connected(connection.is_some());
             // The replica may have sent a part of the first message. A new connection begins with a
             // whole one.
@@ -59,7 +58,7 @@ impl OutgoingPeer {
                 retry_at = Instant::now() + RETRY_AFTER;
             }
             let takes_part = self.local.directories.takes_part();
-            let Some(mut stream) = connection.as_deref().filter(|_| takes_part) else {
+            let Some(stream) = connection.as_deref().filter(|_| takes_part) else {
                 let failures = waiting.len() as u64;
                 self.metrics.failures.fetch_add(failures, Ordering::Relaxed);
                 for queued in waiting.drain(..) {
@@ -86,7 +85,7 @@ impl OutgoingPeer {
     /// messages itself.
     fn wait(
         &self,
-        connection: Option<&Arc<TcpStream>>,
+        connection: Option<&Arc<PeerStream>>,
         timeout: Duration,
         waiting: &mut Vec<QueuedMessage>,
     ) {
@@ -108,7 +107,7 @@ impl OutgoingPeer {
     }
 
     /// Tries to connect to the other member. Of several failures in a row, only the first is logged.
-    fn connect(&self, was_reachable: &mut bool) -> Option<TcpStream> {
+    fn connect(&self, was_reachable: &mut bool) -> Option<PeerStream> {
         match connect(&self.endpoints, &self.local, self.to) {
             Ok(stream) => {
                 self.metrics.set_connected(true);
@@ -122,7 +121,7 @@ impl OutgoingPeer {
             Err(failure) => {
                 if std::mem::take(was_reachable) {
                     let endpoints = self.endpoints.iter();
-                    let endpoints = endpoints.map(|(host, port)| format!("{host}:{port}"));
+                    let endpoints = endpoints.map(|at| format!("{}:{}", at.host, at.port));
                     crate::log_warn!(
                         "member {:x} cannot be reached at {}: {failure}",
                         self.to,

@@ -1,13 +1,10 @@
 //! Sends the replica's messages to the other members: short ones at once, all others through the
 //! threads of the connections.
 
+use super::stream::PeerStream;
 use crate::node::messages::{PeerBody, PeerMessage};
 use crate::runtime::observability::metrics::{PeerMetrics, lock};
 use crate::runtime::threads::queue::Sender;
-use socket2::SockRef;
-use std::io;
-use std::mem::MaybeUninit;
-use std::net::TcpStream;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
@@ -17,7 +14,7 @@ const DIRECT_BYTES_MAX: usize = 4 << 10;
 
 /// A connection that its thread does not use, because it has nothing to send. Invariant: while
 /// messages wait for the thread, this is `None`.
-pub type IdleConnection = Arc<Mutex<Option<Arc<TcpStream>>>>;
+pub type IdleConnection = Arc<Mutex<Option<Arc<PeerStream>>>>;
 
 /// A message that the thread of a connection has to send.
 pub struct QueuedMessage {
@@ -85,23 +82,18 @@ impl PeerSender {
 
     /// Sends a short message without waiting. If the thread of the connection has to send it, or the
     /// rest of it, returns how many bytes are already sent.
-    fn send_at_once(&self, stream: &TcpStream, message: &PeerMessage) -> Result<(), usize> {
-        if message.body.data_bytes() > DIRECT_BYTES_MAX || !is_open(stream) {
+    fn send_at_once(&self, stream: &PeerStream, message: &PeerMessage) -> Result<(), usize> {
+        if message.body.data_bytes() > DIRECT_BYTES_MAX || !stream.is_open() {
             return Err(0);
         }
         let mut bytes = Vec::new();
         encode(message, &self.metrics, &mut bytes);
-        let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
-        let sent = SockRef::from(stream).send_with_flags(&bytes, flags);
-        // After an error, the thread finds out whether the connection is broken.
-        let sent = sent.unwrap_or(0);
+        let result = stream.send_now(&bytes);
+        let sent = result.err().unwrap_or(bytes.len());
         self.metrics
             .sent_bytes
             .fetch_add(sent as u64, Ordering::Relaxed);
-        if sent < bytes.len() {
-            return Err(sent);
-        }
-        Ok(())
+        result
     }
 }
 
@@ -113,16 +105,6 @@ pub fn encode(message: &PeerMessage, metrics: &PeerMetrics, bytes: &mut Vec<u8>)
     message.encode(bytes);
 }
 
-/// Whether the connection is still open, which a write would not show: the first write to a closed
-/// connection succeeds, and its messages are lost. The other side sends nothing after its first
-/// frame, so an open connection has nothing to read.
-pub fn is_open(stream: &TcpStream) -> bool {
-    let mut byte = [MaybeUninit::uninit()];
-    let flags = libc::MSG_DONTWAIT | libc::MSG_PEEK;
-    let read = SockRef::from(stream).recv_with_flags(&mut byte, flags);
-    read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -131,12 +113,12 @@ mod tests {
     use crate::propose::MemberRun;
     use crate::propose::command::BatchId;
     use crate::runtime::peers::connection::{read_frame, read_hello};
-    use crate::runtime::peers::{Directories, PeerSettings, start};
+    use crate::runtime::peers::{Directories, Endpoint, PeerSettings, start};
     use crate::runtime::threads::queue::{self, QueueBounds};
     use quoin_storage::disk::sim::SimDisk;
     use quoin_storage::tree::{self, TreeOptions};
     use std::io::Write as _;
-    use std::net::{Ipv4Addr, TcpListener};
+    use std::net::{Ipv4Addr, TcpListener, TcpStream};
     use std::thread;
 
     /// Starts the connection of member 1 to member 2; returns both ends.
@@ -157,9 +139,18 @@ mod tests {
         let settings = PeerSettings {
             cluster: ClusterId(7),
             member: 1,
-            members: vec![(2, vec![(address.ip().to_string(), address.port())])],
+            members: vec![(
+                2,
+                vec![Endpoint {
+                    host: address.ip().to_string(),
+                    port: address.port(),
+                    secure: false,
+                }],
+            )],
             directories: Directories::open(disk, 7, Vec::new()).unwrap(),
             listeners: Vec::new(),
+            tls: None,
+            checks_addresses: true,
         };
         let senders = start(settings, &tree, &replica).unwrap();
         let (mut other, _) = listener.accept().unwrap();

@@ -13,6 +13,7 @@ use crate::runtime::start_error::StartError;
 use crate::runtime::threads::messages::WorkerInput;
 use crate::runtime::threads::queue::{self, QueueBounds, Sender};
 use crate::runtime::threads::spawn::start_thread;
+use crate::runtime::tls::TlsContext;
 use quoin_storage::tree::TreeHandle;
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -25,8 +26,13 @@ pub struct PeerSettings {
     /// The other members, and where each can be reached.
     pub members: Vec<(u64, Vec<Endpoint>)>,
     pub directories: Directories,
-    /// The sockets on which this member accepts connections from the others.
-    pub listeners: Vec<TcpListener>,
+    /// The sockets on which this member accepts connections from the others, each with whether it
+    /// has TLS.
+    pub listeners: Vec<(TcpListener, bool)>,
+    /// The certificates; needed if any listener or endpoint has TLS.
+    pub tls: Option<Arc<TlsContext>>,
+    /// Whether the certificate of a member must name the address from which it connects.
+    pub checks_addresses: bool,
 }
 
 /// Starts the threads of all connections; `replica` receives the messages of the other members.
@@ -42,6 +48,7 @@ pub fn start(
         members: others.chain([settings.member]).collect(),
         tree: tree.clone(),
         directories: Arc::new(settings.directories),
+        tls: settings.tls,
     };
     let others = settings.members.into_iter();
     let others: Vec<_> = others
@@ -56,10 +63,13 @@ pub fn start(
         local: local.clone(),
         replica: replica.clone(),
         others: others.clone(),
+        checks_addresses: settings.checks_addresses,
     };
-    for listener in settings.listeners {
+    for (listener, secure) in settings.listeners {
         let incoming = incoming.clone();
-        start_thread("quoin-peers", &[], move || incoming.accept(&listener))?;
+        start_thread("quoin-peers", &[], move || {
+            incoming.accept(&listener, secure)
+        })?;
     }
     let mut senders = Vec::new();
     for (metrics, endpoints) in others {

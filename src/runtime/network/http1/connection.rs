@@ -20,6 +20,8 @@ type Responses = VecDeque<Result<(Bytes, bool), Status>>;
 /// A connection over HTTP/1.1.
 pub struct Http1Connection {
     pub handle: ConnectionHandle,
+    /// Whether the connection uses TLS.
+    pub is_encrypted: bool,
     /// The number of the last call.
     last_call: Cell<u64>,
     /// The number of requests whose headers have arrived and whose responses are unfinished.
@@ -35,9 +37,10 @@ pub struct Http1Connection {
 }
 
 impl Http1Connection {
-    pub fn new(handle: ConnectionHandle) -> Http1Connection {
+    pub fn new(handle: ConnectionHandle, is_encrypted: bool) -> Http1Connection {
         Http1Connection {
             handle,
+            is_encrypted,
             last_call: Cell::new(0),
             active_requests: Cell::new(0),
             request_changed: Cell::new(false),

@@ -79,7 +79,10 @@ async fn respond_if_allowed(
     }
     let access = Arc::clone(&conn.handle.context.access);
     let text = |name: HeaderName| head.headers.get(name).and_then(|value| value.to_str().ok());
-    if let Some(name) = access.disallowed_host(text(HOST).unwrap_or_default()) {
+    // With TLS, the browser has checked the name against the certificate.
+    if !conn.is_encrypted
+        && let Some(name) = access.disallowed_host(text(HOST).unwrap_or_default())
+    {
         return build_response(421, PLAIN, disallowed_host_text(name));
     }
     let origin = access.allowed_origin(text(ORIGIN));

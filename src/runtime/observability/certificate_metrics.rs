@@ -1,0 +1,31 @@
+//! The metric for the expiry of certificates.
+
+use super::text_format::family;
+use crate::runtime::tls::TlsContext;
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+/// Appends when each certificate in use expires.
+pub fn put_certificates(text: &mut String, contexts: &[Arc<TlsContext>]) {
+    let name = "quoin_certificate_expiry_timestamp_seconds";
+    let what = "When each certificate in the files for TLS expires.";
+    // Clients and members often share a file of authorities.
+    let expiries: BTreeSet<_> = contexts.iter().flat_map(|side| side.expiries()).collect();
+    if !expiries.is_empty() {
+        family(text, name, "gauge", what);
+    }
+    for expiry in expiries {
+        let (file, common_name) = (escape(&expiry.file), escape(&expiry.name));
+        let _ = writeln!(
+            text,
+            "{name}{{file=\"{file}\",name=\"{common_name}\",serial=\"{}\"}} {}",
+            expiry.serial, expiry.seconds
+        );
+    }
+}
+
+fn escape(label: &str) -> String {
+    let escaped = label.replace('\\', r"\\").replace('"', "\\\"");
+    escaped.replace('\n', r"\n")
+}

@@ -1,0 +1,188 @@
+//! The current credentials of one side, and the connections that they have admitted.
+
+use super::certificate::server_name;
+use super::closer::Closer;
+use super::credentials::{Credentials, Expiry};
+use super::protocol::Protocol;
+use crate::runtime::config::{CertificateSettings, Side};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{CommonState, Error};
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+/// See the module.
+#[derive(Debug)]
+pub struct TlsContext {
+    pub(super) side: Side,
+    settings: CertificateSettings,
+    protocol: Protocol,
+    /// The state of the files before they were first read.
+    pub(super) first_stamps: FileStamps,
+    /// Workers take this lock, so no certificate is checked under it.
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    credentials: Arc<Credentials>,
+    admitted: Vec<Weak<Admission>>,
+}
+
+/// For each file its inode, size and time of change; `None` while it is missing.
+pub(super) type FileStamps = Vec<Option<(u64, u64, i64, i64)>>;
+
+/// The permission of a connection to stay open. It is withdrawn if new credentials refuse the
+/// certificate that the other end has presented.
+#[derive(Debug)]
+pub struct Admission {
+    chain: Vec<CertificateDer<'static>>,
+    /// The name that was dialled; `None` for an accepted connection.
+    server: Option<ServerName<'static>>,
+    /// The time of the handshake. A certificate that expires later does not end its connections.
+    since: UnixTime,
+    closer: Arc<Closer>,
+}
+
+impl Admission {
+    /// Returns the certificate of the other end, if it has presented one.
+    pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
+        self.chain.first()
+    }
+
+    /// Fails if the connection has to end.
+    pub fn check_open(&self) -> std::io::Result<()> {
+        match self.closer.is_closed() {
+            true => Err(std::io::Error::other(
+                "its certificate was revoked, or its authority removed",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    fn check(&self, credentials: &Credentials) -> Result<(), Error> {
+        // Whether a certificate is needed follows from the flags, which do not change.
+        let Some(chain) = self.chain.split_first() else {
+            return Ok(());
+        };
+        credentials
+            .trust
+            .check(chain, self.server.as_ref(), self.since)
+    }
+}
+
+impl TlsContext {
+    /// Reads the files of a side that has a certificate.
+    pub(super) fn open(
+        side: Side,
+        settings: CertificateSettings,
+        protocol: Protocol,
+    ) -> Result<TlsContext, String> {
+        let first_stamps = stamps(&settings);
+        let credentials = Arc::new(Credentials::read(side, &settings, &protocol)?);
+        Ok(TlsContext {
+            side,
+            settings,
+            protocol,
+            first_stamps,
+            state: Mutex::new(State {
+                credentials,
+                admitted: Vec::new(),
+            }),
+        })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the credentials for a new handshake.
+    pub fn credentials(&self) -> Arc<Credentials> {
+        Arc::clone(&self.state().credentials)
+    }
+
+    /// Returns when the current certificates expire.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        self.credentials().expiries.clone()
+    }
+
+    /// Registers a connection whose handshake with the `used` credentials is complete. `host` is the
+    /// host that was dialled, if this server has opened the connection. May check the certificate
+    /// again, so a worker must not call this.
+    pub fn admit(
+        &self,
+        (session, host): (&CommonState, Option<&str>),
+        used: &Arc<Credentials>,
+        closer: Arc<Closer>,
+    ) -> Result<Arc<Admission>, Error> {
+        assert!(
+            !session.is_handshaking(),
+            "the certificate is not verified yet"
+        );
+        let admission = Arc::new(Admission {
+            chain: session.peer_certificates().unwrap_or_default().to_vec(),
+            server: host.map(server_name).transpose()?,
+            since: UnixTime::now(),
+            closer,
+        });
+        let current = {
+            let mut state = self.state();
+            if state.admitted.len() == state.admitted.capacity() {
+                state.admitted.retain(|other| other.strong_count() > 0);
+                // Otherwise a nearly full list would be searched for every connection.
+                let open = state.admitted.len();
+                state.admitted.reserve(open);
+            }
+            state.admitted.push(Arc::downgrade(&admission));
+            Arc::clone(&state.credentials)
+        };
+        // Later rotations find this connection in the list; one during the handshake has missed it.
+        if !Arc::ptr_eq(&current, used) {
+            admission.check(&current)?;
+        }
+        Ok(admission)
+    }
+
+    /// Returns the current state of the files.
+    pub(super) fn stamps(&self) -> FileStamps {
+        stamps(&self.settings)
+    }
+
+    /// Reads the files again.
+    pub(super) fn read(&self) -> Result<Credentials, String> {
+        Credentials::read(self.side, &self.settings, &self.protocol)
+    }
+
+    /// Replaces the credentials, and ends the connections that the new ones refuse; returns their
+    /// number.
+    pub(super) fn replace(&self, credentials: Credentials) -> usize {
+        let credentials = Arc::new(credentials);
+        let admitted = {
+            let mut state = self.state();
+            state.credentials = Arc::clone(&credentials);
+            state.admitted.clone()
+        };
+        let open = admitted.iter().filter_map(Weak::upgrade);
+        let refused = open.filter(|admission| admission.check(&credentials).is_err());
+        refused.filter(|admission| admission.closer.close()).count()
+    }
+}
+
+/// Follows symbolic links, so that it notices when Kubernetes points one to new files.
+fn stamps(settings: &CertificateSettings) -> FileStamps {
+    let paths = [
+        &settings.cert_file,
+        &settings.key_file,
+        &settings.client_cert_file,
+        &settings.client_key_file,
+        &settings.trusted_ca_file,
+        &settings.crl_file,
+    ];
+    let found = paths
+        .into_iter()
+        .flatten()
+        .map(|path| fs::metadata(path).ok());
+    found
+        .map(|file| file.map(|it| (it.ino(), it.size(), it.ctime(), it.ctime_nsec())))
+        .collect()
+}

@@ -1,0 +1,70 @@
+//! Says why a handshake has failed, and what helps.
+
+use crate::runtime::config::Side;
+use rustls::{AlertDescription, CertificateError, Error};
+
+/// Returns the rest of a sentence about the other end, which it calls "it".
+pub fn explain(error: &Error, side: Side) -> String {
+    let (authorities, own) = (side.flag("trusted-ca-file"), side.flag("cert-file"));
+    let why = match error {
+        Error::NoCertificatesPresented => format!(
+            "it has presented no certificate; it needs one from an authority in {authorities}"
+        ),
+        Error::InvalidCertificate(error) => format!("its certificate {}", refused(error, side)),
+        Error::AlertReceived(AlertDescription::ProtocolVersion) | Error::PeerIncompatible(_) => {
+            format!(
+                "it supports no version, cipher suite or kind of key that this server allows ({error}); \
+             check --tls-min-version and --cipher-suites"
+            )
+        }
+        Error::AlertReceived(AlertDescription::UnknownCA) => format!(
+            "it does not trust the authority of this server's certificate; give it the authority \
+             of {own}"
+        ),
+        Error::AlertReceived(AlertDescription::CertificateExpired) => {
+            format!("it finds that the certificate in {own} has expired; replace it")
+        }
+        Error::AlertReceived(AlertDescription::CertificateRevoked) => {
+            format!("it finds that the certificate in {own} is revoked; replace it")
+        }
+        Error::AlertReceived(alert) => format!(
+            "it has refused this server's certificate ({alert:?}); check that it trusts the \
+             authority of {own}, and that this certificate has the right names and usages"
+        ),
+        Error::NoApplicationProtocol => {
+            "it asks for a version of HTTP that this address does not serve".to_owned()
+        }
+        Error::InvalidMessage(_) => {
+            "it does not use TLS; check that both ends use https:// for this address".to_owned()
+        }
+        other => format!("the handshake has failed: {other}"),
+    };
+    format!("{why} (quoin explain 'A certificate is refused')")
+}
+
+fn refused(error: &CertificateError, side: Side) -> String {
+    use CertificateError as E;
+    match error {
+        E::UnknownIssuer | E::BadSignature => format!(
+            "is from no authority in {}; add its authority there, or its intermediates to the \
+             certificate's file",
+            side.flag("trusted-ca-file")
+        ),
+        E::Expired | E::ExpiredContext { .. } => "has expired; issue a new one".to_owned(),
+        E::NotValidYet | E::NotValidYetContext { .. } => {
+            "is not valid yet; check the clocks of both machines".to_owned()
+        }
+        E::Revoked => format!("is revoked in {}; issue a new one", side.flag("crl-file")),
+        E::InvalidPurpose | E::InvalidPurposeContext { .. } => "lacks a usage; a client needs \
+             'client auth', and a member needs that and 'server auth'"
+            .to_owned(),
+        E::NotValidForName | E::NotValidForNameContext { .. } => format!(
+            "does not name the host of its URL ({error}); add the host as a subject alternative name"
+        ),
+        E::Other(why) if why.0.is::<std::io::Error>() => format!("is not allowed: {why}"),
+        other => format!(
+            "is not supported ({other}); it must be X.509 version 3, and must not be marked as an \
+             authority"
+        ),
+    }
+}

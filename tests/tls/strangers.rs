@@ -1,0 +1,61 @@
+//! Connections that never complete a handshake, or misuse one.
+
+use crate::client::Client;
+use crate::pki::Files;
+use crate::server::{open_tcp, read_all};
+use std::io::Write as _;
+use std::thread;
+use std::time::Duration;
+
+/// The beginning of a handshake whose first message has 16,000 bytes.
+const LONG_HELLO: [u8; 9] = [0x16, 3, 1, 0x3e, 0x84, 1, 0, 0x3e, 0x80];
+
+#[test]
+fn a_slow_handshake_ends_at_one_deadline_and_keeps_nobody_out() {
+    let files = Files::new();
+    let metrics = crate::server::ports::free_address();
+    let server = files.start(&format!("--listen-metrics-urls=https://{metrics}"));
+    let mut slow: Vec<_> = (0..200)
+        .map(|at| open_tcp([server.address, metrics][at % 2]))
+        .collect();
+    for stream in &mut slow {
+        stream.write_all(&LONG_HELLO).expect("sent");
+    }
+    let client = Client::new(&files.authority.pem, Some(&files.authority.issue("client")));
+    client
+        .native(server.address)
+        .put(b"k", b"v")
+        .expect("a write");
+    // Each byte would begin another timeout if there were one for each read.
+    for _ in 0..300 {
+        slow.retain_mut(|stream| stream.write_all(&[0]).is_ok());
+        if slow.is_empty() {
+            return;
+        }
+        thread::sleep(Duration::from_millis(100));
+    }
+    panic!("{} handshakes go on after half a minute", slow.len());
+}
+
+#[test]
+fn garbage_during_or_after_a_handshake_ends_only_its_connection() {
+    let files = Files::new();
+    let server = files.start("");
+    let client = Client::new(&files.authority.pem, Some(&files.authority.issue("client")));
+    let mut neighbour = client.native(server.address);
+    neighbour.put(b"k", b"v").expect("a write");
+    for garbage in [
+        &[0x16, 3, 3, 0, 4, 9, 0, 0, 0][..],
+        &[0x17, 3, 3, 0, 3, 1, 2, 3],
+        &[0x16; 64],
+    ] {
+        let mut during = open_tcp(server.address);
+        during.write_all(garbage).expect("sent");
+        read_all(&mut during);
+        let mut after = client.native(server.address);
+        after.put(b"k", b"v").expect("a write");
+        after.stream.sock.write_all(garbage).expect("sent");
+        assert!(after.put(b"k", b"v").is_err());
+    }
+    neighbour.put(b"k", b"v").expect("a write");
+}
