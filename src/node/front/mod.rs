@@ -123,6 +123,17 @@ impl Front {
         if let Some(connection) = self.clients.remove(id) {
             self.router.forget(id, connection, &mut self.clients);
         }
+        self.check_budgets();
+    }
+
+    fn check_budgets(&self) {
+        let (connections, router) = (self.clients.len(), &self.router);
+        let budgets = &self.clients.shared.budgets;
+        budgets.check_returned(
+            connections,
+            router.pending.len(),
+            router.locks.workflows.len(),
+        );
     }
 
     // ---- turns
@@ -214,6 +225,7 @@ impl Front {
 
     /// Checks the deadlines.
     fn tick(&mut self) {
+        self.check_budgets();
         let (clients, reader, router) = (&mut self.clients, &self.reader, &mut self.router);
         router.tick_watches(clients);
         router.writes.quota.measure_store(reader);
@@ -225,8 +237,6 @@ impl Front {
         }
         self.next_scan_ns = now_ns + limits::DEADLINE_SCAN_MS * 1_000_000;
         clients.shared.shrink_pool();
-        let (requests, lock_workflows) = (router.pending.len(), router.locks.workflows.len());
-        (clients.shared.budgets).check_returned(clients.len(), requests, lock_workflows);
         router.locks.tick(now_ns);
         router.member.publish(&mut router.pending, reader);
         (router.leader_transfers).notify(clients, router.member.raft.leader);

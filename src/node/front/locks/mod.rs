@@ -83,9 +83,11 @@ impl Locks {
     /// Ends all workflows; see [`LockWorkflows::end`].
     pub fn stop(&mut self, clients: &mut Clients, revisions: &mut ReadRevisions) {
         std::mem::take(&mut self.key_ages).drop_all(revisions);
-        for (id, call) in self.workflows.end() {
-            if let Some(mut client) = clients.get(id) {
-                client.refuse(call, api::Error::Stopped);
+        for lock_workflow in self.workflows.end() {
+            clients.shared.budgets.long_call_bytes -= lock_workflow.bytes;
+            if let Some(mut client) = clients.get(lock_workflow.connection) {
+                client.connection.long_call_bytes -= lock_workflow.bytes;
+                client.refuse(lock_workflow.call, api::Error::Stopped);
             }
         }
     }

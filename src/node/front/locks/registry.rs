@@ -4,7 +4,7 @@
 use super::workflow::{CallKind, LockEvent, LockWorkflow};
 use crate::api::{Event, EventKind, Header, KeyValue};
 use crate::node::front::fair_queue::FairQueue;
-use crate::node::front::ids::{ConnectionId, LockWorkflowId};
+use crate::node::front::ids::LockWorkflowId;
 use std::collections::BTreeMap;
 
 /// The running workflows of a front.
@@ -98,11 +98,9 @@ impl LockWorkflows {
         }
     }
 
-    /// Ends all workflows without deleting their keys; returns their connections and calls.
-    pub fn end(&mut self) -> Vec<(ConnectionId, u64)> {
+    /// Removes and returns all workflows, without deleting their keys.
+    pub fn end(&mut self) -> impl Iterator<Item = LockWorkflow> + use<> {
         self.events = FairQueue::default();
-        let list = std::mem::take(&mut self.list).into_values();
-        list.map(|lock_workflow| (lock_workflow.connection, lock_workflow.call))
-            .collect()
+        std::mem::take(&mut self.list).into_values()
     }
 }

@@ -37,6 +37,16 @@ fn notice() -> (u64, String) {
 }
 
 #[test]
+fn a_lock_call_that_the_stop_ends_returns_its_budget() {
+    let mut bench = Bench::new();
+    let id = bench.connect_http();
+    bench.call(id, 1, crate::etcd::Method::Lock, b"\x0a\x04name");
+    assert!(bench.front.clients.shared.budgets.long_call_bytes > 0);
+    stop(&mut bench);
+    assert_eq!(bench.front.clients.shared.budgets.long_call_bytes, 0);
+}
+
+#[test]
 fn an_idle_client_without_features_receives_nothing() {
     let mut bench = Bench::new();
     let mut client = greeted(&mut bench);
