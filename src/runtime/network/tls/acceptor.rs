@@ -3,13 +3,14 @@
 
 use crate::limits;
 use crate::runtime::async_io::oneshot;
+use crate::runtime::observability::metrics::lock;
 use crate::runtime::start_error::StartError;
 use crate::runtime::threads::spawn::start_thread;
 use crate::runtime::tls::{Admission, Alpn, Closer, Credentials, TlsContext};
 use rustls::{Error, ServerConnection};
 use std::collections::BTreeMap;
 use std::sync::mpsc::{self, Receiver, SyncSender};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The maximum number of threads.
 const THREADS_MAX: usize = 4;
@@ -114,10 +115,6 @@ impl Drop for HandshakePermit<'_> {
     fn drop(&mut self) {
         lock(&self.0.unfinished).1.remove(&self.1);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Runs steps until the server no longer accepts connections.
