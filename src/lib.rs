@@ -13,7 +13,18 @@ pub mod api;
 #[cfg(feature = "client")]
 pub mod client;
 
+#[cfg(feature = "client")]
+mod sync;
+
 // The lint `missing_docs` skips hidden modules, so these are visible to clippy.
+
+#[cfg(feature = "client")]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod transport;
+
+#[cfg(feature = "tls")]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod tls;
 
 #[cfg(feature = "formats")]
 #[cfg_attr(not(clippy), doc(hidden))]

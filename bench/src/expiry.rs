@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::args::{Flag, Flags, Parsed, flag};
+use crate::dialer::TLS_FLAGS;
 use crate::driver::{Limits, Worker};
 use crate::options::{Leases, Options, RUN_FLAGS, SERVER_FLAGS};
 use crate::record::{Recorder, StatsCollector, Totals, before_and_during};
@@ -19,7 +20,7 @@ use crate::watching::{self, EventChecker, KeyVersion, StopCondition, WatchLoad};
 use crate::workload::Phase;
 
 /// The flags of `lease-churn`.
-pub const FLAGS: &Flags = &[SERVER_FLAGS, OWN_FLAGS, RUN_FLAGS];
+pub const FLAGS: &Flags = &[SERVER_FLAGS, OWN_FLAGS, TLS_FLAGS, RUN_FLAGS];
 
 const OWN_FLAGS: &[Flag] = &[
     flag("leases", "N", "leases, each with a key [10k]"),

@@ -27,6 +27,8 @@ mod os;
 
 mod socket;
 
+mod dialer;
+
 mod driver;
 
 mod run;

@@ -2,11 +2,12 @@
 
 #![forbid(unsafe_code)]
 
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use crate::args::{Flag, Flags, Parsed, flag, switch};
+use crate::dialer::{Dialer, TLS_FLAGS};
 use crate::keys::{Distribution, min_key_size};
 
 /// The kind of server, and the protocol in which it is driven.
@@ -134,6 +135,8 @@ pub struct Options {
     pub target: Target,
     /// The server's addresses; the connections are distributed over them.
     pub endpoints: Vec<SocketAddr>,
+    /// Opens the connections to them.
+    pub dialer: Dialer,
     /// The requests.
     pub workload: Workload,
     /// Whether reads are serializable, answered from the member's own state without contacting
@@ -214,7 +217,7 @@ pub const RUN_FLAGS: &[Flag] = &[
 ];
 
 /// The flags of the loads in [`Workload`].
-pub const FLAGS: &Flags = &[LOAD_FLAGS, RUN_FLAGS];
+pub const FLAGS: &Flags = &[LOAD_FLAGS, TLS_FLAGS, RUN_FLAGS];
 
 const LOAD_FLAGS: &[Flag] = &[
     flag(
@@ -280,6 +283,7 @@ impl Options {
         Options {
             target,
             endpoints: vec![server],
+            dialer: Dialer::default(),
             workload: Workload::Put,
             serializable: false,
             connections: 1,
@@ -315,7 +319,8 @@ impl Options {
     }
 
     fn of_run(parsed: &Parsed, target: Target, default: &str) -> Result<Options, String> {
-        let endpoints = endpoints(parsed.text("endpoints").unwrap_or(default))?;
+        let list = parsed.text("endpoints").unwrap_or(default);
+        let (dialer, endpoints) = Dialer::from_args(list, parsed)?;
         Ok(Options {
             timeout: parsed.duration("timeout", Duration::from_secs(10))?,
             seed: parsed.number("seed", 1, 0, u64::MAX)?,
@@ -323,6 +328,7 @@ impl Options {
             json: parsed.text("json").map(PathBuf::from),
             html: parsed.text("html").map(PathBuf::from),
             endpoints: endpoints.clone(),
+            dialer,
             ..Options::plain(target, endpoints[0])
         })
     }
@@ -455,27 +461,6 @@ fn with_read_ratio(workload: Workload, parsed: &Parsed) -> Result<Workload, Stri
     })
 }
 
-/// Parses a list of addresses.
-pub fn endpoints(list: &str) -> Result<Vec<SocketAddr>, String> {
-    let mut found = Vec::new();
-    for text in list.split(',') {
-        if text.starts_with("https://") {
-            return Err(format!("--endpoints {text}: TLS is not supported here"));
-        }
-        let host_port = text
-            .strip_prefix("http://")
-            .unwrap_or(text)
-            .trim_end_matches('/');
-        let address = host_port
-            .to_socket_addrs()
-            .map_err(|error| format!("--endpoints {text}: {error} (wanted: host:port)"))?
-            .next()
-            .ok_or_else(|| format!("--endpoints {text}: the name has no address"))?;
-        found.push(address);
-    }
-    Ok(found)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -538,7 +523,7 @@ mod tests {
             "--target mysql",
             "must be one of quoin, etcd, redis",
         );
-        refused(Workload::Put, "--endpoints https://a:1", "TLS");
+        refused(Workload::Put, "--cert a.crt", "need each other");
         refused(Workload::Put, "--endpoints nowhere", "wanted: host:port");
         refused(Workload::Put, "--rate 0", "must lie between");
     }

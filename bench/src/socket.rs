@@ -3,12 +3,13 @@
 #![forbid(unsafe_code)]
 
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
+
+use quoin::transport::BlockingStream;
 
 /// A socket, with the bytes that it has not accepted yet, and those that wait to be processed.
 #[derive(Debug)]
 pub struct BufferedSocket {
-    pub stream: TcpStream,
+    pub stream: BlockingStream,
     /// The bytes to send, of which the first `sent` have been sent.
     pub out: Vec<u8>,
     sent: usize,
@@ -20,7 +21,7 @@ pub struct BufferedSocket {
 impl BufferedSocket {
     /// Creates the buffers of a socket. The one for received bytes begins with `input_bytes` bytes,
     /// and grows if a message does not fit.
-    pub fn new(stream: TcpStream, input_bytes: usize) -> BufferedSocket {
+    pub fn new(stream: BlockingStream, input_bytes: usize) -> BufferedSocket {
         BufferedSocket {
             stream,
             out: Vec::new(),
@@ -34,7 +35,7 @@ impl BufferedSocket {
     /// again.
     pub fn flush(&mut self) -> io::Result<()> {
         while self.sent < self.out.len() {
-            match self.stream.write(&self.out[self.sent..]) {
+            match (&self.stream).write(&self.out[self.sent..]) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(more) => self.sent += more,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
@@ -44,7 +45,10 @@ impl BufferedSocket {
         }
         self.out.clear();
         self.sent = 0;
-        Ok(())
+        match (&self.stream).flush() {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
+            flushed => flushed,
+        }
     }
 
     /// Reads once, and waits if the socket is blocking; returns the number of new bytes, which is 0
@@ -53,7 +57,7 @@ impl BufferedSocket {
         if self.filled == self.input.len() {
             self.input.resize(self.filled * 2, 0);
         }
-        let more = self.stream.read(&mut self.input[self.filled..])?;
+        let more = (&self.stream).read(&mut self.input[self.filled..])?;
         self.filled += more;
         Ok(more)
     }
@@ -64,6 +68,8 @@ impl BufferedSocket {
         loop {
             match self.read() {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                // With TLS, a read returns only one record.
+                Ok(_) if self.stream.is_encrypted() => return Ok(true),
                 // A short read means that the socket is empty; an event reports the next bytes.
                 Ok(_) => return Ok(self.filled == self.input.len()),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::raw::ConnectionError;
 use crate::api;
+use crate::transport::TlsRefusal;
 use crate::wire::{HelloStatus, Malformed, Refusal, Unencodable};
 
 /// Why a request has no response. Cheap to clone, because one broken connection fails many
@@ -55,7 +56,7 @@ pub enum ClientError {
     Io(Arc<io::Error>),
     /// The connection to one server could not be opened, broke, or went silent.
     Connection {
-        /// The server's `host:port`.
+        /// The server's `host:port`, or its URL unless that begins with `http://`.
         address: Arc<str>,
         /// The error on the connection.
         cause: Box<ClientError>,
@@ -101,6 +102,12 @@ impl ClientError {
         }
     }
 
+    /// Whether the client or the server has refused the other's certificate, or they have not
+    /// agreed on TLS. The text of the error says what to change.
+    pub fn is_tls_refusal(&self) -> bool {
+        matches!(self.root(), ClientError::Io(error) if TlsRefusal::caused(error))
+    }
+
     /// Returns the server whose connection failed.
     pub(super) fn address(&self) -> Option<&str> {
         match self {
@@ -124,8 +131,10 @@ impl ClientError {
     /// server is cut off from the leader.
     pub(super) fn needs_another_connection(&self) -> bool {
         match self {
-            // An invalid address stays invalid.
-            ClientError::Io(error) => error.kind() != io::ErrorKind::InvalidInput,
+            // An invalid address stays invalid, and a refused certificate stays refused.
+            ClientError::Io(error) => {
+                error.kind() != io::ErrorKind::InvalidInput && !TlsRefusal::caused(error)
+            }
             ClientError::Connection { cause, .. } => cause.needs_another_connection(),
             ClientError::Closed { .. } | ClientError::Malformed(_) => true,
             ClientError::ConnectionRejected(status) => {
@@ -222,6 +231,10 @@ impl fmt::Display for ClientError {
             ClientError::NotSent { cause } => write!(f, "the request was not executed: {cause}"),
             ClientError::Deadline => write!(f, "no answer in time"),
             ClientError::Unencodable(why) => write!(f, "{why}"),
+            ClientError::Malformed(why @ Malformed::BadMagic) => write!(
+                f,
+                "the server violates the protocol: {why}; if it has TLS, connect with https://"
+            ),
             ClientError::Malformed(why) => write!(f, "the server violates the protocol: {why}"),
             ClientError::WrongReply => write!(f, "the server's answer is of the wrong kind"),
             ClientError::ConnectionRejected(status) => {

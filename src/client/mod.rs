@@ -20,6 +20,9 @@
 //! # }
 //! ```
 //!
+//! With the feature `tls`, [`Client::with_security`] encrypts the connections; `TlsOptions` has an
+//! example.
+//!
 //! A call waits for a connection until its deadline, so it survives a restart of the server. The
 //! first failed attempt is logged at once, as a warning through the `log` crate. The final error
 //! names the servers and says how each attempt failed ([`ClientError::Unreachable`]).
@@ -54,7 +57,10 @@ mod error;
 mod options;
 pub mod raw;
 pub mod recipes;
+mod security;
 mod shared;
+#[cfg(feature = "tls")]
+mod tls;
 
 pub use asynchronous::{Client, LeaseKeeper, WatchStream};
 pub use blocking::{BlockingClient, BlockingLeaseKeeper, BlockingWatchStream, PendingRequest};
@@ -62,4 +68,7 @@ pub use blocking::{BlockingClient, BlockingLeaseKeeper, BlockingWatchStream, Pen
 pub use deprecated::*;
 pub use error::{ClientError, Unreachable};
 pub use options::ClientOptions;
+pub use security::Security;
 pub use shared::{ClientResponse, LeaseLost, RangePages, WatchEnd, WatchId, WatchMessage};
+#[cfg(feature = "tls")]
+pub use tls::TlsOptions;

@@ -44,6 +44,10 @@ pub fn respond(
             encode_header_only(header, out);
         }
         Method::HealthList => member::encode_health_list(out),
+        // The runtime has replaced the request by the page, which only it can write.
+        Method::MetricsPage | Method::PrefixesPage => {
+            put_response(out, Some(header), |out| out.extend_from_slice(message));
+        }
         other => {
             let (service, name) = other.name();
             return Err(Status::new(

@@ -91,6 +91,10 @@ services! {
         "Observe" => Observe,
         "Resign" => Resign,
     }
+    "quoin.Pages" {
+        "Metrics" => MetricsPage,
+        "Prefixes" => PrefixesPage,
+    }
 }
 
 /// Users and roles are not supported yet. Requests that concern them are answered as by an etcd
@@ -163,6 +167,12 @@ impl Method {
                 | Method::Proclaim
                 | Method::Resign
         )
+    }
+
+    /// Returns the path of the method in HTTP/2.
+    pub fn path(self) -> String {
+        let (service, name) = self.name();
+        format!("/{service}/{name}")
     }
 
     /// Returns the method for the path of an HTTP/2 request, `/service/method`.
@@ -341,6 +351,7 @@ mod tests {
             .collect();
         let mut of_code: Vec<_> = SERVICES
             .iter()
+            .filter(|(service, ..)| !service.starts_with("quoin."))
             .flat_map(|(service, served, known)| {
                 let service = service.rsplit('.').next().unwrap_or_default();
                 let names = served.iter().map(|(name, _)| *name);

@@ -15,25 +15,23 @@ use crate::node::replica::{Replica, ReplicaConfig};
 use crate::propose::MemberRun;
 use crate::runtime::async_io::IoBackend;
 use crate::runtime::clock::Clock;
-use crate::runtime::config::{Address, Config, Url};
+use crate::runtime::config::{Config, Url};
 use crate::runtime::data_dir::storage::Storage;
 use crate::runtime::data_dir::{self, DataDir, Identity, ids};
 use crate::runtime::discovery;
 use crate::runtime::network::access::HttpAccess;
-use crate::runtime::network::listen::{self, Listener};
+use crate::runtime::network::listen::{self, Listener, PeerListener};
 use crate::runtime::network::tls::acceptor::TlsAcceptor;
 use crate::runtime::observability::metrics::MetricsSettings;
-use crate::runtime::peers::{Directories, Endpoint, PeerSettings};
+use crate::runtime::peers::{Directories, PeerSettings};
 use crate::runtime::start_error::StartError;
 use crate::runtime::threads::placement::{self, Placement};
-use crate::runtime::threads::spawn::start_thread;
-use crate::runtime::tls::{self, TlsContext, TlsContexts};
+use crate::runtime::tls::{TlsContext, TlsContexts};
 use crate::runtime::version::VERSION;
 use crate::runtime::{os, requirements};
 use quoin_storage::disk::{Disk, Ring};
 use quoin_storage::log::{LogOptions, LogWriter};
 use quoin_storage::tree::{TreeHandle, TreeOptions};
-use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
 use std::sync::Arc;
 use std::time::Instant;
@@ -73,7 +71,12 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         requirements::warn_if_not_private(dir)?;
     }
     let tls = TlsContexts::open(config)?;
-    let acceptor = start_tls_threads(&tls, &placement)?;
+    tls.watch_files(&placement.background_cores)?;
+    let acceptor = tls
+        .clients
+        .clone()
+        .map(|context| TlsAcceptor::start(context, &placement.cores_without_raft()).map(Arc::new));
+    let acceptor = acceptor.transpose()?;
     let listeners = listen::open(config, acceptor.as_ref())?;
     let disk: Arc<dyn Disk> = Arc::new(dir.disk()?);
     requirements::warn_if_nearly_full(disk.free_bytes()?);
@@ -108,24 +111,6 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         listeners,
         directories: std::iter::once(dir).chain(log_dir).collect(),
     })
-}
-
-/// Starts the threads that watch the certificates, and those for the handshakes of clients.
-fn start_tls_threads(
-    contexts: &TlsContexts,
-    placement: &Placement,
-) -> Result<Option<Arc<TlsAcceptor>>, StartError> {
-    let cores = &placement.background_cores;
-    for context in contexts.iter().map(Arc::clone) {
-        start_thread("quoin-certs", cores, move || tls::watch_files(&context))?;
-    }
-    // With three cores, none is left for the background; then the fronts share theirs.
-    let mut cores = cores.clone();
-    if cores.len() > 1 {
-        cores.retain(|core| *core != placement.workers[0].core);
-    }
-    let start = |context| TlsAcceptor::start(context, &cores).map(Arc::new);
-    contexts.clients.clone().map(start).transpose()
 }
 
 /// Refuses the flags that matter with the members that were found, and logs the others.
@@ -306,7 +291,7 @@ impl Node {
         identity: Identity,
         clock: Clock,
         fronts: usize,
-        (peer_listeners, io_backend, tls): (Vec<(TcpListener, bool)>, IoBackend, TlsContexts),
+        (peer_listeners, io_backend, tls): (Vec<PeerListener>, IoBackend, TlsContexts),
     ) -> Result<Node, StartError> {
         let started = Instant::now();
         let boot = ids::random()?;
@@ -367,22 +352,13 @@ fn peer_settings(
     identity: &Identity,
     disk: Arc<dyn Disk>,
     log: &RecoveredLog,
-    (listeners, tls): (Vec<(TcpListener, bool)>, Option<Arc<TlsContext>>),
+    (listeners, tls): (Vec<PeerListener>, Option<Arc<TlsContext>>),
 ) -> Result<PeerSettings, StartError> {
     let mut members = Vec::new();
     for member in &config.cluster {
         if member.name != config.name {
-            let urls = member.peer_urls.iter();
-            let endpoints = urls.filter_map(|url| match &url.address {
-                Address::Tcp { host, port } => Some(Endpoint {
-                    host: host.clone(),
-                    port: *port,
-                    secure: url.secure,
-                }),
-                Address::Unix(_) => None,
-            });
             let id = founding_id(config, &member.peer_urls);
-            members.push((id, endpoints.collect()));
+            members.push((id, member.peer_urls.clone()));
         }
     }
     // Every log begins in the first term, and a member stores a newer term before it votes or

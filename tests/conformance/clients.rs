@@ -2,6 +2,7 @@
 //! that etcd gave. `tools/lib/need.sh` builds the program that uses the client, if Go is installed.
 
 use super::{start, start_with};
+use crate::pki::Files;
 use crate::programs::program;
 use crate::server::ports::free_address;
 use crate::skip::skip;
@@ -152,6 +153,17 @@ fn both(command: &str, args: &[&str], steps: usize) {
     }
 }
 
+/// Like [`both`], and once more with mutual TLS. The program then finds the files `ca`, `cert` and
+/// `key` in the directory that `CERTIFICATES` names.
+fn also_with_tls(command: &str, args: &[&str], steps: usize) {
+    both(command, args, steps);
+    let files = Files::new();
+    let server = files.start("");
+    let mut command = Command::new(command);
+    command.args(args).env("CERTIFICATES", files.dir.path());
+    run_client(&mut command, server.address, steps);
+}
+
 /// Returns the full path of a file, given its path in the repository.
 fn client(place: &str) -> String {
     format!("{}/{place}", env!("CARGO_MANIFEST_DIR"))
@@ -217,6 +229,28 @@ fn what_kube_apiserver_does_with_its_storage_works() {
     assert_eq!(steps, 5, "{said}");
 }
 
+#[test]
+fn etcds_client_works_with_mutual_tls() {
+    let Some(conformance) = program("conformance") else {
+        return;
+    };
+    let files = Files::new();
+    let server = files.start("--watch-progress-notify-interval=5s");
+    let mut command = Command::new(conformance);
+    command.env("CERTIFICATES", files.dir.path());
+    let output = command
+        .args([&server.address.to_string(), "apiserver"])
+        .output();
+    let output = output.expect("the client starts");
+    assert!(output.status.success(), "{output:?}");
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(
+        said.lines().filter(|line| line.starts_with("ok ")).count(),
+        5,
+        "{said}"
+    );
+}
+
 fn etcdctl(program: &Path) {
     let script = client("tests/conformance/clients/etcdctl.sh");
     let program = program.to_str().expect("a path");
@@ -247,7 +281,7 @@ fn curl_works() {
 fn python(script: &str, steps: usize) {
     if installed("python") {
         let script = client(&format!("tests/conformance/clients/{script}"));
-        both(
+        also_with_tls(
             &client("build/clients/python/bin/python"),
             &[&script],
             steps,
@@ -268,7 +302,7 @@ fn a_python_client_over_the_gateway_works() {
 #[test]
 fn the_client_for_node_js_works() {
     if installed("node") {
-        both("node", &[&client("build/clients/node/use.js")], 8);
+        also_with_tls("node", &[&client("build/clients/node/use.js")], 8);
     }
 }
 
@@ -277,6 +311,6 @@ fn jetcd_works() {
     if installed("java") {
         let place = client("build/clients/java");
         let classes = format!("{place}:{place}/lib/*");
-        both("java", &["-cp", &classes, "Use"], 7);
+        also_with_tls("java", &["-cp", &classes, "Use"], 7);
     }
 }

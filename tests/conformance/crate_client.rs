@@ -2,9 +2,11 @@
 
 use super::raw::run_for;
 use super::start;
+use crate::pki::Files;
 use etcd_client::{
-    Client, Compare, CompareOp, DeleteOptions, EventType, GetOptions, LeaseTimeToLiveOptions,
-    PutOptions, SortOrder, SortTarget, Txn, TxnOp, WatchOptions, WatchResponse, WatchStream,
+    Certificate, Client, Compare, CompareOp, ConnectOptions, DeleteOptions, EventType, GetOptions,
+    Identity, LeaseTimeToLiveOptions, PutOptions, SortOrder, SortTarget, TlsOptions, Txn, TxnOp,
+    WatchOptions, WatchResponse, WatchStream,
 };
 use std::future::Future;
 use std::time::Duration;
@@ -130,5 +132,28 @@ fn members_and_maintenance() {
         client.defragment().await.expect("nothing to do");
         let users = client.user_list().await.expect("a list");
         assert!(users.users().is_empty());
+    });
+}
+
+#[test]
+fn mutual_tls() {
+    let files = Files::new();
+    let server = files.start("");
+    let own = files.authority.issue("client");
+    let tls = TlsOptions::new()
+        .ca_certificate(Certificate::from_pem(&files.authority.pem))
+        .identity(Identity::from_pem(own.cert, own.key));
+    run_for(Duration::from_secs(60), async {
+        let (url, options) = (
+            format!("https://{}", server.address),
+            ConnectOptions::new().with_tls(tls),
+        );
+        let mut client = Client::connect([url], Some(options))
+            .await
+            .expect("it serves");
+        let value = vec![7; 1 << 20];
+        client.put("key", &*value, None).await.expect("a put");
+        let read = client.get("key", None).await.expect("a read");
+        assert!(read.kvs()[0].value() == value);
     });
 }

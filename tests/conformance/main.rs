@@ -38,6 +38,13 @@ mod kills;
 #[path = "../../bench/src/misbehaving/mod.rs"]
 mod misbehaving;
 
+#[allow(
+    dead_code,
+    reason = "shared with the tests of TLS, which use more of it"
+)]
+#[path = "../support/pki.rs"]
+mod pki;
+
 #[path = "../support/programs.rs"]
 mod programs;
 

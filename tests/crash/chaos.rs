@@ -206,11 +206,11 @@ fn run(size: usize) {
     chaos.finish();
 }
 
-fn run_in_namespaces(size: usize) {
+fn run_in_namespaces(size: usize, secure: bool) {
     let Some(namespaces) = Namespaces::connect(size) else {
         return;
     };
-    let mut chaos = Chaos::start(Cluster::start_in(namespaces));
+    let mut chaos = Chaos::start(Cluster::start_in(namespaces, secure));
     for _ in 0..from_env("QUOIN_CRASH_ROUNDS", 24) / 12 {
         chaos.partition();
         chaos.load.wait_for_all();
@@ -231,12 +231,17 @@ fn five_members_survive_every_fault() {
 
 #[test]
 fn three_members_in_namespaces_survive_every_fault() {
-    run_in_namespaces(3);
+    run_in_namespaces(3, false);
+}
+
+#[test]
+fn three_members_with_tls_survive_every_fault() {
+    run_in_namespaces(3, true);
 }
 
 #[test]
 fn five_members_in_namespaces_survive_every_fault() {
-    run_in_namespaces(5);
+    run_in_namespaces(5, false);
 }
 
 #[test]

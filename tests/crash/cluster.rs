@@ -4,6 +4,7 @@
 use crate::forwarders::Forwarders;
 use crate::full_disk::SmallDisk;
 use crate::namespaces::Namespaces;
+use crate::pki::Files;
 use crate::server::ports::free_address;
 use crate::server::{Server, command, refused};
 use crate::startup::assert_refused;
@@ -95,6 +96,8 @@ pub struct Cluster {
     pub ids: Vec<u64>,
     /// More flags of each member.
     flags: &'static [&'static str],
+    /// The certificates, if the members use TLS among themselves.
+    certificates: Option<Files>,
     /// The disk of the first member, if it has its own.
     pub small_disk: Option<SmallDisk>,
 }
@@ -125,6 +128,7 @@ impl Cluster {
             members: Vec::new(),
             ids: Vec::new(),
             flags: &[],
+            certificates: None,
             small_disk: None,
         }
     }
@@ -156,8 +160,18 @@ impl Cluster {
         Some(cluster)
     }
 
-    /// Like `start`, with each member in a namespace of its own.
-    pub fn start_in(namespaces: Namespaces) -> Cluster {
+    /// Like `start`, with each member in a namespace of its own, and with mutual TLS between them
+    /// if `secure`.
+    pub fn start_in(namespaces: Namespaces, secure: bool) -> Cluster {
+        let certificates = secure.then(|| {
+            let files = Files::new();
+            for (at, machine) in namespaces.machines.iter().enumerate() {
+                let host = machine.address.to_string();
+                let identity = files.authority.issue_with("member", &[&host], |_| {});
+                files.write_identity(&at.to_string(), &identity);
+            }
+            files
+        });
         let addresses = namespaces.machines.iter().map(|machine| {
             let address = |port: u16| SocketAddr::from((machine.address, port));
             Addresses {
@@ -168,6 +182,7 @@ impl Cluster {
         });
         let addresses = addresses.collect();
         let mut cluster = Cluster::with_network(addresses, Network::Namespaces(namespaces));
+        cluster.certificates = certificates;
         cluster.start_all();
         cluster
     }
@@ -214,18 +229,28 @@ impl Cluster {
     }
 
     pub fn command(&self, at: usize) -> Command {
-        let url = |address| format!("http://{address}");
+        let scheme = self.certificates.as_ref().map_or("http", |_| "https");
+        let url = |address| format!("{scheme}://{address}");
         let members = self.addresses.iter().enumerate();
         let members = members.map(|(at, member)| format!("m{at}={}", url(member.advertised)));
         let members: Vec<String> = members.collect();
         let own = &self.addresses[at];
         let mut command = command(&self.data_dir(at));
         command.args(["--name", &format!("m{at}")]);
-        command.args(["--listen-client-urls", &url(own.clients)]);
+        command.args(["--listen-client-urls", &format!("http://{}", own.clients)]);
         command.args(["--listen-peer-urls", &url(own.peers)]);
         command.args(["--initial-advertise-peer-urls", &url(own.advertised)]);
         command.args(["--initial-cluster", &members.join(",")]);
         command.args(self.flags);
+        if let Some(files) = &self.certificates {
+            command.arg("--peer-trusted-ca-file").arg(files.path("ca"));
+            command
+                .arg("--peer-cert-file")
+                .arg(files.path(&format!("{at}cert")));
+            command
+                .arg("--peer-key-file")
+                .arg(files.path(&format!("{at}key")));
+        }
         match &self.small_disk {
             Some(disk) if at == 0 => disk.enter(&command),
             _ => command,

@@ -1,8 +1,10 @@
 //! Members of a new cluster find each other through a running server.
 
 use crate::cluster::retry;
+use crate::pki::Files;
 use crate::server::ports::free_address;
 use crate::server::{Server, command, refused};
+use quoin::client::{BlockingClient, ClientOptions};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
@@ -98,4 +100,28 @@ fn a_cluster_of_one_member_needs_the_service_only_once() {
     Server::start_as(&mut command).kill();
     service.kill();
     Server::start_as(&mut command).kill();
+}
+
+#[test]
+fn the_service_may_ask_for_certificates() {
+    let files = Files::new();
+    let open = free_address();
+    let service = files.start(&format!(
+        "--listen-client-urls=https://127.0.0.1:0,http://{open}"
+    ));
+    let registry = BlockingClient::new([open.to_string()], ClientOptions::default());
+    registry.put(SIZE_KEY, "1").expect("the service runs");
+    let mut command = member(files.dir.path(), "a", service.address, free_address());
+    command.current_dir(files.dir.path());
+    command.args(["--discovery-endpoints", &service.address.to_string()]);
+    command.args([
+        "--discovery-cacert=ca",
+        "--discovery-cert=cert",
+        "--discovery-key=key",
+    ]);
+    let log = Server::start_as(&mut command).start_log.join("\n");
+    assert!(
+        log.contains("found the members of the cluster: a="),
+        "{log}"
+    );
 }

@@ -38,6 +38,13 @@ mod namespaces;
 
 #[allow(
     dead_code,
+    reason = "shared with the tests of TLS, which use more of it"
+)]
+#[path = "../support/pki.rs"]
+mod pki;
+
+#[allow(
+    dead_code,
     reason = "shared with the conformance tests, which use more of it"
 )]
 #[path = "../support/programs.rs"]

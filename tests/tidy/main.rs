@@ -21,7 +21,10 @@ const MAY_USE: &Directions = &[
     ("rng", &[]),
     ("wire", &["api"]),
     ("etcd", &["api"]),
-    ("client", &["wire", "api"]),
+    ("sync", &[]),
+    ("transport", &["etcd"]),
+    ("tls", &["sync", "transport"]),
+    ("client", &["wire", "api", "sync", "transport", "tls"]),
     ("propose", &["wire", "api", "limits"]),
     ("consensus", &["limits", "rng", "propose"]),
     ("apply", &["wire", "api", "limits", "propose"]),
@@ -54,6 +57,9 @@ const MAY_USE: &Directions = &[
             "consensus",
             "apply",
             "node",
+            "sync",
+            "transport",
+            "tls",
         ],
     ),
 ];
@@ -77,6 +83,7 @@ const QUARANTINED: &[(&str, &[&str])] = &[
     (
         "rustls",
         &[
+            "src/tls/",
             "src/runtime/tls/",
             "src/runtime/network/tls/",
             "src/runtime/peers/stream.rs",
@@ -84,10 +91,7 @@ const QUARANTINED: &[(&str, &[&str])] = &[
     ),
     (
         "h2",
-        &[
-            "src/runtime/network/http2",
-            "src/runtime/discovery/grpc_client.rs",
-        ],
+        &["src/runtime/network/http2", "src/transport/grpc.rs"],
     ),
     ("hyper", &["src/runtime/network/http"]),
     (
@@ -95,7 +99,7 @@ const QUARANTINED: &[(&str, &[&str])] = &[
         &[
             "src/client/",
             "src/runtime/async_io/",
-            "src/runtime/discovery/grpc_client.rs",
+            "src/transport/",
             "src/runtime/os.rs",
             // The traits through which the HTTP/2 codec accesses a socket.
             "src/runtime/network/http_io.rs",

@@ -1,5 +1,6 @@
 //! A client with TLS, for HTTP/1.1 and the native protocol.
 
+use crate::pki::Identity;
 use crate::server::open_tcp;
 use quoin::api::{PutRequest, Request};
 use quoin::client::raw::{Connection, Options, RawReply};
@@ -12,13 +13,6 @@ use rustls::{
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-
-/// A certificate with its intermediates, and its key, as PEM.
-#[derive(Clone)]
-pub struct Identity {
-    pub cert: String,
-    pub key: String,
-}
 
 pub type Stream = StreamOwned<ClientConnection, TcpStream>;
 

@@ -1,10 +1,12 @@
 //! Certificates and keys as people have them, and files that cannot be used.
 
-use crate::client::{Client, Identity};
-use crate::pki::{Authority, Files, MUTUAL};
+use crate::client::Client;
+use crate::pki::{Authority, Files, Identity, MUTUAL};
 use crate::server::refused;
 use crate::skip::skip;
+use quoin::client::{BlockingClient, ClientOptions, Security, TlsOptions};
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 #[test]
@@ -151,5 +153,28 @@ fn a_wrong_set_up_is_refused_with_the_file_and_the_cause() {
     ] {
         let (code, said) = refused(&mut files.command(&format!("{MUTUAL} {flags}")));
         assert!(code == Some(1) && said.contains(why), "{flags}: {said}");
+    }
+}
+
+/// The folders have what cfssl 1.6 and the library of cert-manager 1.21 have written, valid for a
+/// century. cert-manager's certificate has an empty subject. The keys protect nothing.
+#[test]
+fn the_files_of_cfssl_and_cert_manager_are_accepted_at_both_ends() {
+    for maker in ["cfssl", "cert-manager"] {
+        let files = Files::new();
+        let made = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("tests/tls/made-by")
+            .join(maker);
+        for name in ["ca", "cert", "key"] {
+            fs::copy(made.join(name), files.path(name)).expect("copied");
+        }
+        let server = files.start("");
+        let tls = TlsOptions::default()
+            .authorities_file(made.join("ca"))
+            .identity_files(made.join("cert"), made.join("key"));
+        let security = Security::default().with_tls(tls).expect(maker);
+        let endpoints = [server.address.to_string()];
+        let client = BlockingClient::with_security(endpoints, ClientOptions::default(), &security);
+        client.put("key", "value").expect(maker);
     }
 }

@@ -17,11 +17,14 @@ mod programs;
 #[path = "../support/skip.rs"]
 mod skip;
 
-mod client;
+#[path = "../support/pki.rs"]
 mod pki;
+
+mod client;
 
 mod clients;
 mod formats;
+mod library;
 mod members;
 mod rotation;
 mod strangers;

@@ -119,7 +119,7 @@ fn members_replicate_over_tls_whichever_of_them_is_killed() {
 
 #[test]
 fn a_member_with_a_wrong_certificate_is_refused_and_both_ends_say_why() {
-    type Issue = fn(&Authority) -> crate::client::Identity;
+    type Issue = fn(&Authority) -> crate::pki::Identity;
     let cases: [(Issue, &str, &str, &str); 4] = [
         (
             |_| Authority::new("foreign").issue("a"),
@@ -241,5 +241,21 @@ fn slow_strangers_do_not_keep_a_member_out() {
             assert_replicates(&members, 0);
             is_over.store(true, Ordering::Relaxed);
         });
+    }
+}
+
+/// Each socket is a file that is called like an address, as is usual with etcd.
+#[test]
+fn members_replicate_over_unix_sockets() {
+    for (scheme, flags) in [("unix", ""), ("unixs", CERTIFICATES)] {
+        let cluster = Cluster {
+            scheme,
+            ..Cluster::new(3)
+        };
+        let mut members = cluster.start(|_| flags.to_owned());
+        assert!(cluster.files.path(&cluster.peers[0].to_string()).exists());
+        assert_replicates(&members, 0);
+        members.remove(0).kill();
+        assert_replicates(&members, 10);
     }
 }

@@ -3,6 +3,8 @@
 use crate::client::Client;
 use crate::pki::Files;
 use crate::server::{open_tcp, read_all};
+use quoin::limits::HANDSHAKES_MAX;
+use rustix::process::{Resource, Rlimit};
 use std::io::Write as _;
 use std::thread;
 use std::time::Duration;
@@ -58,4 +60,33 @@ fn garbage_during_or_after_a_handshake_ends_only_its_connection() {
         assert!(after.put(b"k", b"v").is_err());
     }
     neighbour.put(b"k", b"v").expect("a write");
+}
+
+#[test]
+fn unfinished_handshakes_take_bounded_memory() {
+    let files = Files::new();
+    let server = files.start("");
+    let before = server.resident_kib();
+    let most = rustix::process::getrlimit(Resource::Nofile).maximum;
+    let limit = Rlimit {
+        current: most,
+        maximum: most,
+    };
+    rustix::process::setrlimit(Resource::Nofile, limit).expect("the limit may be raised");
+    // Three times as many as may be unfinished, each with nearly all of a long first message.
+    let (mut open, mut peak) = (Vec::new(), 0);
+    for _ in 0..3 * HANDSHAKES_MAX {
+        let mut stream = open_tcp(server.address);
+        // The server may have ended this handshake already.
+        let _ = stream.write_all(&[&LONG_HELLO[..], &[0; 15_000]].concat());
+        open.push(stream);
+        peak = peak.max(server.resident_kib());
+    }
+    let grown_kib = peak.saturating_sub(before);
+    assert!(grown_kib < 40 * HANDSHAKES_MAX as u64, "{grown_kib} KiB");
+    let client = Client::new(&files.authority.pem, Some(&files.authority.issue("client")));
+    client
+        .native(server.address)
+        .put(b"k", b"v")
+        .expect("a write");
 }

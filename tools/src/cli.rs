@@ -1,5 +1,6 @@
 //! The command line: the names and flags of all commands.
 
+use crate::certs::CertsArgs;
 use crate::commands::admin::{AuthCommand, DowngradeCommand};
 use crate::commands::check::CheckCommand;
 use crate::commands::cluster::{
@@ -55,6 +56,8 @@ pub enum Command {
     /// are sound, 1 if they are damaged, and 2 if they could not be examined.
     #[command(subcommand)]
     Data(DataCommand),
+    /// Creates an authority and certificates for members and clients, and prints the settings
+    Certs(CertsArgs),
     /// Reads commands from a prompt, which completes commands and keys, or from a script
     Shell,
     /// Prints the script that completes commands in a shell

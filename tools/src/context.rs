@@ -1,13 +1,13 @@
 //! The flags that all commands share, and the client and the output that these flags configure.
 
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
-use crate::gateway::Gateway;
 use crate::go_text::parse_duration;
 use crate::output::{Format, Output, Printer};
+use crate::protection::TlsFlags;
+use crate::remote::Remote;
 use clap::Args;
-use clap::builder::BoolishValueParser;
-use quoin::client::{BlockingClient, ClientOptions, recipes::BlockingRecipes};
-use std::cell::OnceCell;
+use quoin::client::{BlockingClient, ClientOptions, Security, recipes::BlockingRecipes};
+use quoin::transport::{Endpoint, Location};
 use std::fmt::Display;
 use std::io::Write;
 use std::time::Duration;
@@ -39,11 +39,13 @@ pub struct GlobalFlags {
     #[arg(long, global = true)]
     pub debug: bool,
     #[command(flatten)]
+    pub tls: TlsFlags,
+    #[command(flatten)]
     unsupported: UnsupportedFlags,
 }
 
 /// Flags of etcdctl that quoinctl does not support. Those for its gRPC client and for users have no
-/// effect. [`GlobalFlags::check`] refuses those that ask for TLS or discovery.
+/// effect. [`GlobalFlags::check`] refuses the one that asks for discovery.
 #[derive(Debug, Clone, Args)]
 struct UnsupportedFlags {
     #[arg(long, global = true, hide = true)]
@@ -55,21 +57,8 @@ struct UnsupportedFlags {
     #[arg(long, global = true, hide = true)]
     max_recv_bytes: Option<String>,
     #[arg(long, global = true, hide = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true", default_value = "true")]
-    #[arg(action = clap::ArgAction::Set, value_parser = BoolishValueParser::new())]
-    insecure_transport: bool,
-    #[arg(long, global = true, hide = true, num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true")]
     insecure_discovery: Option<String>,
-    #[arg(long, global = true, hide = true)]
-    insecure_skip_tls_verify: bool,
-    #[arg(long, global = true, hide = true)]
-    cert: Option<String>,
-    // The field is not called `key`, because arguments of some commands have that name.
-    #[arg(long = "key", global = true, hide = true)]
-    private_key: Option<String>,
-    #[arg(long, global = true, hide = true)]
-    cacert: Option<String>,
     #[arg(long, global = true, hide = true)]
     auth_jwt_token: Option<String>,
     #[arg(long, global = true, hide = true)]
@@ -83,8 +72,7 @@ struct UnsupportedFlags {
 }
 
 impl GlobalFlags {
-    /// Refuses flags and endpoints that ask for discovery or TLS, which are not supported yet, and
-    /// endpoints without a port.
+    /// Refuses discovery, which is not supported yet, and invalid endpoints.
     fn check(&self) -> Result<(), CommandError> {
         let flags = &self.unsupported;
         if flags.discovery_srv.is_some() {
@@ -92,30 +80,23 @@ impl GlobalFlags {
                 "--discovery-srv is not supported yet; name the servers with --endpoints",
             ));
         }
-        // As for etcdctl, http:// in an endpoint overrides the certificates.
-        let is_plain = |endpoint: &String| endpoint.starts_with("http://");
-        let has_certificates =
-            flags.cert.is_some() || flags.private_key.is_some() || flags.cacert.is_some();
-        let wants_tls = has_certificates || !flags.insecure_transport;
-        let encrypted = |endpoint: &&String| {
-            endpoint.starts_with("https://") || wants_tls && !is_plain(endpoint)
-        };
-        if let Some(endpoint) = self.endpoints.iter().find(encrypted) {
-            return Err(bad_arguments(format_args!(
-                "TLS is not supported yet, and {endpoint} would need it; for a connection without \
-                 encryption, write http:// in front of the address"
-            )));
+        for endpoint in &self.endpoints {
+            let parsed = Endpoint::parse(endpoint);
+            let parsed = parsed.map_err(|why| bad_arguments(format_args!("{endpoint}: {why}")))?;
+            let is_port = |(_, port): (&str, &str)| port.parse::<u16>().is_ok();
+            if matches!(parsed.location, Location::Tcp(at) if !at.rsplit_once(':').is_some_and(is_port))
+            {
+                return Err(bad_arguments(format_args!(
+                    "the endpoint '{endpoint}' has no port; write for example localhost:2379"
+                )));
+            }
         }
-        let has_port = |endpoint: &&String| {
-            let parts = endpoint.trim_end_matches('/').rsplit_once(':');
-            parts.is_some_and(|(_, port)| port.parse::<u16>().is_ok())
-        };
-        match self.endpoints.iter().find(|endpoint| !has_port(endpoint)) {
-            None => Ok(()),
-            Some(endpoint) => Err(bad_arguments(format_args!(
-                "the endpoint '{endpoint}' has no port; write for example localhost:2379"
-            ))),
-        }
+        Ok(())
+    }
+
+    /// Returns the endpoints, each with its scheme.
+    fn addresses(&self) -> impl Iterator<Item = String> {
+        self.endpoints.iter().map(|at| self.tls.address(at))
     }
 
     /// Returns the time limit of most requests.
@@ -142,13 +123,15 @@ impl GlobalFlags {
 pub struct Context<'a> {
     pub flags: GlobalFlags,
     pub output: Output<'a>,
-    client: OnceCell<BlockingClient>,
+    client: BlockingClient,
+    security: Security,
 }
 
 impl<'a> Context<'a> {
-    /// Checks the flags; does not connect yet.
+    /// Checks the flags and reads the certificates; does not connect yet.
     pub fn new(flags: GlobalFlags, to: &'a mut dyn Write) -> Result<Context<'a>, CommandError> {
         flags.check()?;
+        let security = flags.tls.security(&flags.endpoints)?;
         let printer = Printer {
             to,
             hex: flags.hex,
@@ -159,8 +142,13 @@ impl<'a> Context<'a> {
                 format: flags.write_out,
                 printer,
             },
+            client: BlockingClient::with_security(
+                flags.addresses(),
+                flags.client_options(),
+                &security,
+            ),
+            security,
             flags,
-            client: OnceCell::new(),
         })
     }
 
@@ -177,40 +165,53 @@ impl<'a> Context<'a> {
 
     /// Returns the client of all endpoints.
     pub fn client(&self) -> BlockingClient {
-        let client = self.client.get_or_init(|| {
-            BlockingClient::new(&self.flags.endpoints, self.flags.client_options())
-        });
-        client.clone()
+        self.client.clone()
     }
 
     /// Returns a client of one server.
-    pub fn client_of(&self, endpoint: &str) -> BlockingClient {
-        BlockingClient::new([endpoint], self.flags.client_options())
+    pub fn client_of(
+        &self,
+        endpoint: &str,
+        tls: &TlsFlags,
+    ) -> Result<BlockingClient, CommandError> {
+        let (options, security) = (self.flags.client_options(), tls.security(&[endpoint])?);
+        Ok(BlockingClient::with_security(
+            [tls.address(endpoint)],
+            options,
+            &security,
+        ))
     }
 
     /// Returns the client for locks and elections.
     pub fn recipes(&self) -> Result<BlockingRecipes, CommandError> {
-        let recipes = BlockingRecipes::new(&self.flags.endpoints, self.flags.client_options());
-        Ok(recipes?)
+        let (addresses, options) = (self.flags.addresses(), self.flags.client_options());
+        Ok(BlockingRecipes::with_security(
+            addresses,
+            options,
+            &self.security,
+        )?)
     }
 
-    /// Returns the gateway of one server.
-    pub fn gateway(&self, endpoint: &str) -> Gateway {
-        Gateway {
+    /// Returns one server, for the calls that the native protocol lacks.
+    pub fn remote(&self, endpoint: &str) -> Result<Remote, CommandError> {
+        let tls = &self.flags.tls;
+        Ok(Remote {
             endpoint: endpoint.to_owned(),
+            address: tls.address(endpoint),
+            connector: (&tls.security(&[endpoint])?).into(),
             dial_timeout: self.flags.dial_timeout,
             timeout: self.flags.command_timeout(),
-        }
+        })
     }
 
     /// Returns the result of a call to the first server that can be reached.
-    pub fn first_gateway<T>(
+    pub fn first_remote<T>(
         &self,
-        mut call: impl FnMut(&Gateway) -> Result<T, CommandError>,
+        mut call: impl FnMut(&Remote) -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         let mut last = bad_arguments("no endpoint is given");
         for endpoint in &self.flags.endpoints {
-            match call(&self.gateway(endpoint)) {
+            match call(&self.remote(endpoint)?) {
                 Err(error) if error.is_unreachable() => last = error,
                 result => return result,
             }

@@ -124,6 +124,7 @@ impl From<ClientError> for CommandError {
             _ if matches!(error, ClientError::OutcomeUnknown { .. }) => {
                 Some("read the key to find out whether the write took place")
             }
+            _ if error.is_tls_refusal() => None,
             ClientError::Io(_) | ClientError::Deadline => {
                 Some("start the server, or name its address with --endpoints")
             }

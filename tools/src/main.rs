@@ -1,16 +1,18 @@
 //! quoinctl, the command line of quoin. It has the commands of etcdctl, and some of its own.
 
+mod certs;
 mod cli;
 mod commands;
 mod context;
 mod data;
 mod error;
-mod gateway;
 mod go_text;
 mod logger;
 mod output;
+mod protection;
 #[cfg(test)]
 mod reference_tests;
+mod remote;
 mod run;
 mod shell;
 mod short_forms;

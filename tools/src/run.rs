@@ -1,5 +1,6 @@
 //! Runs a command.
 
+use crate::certs;
 use crate::cli::{Cli, Command, ServerCommand};
 use crate::commands::{
     admin, check, cluster, history, kv, lease, lock, snapshot, top, transfer, txn, usage, watch,
@@ -21,6 +22,7 @@ pub fn run(cli: Cli, out: &mut dyn Write) -> Result<(), CommandError> {
     match cli.command {
         Command::Data(command) => data::run(&command, out),
         Command::Snapshot(command) => snapshot::snapshot(cli.flags, &command, out),
+        Command::Certs(arguments) => certs::certs(&arguments, out),
         Command::Shell => shell::shell(&cli.flags, out, run),
         Command::Completion { shell } => {
             let mut script = Vec::new();

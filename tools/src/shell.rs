@@ -2,7 +2,7 @@
 
 use crate::cli::{self, Cli};
 use crate::commands::kv::Interval;
-use crate::context::GlobalFlags;
+use crate::context::{self, GlobalFlags};
 use crate::error::{CommandError, exit, failed};
 use crate::go_text::words;
 use clap::{CommandFactory, ValueEnum};
@@ -42,7 +42,7 @@ pub fn shell(flags: &GlobalFlags, out: &mut dyn Write, run: Run) -> Result<(), C
         .build();
     let mut editor = Editor::<Words, DefaultHistory>::with_config(config).map_err(failed)?;
     editor.set_helper(Some(Words {
-        client: BlockingClient::new(&flags.endpoints, flags.client_options()),
+        client: context::Context::new(flags.clone(), out)?.client(),
         command: Cli::command(),
     }));
     let history =
@@ -131,7 +131,7 @@ fn run_in_process(flags: &GlobalFlags, words: Vec<OsString>) -> Result<(), Comma
 }
 
 /// Returns the flags of the shell as the environment variables that the commands read.
-fn variables(flags: &GlobalFlags) -> Vec<(&'static str, String)> {
+fn variables(flags: &GlobalFlags) -> Vec<(&'static str, OsString)> {
     let format = flags.write_out.to_possible_value();
     let format = format.map_or_else(String::new, |format| format.get_name().to_owned());
     let milliseconds = |time: Duration| format!("{}ms", time.as_millis());
@@ -143,7 +143,10 @@ fn variables(flags: &GlobalFlags) -> Vec<(&'static str, String)> {
     ];
     let timeout = flags.command_timeout.map(milliseconds);
     variables.extend(timeout.map(|timeout| ("QUOINCTL_COMMAND_TIMEOUT", timeout)));
-    variables
+    let variables = variables
+        .into_iter()
+        .map(|(name, value)| (name, value.into()));
+    variables.chain(flags.tls.variables()).collect()
 }
 
 /// The commands whose arguments are keys.

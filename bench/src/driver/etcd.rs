@@ -10,14 +10,17 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use etcd_client::{Client, Compare, CompareOp, ConnectOptions, Error, GetOptions, KvClient};
+use etcd_client::{Channel, Client, Compare, CompareOp, Error, GetOptions, KvClient};
 use etcd_client::{LeaseClient, LeaseGrantOptions, LeaseKeepAliveStream, LeaseKeeper, PutOptions};
 use etcd_client::{Txn, TxnOp};
+use hyper_util::rt::TokioIo;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Mutex;
 use tokio::task::LocalSet;
+use tonic::transport::Endpoint;
 
 use super::worker::{Task, Worker, share};
+use crate::dialer::Dialer;
 use crate::options::Options;
 use crate::pacer::Pacer;
 use crate::record::Failure;
@@ -47,7 +50,7 @@ impl Etcd {
         for number in 0..count {
             let index = number * options.threads + worker;
             let server = options.endpoints[index % options.endpoints.len()];
-            clients.push(open(&runtime, server)?);
+            clients.push(open(&runtime, &options.dialer, server)?);
         }
         Ok(Etcd { runtime, clients })
     }
@@ -60,22 +63,32 @@ pub fn runtime() -> Result<Runtime, String> {
 }
 
 /// Opens one connection.
-pub fn open(runtime: &Runtime, server: SocketAddr) -> Result<Client, String> {
-    // The library's own error does not give the reason.
-    std::net::TcpStream::connect_timeout(&server, Duration::from_secs(5))
-        .map_err(|error| format!("cannot reach etcd at {server}: {error}"))?;
-    let limits = ConnectOptions::new().with_connect_timeout(Duration::from_secs(5));
+pub fn open(runtime: &Runtime, dialer: &Dialer, server: SocketAddr) -> Result<Client, String> {
+    let unreachable = |error: &dyn std::error::Error| {
+        // The errors of the library give the reason only as their last source.
+        let reason = std::iter::successors(Some(error), |error| error.source()).last();
+        format!("cannot reach etcd at {server}: {}", reason.unwrap_or(error))
+    };
+    let dialer = dialer.clone();
+    let connector = tower::service_fn(move |_| {
+        let dialer = dialer.clone();
+        async move { dialer.open_http2(server).await.map(TokioIo::new) }
+    });
+    let endpoint = Endpoint::from_shared(format!("http://{server}"));
+    let endpoint = endpoint.map_err(|error| unreachable(&error))?;
+    let endpoint = endpoint.connect_timeout(Duration::from_secs(5));
+    let channel = runtime.block_on(endpoint.connect_with_connector(connector));
+    let channel = Channel::Tonic(channel.map_err(|error| unreachable(&error))?);
     let client = runtime.block_on(async {
-        let opened = Client::connect([format!("http://{server}")], Some(limits));
-        let mut client = opened.await?;
-        // The library connects on the first call.
+        let mut client = Client::from_channel(channel, None).await?;
+        // Only a call shows that the server accepts this client.
         let call = client.get("quoin-bench", Some(GetOptions::new().with_count_only()));
         match tokio::time::timeout(Duration::from_secs(5), call).await {
             Ok(response) => response.map(|_| client),
             Err(_) => Err(Error::Internal("no response".into())),
         }
     });
-    client.map_err(|error| format!("cannot reach etcd at {server}: {error}"))
+    client.map_err(|error| unreachable(&error))
 }
 
 /// The state that the tasks of a phase share; they run on one thread.

@@ -7,11 +7,12 @@
 #![forbid(unsafe_code)]
 
 use std::collections::VecDeque;
-use std::io::{self, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::worker::{Task, Worker, share};
+use crate::dialer::Dialer;
 use crate::options::Options;
 use crate::os::{Poll, reduce_timer_slack};
 use crate::record::Failure;
@@ -88,7 +89,7 @@ impl<C: Codec> SocketWorker<C> {
         for number in 0..count {
             let index = number * options.threads + worker;
             let server = options.endpoints[index % options.endpoints.len()];
-            let connection = Connection::<C>::open(server, limit)?;
+            let connection = Connection::<C>::open(&options.dialer, server, limit)?;
             let most = connection.codec.in_flight_max();
             if options.in_flight > most {
                 return Err(format!(
@@ -97,7 +98,7 @@ impl<C: Codec> SocketWorker<C> {
                     C::NAME
                 ));
             }
-            poll.add(&connection.socket.stream, number)?;
+            poll.add(connection.socket.stream.socket(), number)?;
             connections.push(connection);
         }
         Ok(SocketWorker {
@@ -109,12 +110,10 @@ impl<C: Codec> SocketWorker<C> {
 }
 
 impl<C: Codec> Connection<C> {
-    fn open(server: SocketAddr, limit: Duration) -> Result<Connection<C>, String> {
+    fn open(dialer: &Dialer, server: SocketAddr, limit: Duration) -> Result<Connection<C>, String> {
         let unreachable =
             |error: io::Error| format!("cannot reach {} at {server}: {error}", C::NAME);
-        let stream = TcpStream::connect_timeout(&server, limit).map_err(unreachable)?;
-        stream.set_nodelay(true).map_err(unreachable)?;
-        stream.set_read_timeout(Some(limit)).map_err(unreachable)?;
+        let stream = dialer.open(server, limit).map_err(unreachable)?;
         let mut connection = Connection {
             socket: BufferedSocket::new(stream, 64 << 10),
             codec: C::default(),
@@ -127,15 +126,15 @@ impl<C: Codec> Connection<C> {
         connection
             .handshake()
             .map_err(|why| format!("{} at {server}: {why}", C::NAME))?;
-        let stream = &connection.socket.stream;
-        stream.set_nonblocking(true).map_err(unreachable)?;
+        let socket = connection.socket.stream.socket();
+        socket.set_nonblocking(true).map_err(unreachable)?;
         Ok(connection)
     }
 
     fn handshake(&mut self) -> Result<(), String> {
         self.socket
             .stream
-            .write_all(&self.codec.handshake_bytes())
+            .send(&self.codec.handshake_bytes())
             .map_err(|error| format!("the first bytes could not be sent: {error}"))?;
         loop {
             if let Some(length) = self.codec.read_handshake(self.socket.received())? {

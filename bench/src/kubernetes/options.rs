@@ -6,11 +6,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::args::{Flag, Flags, Parsed, flag};
+use crate::dialer::TLS_FLAGS;
 use crate::options::{ENDPOINTS, Options, RUN_FLAGS, Target};
 use crate::run::nanos;
 
 /// The flags of `kubernetes`.
-pub const FLAGS: &Flags = &[OWN_FLAGS, RUN_FLAGS];
+pub const FLAGS: &Flags = &[OWN_FLAGS, TLS_FLAGS, RUN_FLAGS];
 
 const OWN_FLAGS: &[Flag] = &[
     ENDPOINTS,
@@ -96,7 +97,11 @@ impl KubernetesPlan {
     /// Returns the settings that the reports show.
     pub fn settings(&self) -> Vec<(&'static str, String)> {
         let options = &self.options;
-        let endpoints: Vec<String> = options.endpoints.iter().map(ToString::to_string).collect();
+        let endpoints: Vec<String> = options
+            .endpoints
+            .iter()
+            .map(|at| options.dialer.describe(*at))
+            .collect();
         vec![
             ("workload", "kubernetes".into()),
             ("target", endpoints.join(",")),

@@ -42,7 +42,7 @@ fn connect(plan: &KubernetesPlan) -> Result<(Runtime, Vec<Client>), String> {
     let servers = plan.options.endpoints.iter().cycle();
     let clients = servers
         .take(plan.connections)
-        .map(|server| open(&runtime, *server))
+        .map(|server| open(&runtime, &plan.options.dialer, *server))
         .collect::<Result<_, String>>()?;
     Ok((runtime, clients))
 }

@@ -163,7 +163,11 @@ impl Outcome {
 }
 
 fn settings(options: &Options) -> Vec<(&'static str, String)> {
-    let endpoints: Vec<String> = options.endpoints.iter().map(ToString::to_string).collect();
+    let endpoints: Vec<String> = options
+        .endpoints
+        .iter()
+        .map(|at| options.dialer.describe(*at))
+        .collect();
     let mut list = vec![
         ("workload", options.workload.name().to_string()),
         ("target", options.target.name().to_string()),

@@ -29,7 +29,7 @@ impl Etcd {
         let mut streams = Vec::with_capacity(plan.connections);
         for number in 0..plan.connections {
             let server = plan.writes.endpoints[number % plan.writes.endpoints.len()];
-            let mut client = crate::driver::etcd::open(&runtime, server)?;
+            let mut client = crate::driver::etcd::open(&runtime, &plan.writes.dialer, server)?;
             let first = number as u64 * plan.watches;
             let opened = async {
                 let limit = plan.writes.timeout + Duration::from_secs(60);

@@ -133,14 +133,13 @@ fn describe(plan: &WatchPlan, written: &Totals, outcome: &mut Outcome) {
 
 /// Checks that no lease of a load is left, nor any of their keys.
 pub fn check_none_left(writes: &Options, plan: &WatchPlan) -> Result<(), String> {
-    let server = writes.endpoints[0];
-    let key_versions = store::key_versions(writes.target, server, &plan.layout())?;
+    let key_versions = store::key_versions(writes, &plan.layout())?;
     let keys = key_versions
         .iter()
         .filter(|key_version| key_version.version > 0)
         .count();
     let ours = writes.leases.first..writes.leases.first + writes.leases.count as i64;
-    let leases = store::leases(writes.target, server)?;
+    let leases = store::leases(writes)?;
     let leases = leases.iter().filter(|id| ours.contains(id)).count();
     match (keys, leases) {
         (0, 0) => Ok(()),
@@ -177,5 +176,5 @@ fn write_all(
             return Err(format!("the last entries could not be written: {failure}"));
         }
     }
-    store::key_versions(writes.target, writes.endpoints[0], &plan.layout())
+    store::key_versions(writes, &plan.layout())
 }

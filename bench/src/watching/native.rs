@@ -2,11 +2,12 @@
 
 #![forbid(unsafe_code)]
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use quoin::api::{EventKind, WatchCreate, WatchRequest};
+use quoin::transport::BlockingStream;
 use quoin::wire::{
     self, Decoded, FrameDecoder, HelloStatus, Reply, SERVER_PREAMBLE_BYTES, client_preamble,
     read_server_preamble,
@@ -51,7 +52,10 @@ impl NativeWatcher {
         let mut connections = Vec::with_capacity(plan.connections);
         for number in 0..plan.connections {
             let server = plan.writes.endpoints[number % plan.writes.endpoints.len()];
-            let socket = TcpStream::connect_timeout(&server, Duration::from_secs(5))
+            let socket = plan
+                .writes
+                .dialer
+                .open(server, Duration::from_secs(5))
                 .map_err(|error| format!("cannot reach quoin at {server}: {error}"))?;
             let first = number as u64 * plan.watches;
             let connection = Connection::begin(socket, server, &layout, first, plan.watches)?;
@@ -151,13 +155,13 @@ impl Connection {
     /// Exchanges preambles, and requests `watches` watches, the first of which has the number
     /// `first`.
     pub fn begin(
-        mut stream: TcpStream,
+        stream: BlockingStream,
         server: SocketAddr,
         layout: &Layout,
         first: u64,
         watches: u64,
     ) -> Result<Connection, String> {
-        handshake(&mut stream).map_err(|why| format!("quoin at {server}: {why}"))?;
+        handshake(&stream).map_err(|why| format!("quoin at {server}: {why}"))?;
         let mut socket = BufferedSocket::new(stream, 4096);
         for watch in first..first + watches {
             let (key, range_end) = layout.key_range(watch);
@@ -179,7 +183,7 @@ impl Connection {
 
     /// Returns the socket, to wait for it.
     pub fn socket(&self) -> &TcpStream {
-        &self.socket.stream
+        self.socket.stream.socket()
     }
 
     /// Writes what the socket accepts, and reads all available data.
@@ -235,15 +239,16 @@ impl Connection {
 }
 
 /// Exchanges the preambles; afterwards the socket is non-blocking.
-fn handshake(socket: &mut TcpStream) -> Result<(), String> {
+fn handshake(mut stream: &BlockingStream) -> Result<(), String> {
+    let socket = stream.socket();
     let describe = |error: io::Error| error.to_string();
     socket.set_nodelay(true).map_err(describe)?;
     socket
         .set_read_timeout(Some(Duration::from_secs(5)))
         .map_err(describe)?;
-    socket.write_all(&client_preamble()).map_err(describe)?;
+    stream.send(&client_preamble()).map_err(describe)?;
     let mut hello = [0; SERVER_PREAMBLE_BYTES];
-    socket.read_exact(&mut hello).map_err(describe)?;
+    stream.read_exact(&mut hello).map_err(describe)?;
     let hello = read_server_preamble(&hello).map_err(|error| error.to_string())?;
     match hello.map(|hello| hello.status) {
         Some(HelloStatus::Accepted) => socket.set_nonblocking(true).map_err(describe),

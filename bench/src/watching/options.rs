@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::event_checker::Layout;
 use crate::args::{Flag, Flags, Parsed, flag};
+use crate::dialer::TLS_FLAGS;
 use crate::keys::min_key_size;
 use crate::options::{Leases, Options, RUN_FLAGS, SERVER_FLAGS, Stop, Workload};
 use crate::workload::TIMESTAMP_BYTES;
@@ -55,7 +56,13 @@ impl WatchPlan {
 }
 
 /// The flags of `watch` and `watch-latency`.
-pub const WATCH_FLAGS: &Flags = &[SERVER_FLAGS, FLAGS_OF_WATCH, VALUE_FLAGS, RUN_FLAGS];
+pub const WATCH_FLAGS: &Flags = &[
+    SERVER_FLAGS,
+    FLAGS_OF_WATCH,
+    VALUE_FLAGS,
+    TLS_FLAGS,
+    RUN_FLAGS,
+];
 
 const FLAGS_OF_WATCH: &[Flag] = &[
     flag(
@@ -101,7 +108,13 @@ const FLAGS_OF_WATCH: &[Flag] = &[
     ),
 ];
 
-pub const REGISTRY_FLAGS: &Flags = &[SERVER_FLAGS, FLAGS_OF_REGISTRY, VALUE_FLAGS, RUN_FLAGS];
+pub const REGISTRY_FLAGS: &Flags = &[
+    SERVER_FLAGS,
+    FLAGS_OF_REGISTRY,
+    VALUE_FLAGS,
+    TLS_FLAGS,
+    RUN_FLAGS,
+];
 
 const FLAGS_OF_REGISTRY: &[Flag] = &[
     flag("services", "N", "services; each is watched [100]"),

@@ -2,13 +2,11 @@
 
 #![forbid(unsafe_code)]
 
-use std::net::SocketAddr;
-
 use quoin::api::{RangeRequest, Request, Response, SortOrder, SortTarget};
-use quoin::client::{BlockingClient, ClientOptions};
+use quoin::client::BlockingClient;
 
 use super::event_checker::{KeyVersion, Layout};
-use crate::options::Target;
+use crate::options::{Options, Target};
 
 /// The number of keys per request.
 const PAGE: i64 = 10_000;
@@ -17,16 +15,12 @@ const PAGE: i64 = 10_000;
 type KeyEntry = (Vec<u8>, KeyVersion);
 
 /// Returns the versions of all keys of a layout, by number; zeros for keys that do not exist.
-pub fn key_versions(
-    target: Target,
-    server: SocketAddr,
-    layout: &Layout,
-) -> Result<Vec<KeyVersion>, String> {
+pub fn key_versions(options: &Options, layout: &Layout) -> Result<Vec<KeyVersion>, String> {
     let mut key_versions = vec![KeyVersion::default(); layout.keys as usize];
     let mut end = layout.key(layout.keys - 1);
     end.push(0);
     let mut from = layout.key(0);
-    let mut store = connect(target, server)?;
+    let mut store = connect(options)?;
     loop {
         let (page, more) = store.page(&from, &end)?;
         let Some((last, _)) = page.last() else { break };
@@ -44,18 +38,15 @@ pub fn key_versions(
 }
 
 /// Returns the ids of all leases.
-pub fn leases(target: Target, server: SocketAddr) -> Result<Vec<i64>, String> {
-    connect(target, server)?.leases()
+pub fn leases(options: &Options) -> Result<Vec<i64>, String> {
+    connect(options)?.leases()
 }
 
-fn connect(target: Target, server: SocketAddr) -> Result<Box<dyn Store>, String> {
-    match target {
-        Target::Quoin => {
-            let options = ClientOptions::default();
-            Ok(Box::new(BlockingClient::new([server.to_string()], options)))
-        }
+fn connect(options: &Options) -> Result<Box<dyn Store>, String> {
+    match options.target {
+        Target::Quoin => Ok(Box::new(options.dialer.client(options.endpoints[0]))),
         #[cfg(feature = "etcd")]
-        Target::Etcd => Ok(Box::new(Etcd::open(server)?)),
+        Target::Etcd => Ok(Box::new(Etcd::open(options)?)),
         _ => Err("--target: this server has neither versions nor leases".into()),
     }
 }
@@ -108,9 +99,9 @@ struct Etcd {
 
 #[cfg(feature = "etcd")]
 impl Etcd {
-    fn open(server: SocketAddr) -> Result<Etcd, String> {
+    fn open(options: &Options) -> Result<Etcd, String> {
         let runtime = crate::driver::etcd::runtime()?;
-        let client = crate::driver::etcd::open(&runtime, server)?;
+        let client = crate::driver::etcd::open(&runtime, &options.dialer, options.endpoints[0])?;
         Ok(Etcd { runtime, client })
     }
 }

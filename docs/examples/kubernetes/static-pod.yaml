@@ -1,5 +1,5 @@
 # quoin in the place of etcd on a control plane of one machine, as /etc/kubernetes/manifests/etcd.yaml.
-# docs/kubernetes.md explains it.
+# docs/kubernetes.md explains it. Replace "node" and 10.0.0.1 by the machine's name and address.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -20,11 +20,19 @@ spec:
         - etcd
         - --name=node
         - --data-dir=/var/lib/etcd
-        - --listen-client-urls=http://127.0.0.1:2379
-        - --advertise-client-urls=http://127.0.0.1:2379
-        - --listen-peer-urls=http://127.0.0.1:2380
-        - --initial-advertise-peer-urls=http://127.0.0.1:2380
-        - --initial-cluster=node=http://127.0.0.1:2380
+        - --listen-client-urls=https://127.0.0.1:2379,https://10.0.0.1:2379
+        - --advertise-client-urls=https://10.0.0.1:2379
+        - --cert-file=/etc/kubernetes/pki/etcd/server.crt
+        - --key-file=/etc/kubernetes/pki/etcd/server.key
+        - --trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt
+        - --client-cert-auth=true
+        - --listen-peer-urls=https://10.0.0.1:2380
+        - --initial-advertise-peer-urls=https://10.0.0.1:2380
+        - --initial-cluster=node=https://10.0.0.1:2380
+        - --peer-cert-file=/etc/kubernetes/pki/etcd/peer.crt
+        - --peer-key-file=/etc/kubernetes/pki/etcd/peer.key
+        - --peer-trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt
+        - --peer-client-cert-auth=true
         - --listen-metrics-urls=http://127.0.0.1:2381
         - --feature-gates=InitialCorruptCheck=true
         - --snapshot-count=10000
@@ -46,6 +54,9 @@ spec:
         requests: {cpu: 100m, memory: 100Mi}
       volumeMounts:
         - {name: data, mountPath: /var/lib/etcd}
+        - {name: certificates, mountPath: /etc/kubernetes/pki/etcd, readOnly: true}
   volumes:
     - name: data
       hostPath: {path: /var/lib/etcd, type: DirectoryOrCreate}
+    - name: certificates
+      hostPath: {path: /etc/kubernetes/pki/etcd, type: Directory}

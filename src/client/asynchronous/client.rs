@@ -11,9 +11,10 @@ use super::watch::WatchStream;
 use crate::api;
 use crate::client::shared::{
     Call, ClientResponse, Dialer, Pool, RangePages, ResponseBody, Slot, Step, client_methods,
-    content, lock, time_after,
+    content, time_after,
 };
-use crate::client::{ClientError, ClientOptions};
+use crate::client::{ClientError, ClientOptions, Security};
+use crate::sync::lock;
 
 /// A client for tokio programs. Clones share its connections, and any number of tasks may use it at
 /// once. Requests of tasks that run at about the same time are sent in one write. Calls that run at
@@ -105,7 +106,7 @@ impl Pool<SharedSlot> {
                 Step::Connect(address, limit) => (address, limit),
             };
             let _opening = Opening(shared);
-            let opened = Connection::open(&address, &self.options, limit)
+            let opened = Connection::open(&address, &self.options, &self.connector, limit)
                 .await
                 .map_err(|error| error.at(&address));
             let mut slot = lock(&shared.slot);

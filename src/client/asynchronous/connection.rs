@@ -4,18 +4,18 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 
 use crate::client::shared::{
     Call, ClientResponse, PooledConnection, ReceivedReply, Requests, ResponseBody, Waiter,
-    cannot_negotiate, check_address, first_part, lock,
+    cannot_negotiate,
 };
 use crate::client::{ClientError, ClientOptions, raw::Receiver};
+use crate::sync::lock;
+use crate::transport::{AsyncStream, Connector, Protocol};
 
 /// An open connection and the two tasks that serve it.
 #[derive(Debug)]
@@ -52,10 +52,13 @@ impl Waiter for WaitingTask {
 pub async fn handshake(
     address: &str,
     options: &ClientOptions,
+    connector: &Connector,
     limit: Instant,
-) -> Result<(TcpStream, Receiver), ClientError> {
-    match greet(address, options, limit, true).await {
-        Err(error) if cannot_negotiate(&error) => greet(address, options, limit, false).await,
+) -> Result<(AsyncStream, Receiver), ClientError> {
+    match greet(address, options, connector, limit, true).await {
+        Err(error) if cannot_negotiate(&error) => {
+            greet(address, options, connector, limit, false).await
+        }
         greeted => greeted,
     }
 }
@@ -63,13 +66,13 @@ pub async fn handshake(
 async fn greet(
     address: &str,
     options: &ClientOptions,
+    connector: &Connector,
     limit: Instant,
     negotiates: bool,
-) -> Result<(TcpStream, Receiver), ClientError> {
-    let mut stream = connect(address, limit).await?;
-    stream.set_nodelay(true)?;
+) -> Result<(AsyncStream, Receiver), ClientError> {
+    let mut stream = AsyncStream::open(address, (connector, Protocol::Native), limit).await?;
     let (mut receiver, first_bytes) = Receiver::opening(&options.buffers, negotiates);
-    stream.write_all(&first_bytes).await?;
+    send(&mut stream, &first_bytes).await?;
     while !receiver.handshake_done()? {
         match stream.read(receiver.space()).await? {
             0 => return Err(ClientError::io(io::ErrorKind::UnexpectedEof)),
@@ -79,32 +82,22 @@ async fn greet(
     Ok((stream, receiver))
 }
 
-/// Connects to the first address of a name that accepts the connection. Each gets an equal part of
-/// the time, so that an unreachable one does not use up that of the others.
-async fn connect(address: &str, limit: Instant) -> io::Result<TcpStream> {
-    check_address(address)?;
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    let addresses: Vec<_> = lookup_host(address).await?.collect();
-    for (tried, address) in addresses.iter().enumerate() {
-        let part = first_part(Instant::now(), limit, addresses.len() - tried);
-        match timeout_at(part.into(), TcpStream::connect(*address)).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            Ok(Err(error)) => last = error,
-            Err(_) => last = io::ErrorKind::TimedOut.into(),
-        }
-    }
-    Err(last)
+async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    stream.write_all(bytes).await?;
+    stream.flush().await
 }
 
 impl Connection {
     pub async fn open(
         address: &Arc<str>,
         options: &ClientOptions,
+        connector: &Connector,
         limit: Instant,
     ) -> Result<Connection, ClientError> {
-        let (stream, receiver) = timeout_at(limit.into(), handshake(address, options, limit))
-            .await
-            .unwrap_or_else(|_| Err(ClientError::io(io::ErrorKind::TimedOut)))?;
+        let (stream, receiver) =
+            timeout_at(limit.into(), handshake(address, options, connector, limit))
+                .await
+                .unwrap_or_else(|_| Err(ClientError::io(io::ErrorKind::TimedOut)))?;
         let requests = Requests::new(address, &receiver, Instant::now(), options);
         let permits = requests.in_flight_max.min(Semaphore::MAX_PERMITS);
         let shared = Arc::new(Shared {
@@ -112,7 +105,7 @@ impl Connection {
             wake_writer: Notify::new(),
             replied: Notify::new(),
         });
-        let (input, output) = stream.into_split();
+        let (input, output) = tokio::io::split(stream);
         let tasks = [
             tokio::spawn(read(FailOnDrop(shared.clone()), input, receiver)),
             tokio::spawn(write(FailOnDrop(shared.clone()), output)),
@@ -233,7 +226,7 @@ impl Drop for FailOnDrop {
     }
 }
 
-async fn read(guard: FailOnDrop, mut input: OwnedReadHalf, mut receiver: Receiver) {
+async fn read(guard: FailOnDrop, mut input: ReadHalf<AsyncStream>, mut receiver: Receiver) {
     let shared = &guard.0;
     let error = loop {
         match input.read(receiver.space()).await {
@@ -249,7 +242,7 @@ async fn read(guard: FailOnDrop, mut input: OwnedReadHalf, mut receiver: Receive
     shared.fail(error);
 }
 
-async fn write(guard: FailOnDrop, mut output: OwnedWriteHalf) {
+async fn write(guard: FailOnDrop, mut output: WriteHalf<AsyncStream>) {
     let shared = &guard.0;
     let mut batch = Vec::new();
     while !shared.requests.is_closed() {
@@ -257,7 +250,7 @@ async fn write(guard: FailOnDrop, mut output: OwnedWriteHalf) {
         // Other tasks that are ready now may add requests to the same write.
         tokio::task::yield_now().await;
         while shared.requests.take_batch(&mut batch, Instant::now()) {
-            if let Err(error) = output.write_all(&batch).await {
+            if let Err(error) = send(&mut output, &batch).await {
                 return shared.fail(error.into());
             }
         }

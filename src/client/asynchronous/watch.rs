@@ -4,8 +4,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
-use tokio::io::Interest;
-use tokio::net::TcpStream;
 use tokio::time::{sleep_until, timeout_at};
 
 use super::connection::handshake;
@@ -14,6 +12,7 @@ use crate::client::shared::{
     WatchConnection, WatchId, WatchMessage, WatchSession, Watches, time_after,
 };
 use crate::client::{ClientError, ClientOptions};
+use crate::transport::{AsyncStream, Connector};
 
 /// A stream of watches, on a connection of its own. See [`crate::client`] for an example.
 ///
@@ -25,13 +24,17 @@ use crate::client::{ClientError, ClientOptions};
 /// not, it changes to the next server.
 #[derive(Debug)]
 pub struct WatchStream {
-    session: WatchSession<TcpStream>,
+    session: WatchSession<AsyncStream>,
 }
 
 impl WatchStream {
-    pub(crate) fn new(addresses: &Arc<[Arc<str>]>, options: ClientOptions) -> WatchStream {
+    pub(crate) fn new(
+        addresses: &Arc<[Arc<str>]>,
+        options: ClientOptions,
+        connector: Connector,
+    ) -> WatchStream {
         WatchStream {
-            session: WatchSession::new(addresses, options),
+            session: WatchSession::new(addresses, options, connector),
         }
     }
 
@@ -94,9 +97,12 @@ impl WatchStream {
             let connect_timeout = session.dialer.connect_timeout(&session.options);
             let address = session.dialer.next_address()?;
             let limit = deadline.min(time_after(Instant::now(), connect_timeout));
-            let opened = timeout_at(limit.into(), handshake(&address, &session.options, limit))
-                .await
-                .unwrap_or_else(|_| Err(ClientError::io(io::ErrorKind::TimedOut)));
+            let opened = timeout_at(
+                limit.into(),
+                handshake(&address, &session.options, &session.connector, limit),
+            )
+            .await
+            .unwrap_or_else(|_| Err(ClientError::io(io::ErrorKind::TimedOut)));
             match session.record_attempt(address, opened, Instant::now()) {
                 Err(_) if !session.dialer.is_hopeless() => {}
                 result => return result,
@@ -107,7 +113,7 @@ impl WatchStream {
 
 /// Sends and receives once.
 async fn exchange(
-    connection: &mut WatchConnection<TcpStream>,
+    connection: &mut WatchConnection<AsyncStream>,
     watches: &mut Watches,
     options: &ClientOptions,
 ) -> Result<(), ClientError> {
@@ -115,11 +121,8 @@ async fn exchange(
         return Ok(());
     };
     let (socket, buffers) = (&connection.socket, &mut connection.buffers);
-    let interest = match buffers.to_send().is_empty() {
-        true => Interest::READABLE,
-        false => Interest::READABLE | Interest::WRITABLE,
-    };
-    let Ok(ready) = timeout_at(time.into(), socket.ready(interest)).await else {
+    let ready = socket.ready(!buffers.to_send().is_empty());
+    let Ok(ready) = timeout_at(time.into(), ready).await else {
         // The next exchange sends a request that the server has to answer.
         return connection.check_silence(Instant::now(), options);
     };

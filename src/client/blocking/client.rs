@@ -9,9 +9,10 @@ use super::watch::BlockingWatchStream;
 use crate::api;
 use crate::client::shared::{
     Call, ClientResponse, Dialer, Pool, RangePages, ResponseBody, Slot, Step, client_methods,
-    content, lock, time_after,
+    content, time_after,
 };
-use crate::client::{ClientError, ClientOptions};
+use crate::client::{ClientError, ClientOptions, Security};
+use crate::sync::lock;
 
 /// A client for threaded programs; it needs no async runtime. Clones share its connections, and any
 /// number of threads may use it at once. Each connection has one thread that reads replies.
@@ -107,7 +108,7 @@ impl Pool<SharedSlot> {
                 Step::Connect(address, limit) => (address, limit),
             };
             drop(slot);
-            let opened = Connection::open(&address, &self.options, limit)
+            let opened = Connection::open(&address, &self.options, &self.connector, limit)
                 .map_err(|error| error.at(&address));
             let mut slot = lock(&shared.slot);
             slot.opening = false;

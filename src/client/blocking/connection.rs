@@ -1,7 +1,7 @@
 //! One connection of the blocking client, and the thread that reads it.
 
-use std::io::{self, Read, Write};
-use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::io::{self, Read};
+use std::net::Shutdown;
 use std::sync::mpsc::{Receiver as ResultReceiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -10,9 +10,11 @@ use std::time::{Duration, Instant};
 use crate::api::Response;
 use crate::client::shared::{
     Call, ClientResponse, PooledConnection, ReceivedReply, Requests, ResponseBody, Waiter,
-    cannot_negotiate, check_address, content, first_part, lock,
+    cannot_negotiate, content,
 };
 use crate::client::{ClientError, ClientOptions, raw::Receiver};
+use crate::sync::lock;
+use crate::transport::{BlockingStream, Connector, Protocol};
 
 /// Queued requests are sent once they have this many bytes, even if no thread waits for a response.
 const GATHERED_BYTES: usize = 16 << 10;
@@ -26,7 +28,7 @@ pub struct Connection {
 
 #[derive(Debug)]
 struct Shared {
-    stream: TcpStream,
+    stream: BlockingStream,
     requests: Requests<WaitingThread>,
     /// Notified when the number of requests in flight falls.
     capacity_freed: Condvar,
@@ -100,10 +102,11 @@ impl PendingRequest {
 pub fn handshake(
     address: &str,
     options: &ClientOptions,
+    connector: &Connector,
     limit: Instant,
-) -> Result<(TcpStream, Receiver), ClientError> {
-    match greet(address, options, limit, true) {
-        Err(error) if cannot_negotiate(&error) => greet(address, options, limit, false),
+) -> Result<(BlockingStream, Receiver), ClientError> {
+    match greet(address, options, connector, limit, true) {
+        Err(error) if cannot_negotiate(&error) => greet(address, options, connector, limit, false),
         greeted => greeted,
     }
 }
@@ -111,62 +114,36 @@ pub fn handshake(
 fn greet(
     address: &str,
     options: &ClientOptions,
+    connector: &Connector,
     limit: Instant,
     negotiates: bool,
-) -> Result<(TcpStream, Receiver), ClientError> {
-    let mut stream = connect(address, limit)?;
-    stream.set_nodelay(true)?;
+) -> Result<(BlockingStream, Receiver), ClientError> {
+    let stream = BlockingStream::open(address, (connector, Protocol::Native), limit)?;
     // This also applies after the handshake: a peer that accepts no byte for this long is
     // considered gone.
-    stream.set_write_timeout(Some(options.connect_timeout))?;
+    stream
+        .socket()
+        .set_write_timeout(Some(options.connect_timeout))?;
     let (mut receiver, first_bytes) = Receiver::opening(&options.buffers, negotiates);
-    stream.write_all(&first_bytes)?;
+    stream.send(&first_bytes)?;
     while !receiver.handshake_done()? {
-        stream.set_read_timeout(Some(remaining(limit)?))?;
-        match stream.read(receiver.space()) {
-            Ok(0) => return Err(ClientError::io(io::ErrorKind::UnexpectedEof)),
-            Ok(bytes) => receiver.received(bytes),
-            // The read timed out; the loop checks the deadline.
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error.into()),
+        match stream.read_until(receiver.space(), limit)? {
+            0 => return Err(ClientError::io(io::ErrorKind::UnexpectedEof)),
+            bytes => receiver.received(bytes),
         }
     }
     Ok((stream, receiver))
-}
-
-/// Connects to the first address of a name that accepts the connection. Each gets an equal part of
-/// the time, so that an unreachable one does not use up that of the others.
-fn connect(address: &str, limit: Instant) -> io::Result<TcpStream> {
-    check_address(address)?;
-    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    let addresses: Vec<_> = address.to_socket_addrs()?.collect();
-    for (tried, address) in addresses.iter().enumerate() {
-        let part = first_part(Instant::now(), limit, addresses.len() - tried);
-        match TcpStream::connect_timeout(address, remaining(part)?) {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
-}
-
-fn remaining(limit: Instant) -> io::Result<Duration> {
-    let left = limit.saturating_duration_since(Instant::now());
-    match left.is_zero() {
-        true => Err(io::ErrorKind::TimedOut.into()),
-        false => Ok(left),
-    }
 }
 
 impl Connection {
     pub fn open(
         address: &Arc<str>,
         options: &ClientOptions,
+        connector: &Connector,
         limit: Instant,
     ) -> Result<Connection, ClientError> {
-        let (stream, receiver) = handshake(address, options, limit)?;
-        stream.set_read_timeout(None)?;
+        let (stream, receiver) = handshake(address, options, connector, limit)?;
+        stream.socket().set_read_timeout(None)?;
         let shared = Arc::new(Shared {
             stream,
             requests: Requests::new(address, &receiver, Instant::now(), options),
@@ -263,7 +240,7 @@ impl Connection {
                 return;
             };
             while shared.requests.take_batch(&mut batch, Instant::now()) {
-                if let Err(error) = (&shared.stream).write_all(&batch) {
+                if let Err(error) = shared.stream.send(&batch) {
                     return shared.fail(error.into());
                 }
             }
@@ -299,7 +276,7 @@ impl Shared {
     fn fail(&self, error: ClientError) {
         self.requests.fail(error);
         // An error only means that the peer closed first.
-        let _ = self.stream.shutdown(Shutdown::Both);
+        let _ = self.stream.socket().shutdown(Shutdown::Both);
         self.capacity_freed.notify_all();
     }
 

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use super::client::BlockingClient;
 use crate::client::ClientError;
-use crate::client::shared::{LeaseLost, Schedule, lock, unconfirmed};
+use crate::client::shared::{LeaseLost, Schedule, unconfirmed};
+use crate::sync::lock;
 
 /// Keeps a lease alive, as [`crate::client::LeaseKeeper`] does. See [`BlockingClient::keep_lease`].
 #[derive(Debug)]

@@ -1,7 +1,6 @@
 //! Watching for threaded programs.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::io::Read;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,18 +11,23 @@ use crate::client::shared::{
     WatchConnection, WatchId, WatchMessage, WatchSession, Watches, time_after,
 };
 use crate::client::{ClientError, ClientOptions};
+use crate::transport::{BlockingStream, Connector};
 
 /// A stream of watches, on a connection of its own, for threaded programs; see
 /// [`crate::client::WatchStream`].
 #[derive(Debug)]
 pub struct BlockingWatchStream {
-    session: WatchSession<TcpStream>,
+    session: WatchSession<BlockingStream>,
 }
 
 impl BlockingWatchStream {
-    pub(crate) fn new(addresses: &Arc<[Arc<str>]>, options: ClientOptions) -> Self {
+    pub(crate) fn new(
+        addresses: &Arc<[Arc<str>]>,
+        options: ClientOptions,
+        connector: Connector,
+    ) -> Self {
         BlockingWatchStream {
-            session: WatchSession::new(addresses, options),
+            session: WatchSession::new(addresses, options, connector),
         }
     }
 
@@ -71,7 +75,7 @@ impl BlockingWatchStream {
 }
 
 /// Tries once to open a connection, after a pause if the last attempt failed.
-fn connect(session: &mut WatchSession<TcpStream>, until: Instant) -> Result<(), ClientError> {
+fn connect(session: &mut WatchSession<BlockingStream>, until: Instant) -> Result<(), ClientError> {
     let now = Instant::now();
     if let Some(pause) = session.dialer.pause()
         && pause > now
@@ -84,7 +88,7 @@ fn connect(session: &mut WatchSession<TcpStream>, until: Instant) -> Result<(), 
     let connect_timeout = session.dialer.connect_timeout(&session.options);
     let address = session.dialer.next_address()?;
     let limit = time_after(Instant::now(), connect_timeout);
-    let opened = handshake(&address, &session.options, limit);
+    let opened = handshake(&address, &session.options, &session.connector, limit);
     match session.record_attempt(address, opened, Instant::now()) {
         Err(_) if !session.dialer.is_hopeless() => Ok(()),
         result => result,
@@ -93,7 +97,7 @@ fn connect(session: &mut WatchSession<TcpStream>, until: Instant) -> Result<(), 
 
 /// Sends what is waiting, and receives once.
 fn exchange(
-    connection: &mut WatchConnection<TcpStream>,
+    connection: &mut WatchConnection<BlockingStream>,
     watches: &mut Watches,
     options: &ClientOptions,
     until: Instant,
@@ -102,13 +106,15 @@ fn exchange(
     let Some(time) = connection.exchange(watches, now, options)? else {
         return Ok(());
     };
-    let (socket, buffers) = (&mut connection.socket, &mut connection.buffers);
-    socket.write_all(buffers.to_send())?;
+    let (mut stream, buffers) = (&connection.socket, &mut connection.buffers);
+    stream.send(buffers.to_send())?;
     buffers.sent(buffers.to_send().len());
     // The socket does not accept a timeout of zero.
     let wait = time.min(until).saturating_duration_since(now);
-    socket.set_read_timeout(Some(wait.max(Duration::from_millis(1))))?;
-    let read = socket.read(buffers.space());
+    stream
+        .socket()
+        .set_read_timeout(Some(wait.max(Duration::from_millis(1))))?;
+    let read = stream.read(buffers.space());
     connection.record_read(read, Instant::now(), options)?;
     // The application may not wait for another exchange.
     connection.interpret(watches, options)

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::session::revocations_ended;
-use crate::client::{Client, ClientOptions};
+use crate::client::{Client, ClientOptions, Security};
 
 /// Runs recipes for threads without an async runtime. One background thread keeps leases alive and
 /// caches up to date. Any number of threads may share this.
@@ -42,6 +42,15 @@ impl BlockingRecipes {
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
     ) -> io::Result<BlockingRecipes> {
+        BlockingRecipes::with_security(endpoints, options, &Security::default())
+    }
+
+    /// Starts the background thread. For the arguments see [`Client::with_security`].
+    pub fn with_security<E: AsRef<str>>(
+        endpoints: impl IntoIterator<Item = E>,
+        options: ClientOptions,
+        security: &Security,
+    ) -> io::Result<BlockingRecipes> {
         let runtime = Builder::new_current_thread()
             .enable_io()
             .enable_time()
@@ -62,7 +71,7 @@ impl BlockingRecipes {
             .name("quoin-recipes".to_owned())
             .spawn(run)?;
         Ok(BlockingRecipes {
-            client: Client::new(endpoints, options),
+            client: Client::with_security(endpoints, options, security),
             runtime: handle,
             stop: Some(stop),
             thread: Some(thread),

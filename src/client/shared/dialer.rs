@@ -7,25 +7,13 @@ use std::time::{Duration, Instant};
 use super::time_after::time_after;
 use crate::client::{ClientError, ClientOptions, Unreachable};
 
-fn invalid(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidInput, why)
-}
-
-/// Returns an error if the clients do not support this kind of address.
-pub fn check_address(address: &str) -> io::Result<()> {
-    match address.contains("://") {
-        true => Err(invalid("only http:// endpoints are supported, TLS is not")),
-        false => Ok(()),
-    }
-}
-
 /// The servers of a client, tried in turn, with pauses that grow while none of them works.
 ///
 /// The first failure after a success is logged at once, because the calls that wait for a
 /// connection may wait for a long time.
 #[derive(Debug)]
 pub struct Dialer {
-    /// The servers, each as `host:port`.
+    /// The servers, each as `host:port` or as a URL.
     addresses: Arc<[Arc<str>]>,
     /// The index of the next address to try.
     next: usize,
@@ -74,7 +62,7 @@ impl Dialer {
     /// dropped.
     pub fn next_address(&mut self) -> Result<Arc<str>, ClientError> {
         let Some(address) = self.addresses.get(self.next) else {
-            return Err(invalid("no endpoints given").into());
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "no endpoints given").into());
         };
         self.next = (self.next + 1) % self.addresses.len();
         self.last = Some(Arc::clone(address));

@@ -17,22 +17,33 @@ pub(crate) use content;
 /// connection.
 macro_rules! client_methods {
     ($Client:ident, $WatchStream:ident, [$($async:tt)?] [$($await:tt)*]) => {
-        /// Creates a client of the servers at `endpoints` (`host:port`, or `http://host:port`),
-        /// which are tried in turn. Does not connect yet.
+        /// Creates a client of the servers at `endpoints` (`host:port`, `http://host:port` or
+        /// `unix://path`), which are tried in turn. Does not connect yet.
         pub fn new<E: AsRef<str>>(
             endpoints: impl IntoIterator<Item = E>,
             options: ClientOptions,
         ) -> $Client {
+            $Client::with_security(endpoints, options, &Security::default())
+        }
+
+        /// Like [`Self::new`], but protects the connections. With TLS, endpoints may also begin
+        /// with `https://` or `unixs://`, and only `http://` and `unix://` are without it.
+        pub fn with_security<E: AsRef<str>>(
+            endpoints: impl IntoIterator<Item = E>,
+            options: ClientOptions,
+            security: &Security,
+        ) -> $Client {
             $Client {
                 deadline: options.deadline,
-                pool: Arc::new(Pool::new(endpoints, options)),
+                pool: Arc::new(Pool::new(endpoints, options, security.into())),
             }
         }
 
         /// Returns a watch stream to the same servers, on a connection of its own. Does not connect
         /// yet.
         pub fn watch_stream(&self) -> $WatchStream {
-            $WatchStream::new(&self.pool.addresses, self.pool.options.clone())
+            let pool = &self.pool;
+            $WatchStream::new(&pool.addresses, pool.options.clone(), pool.connector.clone())
         }
 
         /// Returns a client that shares these connections but has another deadline for each
@@ -82,7 +93,8 @@ macro_rules! client_methods {
                 let Ok(address) = lock(&slot.slot).dialer.next_address() else {
                     return;
                 };
-                let opened = Connection::open(&address, &pool.options, limit())$($await)*;
+                let opened =
+                    Connection::open(&address, &pool.options, &pool.connector, limit())$($await)*;
                 if let Ok(leader) = opened.map(Arc::new)
                     && Self::leads(&leader, limit())$($await)*
                 {

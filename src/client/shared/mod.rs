@@ -6,7 +6,6 @@
 mod calls;
 mod dialer;
 mod lease;
-mod lock;
 mod methods;
 mod negotiation;
 mod pool;
@@ -17,14 +16,13 @@ mod watch_session;
 mod watches;
 
 pub use calls::{Call, ClientResponse, ReceivedReply, ResponseBody};
-pub use dialer::{Dialer, check_address};
+pub use dialer::Dialer;
 pub use lease::{LeaseLost, Schedule, unconfirmed};
-pub use lock::lock;
 pub(crate) use methods::{client_methods, content};
 pub use negotiation::cannot_negotiate;
 pub use pool::{Pool, PooledConnection, Slot, Step};
 pub use range_pages::RangePages;
 pub use requests::{Requests, Waiter};
-pub use time_after::{first_part, time_after};
+pub use time_after::time_after;
 pub use watch_session::{WatchConnection, WatchSession};
 pub use watches::{WatchEnd, WatchId, WatchMessage, Watches};

@@ -10,6 +10,7 @@ use super::requests::{Failure, Requests, Waiter};
 use super::time_after::time_after;
 use crate::api::Error;
 use crate::client::{ClientError, ClientOptions};
+use crate::transport::{Connector, with_default_scheme};
 
 /// The time between two searches for the leader if there is no election. It is long, because each
 /// search can return a client to a leader that it has left for lack of replies.
@@ -29,6 +30,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Pool<S> {
     pub addresses: Arc<[Arc<str>]>,
     pub options: ClientOptions,
+    pub connector: Connector,
     slots: Vec<Arc<S>>,
     next: AtomicUsize,
 }
@@ -37,15 +39,17 @@ impl<S: From<Dialer>> Pool<S> {
     pub fn new<E: AsRef<str>>(
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
+        connector: Connector,
     ) -> Pool<S> {
-        let addresses = endpoints.into_iter().map(|at| address(at.as_ref()));
-        let addresses: Arc<[_]> = addresses.collect();
+        let address = |at: E| Arc::from(with_default_scheme(at.as_ref(), connector.has_tls()));
+        let addresses: Arc<[Arc<str>]> = endpoints.into_iter().map(address).collect();
         let slot = |_| Arc::new(S::from(Dialer::new(&addresses)));
         Pool {
             slots: (0..options.connections.max(1)).map(slot).collect(),
             next: AtomicUsize::new(0),
             addresses,
             options,
+            connector,
         }
     }
 
@@ -66,12 +70,6 @@ impl<S: From<Dialer>> Pool<S> {
             }
         }
     }
-}
-
-/// Returns the `host:port` of an endpoint as users write it.
-fn address(endpoint: &str) -> Arc<str> {
-    let endpoint = endpoint.strip_prefix("http://").unwrap_or(endpoint);
-    endpoint.trim_end_matches('/').into()
 }
 
 /// A connection in a [`Slot`].
@@ -255,16 +253,5 @@ impl<C: PooledConnection> Slot<C> {
             Err(error) if self.dialer.is_hopeless() => Err(error.not_sent()),
             Err(_) => Ok(None),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn endpoints_are_taken_with_and_without_a_scheme() {
-        assert_eq!(&*address("http://127.0.0.1:2379/"), "127.0.0.1:2379");
-        assert_eq!(&*address("host:1"), "host:1");
     }
 }

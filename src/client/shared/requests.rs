@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::calls::{Call, ReceivedReply};
-use super::lock::lock;
 use crate::api::Error;
 use crate::client::{ClientError, ClientOptions, raw::Receiver};
+use crate::sync::lock;
 use crate::wire::{self, Features, Reply};
 
 /// If a request has no reply after this time, its server may be cut off from the leader, even if it

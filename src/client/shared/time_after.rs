@@ -9,9 +9,3 @@ const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);
 pub fn time_after(start: Instant, duration: Duration) -> Instant {
     start + duration.min(CENTURY)
 }
-
-/// Returns the end of the first of `count` equal parts of the time from `now` until `limit`.
-pub fn first_part(now: Instant, limit: Instant, count: usize) -> Instant {
-    let count = u32::try_from(count).unwrap_or(u32::MAX).max(1);
-    now + limit.saturating_duration_since(now) / count
-}

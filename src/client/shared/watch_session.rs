@@ -23,11 +23,13 @@ use crate::client::{
     ClientError, ClientOptions,
     raw::{self, Receiver},
 };
+use crate::transport::Connector;
 
 /// The watches of a stream, and its connection over a socket `S`.
 #[derive(Debug)]
 pub struct WatchSession<S> {
     pub options: ClientOptions,
+    pub connector: Connector,
     pub watches: Watches,
     pub dialer: Dialer,
     pub connection: Option<WatchConnection<S>>,
@@ -51,9 +53,14 @@ pub struct WatchConnection<S> {
 }
 
 impl<S> WatchSession<S> {
-    pub fn new(addresses: &Arc<[Arc<str>]>, options: ClientOptions) -> WatchSession<S> {
+    pub fn new(
+        addresses: &Arc<[Arc<str>]>,
+        options: ClientOptions,
+        connector: Connector,
+    ) -> WatchSession<S> {
         WatchSession {
             options,
+            connector,
             watches: Watches::default(),
             dialer: Dialer::new(addresses),
             connection: None,
@@ -180,7 +187,11 @@ mod tests {
         let address: Arc<str> = "server:1".into();
         for has_answered in [true, false] {
             let mut now = Instant::now();
-            let mut session = WatchSession::new(&[address.clone()].into(), options.clone());
+            let mut session = WatchSession::new(
+                &[address.clone()].into(),
+                options.clone(),
+                Connector::default(),
+            );
             let opened = Ok(((), Receiver::new(&options.buffers)));
             let opened = session.record_attempt(address.clone(), opened, now);
             opened.expect("it is open");

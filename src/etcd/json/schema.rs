@@ -199,6 +199,71 @@ const LEASE_RESPONSE: &[Field] = &[
 
 const ALARM: FieldType = Enum(&["NONE", "NOSPACE", "CORRUPT"]);
 
+const MEMBER: FieldType = Message(&[
+    field(1, "ID", Uint64),
+    field(2, "name", Text),
+    repeated(3, "peerURLs", Text),
+    repeated(4, "clientURLs", Text),
+    field(5, "isLearner", Bool),
+]);
+
+const MEMBERS: &[Field] = &[HEADER, repeated(2, "members", MEMBER)];
+
+/// A call as a client needs it.
+#[derive(Debug, Clone)]
+pub struct CallSchema {
+    /// Its path in the gateway, after `/v3`.
+    pub path: &'static str,
+    /// Its path in gRPC.
+    pub method: String,
+    /// The fields of its request.
+    pub request: &'static [Field],
+    /// The fields of its response.
+    pub response: &'static [Field],
+}
+
+/// Returns the call with this path in the gateway.
+pub fn find(path: &str) -> Option<CallSchema> {
+    let served = GATEWAY_CALLS.iter().find(|call| call.0 == path);
+    let served =
+        served.map(|&(path, method, request, response)| (path, method.path(), request, response));
+    let (path, method, request, response) = served.or_else(|| {
+        let &(path, request, response) = MEMBER_CHANGES.iter().find(|call| call.0 == path)?;
+        let (_, method) = UNSUPPORTED_CALLS.iter().find(|call| call.0 == path)?;
+        Some((path, (*method).to_owned(), request, response))
+    })?;
+    Some(CallSchema {
+        path,
+        method,
+        request,
+        response,
+    })
+}
+
+/// The messages of the calls that change members, which `quoinctl` can send to etcd.
+const MEMBER_CHANGES: &[(&str, &[Field], &[Field])] = &[
+    (
+        "/cluster/member/add",
+        &[repeated(1, "peerURLs", Text), field(2, "isLearner", Bool)],
+        &[
+            HEADER,
+            field(2, "member", MEMBER),
+            repeated(3, "members", MEMBER),
+        ],
+    ),
+    ("/cluster/member/remove", &[field(1, "ID", Uint64)], MEMBERS),
+    (
+        "/cluster/member/update",
+        &[field(1, "ID", Uint64), repeated(2, "peerURLs", Text)],
+        MEMBERS,
+    ),
+    (
+        "/cluster/member/promote",
+        &[field(1, "ID", Uint64)],
+        MEMBERS,
+    ),
+];
+
 /// A call of the gateway: its path after `/v3`, its method, and the fields of its request and its
 /// response.
 pub type GatewayCall = (&'static str, Method, &'static [Field], &'static [Field]);
@@ -257,20 +322,7 @@ pub static GATEWAY_CALLS: &[GatewayCall] = &[
         "/cluster/member/list",
         Method::MemberList,
         &[field(1, "linearizable", Bool)],
-        &[
-            HEADER,
-            repeated(
-                2,
-                "members",
-                Message(&[
-                    field(1, "ID", Uint64),
-                    field(2, "name", Text),
-                    repeated(3, "peerURLs", Text),
-                    repeated(4, "clientURLs", Text),
-                    field(5, "isLearner", Bool),
-                ]),
-            ),
-        ],
+        MEMBERS,
     ),
     (
         "/maintenance/alarm",

@@ -5,7 +5,7 @@ use super::gates::{self, GateSetting};
 use super::retention;
 use super::settings::{ClusterMember, Config, Discovery, DiscoveryService, DnsService};
 use super::tls::{CertificateSettings, Side};
-use super::url::{self, Address, Url};
+use super::url::{self, Url};
 use super::value::FlagValue;
 use crate::limits;
 use std::time::Duration;
@@ -124,29 +124,19 @@ impl ConfigBuilder {
     }
 
     pub fn set_discovery_endpoints(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
-        // As in etcd, the scheme may be missing.
-        let with_scheme = |endpoint: &str| match endpoint.contains("://") {
-            true => endpoint.to_owned(),
-            false => format!("http://{endpoint}"),
-        };
-        let endpoints: Vec<String> = value
-            .text
-            .split(',')
-            .map(str::trim)
-            .map(with_scheme)
-            .collect();
-        let text = endpoints.join(",");
-        let urls = match value.text {
-            "" => Vec::new(),
-            _ => plain_urls(value.name, &text)?,
-        };
-        let addresses = urls.iter().map(|url| match &url.address {
-            Address::Tcp { host, port } => Ok(format!("{host}:{port}")),
-            Address::Unix(_) => {
-                Err(value.error("a list of addresses such as http://10.0.0.5:2379"))
-            }
+        let endpoints = value.text.split(',').map(str::trim);
+        let endpoints = endpoints.filter(|_| !value.text.is_empty());
+        let checked = endpoints.map(|endpoint| {
+            // As in etcd, the scheme may be missing.
+            let scheme = if endpoint.contains("://") {
+                ""
+            } else {
+                "http://"
+            };
+            url::parse_urls(value.name, &format!("{scheme}{endpoint}"))?;
+            Ok(endpoint.to_owned())
         });
-        set(&mut self.discovery_service.endpoints, addresses.collect())
+        set(&mut self.discovery_service.endpoints, checked.collect())
     }
 
     /// Returns how the members find each other; `None` if `--initial-cluster` lists them, or if
@@ -169,6 +159,11 @@ impl ConfigBuilder {
         if has_service && (service.token.is_empty() || service.endpoints.is_empty()) {
             return Err(FlagError(
                 "--discovery-endpoints and --discovery-token need each other".to_owned(),
+            ));
+        }
+        if has_service && service.cert_file.is_some() != service.key_file.is_some() {
+            return Err(FlagError(
+                "--discovery-cert and --discovery-key need each other".to_owned(),
             ));
         }
         if has_service {
@@ -229,17 +224,6 @@ impl Config {
         check_members(&members, self)?;
         self.cluster = members;
         Ok(())
-    }
-}
-
-/// Parses the URLs of a discovery service.
-fn plain_urls(name: &str, text: &str) -> Result<Vec<Url>, FlagError> {
-    let urls = url::parse_urls(name, text)?;
-    match urls.iter().find(|url| url.secure) {
-        Some(url) => Err(FlagError(format!(
-            "--{name}: '{url}' asks for TLS, which this version does not use for a discovery service"
-        ))),
-        None => Ok(urls),
     }
 }
 
@@ -361,14 +345,11 @@ fn check_members(members: &[ClusterMember], config: &Config) -> Result<(), FlagE
 fn check_dialled(url: &Url, certificates: &CertificateSettings) -> Result<(), FlagError> {
     // A member with a certificate of its own making cannot check those of the others.
     let is_automatic = certificates.is_automatic && certificates.cert_file.is_none();
-    let why = match url.address {
-        Address::Unix(_) => "members reach each other only over TCP",
-        _ if url.secure && certificates.trusted_ca_file.is_none() && !is_automatic => {
-            "TLS between members needs --peer-cert-file and --peer-trusted-ca-file, or --peer-auto-tls"
-        }
-        Address::Tcp { .. } => return Ok(()),
-    };
+    if !url.secure || certificates.trusted_ca_file.is_some() || is_automatic {
+        return Ok(());
+    }
     Err(FlagError(format!(
-        "--initial-cluster lists '{url}', but {why}"
+        "the cluster has a member at '{url}', but TLS between members needs --peer-cert-file and \
+         --peer-trusted-ca-file, or --peer-auto-tls"
     )))
 }

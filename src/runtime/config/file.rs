@@ -94,6 +94,11 @@ impl Contents {
                 }
                 "allowed-hostname" | "allowed-hostnames" => "peer-cert-allowed-hostname".to_owned(),
                 "crl-file" if prefix.is_empty() => "client-crl-file".to_owned(),
+                // etcd groups the settings for TLS at the discovery service once more.
+                "secure" if prefix == "discovery-" => {
+                    self.read_section(&format!("{section}.{key}"), prefix, value)?;
+                    continue;
+                }
                 // The addresses of clients are never compared with their certificates.
                 "skip-client-san-verification" if prefix.is_empty() => continue,
                 other => format!("{prefix}{other}"),
@@ -379,7 +384,8 @@ no-such-key: 1
             assert!(read(text).unwrap().flags.is_empty(), "{text}");
         }
         let contents = read("discovery-config: {secure: {cert: x}, auth: {username: x}}").unwrap();
-        let unknown_keys = ["discovery-config.secure", "discovery-config.auth"];
+        assert_eq!(contents.flags[0].0.name, "discovery-cert");
+        let unknown_keys = ["discovery-config.auth"];
         assert_eq!(contents.unknown_keys, unknown_keys);
     }
 

@@ -102,10 +102,10 @@ const OLD_DISCOVERY: Support = Support::Rejected(
 );
 const OLD_DISCOVERY_DETAIL: Support = Support::Ignored("it concerns etcd's old discovery service");
 const DISCOVERY_CONNECTION: Support =
-    Support::Ignored("the server sends the discovery service single calls, without TLS");
-const DISCOVERY_PROTECTION: Support = Support::RejectedIf(
+    Support::Ignored("the server sends the discovery service single calls");
+const DISCOVERY_USERS: Support = Support::RejectedIf(
     Condition::DiscoveryService,
-    "asks for TLS or users at the discovery service, which this version does not offer",
+    "asks for users at the discovery service, which this version does not offer",
 );
 const PROTECTION: Support = Support::Rejected(
     "asks for protection by users, which this version does not offer: remove the flag, and require \
@@ -150,6 +150,16 @@ pub const FLAGS: &[Flag] = &[
         "the name of the new cluster there"),
     flag("discovery-request-timeout", Duration, "5s", |b, value| set(&mut b.discovery_service.timeout, value.duration()),
         "how long a call there may take"),
+    flag("discovery-cacert", Text, "", |b, value| set(&mut b.discovery_service.ca_file, Ok(value.non_empty())),
+        "the authorities of the certificates there, instead of those of the system"),
+    flag("discovery-cert", Text, "", |b, value| set(&mut b.discovery_service.cert_file, Ok(value.non_empty())),
+        "the certificate that this server presents there"),
+    flag("discovery-key", Text, "", |b, value| set(&mut b.discovery_service.key_file, Ok(value.non_empty())),
+        "the key of --discovery-cert"),
+    flag("discovery-insecure-transport", Bool, "true", |b, value| set(&mut b.discovery_service.requires_tls, Ok(!value.is_true())),
+        "false uses TLS there, also without https:// and without these files"),
+    flag("discovery-insecure-skip-tls-verify", Bool, "false", |b, value| set(&mut b.discovery_service.skips_verification, Ok(value.is_true())),
+        "accepts every certificate there"),
     flag("auto-compaction-mode", Text, "periodic", |b, value| set(&mut b.compaction_mode, Ok(value.text.to_owned())),
         "what --auto-compaction-retention counts: periodic (time) or revision"),
     flag("auto-compaction-retention", Text, "0", |b, value| set(&mut b.compaction_retention, Ok(value.or_default().text.to_owned())),
@@ -302,13 +312,8 @@ pub const FLAGS: &[Flag] = &[
     etcd_flag("discovery-dial-timeout", Duration, "2s", Support::Ignored("--discovery-request-timeout includes the time to connect")),
     etcd_flag("discovery-keepalive-time", Duration, "2s", DISCOVERY_CONNECTION),
     etcd_flag("discovery-keepalive-timeout", Duration, "6s", DISCOVERY_CONNECTION),
-    etcd_flag("discovery-insecure-transport", Bool, "true", DISCOVERY_CONNECTION),
-    etcd_flag("discovery-insecure-skip-tls-verify", Bool, "false", DISCOVERY_CONNECTION),
-    etcd_flag("discovery-cert", Text, "", DISCOVERY_PROTECTION),
-    etcd_flag("discovery-key", Text, "", DISCOVERY_PROTECTION),
-    etcd_flag("discovery-cacert", Text, "", DISCOVERY_PROTECTION),
-    etcd_flag("discovery-user", Text, "", DISCOVERY_PROTECTION),
-    etcd_flag("discovery-password", Text, "", DISCOVERY_PROTECTION),
+    etcd_flag("discovery-user", Text, "", DISCOVERY_USERS),
+    etcd_flag("discovery-password", Text, "", DISCOVERY_USERS),
 ];
 
 impl Flag {

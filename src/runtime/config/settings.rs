@@ -125,10 +125,20 @@ pub struct DnsService {
 pub struct DiscoveryService {
     /// Distinguishes the clusters that use the service.
     pub token: String,
-    /// The addresses of its members, as HOST:PORT.
+    /// The addresses of its members, as HOST:PORT or as URLs.
     pub endpoints: Vec<String>,
     /// How long a call may take.
     pub timeout: Duration,
+    /// The authorities of its certificates; those of the system if there is no file.
+    pub ca_file: Option<PathBuf>,
+    /// The certificate that this server presents there.
+    pub cert_file: Option<PathBuf>,
+    /// Its key.
+    pub key_file: Option<PathBuf>,
+    /// Whether endpoints without a scheme have TLS, even if no file is named.
+    pub requires_tls: bool,
+    /// Whether every certificate of the service is accepted.
+    pub skips_verification: bool,
 }
 
 /// A member as `--initial-cluster` lists it.

@@ -309,7 +309,7 @@ fn invalid_values_are_refused_with_an_explanation() {
         (&["--auth-token=jwt,pub-key=x"], "protection"),
         (&["--discovery-token", "x"], "need each other"),
         (&["--discovery", "http://x"], "old discovery service"),
-        (&["--discovery-endpoints", "https://a:1"], "TLS"),
+        (&["--discovery-endpoints", "ftp://a:1"], "must begin with"),
         (
             &[
                 "--discovery-srv",
@@ -506,13 +506,14 @@ fn sections_of_a_configuration_file_are_the_flags_that_they_stand_for() {
     };
     let service = DiscoveryService {
         token: "x".to_owned(),
-        endpoints: vec!["127.0.0.1:1".to_owned(), "b:2".to_owned()],
+        endpoints: vec!["http://127.0.0.1:1".to_owned(), "b:2".to_owned()],
         timeout: Duration::from_secs(5),
+        ..DiscoveryService::default()
     };
     assert_eq!(found.discovery, Some(Discovery::Registry(service)));
     assert_eq!(found.cluster_token, "x");
-    let Ok(Command::Serve(none)) = of_file("discovery-config: {token: '', secure: {}}") else {
+    let Ok(Command::Serve(none)) = of_file("discovery-config: {token: '', auth: {}}") else {
         panic!("it is refused");
     };
-    assert!(notices(&none)[1].1.contains("'discovery-config.secure'"));
+    assert!(notices(&none)[1].1.contains("'discovery-config.auth'"));
 }

@@ -46,28 +46,57 @@ fn find_with(
         name => format!("-{name}"),
     };
     let domain = service.domain.trim_end_matches('.');
-    let name = format!("_etcd-server{suffix}._tcp.{domain}");
-    let targets = look_up(&name, query_id, servers)?;
+    let (mut targets, mut names) = (Vec::new(), Vec::new());
+    let mut kinds = [("http", ""), ("https", "-ssl")];
+    // If an address has records of both kinds, the scheme that this member uses counts.
+    if config.advertise_peer.iter().any(|url| url.secure) {
+        kinds.reverse();
+    }
+    for (scheme, kind) in kinds {
+        let name = format!("_etcd-server{kind}{suffix}._tcp.{domain}");
+        // With only a part of the records, this member would found another cluster than the others.
+        for (host, port) in look_up(&name, query_id, servers)? {
+            if !targets
+                .iter()
+                .any(|(_, other, its_port)| (other, *its_port) == (&host, port))
+            {
+                targets.push((scheme, host, port));
+            }
+        }
+        names.push(name);
+    }
+    let name = names.join(" or ");
+    if targets.is_empty() {
+        return Err(format!("the SRV records of {name} cannot be found"));
+    }
     // A host has no address if its name is unknown.
     let addresses = |host: &str, port: u16| listen::addresses(host, port).unwrap_or_default();
-    let own = config
-        .advertise_peer
-        .iter()
-        .flat_map(|url| match &url.address {
-            Address::Tcp { host, port } => addresses(host, *port),
-            Address::Unix(_) => Vec::new(),
-        });
-    let own: Vec<SocketAddr> = own.collect();
+    let own_url = |host: &str, port: u16| {
+        let found = addresses(host, port);
+        config.advertise_peer.iter().find(|url| match &url.address {
+            Address::Tcp { host, port } => {
+                addresses(host, *port).iter().any(|at| found.contains(at))
+            }
+            Address::Unix(_) => false,
+        })
+    };
     let (mut members, mut is_listed) = (String::new(), false);
-    for (host, port) in &targets {
+    for (scheme, host, port) in &targets {
         let address = format!("{host}:{port}");
-        let is_own = !is_listed && addresses(host, *port).iter().any(|at| own.contains(at));
+        let own = own_url(host, *port).filter(|_| !is_listed);
+        if let Some(url) = own.filter(|url| url.secure != (*scheme == "https")) {
+            return Err(format!(
+                "the SRV records list this member as {scheme}://{address}, but it advertises {url}; \
+                 records with -ssl in their name stand for https://"
+            ));
+        }
+        let is_own = own.is_some();
         is_listed |= is_own;
         // The names of the others are unknown until they run, so their addresses are used instead.
         let member = if is_own { &config.name } else { &address };
         let comma = if members.is_empty() { "" } else { "," };
         // Writing to a string cannot fail.
-        let _ = write!(members, "{comma}{member}=http://{address}");
+        let _ = write!(members, "{comma}{member}={scheme}://{address}");
     }
     match is_listed {
         true => Ok(members),
@@ -78,7 +107,8 @@ fn find_with(
     }
 }
 
-/// Returns the hosts and ports of the SRV records of a name.
+/// Returns the hosts and ports of the SRV records of a name; none if a server says that there are
+/// none, and no other has any.
 fn look_up(
     name: &str,
     query_id: u16,
@@ -86,15 +116,19 @@ fn look_up(
 ) -> Result<Vec<(String, u16)>, String> {
     let query = query(name, query_id).map_err(|error| format!("{name}: {error}"))?;
     let mut last = "/etc/resolv.conf names no DNS server".to_owned();
+    let mut has_none = false;
     for server in std::iter::repeat_n(servers, ATTEMPTS).flatten() {
         let answer = ask(*server, &query).map_err(|error| error.to_string());
         match answer.and_then(|answer| read_targets(&answer, query_id)) {
             Ok(targets) if !targets.is_empty() => return Ok(targets),
-            Ok(_) => last = format!("{server} has none"),
+            Ok(_) => has_none = true,
             Err(error) => last = format!("{server}: {error}"),
         }
     }
-    Err(format!("the SRV records of {name} cannot be found: {last}"))
+    match has_none {
+        true => Ok(Vec::new()),
+        false => Err(format!("the SRV records of {name} cannot be found: {last}")),
+    }
 }
 
 fn query(name: &str, query_id: u16) -> Result<Vec<u8>, SimpleDnsError> {
@@ -139,7 +173,11 @@ fn read_targets(answer: &[u8], query_id: u16) -> Result<Vec<(String, u16)>, Stri
     if answer.id() != query_id {
         return Err("the answer belongs to another query".to_owned());
     }
-    if answer.rcode() != RCODE::NoError {
+    // A server without an upstream refuses the names that it does not know.
+    if !matches!(
+        answer.rcode(),
+        RCODE::NoError | RCODE::NameError | RCODE::Refused
+    ) {
         return Err(format!("{:?}", answer.rcode()));
     }
     let targets = answer
@@ -165,54 +203,58 @@ mod tests {
 
     const NAME: &str = "_etcd-server-blue._tcp.example.com";
 
-    /// Answers one query with these ports of this machine, over TCP if `is_long`; returns the address.
-    fn serve(ports: &'static [u16], is_long: bool) -> SocketAddr {
+    /// Answers queries for `name` with these ports of this machine, over TCP if `is_long`; returns
+    /// the address.
+    fn serve(name: &'static str, ports: &'static [u16], is_long: bool) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let socket = UdpSocket::bind(address).unwrap();
         thread::spawn(move || {
-            let mut query = [0; DATAGRAM_BYTES];
-            let (length, client) = socket.recv_from(&mut query).unwrap();
-            let query = Packet::parse(&query[..length]).unwrap();
-            assert_eq!(query.questions[0].qname.to_string(), NAME);
-            let mut answer = query.clone().into_reply();
-            if is_long {
-                answer.set_flags(PacketFlag::TRUNCATION);
-                let short = answer.build_bytes_vec().unwrap();
-                socket.send_to(&short, client).unwrap();
-                answer.remove_flags(PacketFlag::TRUNCATION);
-            }
-            let records = ports.iter().map(|port| {
-                let target = Name::new_unchecked("LocalHost");
-                let (priority, weight, port) = (0, 0, *port);
-                let srv = SRV {
-                    priority,
-                    weight,
-                    port,
-                    target,
-                };
-                ResourceRecord::new(Name::new_unchecked(NAME), CLASS::IN, 60, RData::SRV(srv))
-            });
-            answer.answers.extend(records);
-            let answer = answer.build_bytes_vec().unwrap();
-            if is_long {
-                let (mut stream, _) = listener.accept().unwrap();
-                let mut asked = [0; 2];
-                stream.read_exact(&mut asked).unwrap();
-                let mut asked = vec![0; usize::from(u16::from_be_bytes(asked))];
-                stream.read_exact(&mut asked).unwrap();
-                let length = (answer.len() as u16).to_be_bytes();
-                stream.write_all(&[&length, &answer[..]].concat()).unwrap();
-            } else {
-                socket.send_to(&answer, client).unwrap();
+            loop {
+                let mut query = [0; DATAGRAM_BYTES];
+                let (length, client) = socket.recv_from(&mut query).unwrap();
+                let query = Packet::parse(&query[..length]).unwrap();
+                let is_known = query.questions[0].qname.to_string() == name;
+                let ports = if is_known { ports } else { &[] };
+                let mut answer = query.clone().into_reply();
+                if is_long {
+                    answer.set_flags(PacketFlag::TRUNCATION);
+                    let short = answer.build_bytes_vec().unwrap();
+                    socket.send_to(&short, client).unwrap();
+                    answer.remove_flags(PacketFlag::TRUNCATION);
+                }
+                let records = ports.iter().map(|port| {
+                    let target = Name::new_unchecked("LocalHost");
+                    let (priority, weight, port) = (0, 0, *port);
+                    let srv = SRV {
+                        priority,
+                        weight,
+                        port,
+                        target,
+                    };
+                    ResourceRecord::new(Name::new_unchecked(name), CLASS::IN, 60, RData::SRV(srv))
+                });
+                answer.answers.extend(records);
+                let answer = answer.build_bytes_vec().unwrap();
+                if is_long {
+                    let (mut stream, _) = listener.accept().unwrap();
+                    let mut asked = [0; 2];
+                    stream.read_exact(&mut asked).unwrap();
+                    let mut asked = vec![0; usize::from(u16::from_be_bytes(asked))];
+                    stream.read_exact(&mut asked).unwrap();
+                    let length = (answer.len() as u16).to_be_bytes();
+                    stream.write_all(&[&length, &answer[..]].concat()).unwrap();
+                } else {
+                    socket.send_to(&answer, client).unwrap();
+                }
             }
         });
         address
     }
 
-    fn find(own_port: u16, server: SocketAddr) -> Result<String, String> {
+    fn find(own_port: u16, secure: bool, server: SocketAddr) -> Result<String, String> {
         let url = Url {
-            secure: false,
+            secure,
             address: Address::Tcp {
                 host: "127.0.0.1".to_owned(),
                 port: own_port,
@@ -233,7 +275,7 @@ mod tests {
     #[test]
     fn members_are_found_over_udp_and_tcp() {
         for is_long in [false, true] {
-            let found = find(3, serve(&[2, 3, 4], is_long));
+            let found = find(3, false, serve(NAME, &[2, 3, 4], is_long));
             let expected = "localhost:2=http://localhost:2,own=http://localhost:3,\
                             localhost:4=http://localhost:4";
             assert_eq!(found, Ok(expected.to_owned()));
@@ -241,8 +283,17 @@ mod tests {
     }
 
     #[test]
+    fn records_with_ssl_stand_for_https() {
+        let server = serve("_etcd-server-ssl-blue._tcp.example.com", &[2, 3], false);
+        let expected = "localhost:2=https://localhost:2,own=https://localhost:3";
+        assert_eq!(find(3, true, server), Ok(expected.to_owned()));
+        let refused = find(3, false, server).unwrap_err();
+        assert!(refused.contains("stand for https://"), "{refused}");
+    }
+
+    #[test]
     fn a_member_that_is_not_listed_does_not_start_alone() {
-        let refused = find(9, serve(&[2, 3], false)).unwrap_err();
+        let refused = find(9, false, serve(NAME, &[2, 3], false)).unwrap_err();
         assert!(
             refused.contains("--initial-advertise-peer-urls"),
             "{refused}"

@@ -6,7 +6,6 @@
 #![forbid(unsafe_code)]
 
 mod dns;
-mod grpc_client;
 mod registry;
 
 use crate::runtime::config::{Config, Discovery};

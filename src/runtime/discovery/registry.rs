@@ -1,13 +1,16 @@
 //! Finds members through a discovery service: a running cluster of quoin or etcd, in which each
 //! member registers itself. An operator first stores the number of members there.
 
-use super::grpc_client::call;
 use crate::etcd::pb::{Fields, Malformed, put_bytes, put_u64};
 use crate::runtime::config::{Config, DiscoveryService};
 use crate::runtime::data_dir::ids;
+use crate::tls::{DialSettings, Dialler};
+use crate::transport::grpc::Channel;
+use crate::transport::{Connector, with_default_scheme};
+use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The pause before the registered members are read again, and the longest pause after failures.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -22,9 +25,10 @@ pub fn join(config: &Config, service: &DiscoveryService) -> Result<String, Strin
     let urls = config.advertise_peer.iter().map(ToString::to_string);
     let urls: Vec<String> = urls.collect();
     let id = ids::member_id(&urls, &service.token);
+    let folder = format!("/_etcd/registry/{}", service.token);
+    let service = &Registry::new(service)?;
     let own = urls.iter().map(|url| format!("{}={url}", config.name));
     let own = own.collect::<Vec<_>>().join(",");
-    let folder = format!("/_etcd/registry/{}", service.token);
     let size_key = format!("{folder}/_config/size");
     let own_key = format!("{folder}/members/{id:x}");
     let size = persist(|| range(service, &size_key, ""));
@@ -94,19 +98,54 @@ fn persist<T>(call: impl Fn() -> Result<T, String>) -> T {
     }
 }
 
+/// How to reach the service.
+struct Registry {
+    endpoints: Vec<String>,
+    connector: Connector,
+    timeout: Duration,
+}
+
+impl Registry {
+    /// Reads the certificates.
+    fn new(service: &DiscoveryService) -> Result<Registry, String> {
+        let identity = service.cert_file.as_ref().zip(service.key_file.as_ref());
+        let settings = DialSettings {
+            authorities: service.ca_file.as_ref().map(Into::into),
+            identity: identity.map(|(cert, key)| (cert.into(), key.into())),
+            server_name: None,
+            skips_verification: service.skips_verification,
+        };
+        // As in etcd, any of these flags asks for TLS at the endpoints that have no scheme.
+        let secure = service.requires_tls || settings != DialSettings::default();
+        let endpoints = service.endpoints.iter();
+        Ok(Registry {
+            endpoints: endpoints
+                .map(|at| with_default_scheme(at, secure))
+                .collect(),
+            connector: Connector::new(Dialler::new(settings)?),
+            timeout: service.timeout,
+        })
+    }
+}
+
 /// Sends a call to the first endpoint that answers.
-fn call_any(service: &DiscoveryService, method: &str, message: &[u8]) -> Result<Vec<u8>, String> {
+fn call_any(service: &Registry, method: &str, message: &[u8]) -> Result<Bytes, String> {
     let mut last = String::new();
     for endpoint in &service.endpoints {
-        match call(endpoint, method, message, service.timeout) {
+        let channel = Channel::open(
+            endpoint,
+            &service.connector,
+            Instant::now() + service.timeout,
+        );
+        match channel.and_then(|channel| channel.call(method, message, service.timeout)) {
             Ok(response) => return Ok(response),
-            Err(error) => last = error,
+            Err(error) => last = format!("{endpoint}: {error}"),
         }
     }
     Err(last)
 }
 
-fn put(service: &DiscoveryService, key: &str, value: &str) -> Result<(), String> {
+fn put(service: &Registry, key: &str, value: &str) -> Result<(), String> {
     let mut message = Vec::new();
     put_bytes(&mut message, 1, key.as_bytes());
     put_bytes(&mut message, 2, value.as_bytes());
@@ -114,7 +153,7 @@ fn put(service: &DiscoveryService, key: &str, value: &str) -> Result<(), String>
 }
 
 /// Returns the pairs of an interval, in the order in which they were created.
-fn range(service: &DiscoveryService, first: &str, end: &str) -> Result<Vec<Pair>, String> {
+fn range(service: &Registry, first: &str, end: &str) -> Result<Vec<Pair>, String> {
     let mut message = Vec::new();
     put_bytes(&mut message, 1, first.as_bytes());
     put_bytes(&mut message, 2, end.as_bytes());

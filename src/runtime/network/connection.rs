@@ -1,7 +1,8 @@
 //! A client's connection, as the protocols use it. The calls of the HTTP protocols to the front go
 //! through this file.
 
-use crate::etcd::Method;
+use crate::etcd::{Method, pb};
+use crate::limits;
 use crate::node::front::{CallResponses, ConnectionId, FrontConnection, SocketAction};
 use crate::runtime::network::front_context::FrontContext;
 use crate::runtime::network::listen::ListenerKind;
@@ -65,10 +66,18 @@ impl ConnectionHandle {
     }
 
     /// Passes a message of the call `number` to the front; returns its cost, as counted for
-    /// [`TURN_COST`](crate::limits::TURN_COST).
+    /// [`limits::TURN_COST`].
     pub fn call(&self, number: u64, method: Method, message: &[u8], now_ns: u64) -> usize {
         self.context.begin_http_request();
-        self.with_front(|front| front.call(number, method, message, now_ns))
+        let text = match method {
+            Method::MetricsPage => self.context.metrics_text(),
+            Method::PrefixesPage => self.context.prefixes_text(),
+            _ => return self.with_front(|front| front.call(number, method, message, now_ns)),
+        };
+        // The page passes through the front, so that it is admitted and counted like any response.
+        let mut page = Vec::new();
+        pb::put_bytes(&mut page, 2, text.as_bytes());
+        self.with_front(|front| front.call(number, method, &page, now_ns)) + limits::TURN_COST
     }
 
     /// Requests the next chunk of a response; returns the cost like [`ConnectionHandle::call`].

@@ -125,16 +125,29 @@ pub fn open(
     Ok(listeners)
 }
 
-/// Opens a socket for each address for peers, if the cluster has other members. Returns with each
-/// whether it has TLS.
-pub fn open_for_peers(config: &Config) -> Result<Vec<(TcpListener, bool)>, StartError> {
+/// A socket on which the other members connect.
+#[derive(Debug)]
+pub struct PeerListener {
+    /// Despite its type it may be a Unix socket.
+    pub socket: TcpListener,
+    /// Whether it has TLS.
+    pub secure: bool,
+}
+
+/// Opens a socket for each address for peers, if the cluster has other members.
+pub fn open_for_peers(config: &Config) -> Result<Vec<PeerListener>, StartError> {
     let mut members = config.cluster.iter();
     if members.all(|member| member.name == config.name) {
         return Ok(Vec::new());
     }
     let urls = config.listen_peer.iter();
-    urls.map(|url| Ok((open_listener(url, config.reuse_port)?, url.secure)))
-        .collect()
+    urls.map(|url| {
+        Ok(PeerListener {
+            socket: open_listener(url, config.reuse_port)?,
+            secure: url.secure,
+        })
+    })
+    .collect()
 }
 
 fn open_listener(url: &Url, reuse_port: bool) -> Result<TcpListener, StartError> {

@@ -11,8 +11,9 @@ use crate::node::front::{FrontCounts, PrefixCounts};
 use crate::node::replica::ReplicaCounts;
 use crate::runtime::async_io::IoBackend;
 use crate::runtime::tls::TlsContext;
+use crate::sync::lock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 /// A counter that only one thread writes.
@@ -206,11 +207,6 @@ impl WorkerMetrics {
     pub fn replica(&self) -> ReplicaCounts {
         *lock(&self.replica)
     }
-}
-
-/// Locks a value. No panic can occur while it is locked.
-pub fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The counters of a thread that writes to the disk.

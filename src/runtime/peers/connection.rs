@@ -6,8 +6,10 @@ use crate::limits;
 use crate::node::messages::ClusterId;
 use crate::node::peer::cluster_version::{SUPPORTED, cluster_version};
 use crate::node::peer::frame::{Frame, FrameError, HEADER_BYTES, Header, Hello};
+use crate::runtime::config::{Address, Url};
 use crate::runtime::network::listen;
 use crate::runtime::tls::TlsContext;
+use crate::transport::{Endpoint, connect_unix};
 use quoin_storage::tree::TreeHandle;
 use socket2::SockRef;
 use std::io::{self, Read};
@@ -48,7 +50,9 @@ impl LocalMember {
         (secure, host): (bool, Option<&str>),
         deadline: Instant,
     ) -> io::Result<PeerStream> {
-        socket.set_nodelay(true)?;
+        if !SockRef::from(&socket).local_addr()?.is_unix() {
+            socket.set_nodelay(true)?;
+        }
         socket.set_write_timeout(Some(HELLO_TIMEOUT))?;
         if !secure {
             return Ok(PeerStream::plain(socket));
@@ -92,32 +96,15 @@ pub fn check_versions(own: &Hello, other: &Hello) -> Result<(), PeerFailure> {
     }
 }
 
-/// Where a member can be reached.
-#[derive(Debug, Clone)]
-pub struct Endpoint {
-    pub host: String,
-    pub port: u16,
-    /// Whether the member expects TLS there.
-    pub secure: bool,
-}
-
-/// Connects to another member at the first endpoint that accepts the connection, and introduces this
+/// Connects to another member at the first URL that accepts the connection, and introduces this
 /// member.
-pub fn connect(
-    endpoints: &[Endpoint],
-    local: &LocalMember,
-    to: u64,
-) -> Result<PeerStream, PeerFailure> {
-    let attempts = endpoints.iter().map(|Endpoint { host, port, secure }| {
-        let socket = connect_any(&listen::addresses(host, *port)?)?;
-        // Without this limit, the kernel would send lost packets again at ever longer intervals,
-        // and after a long partition the other member would stay unreachable for up to two minutes.
-        SockRef::from(&socket).set_tcp_user_timeout(Some(HELLO_TIMEOUT))?;
-        let deadline = Instant::now() + HELLO_TIMEOUT;
-        Ok((
-            local.open_stream(socket, (*secure, Some(host)), deadline)?,
-            deadline,
-        ))
+pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<PeerStream, PeerFailure> {
+    let attempts = urls.iter().map(|url| {
+        let socket = dial(&url.address)?;
+        let (text, deadline) = (url.to_string(), Instant::now() + HELLO_TIMEOUT);
+        let host = Endpoint::parse(&text)?.host();
+        let stream = local.open_stream(socket, (url.secure, Some(host)), deadline)?;
+        Ok((stream, deadline))
     });
     let (stream, deadline) = first_success(attempts)?;
     let mut bytes = Vec::new();
@@ -149,6 +136,21 @@ pub fn connect(
         }
     }
     Ok(stream)
+}
+
+/// Opens a socket. Despite its type it may be a Unix socket.
+fn dial(address: &Address) -> io::Result<TcpStream> {
+    match address {
+        Address::Unix(path) => connect_unix(path, Instant::now() + HELLO_TIMEOUT),
+        Address::Tcp { host, port } => {
+            let socket = connect_any(&listen::addresses(host, *port)?)?;
+            // Without this limit, the kernel would send lost packets again at ever longer intervals,
+            // and after a long partition the other member would stay unreachable for up to two
+            // minutes.
+            SockRef::from(&socket).set_tcp_user_timeout(Some(HELLO_TIMEOUT))?;
+            Ok(socket)
+        }
+    }
 }
 
 /// Connects to the first address that accepts the connection. A host can have several addresses, and

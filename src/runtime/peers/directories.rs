@@ -11,8 +11,8 @@
 //! earlier cluster with the same ids, it refuses all others. So a member that already takes part
 //! stops only if a majority refuses it.
 
-use crate::runtime::observability::metrics::lock;
 use crate::runtime::start_error::StartError;
+use crate::sync::lock;
 use quoin_storage::disk::Disk;
 use std::sync::{Arc, Mutex};
 

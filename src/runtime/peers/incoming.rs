@@ -1,20 +1,22 @@
 //! Receives messages from the other members.
 
 use super::connection::{
-    Endpoint, HELLO_TIMEOUT, LocalMember, PeerFailure, check_versions, connect, read_frame,
-    read_hello,
+    HELLO_TIMEOUT, LocalMember, PeerFailure, check_versions, connect, read_frame, read_hello,
 };
 use super::strangers::{Strangers, check_address};
 use super::stream::PeerStream;
 use crate::limits;
 use crate::node::messages::{PeerBody, PeerMessage, ReplicaInput};
 use crate::node::peer::frame::{Frame, Hello};
+use crate::runtime::config::Url;
+use crate::runtime::network::listen::PeerListener;
 use crate::runtime::observability::metrics::PeerMetrics;
 use crate::runtime::os;
 use crate::runtime::threads::messages::WorkerInput;
 use crate::runtime::threads::queue::{Full, Sender};
+use socket2::SockRef;
 use std::io::{self, BufReader, Read};
-use std::net::{TcpListener, TcpStream};
+use std::net::{IpAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -47,30 +49,32 @@ pub struct IncomingPeers {
     pub local: LocalMember,
     pub replica: Sender<WorkerInput>,
     /// The counters for each other member, and where the member can be reached.
-    pub others: Vec<(Arc<PeerMetrics>, Vec<Endpoint>)>,
+    pub others: Vec<(Arc<PeerMetrics>, Vec<Url>)>,
     /// Whether the certificate of a member must name the address from which it connects.
     pub checks_addresses: bool,
 }
 
 impl IncomingPeers {
     /// Accepts connections for the life of the process, and starts a thread for each.
-    pub fn accept(self, listener: &TcpListener, secure: bool) {
+    pub fn accept(self, listener: &PeerListener) {
+        let secure = listener.secure;
         let (open, strangers) = (Arc::new(()), Arc::<Strangers>::default());
         loop {
-            let Ok((socket, address)) = listener.accept() else {
+            let Ok((socket, address)) = SockRef::from(&listener.socket).accept() else {
                 thread::sleep(PAUSE);
                 continue;
             };
+            let (socket, address) = (TcpStream::from(socket), address.as_socket());
             if Arc::strong_count(&open) > CONNECTIONS_MAX {
                 continue;
             }
-            let Ok(stranger) = strangers.add(&socket, address.ip()) else {
+            let Ok(stranger) = strangers.add(&socket, address.map(|at| at.ip())) else {
                 continue;
             };
             let (peers, permit) = (self.clone(), Arc::clone(&open));
             let serve = move || {
                 os::prefer_short_slices(limits::SLICE_NS);
-                match peers.introduce(socket, secure) {
+                match peers.introduce(socket, (secure, address.map(|at| at.ip()))) {
                     Ok((stream, hello)) => {
                         drop(stranger);
                         if let Err(failure) = peers.serve(stream, hello) {
@@ -78,6 +82,8 @@ impl IncomingPeers {
                         }
                     }
                     Err(failure) if stranger.may_log() => {
+                        let address =
+                            address.map_or("this machine".to_owned(), |at| at.to_string());
                         crate::log_warn!(
                             "a connection from {address} to the address for peers was refused: {failure}"
                         );
@@ -93,18 +99,21 @@ impl IncomingPeers {
         }
     }
 
-    /// Completes the handshake, if there is one, and reads the first frame.
+    /// Completes the handshake, if there is one, and reads the first frame. A connection over a
+    /// Unix socket has no address.
     fn introduce(
         &self,
         socket: TcpStream,
-        secure: bool,
+        (secure, address): (bool, Option<IpAddr>),
     ) -> Result<(PeerStream, Hello), PeerFailure> {
         let deadline = Instant::now() + HELLO_TIMEOUT;
         let stream = self.local.open_stream(socket, (secure, None), deadline)?;
         let hello = read_hello(&mut stream.reader(Some(deadline)))?;
-        if let Some(admission) = stream.admission().filter(|_| self.checks_addresses) {
-            let members = self.others.iter().flat_map(|(_, endpoints)| endpoints);
-            check_address(admission, stream.socket.peer_addr()?.ip(), members)?;
+        if let Some(admission) = stream.admission().filter(|_| self.checks_addresses)
+            && let Some(address) = address
+        {
+            let members = self.others.iter().flat_map(|(_, urls)| urls);
+            check_address(admission, address, members)?;
         }
         Ok((stream, hello))
     }
@@ -123,7 +132,7 @@ impl IncomingPeers {
         let mut bytes = Vec::new();
         answer.encode(&mut bytes);
         stream.write_all(&bytes)?;
-        let (metrics, endpoints) = other.ok_or(PeerFailure::Stranger(hello))?;
+        let (metrics, urls) = other.ok_or(PeerFailure::Stranger(hello))?;
         check_versions(&answer, &hello)?;
         if answer.directory != hello.directory && answer.directory != 0 && hello.directory != 0 {
             return Err(PeerFailure::LostData(hello.from));
@@ -142,8 +151,7 @@ impl IncomingPeers {
             // responded with a check of its own, the two would check each other without end.
             return Ok(());
         }
-        if has_ended(&received) && has_ended(&connect(endpoints, &self.local, hello.from).map(drop))
-        {
+        if has_ended(&received) && has_ended(&connect(urls, &self.local, hello.from).map(drop)) {
             let input = ReplicaInput::MemberEnded { member: hello.from };
             self.pass_on(input, 0);
         }

@@ -15,7 +15,6 @@ mod start;
 mod strangers;
 mod stream;
 
-pub use connection::Endpoint;
 pub use directories::Directories;
 pub use senders::PeerSenders;
 pub use start::{PeerSettings, start};

@@ -1,14 +1,16 @@
 //! Sends messages to one other member.
 
-use super::connection::{Endpoint, LocalMember, connect};
+use super::connection::{LocalMember, connect};
 use super::senders::{IdleConnection, QueuedMessage, encode};
 use super::stream::PeerStream;
 use crate::api::Error;
 use crate::node::messages::{PeerBody, PeerMessage, RefusedWrites, ReplicaInput};
+use crate::runtime::config::Url;
 use crate::runtime::observability::logger;
-use crate::runtime::observability::metrics::{PeerMetrics, lock};
+use crate::runtime::observability::metrics::PeerMetrics;
 use crate::runtime::threads::messages::WorkerInput;
 use crate::runtime::threads::queue::{Receiver, Sender};
+use crate::sync::lock;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -26,7 +28,7 @@ pub struct OutgoingPeer {
     /// The other member.
     pub to: u64,
     /// Where the other member can be reached.
-    pub endpoints: Vec<Endpoint>,
+    pub urls: Vec<Url>,
     pub messages: Receiver<QueuedMessage>,
     /// Receives the connection while there is nothing to send.
     pub idle: IdleConnection,
@@ -108,7 +110,7 @@ impl OutgoingPeer {
 
     /// Tries to connect to the other member. Of several failures in a row, only the first is logged.
     fn connect(&self, was_reachable: &mut bool) -> Option<PeerStream> {
-        match connect(&self.endpoints, &self.local, self.to) {
+        match connect(&self.urls, &self.local, self.to) {
             Ok(stream) => {
                 self.metrics.set_connected(true);
                 *was_reachable = true;
@@ -120,12 +122,11 @@ impl OutgoingPeer {
             }
             Err(failure) => {
                 if std::mem::take(was_reachable) {
-                    let endpoints = self.endpoints.iter();
-                    let endpoints = endpoints.map(|at| format!("{}:{}", at.host, at.port));
+                    let urls = self.urls.iter().map(ToString::to_string);
                     crate::log_warn!(
                         "member {:x} cannot be reached at {}: {failure}",
                         self.to,
-                        endpoints.collect::<Vec<_>>().join(" or ")
+                        urls.collect::<Vec<_>>().join(" or ")
                     );
                 }
                 None

@@ -3,8 +3,9 @@
 
 use super::stream::PeerStream;
 use crate::node::messages::{PeerBody, PeerMessage};
-use crate::runtime::observability::metrics::{PeerMetrics, lock};
+use crate::runtime::observability::metrics::PeerMetrics;
 use crate::runtime::threads::queue::Sender;
+use crate::sync::lock;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
@@ -112,8 +113,9 @@ mod tests {
     use crate::node::peer::frame::{Frame, Hello};
     use crate::propose::MemberRun;
     use crate::propose::command::BatchId;
+    use crate::runtime::config::{Address, Url};
     use crate::runtime::peers::connection::{read_frame, read_hello};
-    use crate::runtime::peers::{Directories, Endpoint, PeerSettings, start};
+    use crate::runtime::peers::{Directories, PeerSettings, start};
     use crate::runtime::threads::queue::{self, QueueBounds};
     use quoin_storage::disk::sim::SimDisk;
     use quoin_storage::tree::{self, TreeOptions};
@@ -141,9 +143,11 @@ mod tests {
             member: 1,
             members: vec![(
                 2,
-                vec![Endpoint {
-                    host: address.ip().to_string(),
-                    port: address.port(),
+                vec![Url {
+                    address: Address::Tcp {
+                        host: address.ip().to_string(),
+                        port: address.port(),
+                    },
                     secure: false,
                 }],
             )],

@@ -1,12 +1,14 @@
 //! Starts the threads of the connections between members.
 
-use super::connection::{Endpoint, LocalMember};
+use super::connection::LocalMember;
 use super::directories::Directories;
 use super::incoming::IncomingPeers;
 use super::outgoing::OutgoingPeer;
 use super::senders::{IdleConnection, PeerSender, PeerSenders};
 use crate::limits;
 use crate::node::messages::ClusterId;
+use crate::runtime::config::Url;
+use crate::runtime::network::listen::PeerListener;
 use crate::runtime::observability::metrics::PeerMetrics;
 use crate::runtime::os;
 use crate::runtime::start_error::StartError;
@@ -15,7 +17,6 @@ use crate::runtime::threads::queue::{self, QueueBounds, Sender};
 use crate::runtime::threads::spawn::start_thread;
 use crate::runtime::tls::TlsContext;
 use quoin_storage::tree::TreeHandle;
-use std::net::TcpListener;
 use std::sync::Arc;
 
 /// How to reach the other members.
@@ -24,12 +25,11 @@ pub struct PeerSettings {
     /// This member.
     pub member: u64,
     /// The other members, and where each can be reached.
-    pub members: Vec<(u64, Vec<Endpoint>)>,
+    pub members: Vec<(u64, Vec<Url>)>,
     pub directories: Directories,
-    /// The sockets on which this member accepts connections from the others, each with whether it
-    /// has TLS.
-    pub listeners: Vec<(TcpListener, bool)>,
-    /// The certificates; needed if any listener or endpoint has TLS.
+    /// The sockets on which this member accepts connections from the others.
+    pub listeners: Vec<PeerListener>,
+    /// The certificates; needed if any listener or URL has TLS.
     pub tls: Option<Arc<TlsContext>>,
     /// Whether the certificate of a member must name the address from which it connects.
     pub checks_addresses: bool,
@@ -52,7 +52,7 @@ pub fn start(
     };
     let others = settings.members.into_iter();
     let others: Vec<_> = others
-        .map(|(id, endpoints)| (PeerMetrics::new(id), endpoints))
+        .map(|(id, urls)| (PeerMetrics::new(id), urls))
         .collect();
     if !local.directories.takes_part() {
         crate::log_info!(
@@ -65,14 +65,12 @@ pub fn start(
         others: others.clone(),
         checks_addresses: settings.checks_addresses,
     };
-    for (listener, secure) in settings.listeners {
+    for listener in settings.listeners {
         let incoming = incoming.clone();
-        start_thread("quoin-peers", &[], move || {
-            incoming.accept(&listener, secure)
-        })?;
+        start_thread("quoin-peers", &[], move || incoming.accept(&listener))?;
     }
     let mut senders = Vec::new();
-    for (metrics, endpoints) in others {
+    for (metrics, urls) in others {
         let (sender, messages) = queue::bounded(QueueBounds {
             requests: limits::PEER_QUEUE_MESSAGES,
             bytes: limits::PEER_QUEUE_BYTES,
@@ -88,7 +86,7 @@ pub fn start(
         let peer = OutgoingPeer {
             local: local.clone(),
             to: metrics.member,
-            endpoints,
+            urls,
             messages,
             idle,
             replica: replica.clone(),

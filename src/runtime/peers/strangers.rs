@@ -1,9 +1,10 @@
 //! The accepted connections whose other end has not yet shown that it is a member.
 
-use super::connection::Endpoint;
+use crate::runtime::config::{Address, Url};
 use crate::runtime::network::listen;
-use crate::runtime::observability::metrics::lock;
-use crate::runtime::tls::{self, Admission};
+use crate::runtime::tls::Admission;
+use crate::sync::lock;
+use crate::tls::certificate::{hosts, is_valid_for};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io;
@@ -27,7 +28,7 @@ pub struct Strangers(Mutex<State>);
 struct State {
     arrivals: u64,
     /// The address and the socket of each stranger, in the order of their arrival.
-    open: BTreeMap<u64, (IpAddr, TcpStream)>,
+    open: BTreeMap<u64, (Option<IpAddr>, TcpStream)>,
     logged: Option<Instant>,
 }
 
@@ -37,7 +38,11 @@ pub struct Stranger(Arc<Strangers>, u64);
 impl Strangers {
     /// Adds a connection. If there are too many, ends the oldest one of the address that has the
     /// most, so that neither slow nor frequent connections keep the members out.
-    pub fn add(self: &Arc<Strangers>, socket: &TcpStream, address: IpAddr) -> io::Result<Stranger> {
+    pub fn add(
+        self: &Arc<Strangers>,
+        socket: &TcpStream,
+        address: Option<IpAddr>,
+    ) -> io::Result<Stranger> {
         let socket = socket.try_clone()?;
         let State { arrivals, open, .. } = &mut *lock(&self.0);
         if open.len() >= STRANGERS_MAX {
@@ -79,19 +84,23 @@ impl Drop for Stranger {
 pub fn check_address<'e>(
     admission: &Admission,
     address: IpAddr,
-    members: impl Iterator<Item = &'e Endpoint>,
+    members: impl Iterator<Item = &'e Url>,
 ) -> io::Result<()> {
     let Some(certificate) = admission.certificate() else {
         return Ok(());
     };
-    let (hosts, addresses) = tls::names(certificate);
+    let hosts = hosts(certificate);
+    let mut addresses = hosts.iter().filter_map(|host| host.parse().ok());
     let is_own = |other: IpAddr| other.to_canonical() == address.to_canonical();
-    if (hosts.is_empty() && addresses.is_empty()) || addresses.iter().copied().any(is_own) {
+    if hosts.is_empty() || addresses.any(is_own) {
         return Ok(());
     }
-    let members = members.map(|endpoint| endpoint.host.as_str());
+    let members = members.filter_map(|url| match &url.address {
+        Address::Tcp { host, .. } => Some(host.as_str()),
+        Address::Unix(_) => None,
+    });
     let members: Vec<&str> = members
-        .filter(|host| tls::is_valid_for(certificate, host))
+        .filter(|host| is_valid_for(certificate, host))
         .collect();
     let named = hosts
         .iter()

@@ -1,8 +1,8 @@
 //! The bytes of a connection between members, with or without TLS.
 
 use crate::runtime::config::Side;
-use crate::runtime::observability::metrics::lock;
 use crate::runtime::tls::{Admission, Alpn, TlsContext, explain};
+use crate::sync::lock;
 use rustls::Connection;
 use socket2::SockRef;
 use std::io::{self, ErrorKind, Read, Write};

@@ -56,6 +56,16 @@ pub struct Placement {
 }
 
 impl Placement {
+    /// Returns the cores for work that must not delay Raft. With three cores, none is left for the
+    /// background; then the fronts share theirs.
+    pub fn cores_without_raft(&self) -> Vec<usize> {
+        let mut cores = self.background_cores.clone();
+        if cores.len() > 1 {
+            cores.retain(|core| *core != self.workers[0].core);
+        }
+        cores
+    }
+
     /// Assigns the threads to the given cores; there must be at least one.
     ///
     /// With one or two cores, a single worker has both the front and the replica, because waking

@@ -1,15 +1,15 @@
 //! The current credentials of one side, and the connections that they have admitted.
 
-use super::certificate::server_name;
 use super::closer::Closer;
 use super::credentials::{Credentials, Expiry};
 use super::protocol::Protocol;
 use crate::runtime::config::{CertificateSettings, Side};
+use crate::sync::lock;
+use crate::tls::certificate::server_name;
+use crate::tls::pem::{self, FileStamps};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CommonState, Error};
-use std::fs;
-use std::os::unix::fs::MetadataExt as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 /// See the module.
 #[derive(Debug)]
@@ -28,9 +28,6 @@ struct State {
     credentials: Arc<Credentials>,
     admitted: Vec<Weak<Admission>>,
 }
-
-/// For each file its inode, size and time of change; `None` while it is missing.
-pub(super) type FileStamps = Vec<Option<(u64, u64, i64, i64)>>;
 
 /// The permission of a connection to stay open. It is withdrawn if new credentials refuse the
 /// certificate that the other end has presented.
@@ -92,13 +89,9 @@ impl TlsContext {
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the credentials for a new handshake.
     pub fn credentials(&self) -> Arc<Credentials> {
-        Arc::clone(&self.state().credentials)
+        Arc::clone(&lock(&self.state).credentials)
     }
 
     /// Returns when the current certificates expire.
@@ -126,7 +119,7 @@ impl TlsContext {
             closer,
         });
         let current = {
-            let mut state = self.state();
+            let mut state = lock(&self.state);
             if state.admitted.len() == state.admitted.capacity() {
                 state.admitted.retain(|other| other.strong_count() > 0);
                 // Otherwise a nearly full list would be searched for every connection.
@@ -158,7 +151,7 @@ impl TlsContext {
     pub(super) fn replace(&self, credentials: Credentials) -> usize {
         let credentials = Arc::new(credentials);
         let admitted = {
-            let mut state = self.state();
+            let mut state = lock(&self.state);
             state.credentials = Arc::clone(&credentials);
             state.admitted.clone()
         };
@@ -168,7 +161,6 @@ impl TlsContext {
     }
 }
 
-/// Follows symbolic links, so that it notices when Kubernetes points one to new files.
 fn stamps(settings: &CertificateSettings) -> FileStamps {
     let paths = [
         &settings.cert_file,
@@ -178,11 +170,5 @@ fn stamps(settings: &CertificateSettings) -> FileStamps {
         &settings.trusted_ca_file,
         &settings.crl_file,
     ];
-    let found = paths
-        .into_iter()
-        .flatten()
-        .map(|path| fs::metadata(path).ok());
-    found
-        .map(|file| file.map(|it| (it.ino(), it.size(), it.ctime(), it.ctime_nsec())))
-        .collect()
+    pem::stamps(paths.into_iter().flatten())
 }

@@ -1,15 +1,15 @@
 //! One consistent set of certificate, key, authorities and revocation list.
 
-use super::certificate::{common_name, parse, server_name};
-use super::files;
 use super::protocol::Protocol;
 use super::trust::Trust;
 use crate::runtime::config::{CertificateSettings, Side};
+use crate::tls::certificate::{common_name, parse, server_name};
+use crate::tls::pem;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ClientConnection, Error, ServerConfig, ServerConnection};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The application protocols that a listener offers in its handshakes.
@@ -54,19 +54,19 @@ impl Credentials {
         protocol: &Protocol,
     ) -> Result<Credentials, String> {
         let mut expiries = Vec::new();
-        let mut identity = |cert: Option<&Path>, key: Option<&Path>| {
+        let mut identity = |cert: Option<&PathBuf>, key: Option<&PathBuf>| {
             let Some((cert, key)) = cert.zip(key) else {
                 return Ok::<_, String>(None);
             };
-            let identity = read_identity(cert, key, protocol)?;
+            let identity = pem::identity(&cert.into(), &key.into(), &protocol.provider)?;
             add_expiries(cert, &identity.cert, &mut expiries);
             Ok(Some(Arc::new(SingleCertAndKey::from(identity))))
         };
-        let serving = identity(settings.cert_file.as_deref(), settings.key_file.as_deref())?;
+        let serving = identity(settings.cert_file.as_ref(), settings.key_file.as_ref())?;
         let serving = serving.expect("a side with TLS has a certificate");
         let dialling = identity(
-            settings.client_cert_file.as_deref(),
-            settings.client_key_file.as_deref(),
+            settings.client_cert_file.as_ref(),
+            settings.client_key_file.as_ref(),
         )?;
         let dialling = dialling.unwrap_or_else(|| Arc::clone(&serving));
         let trust = Arc::new(Trust::read(side, settings, &protocol.provider)?);
@@ -114,29 +114,6 @@ impl Credentials {
     pub fn connect(&self, host: &str) -> Result<ClientConnection, Error> {
         ClientConnection::new(Arc::clone(&self.client), server_name(host)?)
     }
-}
-
-fn read_identity(cert: &Path, key: &Path, protocol: &Protocol) -> Result<CertifiedKey, String> {
-    let read = CertifiedKey::from_der(
-        files::certificates(cert)?,
-        files::key(key)?,
-        &protocol.provider,
-    );
-    let (cert, key) = (cert.display(), key.display());
-    read.map_err(|error| match error {
-        Error::InconsistentKeys(_) => format!(
-            "the key in {key} does not belong to the first certificate in {cert}: name the \
-             matching key, and put the server's own certificate before its intermediates"
-        ),
-        Error::InvalidCertificate(_) => format!(
-            "the certificate in {cert} is not supported ({error}): issue it again as X.509 version \
-             3, with subject alternative names"
-        ),
-        _ => format!(
-            "the key in {key} is not supported: use RSA of 2048 to 8192 bits, ECDSA with P-256, \
-             P-384 or P-521, or Ed25519"
-        ),
-    })
 }
 
 /// Records when the certificates of a file expire, and warns about those that are not valid now. They

@@ -3,8 +3,10 @@
 use super::automatic;
 use super::context::TlsContext;
 use super::protocol::Protocol;
+use super::rotation::watch_files;
 use crate::runtime::config::{Config, Side};
 use crate::runtime::start_error::StartError;
+use crate::runtime::threads::spawn::start_thread;
 use std::sync::Arc;
 
 /// The contexts of the sides that have a certificate.
@@ -28,6 +30,14 @@ impl TlsContexts {
             clients: open(Side::Clients)?,
             peers: open(Side::Peers)?,
         })
+    }
+
+    /// Starts the threads that replace the certificates when their files change.
+    pub fn watch_files(&self, cores: &[usize]) -> Result<(), StartError> {
+        for context in self.iter().map(Arc::clone) {
+            start_thread("quoin-certs", cores, move || watch_files(&context))?;
+        }
+        Ok(())
     }
 
     /// Returns the contexts that exist.

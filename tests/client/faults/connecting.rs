@@ -185,7 +185,7 @@ fn an_endpoint_that_is_none_is_refused_at_once() {
         (None, "no endpoints"),
         (
             Some("https://127.0.0.1:1"),
-            "https://127.0.0.1:1: only http://",
+            "https://127.0.0.1:1: this endpoint needs TLS",
         ),
         (Some("127.0.0.1"), "127.0.0.1: invalid socket address"),
     ] {

@@ -1,5 +1,6 @@
 """Uses etcd3gw (JSON gateway): python_gateway.py HOST:PORT. Prints each successful step."""
 
+import os
 import base64
 import sys
 import threading
@@ -7,7 +8,11 @@ import threading
 import etcd3gw
 
 host, port = sys.argv[1].rsplit(":", 1)
-etcd = etcd3gw.client(host=host, port=int(port), timeout=20)
+pki = os.environ.get("CERTIFICATES")
+tls = {"ca_cert": f"{pki}/ca", "cert_cert": f"{pki}/cert", "cert_key": f"{pki}/key"} if pki else {}
+etcd = etcd3gw.client(host=host, port=int(port), protocol="https" if pki else "http", timeout=20, **tls)
+# The variables for the authorities of this machine would replace the file.
+etcd.session.trust_env = False
 
 
 def same(came, due):

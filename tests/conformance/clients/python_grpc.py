@@ -1,5 +1,6 @@
 """Uses etcd-sdk-python (gRPC): python_grpc.py HOST:PORT. Prints each successful step."""
 
+import os
 import sys
 import threading
 import time
@@ -8,7 +9,16 @@ import grpc
 import pyetcd
 
 host, port = sys.argv[1].rsplit(":", 1)
-etcd = pyetcd.client(host=host, port=int(port), timeout=20)
+pki = os.environ.get("CERTIFICATES")
+tls = {"ca_cert": f"{pki}/ca", "cert_cert": f"{pki}/cert", "cert_key": f"{pki}/key"} if pki else {}
+etcd = pyetcd.client(host=host, port=int(port), timeout=20, **tls)
+
+
+def open_channel(address, **options):
+    if not pki:
+        return grpc.insecure_channel(address, **options)
+    files = [open(f"{pki}/{name}", "rb").read() for name in ("ca", "key", "cert")]
+    return grpc.secure_channel(address, grpc.ssl_channel_credentials(*files), **options)
 
 
 def same(came, due):
@@ -135,7 +145,7 @@ def field(number, value):
 def compression():
     """Sends compressed requests, which the server accepts up to its limit, and reads the value."""
     gzip = grpc.Compression.Gzip
-    with grpc.insecure_channel(f"{host}:{port}", compression=gzip) as channel:
+    with open_channel(f"{host}:{port}", compression=gzip) as channel:
         put = channel.unary_unary("/etcdserverpb.KV/Put")
         put(field(1, b"py/z") + field(2, b"z" * 100_000), timeout=20)
         same(etcd.get("py/z")[0], b"z" * 100_000)
@@ -151,7 +161,7 @@ def compression():
 
 def deadlines():
     """A call ends when its deadline has passed."""
-    with grpc.insecure_channel(f"{host}:{port}") as channel:
+    with open_channel(f"{host}:{port}") as channel:
         observe = channel.unary_stream("/v3electionpb.Election/Observe")
         try:
             next(observe(field(1, b"py/nobody"), timeout=0.3))

@@ -4,8 +4,8 @@
 use super::cluster::header;
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
-use crate::gateway::{no_fields, number, text};
 use crate::output::AuthStatus;
+use crate::remote::fields::{no_fields, number, text};
 use clap::Subcommand;
 use serde_json::json;
 
@@ -23,7 +23,7 @@ pub fn auth(context: &mut Context<'_>, command: &AuthCommand) -> Result<(), Comm
     match command {
         AuthCommand::Status => {
             let status =
-                context.first_gateway(|gateway| gateway.call("auth/status", &no_fields()))?;
+                context.first_remote(|remote| remote.call("/auth/status", &no_fields()))?;
             context.output.print(&AuthStatus {
                 header: header(&status),
                 is_enabled: status["enabled"] == true,
@@ -32,7 +32,7 @@ pub fn auth(context: &mut Context<'_>, command: &AuthCommand) -> Result<(), Comm
         }
         AuthCommand::Enable => Err(no_users()),
         AuthCommand::Disable => {
-            context.first_gateway(|gateway| gateway.call("auth/disable", &no_fields()))?;
+            context.first_remote(|remote| remote.call("/auth/disable", &no_fields()))?;
             context.line("Authentication Disabled")
         }
     }
@@ -75,7 +75,7 @@ pub fn downgrade(
     };
     let request = json!({"action": name.to_uppercase(), "version": version});
     let response =
-        context.first_gateway(|gateway| gateway.call("maintenance/downgrade", &request))?;
+        context.first_remote(|remote| remote.call("/maintenance/downgrade", &request))?;
     let version = text(&response["version"]);
     context.line(format_args!(
         "Downgrade {name} success, cluster version {version}"

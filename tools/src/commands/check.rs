@@ -3,7 +3,8 @@
 use super::kv::Interval;
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
-use crate::gateway::no_fields;
+use crate::remote::Page;
+use crate::remote::fields::no_fields;
 use clap::{Args, Subcommand, ValueEnum};
 use quoin::api::{CompactRequest, DeleteRangeRequest, PutRequest, RangeRequest};
 use quoin::client::{BlockingClient, ClientError};
@@ -195,8 +196,8 @@ fn clean_up(
     if arguments.auto_defrag {
         for endpoint in context.flags.endpoints.clone() {
             context
-                .gateway(&endpoint)
-                .call("maintenance/defragment", &no_fields())?;
+                .remote(&endpoint)?
+                .call("/maintenance/defragment", &no_fields())?;
             context.line(format_args!("Defragmented {endpoint:?}"))?;
         }
     }
@@ -274,8 +275,8 @@ fn check_rate(
 
 /// Returns the resident memory of the first server.
 fn memory(context: &Context<'_>) -> Result<f64, CommandError> {
-    context.first_gateway(|gateway| {
-        let page = gateway.page("/metrics")?;
+    context.first_remote(|remote| {
+        let page = remote.page(Page::Metrics)?;
         let mut lines = page.lines();
         let value = lines.find_map(|line| line.strip_prefix("process_resident_memory_bytes "));
         value
@@ -284,7 +285,7 @@ fn memory(context: &Context<'_>) -> Result<f64, CommandError> {
                 let message = "Could not read process_resident_memory_bytes";
                 exit(
                     exit_code::ERROR,
-                    format_args!("{}: {message}", gateway.endpoint),
+                    format_args!("{}: {message}", remote.endpoint),
                 )
             })
     })

@@ -3,11 +3,12 @@
 use super::kv::Consistency;
 use crate::context::Context;
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
-use crate::gateway::{Gateway, no_fields, number, text, texts};
 use crate::output::{
     EndpointHash, EndpointHealth, EndpointStatus, Format, LeaderMoved, Member, MemberChange,
     Members, alarm_kind,
 };
+use crate::remote::Remote;
+use crate::remote::fields::{no_fields, number, text, texts};
 use clap::{Args, Subcommand};
 use quoin::api::Header;
 use quoin::runtime::go_duration;
@@ -54,7 +55,7 @@ fn endpoints(context: &Context<'_>, of_cluster: bool) -> Result<Vec<String>, Com
     if !of_cluster {
         return Ok(context.flags.endpoints.clone());
     }
-    let members = context.first_gateway(|gateway| members(gateway, true))?;
+    let members = context.first_remote(|remote| members(remote, true))?;
     let urls = members
         .members
         .into_iter()
@@ -73,12 +74,12 @@ pub fn endpoint(context: &mut Context<'_>, arguments: &EndpointArgs) -> Result<(
         }
         EndpointCommand::Hashkv { rev } => {
             let timeout = context.flags.long_command_timeout();
-            let hash = |gateway: &Gateway| {
+            let hash = |remote: &Remote| {
                 // If the server does not respond, this fails soon. The next call may take an hour.
-                status(gateway)?;
-                let patient = Gateway {
+                status(remote)?;
+                let patient = Remote {
                     timeout,
-                    ..gateway.clone()
+                    ..remote.clone()
                 };
                 hash_kv(&patient, *rev)
             };
@@ -94,11 +95,11 @@ fn ask_each<T>(
     context: &Context<'_>,
     endpoints: &[String],
     what: &str,
-    ask: impl Fn(&Gateway) -> Result<T, CommandError>,
+    ask: impl Fn(&Remote) -> Result<T, CommandError>,
 ) -> (Vec<T>, Result<(), CommandError>) {
     let (mut found, mut result) = (Vec::new(), Ok(()));
     for endpoint in endpoints {
-        match ask(&context.gateway(endpoint)) {
+        match context.remote(endpoint).and_then(|remote| ask(&remote)) {
             Ok(response) => found.push(response),
             Err(error) => {
                 let reason = error.in_brackets();
@@ -110,11 +111,11 @@ fn ask_each<T>(
     (found, result)
 }
 
-fn status(gateway: &Gateway) -> Result<EndpointStatus, CommandError> {
-    let status = gateway.call("maintenance/status", &no_fields())?;
+fn status(remote: &Remote) -> Result<EndpointStatus, CommandError> {
+    let status = remote.call("/maintenance/status", &no_fields())?;
     let downgrade = &status["downgradeInfo"];
     Ok(EndpointStatus {
-        endpoint: gateway.endpoint.clone(),
+        endpoint: remote.endpoint.clone(),
         header: header(&status),
         version: text(&status["version"]),
         storage_version: text(&status["storageVersion"]),
@@ -132,11 +133,11 @@ fn status(gateway: &Gateway) -> Result<EndpointStatus, CommandError> {
     })
 }
 
-fn hash_kv(gateway: &Gateway, revision: i64) -> Result<EndpointHash, CommandError> {
+fn hash_kv(remote: &Remote, revision: i64) -> Result<EndpointHash, CommandError> {
     let request = json!({"revision": revision.to_string()});
-    let hash = gateway.call("maintenance/hashkv", &request)?;
+    let hash = remote.call("/maintenance/hashkv", &request)?;
     Ok(EndpointHash {
-        endpoint: gateway.endpoint.clone(),
+        endpoint: remote.endpoint.clone(),
         header: header(&hash),
         hash: number(&hash["hash"]),
         compact_revision: number(&hash["compact_revision"]),
@@ -146,7 +147,7 @@ fn hash_kv(gateway: &Gateway, revision: i64) -> Result<EndpointHash, CommandErro
 
 fn health(context: &mut Context<'_>, endpoints: Vec<String>) -> Result<(), CommandError> {
     let check = |endpoint: String| {
-        let client = context.client_of(&endpoint);
+        let client = context.client_of(&endpoint, &context.flags.tls)?;
         let began = Instant::now();
         let read = client.get("health");
         let took = go_duration::format(began.elapsed());
@@ -159,13 +160,16 @@ fn health(context: &mut Context<'_>, endpoints: Vec<String>) -> Result<(), Comma
                 format!("Active Alarm(s): {names}")
             }
         };
-        EndpointHealth {
+        Ok(EndpointHealth {
             endpoint,
             took,
             error,
-        }
+        })
     };
-    let health: Vec<EndpointHealth> = endpoints.into_iter().map(check).collect();
+    let health: Vec<EndpointHealth> = endpoints
+        .into_iter()
+        .map(check)
+        .collect::<Result<_, CommandError>>()?;
     context.output.print(&health)?;
     match health.iter().all(|health| health.error.is_empty()) {
         true => Ok(()),
@@ -239,9 +243,9 @@ fn read_members(response: &Value) -> Members {
     }
 }
 
-fn members(gateway: &Gateway, linearizable: bool) -> Result<Members, CommandError> {
+fn members(remote: &Remote, linearizable: bool) -> Result<Members, CommandError> {
     let request = json!({"linearizable": linearizable});
-    let response = gateway.call("cluster/member/list", &request)?;
+    let response = remote.call("/cluster/member/list", &request)?;
     Ok(read_members(&response))
 }
 
@@ -249,7 +253,7 @@ pub fn member(context: &mut Context<'_>, command: &MemberCommand) -> Result<(), 
     let (path, request, what, id) = match command {
         MemberCommand::List { consistency } => {
             let linearizable = *consistency == Consistency::L;
-            let members = context.first_gateway(|gateway| members(gateway, linearizable))?;
+            let members = context.first_remote(|remote| members(remote, linearizable))?;
             return context.output.print(&members);
         }
         MemberCommand::Add {
@@ -268,8 +272,8 @@ pub fn member(context: &mut Context<'_>, command: &MemberCommand) -> Result<(), 
             ("promote", json!({"ID": id.to_string()}), "promoted in", id)
         }
     };
-    let path = format!("cluster/member/{path}");
-    let response = context.first_gateway(|gateway| gateway.call(&path, &request))?;
+    let path = format!("/cluster/member/{path}");
+    let response = context.first_remote(|remote| remote.call(&path, &request))?;
     context.output.print(&MemberChange {
         what,
         id: *id,
@@ -284,7 +288,7 @@ fn add_member(
     learner: bool,
 ) -> Result<(), CommandError> {
     let request = json!({"peerURLs": peer_urls, "isLearner": learner});
-    let response = context.first_gateway(|gateway| gateway.call("cluster/member/add", &request))?;
+    let response = context.first_remote(|remote| remote.call("/cluster/member/add", &request))?;
     let added = MemberChange {
         what: match learner {
             true => "added as learner to",
@@ -330,11 +334,11 @@ pub fn move_leader(
 ) -> Result<(), CommandError> {
     let endpoints = &context.flags.endpoints;
     for endpoint in endpoints {
-        let gateway = context.gateway(endpoint);
-        let status = status(&gateway)?;
+        let remote = context.remote(endpoint)?;
+        let status = status(&remote)?;
         if status.leader == status.header.member_id {
             let request = json!({"targetID": arguments.member.to_string()});
-            let moved = gateway.call("maintenance/transfer-leadership", &request);
+            let moved = remote.call("/maintenance/transfer-leadership", &request);
             moved.map_err(|error| {
                 error.with_step("'quoinctl member list' shows the members that can lead")
             })?;
@@ -378,8 +382,8 @@ pub fn defrag(context: &mut Context<'_>, arguments: &DefragArgs) -> Result<(), C
     let mut result = Ok(());
     for endpoint in endpoints(context, arguments.cluster)? {
         let began = Instant::now();
-        let gateway = context.gateway(&endpoint);
-        let done = gateway.call("maintenance/defragment", &no_fields());
+        let remote = context.remote(&endpoint)?;
+        let done = remote.call("/maintenance/defragment", &no_fields());
         let took = go_duration::format(began.elapsed());
         match done {
             Ok(_) => context.line(format_args!(

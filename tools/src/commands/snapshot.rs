@@ -3,9 +3,8 @@
 use crate::context::{Context, GlobalFlags};
 use crate::data::snapshots::{self, RestoreArgs};
 use crate::error::{CommandError, exit, exit_code, failed};
-use crate::gateway::{Gateway, no_fields, number, text};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use crate::remote::Remote;
+use crate::remote::fields::{no_fields, number};
 use clap::Subcommand;
 use sha2::{Digest as _, Sha256};
 use std::fs::File;
@@ -92,26 +91,26 @@ fn download(context: &Context<'_>, path: &str, file: &mut File) -> Result<String
         ));
     };
     let failed = |error| failed(format_args!("{path}: {error}"));
-    let mut gateway = context.gateway(endpoint);
-    gateway.timeout = PATIENCE;
+    let remote = context.remote(endpoint)?;
+    let patient = Remote {
+        timeout: PATIENCE,
+        ..remote.clone()
+    };
     let (mut has_begun, mut version, mut sum) = (false, String::new(), Sha256::new());
     // The last bytes received. At the end of the stream, they are the checksum.
     let mut last = Vec::new();
-    gateway.stream("maintenance/snapshot", &no_fields(), |message| {
+    patient.stream("/maintenance/snapshot", &no_fields(), |message| {
         if !std::mem::replace(&mut has_begun, true) {
-            warn_without_leader(&context.gateway(endpoint));
+            warn_without_leader(&remote);
         }
-        let blob = message["blob"].as_str().unwrap_or_default();
-        let blob = STANDARD.decode(blob);
-        let blob =
-            blob.map_err(|e| exit(exit_code::INTERRUPTED, format_args!("{endpoint}: {e}")))?;
-        file.write_all(&blob).map_err(failed)?;
-        last.extend_from_slice(&blob);
+        let [blob, server_version] = remote.bytes_of(message, [3, 4])?;
+        file.write_all(blob).map_err(failed)?;
+        last.extend_from_slice(blob);
         let data = last.len().saturating_sub(SUM_BYTES);
         sum.update(&last[..data]);
         last.drain(..data);
         if version.is_empty() {
-            version = text(&message["version"]);
+            version = String::from_utf8_lossy(server_version).into_owned();
         }
         Ok(())
     })?;
@@ -125,14 +124,14 @@ fn download(context: &Context<'_>, path: &str, file: &mut File) -> Result<String
 
 /// Prints a warning if the member has no leader: only then may its snapshot lack acknowledged
 /// writes.
-fn warn_without_leader(gateway: &Gateway) {
-    let status = gateway.call("maintenance/status", &no_fields());
+fn warn_without_leader(remote: &Remote) {
+    let status = remote.call("/maintenance/status", &no_fields());
     // Whether the snapshot succeeds does not depend on this call, so its errors do not matter.
     if status.is_ok_and(|status| number::<u64>(&status["leader"]) == 0) {
         eprintln!(
             "{} has no leader, so the newest writes may be missing from the backup; if most of the \
              other members run, save a backup of one of them instead",
-            gateway.endpoint
+            remote.endpoint
         );
     }
 }

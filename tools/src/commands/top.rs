@@ -3,8 +3,9 @@
 use super::usage::Grouping;
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
-use crate::gateway::{Gateway, number};
 use crate::output::{Printer, format_bytes};
+use crate::remote::fields::number;
+use crate::remote::{Page, Remote};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
@@ -143,7 +144,7 @@ fn read_servers(context: &Context<'_>) -> Result<Vec<Server>, CommandError> {
     let mut servers = Vec::new();
     let mut unreachable = None;
     for endpoint in &context.flags.endpoints {
-        match Server::read(&context.gateway(endpoint)) {
+        match Server::read(&context.remote(endpoint)?) {
             Ok(server) => servers.push(server),
             Err(error) if error.is_unreachable() => unreachable = Some(error),
             Err(error) => return Err(error),
@@ -156,14 +157,14 @@ fn read_servers(context: &Context<'_>) -> Result<Vec<Server>, CommandError> {
 }
 
 impl Server {
-    fn read(gateway: &Gateway) -> Result<Server, CommandError> {
-        let page = gateway.page("/quoin/prefixes")?;
+    fn read(remote: &Remote) -> Result<Server, CommandError> {
+        let page = remote.page(Page::Prefixes)?;
         let mut prefixes = BTreeMap::<_, Activity>::new();
         for line in page.lines() {
             let line: Value = serde_json::from_str(line).map_err(|_| {
                 let why = "does not count calls by prefix: it is no quoin server, or an older one, \
-                           or it runs with --enable-grpc-gateway=false";
-                exit(exit_code::ERROR, format!("{} {why}", gateway.endpoint))
+                           or this address has neither gRPC nor the JSON gateway";
+                exit(exit_code::ERROR, format!("{} {why}", remote.endpoint))
             })?;
             let prefix = line["prefix"].as_str();
             let prefix = prefix.and_then(|prefix| STANDARD.decode(prefix).ok());
@@ -171,14 +172,13 @@ impl Server {
             activity.reads += Calls::read(&line["reads"]);
             activity.writes += Calls::read(&line["writes"]);
         }
-        // The number is missing if the server offers its metrics on another port.
-        let metrics = gateway.page("/metrics")?;
+        let metrics = remote.page(Page::Metrics)?;
         let connections = metrics.lines().filter_map(|line| {
             let value = line.strip_prefix("quoin_connections")?.rsplit(' ').next()?;
             value.parse::<f64>().ok()
         });
         Ok(Server {
-            endpoint: gateway.endpoint.clone(),
+            endpoint: remote.endpoint.clone(),
             at: Instant::now(),
             connections: connections.sum(),
             prefixes,

@@ -4,7 +4,8 @@ use super::batch::Batch;
 use super::kv::Interval;
 use super::pages::{compacted_too_early, read_pages};
 use crate::context::Context;
-use crate::error::{CommandError, bad_arguments, exit, exit_code};
+use crate::error::{CommandError, exit, exit_code};
+use crate::protection::TlsFlags;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
@@ -43,12 +44,15 @@ pub struct MirrorArgs {
     /// Write the keys without the prefix at the destination
     #[arg(long)]
     no_dest_prefix: bool,
-    #[arg(long, hide = true)]
-    dest_cert: Option<String>,
-    #[arg(long, hide = true)]
-    dest_key: Option<String>,
-    #[arg(long, hide = true)]
-    dest_cacert: Option<String>,
+    /// The authorities of the destination's certificates
+    #[arg(long, value_name = "FILE")]
+    dest_cacert: Option<OsString>,
+    /// The certificate of this client at the destination
+    #[arg(long, value_name = "FILE")]
+    dest_cert: Option<OsString>,
+    /// The key of --dest-cert
+    #[arg(long, value_name = "FILE")]
+    dest_key: Option<OsString>,
     #[arg(long, hide = true)]
     dest_user: Option<String>,
     #[arg(long, hide = true)]
@@ -99,18 +103,15 @@ fn copy_pairs(
 
 /// Copies the existing pairs, and then each change as it happens, until an error occurs.
 pub fn make_mirror(context: &mut Context<'_>, arguments: &MirrorArgs) -> Result<(), CommandError> {
-    let certificates = [
-        &arguments.dest_cert,
-        &arguments.dest_key,
-        &arguments.dest_cacert,
-    ];
-    if certificates.iter().any(|file| file.is_some()) || !arguments.dest_insecure_transport {
-        return Err(bad_arguments(
-            "TLS is not supported yet; leave out --dest-cert and the like",
-        ));
-    }
+    let tls = TlsFlags {
+        cacert: arguments.dest_cacert.clone(),
+        cert: arguments.dest_cert.clone(),
+        private_key: arguments.dest_key.clone(),
+        insecure_skip_tls_verify: false,
+        insecure_transport: arguments.dest_insecure_transport,
+    };
     let client = context.client();
-    let destination = context.client_of(&arguments.destination);
+    let destination = context.client_of(&arguments.destination, &tls)?;
     let mut batch = Batch::new(destination, arguments.max_txn_ops);
     let interval = Interval::prefix(arguments.prefix.as_bytes());
     let mut copied = 0;

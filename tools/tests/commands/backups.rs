@@ -9,13 +9,14 @@ use std::net::{Shutdown, TcpListener};
 use std::process::Command;
 
 /// The test itself acts as the member, so that the second backup begins while the first is being
-/// written.
+/// written. It serves only the JSON gateway, and closes the connection on which a call tries gRPC.
 #[test]
 fn backups_to_one_path_do_not_damage_each_other() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("backup.db");
     let member = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = member.local_addr().expect("it is bound").to_string();
+    let refuse = || drop(member.accept().expect("the command connects"));
     // Returns when the command has sent its request.
     let save = || {
         let child = Command::new(QUOINCTL)
@@ -24,6 +25,7 @@ fn backups_to_one_path_do_not_damage_each_other() {
             .env("ETCDCTL_ENDPOINTS", &address)
             .spawn()
             .expect("the program starts");
+        refuse();
         let (stream, _) = member.accept().expect("the command connects");
         let mut head = BufReader::new(&stream).lines().map_while(Result::ok);
         assert!(head.any(|line| line.is_empty()), "a request");
@@ -41,7 +43,8 @@ fn backups_to_one_path_do_not_damage_each_other() {
     let begin = format!("{head}{}", message(&data));
     stream.write_all(begin.as_bytes()).expect("it reads");
     // The command now asks for the member's status, but continues without an answer.
-    drop(member.accept().expect("the command connects"));
+    refuse();
+    refuse();
     let is_written = || {
         let mut files = std::fs::read_dir(dir.path()).expect("a directory");
         files.any(|file| file.and_then(|file| file.metadata()).expect("a file").len() > 0)

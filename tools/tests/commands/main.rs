@@ -12,3 +12,4 @@ mod server;
 mod shell;
 #[path = "../../../tests/support/skip.rs"]
 mod skip;
+mod tls;

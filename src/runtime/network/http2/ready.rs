@@ -2,7 +2,7 @@
 //! that a turn checks only those, not all open streams.
 
 use crate::runtime::async_io::task::store_waker;
-use crate::runtime::observability::metrics::lock;
+use crate::sync::lock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Wake, Waker};

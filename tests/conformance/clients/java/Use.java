@@ -195,7 +195,7 @@ public final class Use {
 
     private static void member() throws Exception {
         same(of(client.getClusterClient().listMember()).getMembers().size(), 1);
-        String address = "http://" + target;
+        String address = target;
         same(of(client.getMaintenanceClient().statusMember(address)).getVersion().startsWith("3.7."), true);
         same(of(client.getMaintenanceClient().listAlarms()).getAlarms().size(), 0);
         of(client.getMaintenanceClient().defragmentMember(address));
@@ -204,8 +204,16 @@ public final class Use {
     private static String target;
 
     public static void main(String[] args) throws Exception {
-        target = args[0];
-        client = Client.builder().endpoints("http://" + target).build();
+        String pki = System.getenv("CERTIFICATES");
+        target = (pki == null ? "http://" : "https://") + args[0];
+        var builder = Client.builder().endpoints(target);
+        if (pki != null) {
+            builder.sslContext(tls -> tls
+                .trustManager(new java.io.File(pki, "ca"))
+                .keyManager(new java.io.File(pki, "cert"), new java.io.File(pki, "key")));
+            builder.authority(args[0]);
+        }
+        client = builder.build();
         step("keys", Use::keys);
         step("transactions", Use::transactions);
         step("watches", Use::watches);

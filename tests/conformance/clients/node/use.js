@@ -4,7 +4,12 @@
 const assert = require('node:assert/strict');
 const { Etcd3, EtcdLockFailedError } = require('etcd3');
 
-const etcd = new Etcd3({ hosts: `http://${process.argv[2]}` });
+const pki = process.env.CERTIFICATES;
+const read = (name) => require('node:fs').readFileSync(`${pki}/${name}`);
+const credentials = pki && { rootCertificate: read('ca'), certChain: read('cert'), privateKey: read('key') };
+// Node.js announces no IP address as the name of a server.
+const grpcOptions = pki && { 'grpc.ssl_target_name_override': 'localhost' };
+const etcd = new Etcd3({ hosts: `${pki ? 'https' : 'http'}://${process.argv[2]}`, credentials, grpcOptions });
 // The library's isolation levels. It exports their names only for TypeScript.
 const [snapshot, serializable, repeatable] = [0, 1, 2];
 const pause = (ms) => new Promise((done) => setTimeout(done, ms));

@@ -34,22 +34,21 @@ pub fn server_name(host: &str) -> Result<ServerName<'static>, Error> {
     name.map_err(|_| Error::General(format!("'{host}' is no host that a certificate can name")))
 }
 
-/// Returns the alternative names of a certificate: its host names, and its IP addresses.
-pub fn names(der: &CertificateDer<'_>) -> (Vec<String>, Vec<IpAddr>) {
-    let (mut hosts, mut addresses) = (Vec::new(), Vec::new());
+/// Returns the host names and IP addresses among the alternative names of a certificate.
+pub fn hosts(der: &CertificateDer<'_>) -> Vec<String> {
     let Ok(certificate) = parse(der) else {
-        return (hosts, addresses);
+        return Vec::new();
     };
     let extension = certificate.subject_alternative_name().ok().flatten();
-    for name in extension.iter().flat_map(|all| &all.value.general_names) {
-        match *name {
-            GeneralName::DNSName(host) => hosts.push(host.to_owned()),
-            GeneralName::IPAddress(bytes) => {
-                addresses.extend(<[u8; 4]>::try_from(bytes).map(IpAddr::from));
-                addresses.extend(<[u8; 16]>::try_from(bytes).map(IpAddr::from));
-            }
-            _ => {}
+    let names = extension.iter().flat_map(|all| &all.value.general_names);
+    let hosts = names.filter_map(|name| match *name {
+        GeneralName::DNSName(host) => Some(host.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let short = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            let address = short.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+            address.ok().map(|address| address.to_string())
         }
-    }
-    (hosts, addresses)
+        _ => None,
+    });
+    hosts.collect()
 }

@@ -1,6 +1,5 @@
 //! Authorities and certificates for tests, and a server that uses them.
 
-use crate::client::Identity;
 use crate::server::{Server, command};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{
@@ -11,6 +10,13 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use tempfile::TempDir;
+
+/// A certificate with its intermediates, and its key, as PEM.
+#[derive(Clone)]
+pub struct Identity {
+    pub cert: String,
+    pub key: String,
+}
 
 pub struct Authority {
     pub pem: String,
@@ -124,7 +130,8 @@ impl Files {
         };
         files.write("ca", &files.authority.pem);
         files.write("crl", files.authority.revoke(&[13]).der());
-        files.write_identity("", &files.authority.issue("server"));
+        let hosts = ["127.0.0.1", "localhost"];
+        files.write_identity("", &files.authority.issue_with("server", &hosts, |_| {}));
         files
     }
 

@@ -1,0 +1,128 @@
+//! The addresses of the servers, and how connections to them are opened.
+
+#![forbid(unsafe_code)]
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::time::{Duration, Instant};
+
+use quoin::client::{BlockingClient, ClientOptions, Security, TlsOptions};
+use quoin::transport::{
+    AsyncStream, BlockingStream, Connector, Endpoint, Location, Protocol, Session,
+    with_default_scheme,
+};
+
+use crate::args::{Flag, Parsed, flag, switch};
+
+/// The flags for TLS; the names are etcdctl's.
+pub const TLS_FLAGS: &[Flag] = &[
+    flag(
+        "cacert",
+        "FILE",
+        "TLS: the authorities of the servers [the system's]",
+    ),
+    flag("cert", "FILE", "TLS: the certificate of this client"),
+    flag("key", "FILE", "TLS: the key of --cert"),
+    switch(
+        "insecure-skip-tls-verify",
+        "TLS: accept every certificate of a server",
+    ),
+];
+
+/// Opens connections. The default uses no TLS.
+#[derive(Debug, Clone, Default)]
+pub struct Dialer {
+    security: Security,
+    /// The URLs of the servers that have TLS.
+    secure: BTreeMap<SocketAddr, String>,
+}
+
+impl Dialer {
+    /// Reads a list of endpoints and the flags for TLS; also returns the addresses.
+    pub fn from_args(list: &str, parsed: &Parsed) -> Result<(Dialer, Vec<SocketAddr>), String> {
+        let mut tls = TlsOptions::default();
+        if let Some(path) = parsed.text("cacert") {
+            tls = tls.authorities_file(path);
+        }
+        match (parsed.text("cert"), parsed.text("key")) {
+            (Some(cert), Some(key)) => tls = tls.identity_files(cert, key),
+            (None, None) => {}
+            _ => return Err("--cert and --key need each other".into()),
+        }
+        if parsed.has("insecure-skip-tls-verify") {
+            tls = tls.insecure_skip_verify();
+        }
+        let secure = TLS_FLAGS.iter().any(|flag| parsed.has(flag.name));
+        let urls = list.split(',').map(|at| with_default_scheme(at, secure));
+        Dialer::new(urls, tls)
+    }
+
+    /// Resolves the endpoints; `tls` applies to those with `https://`.
+    pub fn new(
+        endpoints: impl IntoIterator<Item = String>,
+        tls: TlsOptions,
+    ) -> Result<(Dialer, Vec<SocketAddr>), String> {
+        let (mut dialer, mut addresses) = (Dialer::default(), Vec::new());
+        for text in endpoints {
+            let refuse = |error| format!("--endpoints {text}: {error} (wanted: host:port)");
+            let endpoint = Endpoint::parse(&text).map_err(refuse)?;
+            let Location::Tcp(host_port) = endpoint.location else {
+                return Err(format!("--endpoints {text}: loads need an address of TCP"));
+            };
+            let address = host_port.to_socket_addrs().map_err(refuse)?.next();
+            let address =
+                address.ok_or_else(|| format!("--endpoints {text}: the name has no address"))?;
+            addresses.push(address);
+            if endpoint.secure {
+                dialer.secure.insert(address, text);
+            }
+        }
+        if !dialer.secure.is_empty() {
+            let security = Security::default().with_tls(tls);
+            dialer.security = security.map_err(|error| error.to_string())?;
+        }
+        Ok((dialer, addresses))
+    }
+
+    /// Returns the server as a report names it.
+    pub fn describe(&self, server: SocketAddr) -> String {
+        let url = self.secure.get(&server).cloned();
+        url.unwrap_or_else(|| server.to_string())
+    }
+
+    /// Opens a blocking connection, on which a read waits for at most `limit`.
+    pub fn open(&self, server: SocketAddr, limit: Duration) -> io::Result<BlockingStream> {
+        let socket = TcpStream::connect_timeout(&server, limit)?;
+        socket.set_nodelay(true)?;
+        let session = self.session(server, Protocol::Native)?;
+        let stream = BlockingStream::over(socket, session, Instant::now() + limit)?;
+        stream.socket().set_read_timeout(Some(limit))?;
+        Ok(stream)
+    }
+
+    /// Opens a connection for HTTP/2.
+    pub async fn open_http2(&self, server: SocketAddr) -> io::Result<AsyncStream> {
+        let socket = tokio::net::TcpStream::connect(server).await?;
+        socket.set_nodelay(true)?;
+        AsyncStream::over(socket, self.session(server, Protocol::Http2)?).await
+    }
+
+    /// Returns a client of the library.
+    pub fn client(&self, server: SocketAddr) -> BlockingClient {
+        let url = self.secure.get(&server).cloned();
+        let url = url.unwrap_or_else(|| format!("http://{server}"));
+        BlockingClient::with_security([url], ClientOptions::default(), &self.security)
+    }
+
+    fn session(
+        &self,
+        server: SocketAddr,
+        protocol: Protocol,
+    ) -> io::Result<Option<Box<dyn Session>>> {
+        match self.secure.get(&server) {
+            Some(url) => Connector::from(&self.security).begin(&Endpoint::parse(url)?, protocol),
+            None => Ok(None),
+        }
+    }
+}

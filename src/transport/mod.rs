@@ -1,0 +1,19 @@
+//! Connections to a server, over TCP or a Unix socket, with or without TLS. The client library, the
+//! tools and the discovery of members all open theirs here.
+//!
+//! Reading order: an [`Endpoint`] says where to connect, and a [`Connector`] how to encrypt.
+//! [`BlockingStream`] and [`AsyncStream`] are the open connections. `grpc` makes calls on them.
+
+#![forbid(unsafe_code)]
+
+mod asynchronous;
+mod blocking;
+mod connector;
+mod endpoint;
+#[cfg(feature = "grpc-client")]
+pub mod grpc;
+
+pub use asynchronous::AsyncStream;
+pub use blocking::{BlockingStream, connect_unix};
+pub use connector::{Connector, Encryption, Protocol, Session, Socket, TlsRefusal};
+pub use endpoint::{Endpoint, Location, with_default_scheme};

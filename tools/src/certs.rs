@@ -1,0 +1,303 @@
+//! `certs`: creates an authority, and certificates for members and clients.
+
+use crate::error::{CommandError, bad_arguments, failed};
+use clap::Args;
+use quoin::tls::certificate::server_name;
+use quoin::tls::pem::Source;
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Usage, IsCa, Issuer,
+    KeyPair, KeyUsagePurpose, PublicKeyData as _,
+};
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+#[derive(Debug, Args)]
+pub struct CertsArgs {
+    /// The members, each as NAME=HOST,HOST,... with the names and addresses at which it is reached,
+    /// the main one first. NAME alone keeps the hosts of its certificate, or is itself the host
+    #[arg(value_name = "MEMBER")]
+    members: Vec<String>,
+    /// The directory for the files. If it has an authority, this signs the new certificates
+    #[arg(long, default_value = "pki")]
+    dir: PathBuf,
+    /// A client that gets a certificate; may be repeated [default: client, with a new authority]
+    #[arg(long, value_name = "NAME")]
+    client: Vec<String>,
+    /// How many days the certificates are valid; a new authority is valid for ten years, or as long
+    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u64).range(1..=36_500))]
+    days: u64,
+    /// Replace the certificates of these members and clients, if they exist
+    #[arg(long)]
+    renew: bool,
+}
+
+const AUTHORITY: &str = "ca";
+const AUTHORITY_DAYS: u64 = 3650;
+
+/// The common name of all members. Clients have certificates from the same authority, and this name
+/// keeps them from acting as members.
+const MEMBER_NAME: &str = "quoin-member";
+
+/// A member or, without hosts, a client.
+struct Owner {
+    name: String,
+    hosts: Vec<String>,
+}
+
+impl Owner {
+    fn member(text: &str) -> Result<Owner, CommandError> {
+        let (name, hosts) = text.split_once('=').unwrap_or((text, text));
+        let hosts = hosts
+            .split(',')
+            .map(|host| host.trim().trim_matches(['[', ']']));
+        let hosts: Vec<String> = hosts.map(str::to_owned).collect();
+        let is_invalid = |host: &&String| server_name(host.trim_start_matches("*.")).is_err();
+        if let Some(host) = hosts.iter().find(is_invalid) {
+            return Err(bad_arguments(format_args!(
+                "'{host}' is neither a host name nor an IP address; write a member as \
+                 NAME=HOST,HOST, without scheme and port"
+            )));
+        }
+        let name = name.to_owned();
+        Ok(Owner { name, hosts })
+    }
+
+    fn certificate(&self, days: u64) -> Result<CertificateParams, rcgen::Error> {
+        let is_member = !self.hosts.is_empty();
+        let mut hosts = self.hosts.clone();
+        for local in ["localhost", "127.0.0.1", "::1"].map(str::to_owned) {
+            if is_member && !hosts.contains(&local) {
+                hosts.push(local);
+            }
+        }
+        let name = if is_member { MEMBER_NAME } else { &self.name };
+        let mut params = certificate(name, hosts, days)?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![Usage::ClientAuth];
+        (params.extended_key_usages).extend(is_member.then_some(Usage::ServerAuth));
+        Ok(params)
+    }
+}
+
+fn certificate(
+    name: &str,
+    hosts: Vec<String>,
+    days: u64,
+) -> Result<CertificateParams, rcgen::Error> {
+    let mut params = CertificateParams::new(hosts)?;
+    params.distinguished_name.push(DnType::CommonName, name);
+    let now = SystemTime::now();
+    // The clocks of other machines may be a little behind.
+    params.not_before = (now - Duration::from_secs(300)).into();
+    params.not_after = (now + Duration::from_secs(days * 86_400)).into();
+    Ok(params)
+}
+
+/// Creates the files, and prints the settings that use them.
+pub fn certs(arguments: &CertsArgs, out: &mut dyn Write) -> Result<(), CommandError> {
+    let dir = Pki(&arguments.dir);
+    let is_new = !dir.file(AUTHORITY, "crt").exists();
+    let owners = owners(arguments, is_new)?;
+    let mut existing = owners.iter().map(|owner| dir.file(&owner.name, "crt"));
+    if let Some(path) = existing.find(|path| path.exists() && !arguments.renew) {
+        let path = path.display();
+        return Err(failed(format_args!("{path} exists; --renew replaces it")));
+    }
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(dir.0);
+    created.map_err(|error| failed(format_args!("{}: {error}", dir.0.display())))?;
+    if is_new {
+        dir.create_authority(arguments.days.max(AUTHORITY_DAYS))?;
+    }
+    let issuer = dir.read_authority()?;
+    for owner in &owners {
+        let key = KeyPair::generate().map_err(failed)?;
+        let params = owner.certificate(arguments.days).map_err(failed)?;
+        let certificate = params.signed_by(&key, &issuer).map_err(failed)?;
+        dir.write(&owner.name, &certificate.pem(), &key)?;
+    }
+    Ok(dir.print_settings(&owners, out)?)
+}
+
+fn owners(arguments: &CertsArgs, is_new: bool) -> Result<Vec<Owner>, CommandError> {
+    let dir = Pki(&arguments.dir);
+    let members = arguments
+        .members
+        .iter()
+        .map(|text| match dir.hosts_of(text) {
+            Some(hosts) if !hosts.is_empty() => Ok(Owner {
+                name: text.clone(),
+                hosts,
+            }),
+            _ => Owner::member(text),
+        });
+    let mut owners: Vec<Owner> = members.collect::<Result<_, _>>()?;
+    if owners.is_empty() && arguments.client.is_empty() {
+        return Err(bad_arguments(
+            "name the members, as in 'quoinctl certs node1=10.0.0.1', or a --client",
+        ));
+    }
+    let default = (is_new && arguments.client.is_empty()).then(|| "client".to_owned());
+    let clients = arguments.client.iter().cloned().chain(default);
+    let hosts = Vec::new;
+    owners.extend(clients.map(|name| Owner {
+        name,
+        hosts: hosts(),
+    }));
+    let mut taken = BTreeSet::from([AUTHORITY, MEMBER_NAME]);
+    for Owner { name, hosts } in &owners {
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.@".contains(it);
+        if !name.starts_with(|it: char| it.is_ascii_alphanumeric()) || !name.chars().all(is_plain) {
+            return Err(bad_arguments(format_args!(
+                "'{name}' cannot name a file; use letters and digits, and '-_.@' after the first"
+            )));
+        }
+        if dir
+            .hosts_of(name)
+            .is_some_and(|old| old.is_empty() != hosts.is_empty())
+        {
+            let other = if hosts.is_empty() { "member" } else { "client" };
+            return Err(bad_arguments(format_args!(
+                "the name '{name}' belongs to a {other}; choose another"
+            )));
+        }
+        if !taken.insert(name) {
+            return Err(bad_arguments(format_args!(
+                "the name '{name}' is taken; choose another"
+            )));
+        }
+    }
+    Ok(owners)
+}
+
+/// The directory with the files.
+struct Pki<'p>(&'p Path);
+
+impl Pki<'_> {
+    fn file(&self, name: &str, extension: &str) -> PathBuf {
+        self.0.join(format!("{name}.{extension}"))
+    }
+
+    /// Returns the hosts in an existing certificate, in their order; a client has none.
+    fn hosts_of(&self, name: &str) -> Option<Vec<String>> {
+        let certificates = Source::File(self.file(name, "crt")).certificates().ok()?;
+        Some(quoin::tls::certificate::hosts(&certificates[0]))
+    }
+
+    fn create_authority(&self, days: u64) -> Result<(), CommandError> {
+        let key_file = self.file(AUTHORITY, "key");
+        if key_file.exists() {
+            return Err(failed(format_args!(
+                "{} has no certificate beside it; restore ca.crt, or remove the key",
+                key_file.display()
+            )));
+        }
+        let key = KeyPair::generate().map_err(failed)?;
+        // While one authority replaces another, their names tell them apart.
+        let id = key.der_bytes().iter().rev().take(4);
+        let id: String = id.map(|byte| format!("{byte:02x}")).collect();
+        let name = format!("quoin authority {id}");
+        let mut params = certificate(&name, Vec::new(), days).map_err(failed)?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let certificate = params.self_signed(&key).map_err(failed)?;
+        self.write(AUTHORITY, &certificate.pem(), &key)
+    }
+
+    /// While an authority is replaced, the file has two; the one that belongs to the key signs.
+    fn read_authority(&self) -> Result<Issuer<'static, KeyPair>, CommandError> {
+        let [cert_file, key_file] = ["crt", "key"].map(|it| Source::File(self.file(AUTHORITY, it)));
+        let key = KeyPair::try_from(&key_file.key().map_err(failed)?);
+        let key = key.map_err(|error| failed(format_args!("{key_file}: {error}")))?;
+        let certificates = cert_file.certificates().map_err(failed)?;
+        let own = certificates.iter().find(|der| {
+            quoin::tls::certificate::parse(der).is_ok_and(|it| {
+                it.is_ca() && *it.public_key().subject_public_key.data == *key.der_bytes()
+            })
+        });
+        let own = own.ok_or_else(|| {
+            failed(format_args!(
+                "{key_file} belongs to no authority in {cert_file}"
+            ))
+        })?;
+        let issuer = Issuer::from_ca_cert_der(own, key);
+        issuer.map_err(|error| failed(format_args!("{cert_file}: {error}")))
+    }
+
+    /// Each file appears at once, so that a running server never reads a part of it.
+    fn write(&self, name: &str, certificate: &str, key: &KeyPair) -> Result<(), CommandError> {
+        let key = key.serialize_pem();
+        for (extension, text, mode) in [("key", &key[..], 0o600), ("crt", certificate, 0o644)] {
+            let path = self.file(name, extension);
+            let write = || -> io::Result<()> {
+                let mut file = tempfile::NamedTempFile::new_in(self.0)?;
+                file.write_all(text.as_bytes())?;
+                fs::set_permissions(&file, Permissions::from_mode(mode))?;
+                file.as_file().sync_all()?;
+                file.persist(&path)?;
+                File::open(self.0)?.sync_all()
+            };
+            write().map_err(|error| failed(format_args!("{}: {error}", path.display())))?;
+        }
+        Ok(())
+    }
+
+    fn print_settings(&self, owners: &[Owner], out: &mut dyn Write) -> io::Result<()> {
+        let path = |name: &str, extension| quoted(&self.file(name, extension).to_string_lossy());
+        let (ca, ca_key) = (path(AUTHORITY, "crt"), path(AUTHORITY, "key"));
+        writeln!(
+            out,
+            "# Keep {ca_key} off the servers: it creates certificates."
+        )?;
+        let url = |member: &Owner, port: u16| match member.hosts[0].replace('*', &member.name) {
+            host if host.contains(':') => quoted(&format!("https://[{host}]:{port}")),
+            host => format!("https://{host}:{port}"),
+        };
+        let members = owners.iter().filter(|owner| !owner.hosts.is_empty());
+        let cluster = members
+            .clone()
+            .map(|it| format!("{}={}", it.name, url(it, 2380)));
+        let cluster = cluster.collect::<Vec<_>>().join(",");
+        for member in members.clone() {
+            let (name, clients, peers) = (&member.name, url(member, 2379), url(member, 2380));
+            let (cert, key) = (path(name, "crt"), path(name, "key"));
+            writeln!(
+                out,
+                "\n# The member {name}. --initial-cluster must list all founders of a new cluster.\n\
+                 quoin --name {name} --initial-cluster {cluster} \\\n    \
+                 --listen-client-urls {clients} --advertise-client-urls {clients} \\\n    \
+                 --listen-peer-urls {peers} --initial-advertise-peer-urls {peers} \\\n    \
+                 --cert-file {cert} --key-file {key} --trusted-ca-file {ca} \\\n    \
+                 --peer-cert-file {cert} --peer-key-file {key} --peer-trusted-ca-file {ca} \\\n    \
+                 --client-cert-auth --peer-client-cert-auth --peer-cert-allowed-cn {MEMBER_NAME}"
+            )?;
+        }
+        let endpoints: Vec<String> = members.map(|member| url(member, 2379)).collect();
+        for Owner { name, .. } in owners.iter().filter(|owner| owner.hosts.is_empty()) {
+            let (cert, key) = (path(name, "crt"), path(name, "key"));
+            writeln!(out, "\n# The client {name}, for quoinctl and etcdctl.")?;
+            if !endpoints.is_empty() {
+                writeln!(out, "export ETCDCTL_ENDPOINTS={}", endpoints.join(","))?;
+            }
+            writeln!(
+                out,
+                "export ETCDCTL_CACERT={ca} ETCDCTL_CERT={cert} ETCDCTL_KEY={key}"
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns a word as a shell reads it.
+fn quoted(word: &str) -> String {
+    let is_plain = |it: char| it.is_alphanumeric() || "-_./@".contains(it);
+    match word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}

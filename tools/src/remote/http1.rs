@@ -1,0 +1,158 @@
+//! Calls and pages over HTTP/1.1, for servers and addresses that do not offer them over gRPC.
+
+use super::fields::text;
+use super::server::Remote;
+use crate::error::{CommandError, exit, exit_code};
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use hyper::header::{CONTENT_TYPE, HOST};
+use hyper::{Request, Response, client::conn::http1};
+use hyper_util::rt::TokioIo;
+use quoin::etcd::json::schema::CallSchema;
+use quoin::etcd::json::to_protobuf;
+use quoin::transport::{AsyncStream, Endpoint, Protocol, TlsRefusal};
+use serde_json::Value;
+use std::error::Error as _;
+use std::io::{self, BufReader, Read};
+use std::time::Duration;
+use tokio::runtime::{Builder, Runtime};
+
+/// Calls the JSON gateway, and passes on each message of the response as protobuf.
+pub fn call(
+    remote: &Remote,
+    call: &CallSchema,
+    request: String,
+    receive: &mut dyn FnMut(&[u8]) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    let response = send(remote, ("POST", &format!("/v3{}", call.path)), request)?;
+    let is_error = !response.status().is_success();
+    let content_type = response.headers().get(CONTENT_TYPE);
+    if !content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/json")) {
+        let mut page = String::new();
+        // The beginning of the page only adds to the error.
+        let _ = response.into_body().take(200).read_to_string(&mut page);
+        let message = format!(
+            "{}: the address serves neither gRPC nor the JSON gateway, and says {:?}\n\
+             name a client URL of the server with --endpoints, with https:// if it has TLS",
+            remote.endpoint,
+            page.trim()
+        );
+        return Err(exit(exit_code::BAD_CONNECTION, message));
+    }
+    let body = BufReader::new(response.into_body());
+    for message in serde_json::Deserializer::from_reader(body).into_iter::<Value>() {
+        let message = message.map_err(|error| remote.failed(error))?;
+        if let Some(reason) = refusal(&message, is_error) {
+            return Err(exit(exit_code::ERROR, reason));
+        }
+        // In a stream, each message is wrapped in the field `result`.
+        let message = message.get("result").unwrap_or(&message).to_string();
+        let message = to_protobuf(call.response, message.as_bytes());
+        receive(&message.map_err(|error| remote.failed(error))?)?;
+    }
+    Ok(())
+}
+
+/// Returns the text of a page, such as `/metrics`.
+pub fn page(remote: &Remote, path: &str) -> Result<String, CommandError> {
+    let body = send(remote, ("GET", path), String::new())?.into_body();
+    io::read_to_string(body).map_err(|error| remote.failed(error))
+}
+
+/// Returns why a call was refused, or `None` if `message` is a normal message. After a stream has
+/// begun, its status can no longer change, so an error arrives as a message.
+fn refusal(message: &Value, is_error: bool) -> Option<String> {
+    // The error of a stream is wrapped, even if the stream has not begun.
+    let error = match message.get("error") {
+        Some(error) => error,
+        None if is_error => message,
+        None => return None,
+    };
+    Some(text(&error["message"]))
+}
+
+fn send(
+    remote: &Remote,
+    (method, path): (&str, &str),
+    body: String,
+) -> Result<Response<Body>, CommandError> {
+    let exchange = || {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let request = Request::builder().method(method).uri(path);
+        let request = request.header(HOST, Endpoint::parse(&remote.address)?.host());
+        let request = request.body(Full::new(Bytes::from(body)));
+        let request = request.map_err(io::Error::other)?;
+        let protection = (&remote.connector, Protocol::Http1);
+        let stream = AsyncStream::open(&remote.address, protection, remote.dial_limit());
+        let stream = TokioIo::new(runtime.block_on(stream)?);
+        let response = wait(&runtime, remote.timeout, async {
+            let (mut requests, connection) = http1::handshake(stream).await?;
+            // This task ends with the runtime.
+            tokio::spawn(connection);
+            requests.send_request(request).await
+        })?;
+        io::Result::Ok(response.map(|frames| Body {
+            frames,
+            unread: Bytes::new(),
+            patience: remote.timeout,
+            runtime,
+        }))
+    };
+    exchange().map_err(|error| remote.unreachable(&error))
+}
+
+fn wait<T>(
+    runtime: &Runtime,
+    patience: Duration,
+    work: impl Future<Output = hyper::Result<T>>,
+) -> io::Result<T> {
+    let done = runtime.block_on(async { tokio::time::timeout(patience, work).await });
+    done?.map_err(
+        |error| match error.source().and_then(|it| it.downcast_ref::<io::Error>()) {
+            Some(cause) if TlsRefusal::caused(cause) => TlsRefusal(cause.to_string()).into(),
+            Some(cause) => io::Error::new(cause.kind(), cause.to_string()),
+            None => io::Error::other(error),
+        },
+    )
+}
+
+/// The body of a response.
+struct Body {
+    frames: Incoming,
+    unread: Bytes,
+    patience: Duration,
+    runtime: Runtime,
+}
+
+impl Read for Body {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        while self.unread.is_empty() {
+            let next = async { self.frames.frame().await.transpose() };
+            match wait(&self.runtime, self.patience, next)? {
+                Some(frame) => self.unread = frame.into_data().unwrap_or_default(),
+                None => return Ok(0),
+            }
+        }
+        let part = self.unread.split_to(into.len().min(self.unread.len()));
+        into[..part.len()].copy_from_slice(&part);
+        Ok(part.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_refusal_is_the_response_or_a_message_of_a_stream() {
+        let error = json!({"code": 9, "message": "etcdserver: bad leader transferee"});
+        let reason = Some("etcdserver: bad leader transferee".to_owned());
+        assert_eq!(refusal(&error, true), reason);
+        for is_error in [false, true] {
+            assert_eq!(refusal(&json!({"error": error}), is_error), reason);
+        }
+        assert_eq!(refusal(&json!({"version": "3.7.3"}), false), None);
+    }
+}

@@ -1,0 +1,229 @@
+//! `certs`, the commands of docs/security.md, and all commands at every kind of client URL.
+
+use super::ports::free_address;
+use super::server::QUOINCTL;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::{Child, Command, Output, Stdio};
+use std::time::{Duration, Instant};
+
+/// A directory in which scripts run. The servers that they have started end with it.
+struct Workplace {
+    dir: tempfile::TempDir,
+    servers: Vec<Child>,
+    /// Runs before each script.
+    exports: String,
+}
+
+impl Workplace {
+    fn new() -> Workplace {
+        Workplace {
+            dir: tempfile::tempdir().expect("a temporary directory"),
+            servers: Vec::new(),
+            exports: String::new(),
+        }
+    }
+
+    fn shell(&self, script: &str) -> Command {
+        let programs = Path::new(QUOINCTL).parent().expect("a directory");
+        let path = format!("{}:{}", programs.display(), env!("PATH"));
+        let mut command = Command::new("bash");
+        command.args(["-ec", &format!("{}\n{script}", self.exports)]);
+        command.current_dir(self.dir.path()).env("PATH", path);
+        command.stdin(Stdio::null());
+        command
+    }
+
+    fn attempt(&self, script: &str) -> Output {
+        self.shell(script).output().expect("a shell")
+    }
+
+    #[track_caller]
+    fn run(&self, script: &str) -> String {
+        let output = self.attempt(script);
+        assert!(output.status.success(), "{script}: {output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    }
+
+    #[track_caller]
+    fn refusal(&self, script: &str) -> String {
+        let output = self.attempt(script);
+        assert!(!output.status.success(), "{script}: {output:?}");
+        String::from_utf8(output.stderr).expect("text")
+    }
+
+    fn start(&mut self, command: &str) {
+        let script = format!("exec {command} 2>log{}", self.servers.len());
+        let server = self.shell(&script).spawn().expect("a shell");
+        self.servers.push(server);
+    }
+
+    /// Waits until each server has logged a text this often.
+    #[track_caller]
+    fn wait_for_logs(&self, text: &str, times: usize) {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        for at in 0..self.servers.len() {
+            let log = || fs::read_to_string(self.dir.path().join(format!("log{at}")));
+            while log().unwrap_or_default().matches(text).count() < times {
+                assert!(Instant::now() < deadline, "no '{text}' in {:?}", log());
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        }
+    }
+}
+
+impl Drop for Workplace {
+    fn drop(&mut self) {
+        for server in &mut self.servers {
+            let _ = server.kill();
+            let _ = server.wait();
+        }
+    }
+}
+
+#[test]
+fn the_manual_leads_to_mutual_tls_and_through_two_rotations() {
+    let ports = [free_address(), free_address()].map(|at| format!(":{}", at.port()));
+    let here = |text: &str| {
+        let text = text.replace("10.0.0.", "127.0.0.");
+        text.replace(":2379", &ports[0]).replace(":2380", &ports[1])
+    };
+    let page = here(include_str!("../../../docs/security.md"));
+    let blocks = page.split("```sh\n").skip(1);
+    let blocks: Vec<&str> = blocks.filter_map(|rest| rest.split("```").next()).collect();
+    let [create, member, client, renew, trust, switch, forget] = blocks[..] else {
+        panic!("this test must run every block: {blocks:?}");
+    };
+    let mut place = Workplace::new();
+    let settings = here(&place.run(create));
+    assert!(settings.contains(member), "{settings}");
+    for paragraph in settings.split("\n\n") {
+        if let Some((_, flags)) = paragraph.split_once("\nquoin ") {
+            place.start(&format!("quoin {flags}"));
+        }
+    }
+    assert_eq!(place.servers.len(), 3);
+    place.wait_for_logs("ready to serve client requests", 1);
+    assert!(place.run(client).contains("OK"));
+    let exports = client.lines().filter(|line| line.starts_with("export "));
+    place.exports = exports.collect::<Vec<_>>().join("\n");
+    assert!(settings.contains(&place.exports), "{settings}");
+
+    place.run("cp -r pki first");
+    let first = "quoinctl get greeting --cert first/client.crt --key first/client.key";
+    for (done, step) in [renew, trust, switch, forget].into_iter().enumerate() {
+        place.run(first);
+        place.run(step);
+        place.wait_for_logs("reloaded the certificates for clients", done + 1);
+        place.wait_for_logs("reloaded the certificates for members", done + 1);
+        place.run("quoinctl endpoint health --cluster --command-timeout 30s");
+    }
+    let said = place.refusal(first);
+    assert!(
+        said.contains("first/client.crt: it is from no authority"),
+        "{said}"
+    );
+    // The directory now has the new authority, and its key.
+    place.run("quoinctl certs --client late; quoinctl ping --cert pki/late.crt --key pki/late.key");
+}
+
+#[test]
+fn every_command_works_at_every_client_url() {
+    let mut place = Workplace::new();
+    place.run("quoinctl certs localhost");
+    let [plain, secure, http, https] = [(); 4].map(|()| free_address());
+    let urls = format!("http://{plain},https://{secure},unix://plain.sock,unixs://secure.sock");
+    let http_urls = format!("http://{http},https://{https}");
+    place.start(&format!(
+        "quoin --listen-client-urls {urls} --listen-client-http-urls {http_urls} \
+         --cert-file pki/localhost.crt --key-file pki/localhost.key --trusted-ca-file pki/ca.crt"
+    ));
+    place.wait_for_logs("ready to serve client requests", 1);
+    place.exports =
+        "export QUOINCTL_CACERT=pki/ca.crt QUOINCTL_CERT=pki/client.crt ETCDCTL_KEY=pki/client.key"
+            .to_owned();
+    let native = [
+        ("put key value", "OK"),
+        ("lock name true", ""),
+        ("history key", "value"),
+        ("endpoint health", ""),
+        ("shell <<<'get key'", "value"),
+    ];
+    // These have always worked at an address for HTTP, too.
+    let others = [
+        ("member list", "started"),
+        ("endpoint status", "3.7"),
+        ("endpoint hashkv", ","),
+        ("defrag", "Finished"),
+        ("auth status", "false"),
+        ("top --reports 1 --interval 1", "writes/s"),
+        (
+            "snapshot save backup && quoinctl snapshot check backup",
+            "saved",
+        ),
+    ];
+    let all = native.iter().chain(&others);
+    let cases = urls
+        .split(',')
+        .flat_map(|url| all.clone().map(move |case| (url, case)));
+    let over_http = http_urls
+        .split(',')
+        .flat_map(|url| others.iter().map(move |case| (url, case)));
+    for (url, (command, expected)) in cases.chain(over_http) {
+        let said = place.run(&format!("quoinctl --endpoints {url} {command}"));
+        assert!(said.contains(expected), "{url} {command}: {said}");
+    }
+    for command in ["get key", "member list"] {
+        let run = |flags: &str| format!("quoinctl --endpoints {secure} {command} {flags}");
+        place.run(&run("--cacert= --insecure-skip-tls-verify"));
+        for (flags, expected) in [
+            ("--cacert=", "no authority that this system trusts"),
+            ("--cert= --key=", "asks for a client certificate"),
+            (
+                "--cacert= --cert= --key= --insecure-skip-tls-verify",
+                "asks for a client certificate",
+            ),
+            ("--key=", "--cert and --key need each other"),
+            ("--key=pki/ca.key", "pki/ca.key does not belong"),
+            ("--cacert= --cert= --key=", "https://"),
+        ] {
+            let said = place.refusal(&run(flags));
+            assert!(said.contains(expected), "{command} {flags}: {said}");
+        }
+    }
+}
+
+#[test]
+fn certs_protects_its_keys_and_replaces_nothing_unasked() {
+    let place = Workplace::new();
+    for (arguments, expected) in [
+        ("", "name the members"),
+        ("a=https://b:2380", "neither a host name nor an IP address"),
+        ("../a=b", "cannot name a file"),
+        ("ca=b", "'ca' is taken"),
+        ("a --client quoin-member", "'quoin-member' is taken"),
+        ("a b a", "'a' is taken"),
+    ] {
+        let said = place.refusal(&format!("quoinctl certs {arguments}"));
+        assert!(said.contains(expected), "{arguments}: {said}");
+        assert!(!place.dir.path().join("pki").exists());
+    }
+    place.run("quoinctl certs a=::1,*.example.com; cp -r pki before");
+    let said = place.refusal("quoinctl certs b a");
+    assert!(said.contains("pki/a.crt exists"), "{said}");
+    place.run("diff -r pki before");
+    for name in ["ca", "a", "client"] {
+        let key = fs::metadata(place.dir.path().join(format!("pki/{name}.key")));
+        assert_eq!(key.expect("a key").permissions().mode() & 0o777, 0o600);
+    }
+    assert!(
+        place
+            .run("quoinctl certs --renew a")
+            .contains("https://[::1]:2380")
+    );
+    let said = place.refusal("quoinctl certs --renew --client a");
+    assert!(said.contains("belongs to a member"), "{said}");
+    let said = place.refusal("cp pki/a.key pki/ca.key; quoinctl certs b");
+    assert!(said.contains("belongs to no authority"), "{said}");
+}
