@@ -9,8 +9,14 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use quoin::client::TlsOptions;
+
 use super::ports::free_address;
+use crate::dialer::Dialer;
 use crate::options::Target;
+
+/// The directory of the certificates, below that of a cluster; `quoinctl certs member=…` fills it.
+pub const CERTIFICATES: &str = "pki";
 
 /// How a server is started: for the first time, after it was killed, and on a copy of its data.
 #[derive(Debug, Clone)]
@@ -22,6 +28,8 @@ pub struct Launch {
     pub folder: PathBuf,
     /// For quoin: is raised to the largest anonymous memory of the process, in bytes.
     pub peak_memory: Arc<AtomicU64>,
+    /// The second address for clients, and the directory of the certificates, in [`Mode::Tls`].
+    tls: Option<(SocketAddr, PathBuf)>,
     program: PathBuf,
     mode: Mode,
     /// The ports that the members of its cluster use among themselves.
@@ -41,6 +49,9 @@ pub enum Mode {
     Epoll,
     /// With additional flags, for quoin. Other servers start as usual.
     Flags(&'static [&'static str]),
+    /// With mutual TLS between members, and at a second address for clients. The first address stays
+    /// without, for probes and for neighbours.
+    Tls,
 }
 
 impl Launch {
@@ -62,12 +73,25 @@ impl Launch {
                 _ => folder.join(member.to_string()),
             },
             peak_memory: peak_memory.clone(),
+            tls: (mode == Mode::Tls).then(|| (free_address(), folder.join(CERTIFICATES))),
             program: program.to_path_buf(),
             mode,
             peer_ports: peer_ports.clone(),
             member,
         };
         (0..size).map(member).collect()
+    }
+
+    /// Returns how to connect for a load, and where: with TLS, if the server has it.
+    pub fn dialer(&self) -> Result<(Dialer, SocketAddr), String> {
+        let Some((address, dir)) = &self.tls else {
+            return Ok((Dialer::default(), self.address));
+        };
+        let tls = TlsOptions::default()
+            .authorities_file(dir.join("ca.crt"))
+            .identity_files(dir.join("client.crt"), dir.join("client.key"));
+        let (dialer, _) = Dialer::new([format!("https://{address}")], tls)?;
+        Ok((dialer, *address))
     }
 
     /// Returns the file with the server's output.
@@ -102,9 +126,24 @@ impl Launch {
     fn add_arguments(&self, command: &mut Command) {
         let level = match self.mode {
             Mode::DebugLog => "debug",
-            Mode::Usual | Mode::Epoll | Mode::Flags(_) => "warn",
+            Mode::Usual | Mode::Epoll | Mode::Flags(_) | Mode::Tls => "warn",
         };
-        let client = format!("http://{}", self.address);
+        let mut client = format!("http://{}", self.address);
+        if let Some((address, dir)) = &self.tls {
+            client += &format!(",https://{address}");
+            // The server runs in another directory.
+            let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.clone());
+            for side in ["--", "--peer-"] {
+                command.arg(format!("{side}client-cert-auth"));
+                for (flag, file) in [
+                    ("cert-file", "member.crt"),
+                    ("key-file", "member.key"),
+                    ("trusted-ca-file", "ca.crt"),
+                ] {
+                    command.arg(format!("{side}{flag}")).arg(dir.join(file));
+                }
+            }
+        }
         let peer = self.peer_url(self.member);
         match self.target {
             Target::Quoin => {
@@ -146,7 +185,8 @@ impl Launch {
     }
 
     fn peer_url(&self, member: usize) -> String {
-        format!("http://127.0.0.1:{}", self.peer_ports[member])
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        format!("{scheme}://127.0.0.1:{}", self.peer_ports[member])
     }
 
     /// Returns the flags with which etcd and quoin form a cluster.

@@ -7,12 +7,13 @@
 #![forbid(unsafe_code)]
 
 use super::experiments::{
-    Experiment, checkpoint::CHECKPOINT, command_line::COMMAND_LINE, compaction::COMPACTION,
-    compaction::COMPACTION_LARGE, epoll::EPOLL_GRPC, epoll::EPOLL_PUT, expiry::EXPIRY,
-    failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
+    Experiment, backup::BACKUP, checkpoint::CHECKPOINT, command_line::COMMAND_LINE,
+    compaction::COMPACTION, compaction::COMPACTION_LARGE, epoll::EPOLL_GRPC, epoll::EPOLL_PUT,
+    expiry::EXPIRY, failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
     kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY,
     neighbour, restart::RESTART, scraped::SCRAPED, stalled_watches::STALLED_WATCHES,
-    storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE,
+    storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE, tls::TLS_CLUSTER,
+    tls::TLS_CONNECTIONS, tls::TLS_PUT,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -293,6 +294,10 @@ const ROWS: &[Row] = {
         row("epoll-put",          run(EPOLL_PUT),        Rate,       Undisturbed("with io_uring"),      Some(0.7)),
         row("epoll-grpc",         run(EPOLL_GRPC),       Rate,       ETCD,                              Some(1.5)),
         row("command-line-put",   run(COMMAND_LINE),     P50,        ETCD,                              Some(2.0)),
+        row("snapshot-save",      run(BACKUP),           Seconds,    Undisturbed("etcdctl"),            Some(1.0)),
+        row("tls-put",            run(TLS_PUT),          Rate,       Undisturbed("without TLS"),        Some(0.8)),
+        row("tls-cluster-put",    run(TLS_CLUSTER),      Rate,       ETCD,                              Some(2.5)),
+        row("tls-connections",    run(TLS_CONNECTIONS),  P99,        ETCD,                              Some(1.0)),
         row("storage-put",        run(STORAGE),          Rate,       LMDB,                              Some(0.8)),
         row("storage-get",        run(STORAGE),          GetRate,    LMDB,                              Some(0.5)),
         row("storage-large-put",  run(STORAGE_LARGE),    Rate,       LMDB,                              Some(1.5)),

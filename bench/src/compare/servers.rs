@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use super::background::while_running;
 use super::disk;
 use super::launch::Launch;
+use crate::dialer::Dialer;
 use crate::options::{Options, Stop, Target};
 
 /// The interval at which a server's memory is read.
@@ -210,6 +211,11 @@ impl Server {
     /// Returns the address for clients.
     pub fn address(&self) -> SocketAddr {
         self.launch.address
+    }
+
+    /// Returns how to connect for a load, and where: with TLS, if the server has it.
+    pub fn dialer(&self) -> Result<(Dialer, SocketAddr), String> {
+        self.launch.dialer()
     }
 
     /// Returns the directory of its files.

@@ -5,15 +5,17 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::disk::Disk;
-use super::launch::{Launch, Mode};
+use super::launch::{CERTIFICATES, Launch, Mode};
 use super::load::{DataSet, Side};
 use super::programs::Programs;
 use super::servers::{SavedData, Server, remove};
+use super::tools::load_tool::output;
 use super::tools::ours;
 use crate::options::Target;
 
@@ -100,7 +102,17 @@ impl Setup {
 
     /// Starts a cluster of `size` members on empty directories; returns its leader.
     pub fn start_cluster(&self, target: Target, size: usize) -> Result<Server, String> {
-        self.start_in(&self.data, target, Mode::Usual, size)
+        self.start_cluster_in(target, Mode::Usual, size)
+    }
+
+    /// Like [`Setup::start_cluster`], with a variant of the server.
+    pub fn start_cluster_in(
+        &self,
+        target: Target,
+        mode: Mode,
+        size: usize,
+    ) -> Result<Server, String> {
+        self.start_in(&self.data, target, mode, size)
     }
 
     /// Starts a second quoin beside the first.
@@ -141,6 +153,12 @@ impl Setup {
         let program = program.ok_or_else(|| format!("{name} is missing"))?;
         let folder = data.join(name);
         remove(&folder)?;
+        if mode == Mode::Tls {
+            let quoinctl = self.programs.quoinctl.as_ref();
+            let mut command = Command::new(quoinctl.ok_or("quoinctl is missing")?);
+            command.args(["certs", "member=127.0.0.1", "--dir"]);
+            output(command.arg(folder.join(CERTIFICATES)))?;
+        }
         let members = Launch::members(target, program, &folder, mode, size, &self.peak_memory);
         Server::start(members)
     }

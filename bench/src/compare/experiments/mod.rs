@@ -3,6 +3,8 @@
 
 #![forbid(unsafe_code)]
 
+pub mod backup;
+
 pub mod checkpoint;
 
 pub mod command_line;
@@ -34,6 +36,8 @@ pub mod scraped;
 pub mod stalled_watches;
 
 pub mod storage;
+
+pub mod tls;
 
 use super::figure::Sample;
 use super::load::Side;

@@ -205,7 +205,7 @@ fn delay(times: &Times, figure: Figure) -> f64 {
 }
 
 /// Returns the time that `percent` of the calls did not exceed, in microseconds; 0 without calls.
-fn percentile(times: &[Duration], percent: usize) -> f64 {
+pub fn percentile(times: &[Duration], percent: usize) -> f64 {
     let mut times = times.to_vec();
     times.sort_unstable();
     times.truncate((times.len() * percent).div_ceil(100));

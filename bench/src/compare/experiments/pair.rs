@@ -60,7 +60,9 @@ impl Pair {
 
 /// Returns the puts per second, with 50 x 32 in flight and `total` puts.
 fn put(server: &Server, total: u64) -> Result<f64, String> {
-    let mut options = ours::puts(Target::Quoin, server.address(), DataSet::SMALL, (50, 32));
+    let (dialer, address) = server.dialer()?;
+    let mut options = ours::puts(Target::Quoin, address, DataSet::SMALL, (50, 32));
+    options.dialer = dialer;
     options.stop = Stop::Total(total);
     ours::run(&options).map(|found| found.rate())
 }

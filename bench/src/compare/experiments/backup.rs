@@ -1,0 +1,55 @@
+//! The time that `snapshot save` takes with quoinctl, and with etcdctl from the same server.
+
+#![forbid(unsafe_code)]
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Instant;
+
+use super::{Experiment, Round};
+use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::launch::Mode;
+use crate::compare::load::{DataSet, Side};
+use crate::compare::servers::Server;
+use crate::compare::setup::Setup;
+use crate::compare::tools::load_tool::output;
+use crate::options::Target;
+
+pub const BACKUP: Experiment = Experiment::prepared("snapshot-save", prepare);
+
+/// A gibibyte of values.
+const DATA: DataSet = DataSet {
+    keys: 1 << 20,
+    value_size: 1 << 10,
+    ..DataSet::SMALL
+};
+
+fn prepare(setup: &Setup, _: Side) -> Result<Round<'_>, String> {
+    let programs = &setup.programs;
+    let quoinctl = programs.quoinctl.as_ref().ok_or("quoinctl is missing")?;
+    let etcdctl = programs.etcdctl.as_ref().ok_or("etcdctl is missing")?;
+    let server = setup.start_with(Target::Quoin, Mode::Usual, DATA)?;
+    server.wait_for_checkpoints()?;
+    Ok(Box::new(move || {
+        Ok(Sample {
+            figures: Figures::from([(Figure::Seconds, save(quoinctl, &server)?)]),
+            undisturbed: Figures::from([(Figure::Seconds, save(etcdctl, &server)?)]),
+            load: "'snapshot save' of 1 GiB with each program, from the same server".into(),
+            ..Sample::default()
+        })
+    }))
+}
+
+/// Returns the seconds that one backup takes.
+fn save(program: &Path, server: &Server) -> Result<f64, String> {
+    server.settle()?;
+    let file = server.folder().join("backup");
+    let mut command = Command::new(program);
+    command.arg(format!("--endpoints={}", server.address()));
+    let began = Instant::now();
+    output(command.args(["snapshot", "save"]).arg(&file))?;
+    let took = began.elapsed();
+    fs::remove_file(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+    Ok(took.as_secs_f64())
+}
