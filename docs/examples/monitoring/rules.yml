@@ -27,10 +27,11 @@ groups:
 
       - alert: QuoinNeedsSnapshot
         expr: quoin_needs_snapshot{job="quoin"} == 1
+        for: 15m # longer than a transfer of your store takes
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} was away for too long and cannot catch up"
-          description: "The cluster has one member less. See: quoin explain 'A member needs a snapshot'."
+          summary: "{{ $labels.instance }} is still waiting for a snapshot"
+          description: "The cluster has one member less until it arrives; the member's log says what is wrong. See: quoin explain 'A member needs a snapshot'."
 
       - alert: QuoinLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job="quoin"}[15m]) > 4
@@ -67,7 +68,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
-          description: "Free space there. The other members of a cluster go on, but this one cannot catch up if it is behind for too long. See: quoin explain 'The disk is full'."
+          description: "Free space there. The other members of a cluster go on, but this one needs a snapshot, and space for it, if it is behind for too long. See: quoin explain 'The disk is full'."
 
       - alert: QuoinNearlyFull
         expr: etcd_mvcc_db_total_size_in_use_in_bytes{job="quoin"} > 0.8 * etcd_server_quota_backend_bytes{job="quoin"} and etcd_server_quota_backend_bytes{job="quoin"} > 0
