@@ -52,6 +52,10 @@ pub enum Mode {
     /// With mutual TLS between members, and at a second address for clients. The first address stays
     /// without, for probes and for neighbours.
     Tls,
+    /// With a name and advertised addresses even if it is alone, so that members can be added.
+    Growing,
+    /// As a member that was added to a running cluster.
+    Joining,
 }
 
 impl Launch {
@@ -80,6 +84,26 @@ impl Launch {
             member,
         };
         (0..size).map(member).collect()
+    }
+
+    /// Chooses free ports for one more member, without TLS. Its files are below this member's, so
+    /// that they are removed together. Its memory is recorded separately.
+    pub fn next_member(&self) -> Launch {
+        Launch {
+            address: free_address(),
+            folder: self.folder.join("added"),
+            peak_memory: Arc::default(),
+            tls: None,
+            mode: Mode::Joining,
+            peer_ports: [&self.peer_ports[..], &[free_address().port()]].concat(),
+            member: self.peer_ports.len(),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the URL at which the other members reach this one.
+    pub fn own_peer_url(&self) -> String {
+        self.peer_url(self.member)
     }
 
     /// Returns how to connect for a load, and where: with TLS, if the server has it.
@@ -126,8 +150,11 @@ impl Launch {
     fn add_arguments(&self, command: &mut Command) {
         let level = match self.mode {
             Mode::DebugLog => "debug",
-            Mode::Usual | Mode::Epoll | Mode::Flags(_) | Mode::Tls => "warn",
+            _ => "warn",
         };
+        if self.mode == Mode::Joining {
+            command.arg("--initial-cluster-state=existing");
+        }
         let mut client = format!("http://{}", self.address);
         if let Some((address, dir)) = &self.tls {
             client += &format!(",https://{address}");
@@ -144,7 +171,7 @@ impl Launch {
                 }
             }
         }
-        let peer = self.peer_url(self.member);
+        let peer = self.own_peer_url();
         match self.target {
             Target::Quoin => {
                 command.args(["--data-dir", "data", "--log-level", level]);
@@ -156,7 +183,7 @@ impl Launch {
                 }
                 command.args(["--listen-client-urls", &client, "--listen-peer-urls", &peer]);
                 command.args(["--quota-backend-bytes", "17179869184"]);
-                if self.peer_ports.len() > 1 {
+                if self.peer_ports.len() > 1 || self.mode == Mode::Growing {
                     command.args(self.cluster_flags());
                     command.args(["--advertise-client-urls", &client]);
                 } else {
@@ -197,10 +224,7 @@ impl Launch {
         vec![
             format!("--name=member{}", self.member),
             format!("--initial-cluster={members}"),
-            format!(
-                "--initial-advertise-peer-urls={}",
-                self.peer_url(self.member)
-            ),
+            format!("--initial-advertise-peer-urls={}", self.own_peer_url()),
         ]
     }
 }

@@ -11,9 +11,9 @@ use super::experiments::{
     compaction::COMPACTION, compaction::COMPACTION_LARGE, epoll::EPOLL_GRPC, epoll::EPOLL_PUT,
     expiry::EXPIRY, failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
     kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY,
-    neighbour, restart::RESTART, scraped::SCRAPED, stalled_watches::STALLED_WATCHES,
-    storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE, tls::TLS_CLUSTER,
-    tls::TLS_CONNECTIONS, tls::TLS_PUT,
+    neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, restart::RESTART,
+    scraped::SCRAPED, stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE,
+    storage::STORAGE_LARGE, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -308,6 +308,11 @@ const ROWS: &[Row] = {
         row("failover",               run(FAILOVER),            P50,     ETCD,                    Some(2.0)),
         row("failover-max",           run(FAILOVER),            Max,     ETCD,                    Some(1.0)),
 
+        // The time until a new member votes, and the puts meanwhile.
+        row("new-member",             run(NEW_MEMBER),          Seconds, ETCD,                    Some(1.0)),
+        row("new-member-p99",         run(NEW_MEMBER),          P99,     ETCD,                    Some(2.0)),
+        row("new-member-large",       run(NEW_MEMBER_LARGE),    Seconds, Undisturbed("1 GiB"),    None),
+
         // The delay of a neighbour beside the worst misbehaving client of a kind. On an idle server a
         // put takes one or two milliseconds (p99), so a bar of 1/30 allows about 50 ms.
         row("neighbour-http2",        run(neighbour::HTTP2),    Max,     ETCD,                    Some(1.0)),
@@ -377,6 +382,7 @@ mod tests {
         assert_eq!(count(&["listing"]), 4);
         assert_eq!(count(&["compaction"]), 3);
         assert_eq!(count(&["steady"]), 2);
+        assert_eq!(count(&["new-member"]), 2);
         assert_eq!(count(&["neighbour"]), 14);
         assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
         let short = select(None).unwrap();

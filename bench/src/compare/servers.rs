@@ -67,7 +67,8 @@ impl Server {
         Ok(server)
     }
 
-    fn spawn(launch: Launch) -> Result<Server, String> {
+    /// Starts a server without waiting until it serves.
+    pub fn spawn(launch: Launch) -> Result<Server, String> {
         Ok(Server {
             child: start_process(&launch)?,
             followers: Vec::new(),
@@ -204,6 +205,16 @@ impl Server {
         }
     }
 
+    /// Returns how to start a member that is added to this server.
+    pub fn next_member(&self) -> Launch {
+        self.launch.next_member()
+    }
+
+    /// Whether the process has ended.
+    pub fn has_ended(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(Some(_)))
+    }
+
     pub fn target(&self) -> Target {
         self.launch.target
     }
@@ -235,7 +246,8 @@ impl Server {
         self.launch.log()
     }
 
-    fn log_tail(&self) -> String {
+    /// Returns the last lines of the server's output.
+    pub fn log_tail(&self) -> String {
         let text = fs::read_to_string(self.log()).unwrap_or_default();
         let lines: Vec<&str> = text.lines().rev().take(5).collect();
         lines.into_iter().rev().collect::<Vec<_>>().join("\n")
@@ -365,8 +377,9 @@ fn anonymous_bytes(process: u32) -> Result<u64, String> {
 /// Raises `peak` to the largest anonymous memory of a process, until the process ends. The peak that
 /// the kernel keeps includes mapped files.
 fn sample_memory(process: u32, peak: &AtomicU64) {
-    while let Ok(bytes) = anonymous_bytes(process) {
-        peak.fetch_max(bytes, Ordering::Relaxed);
+    // A member that has fetched a snapshot executes itself anew, and may report no memory meanwhile.
+    while Path::new(&format!("/proc/{process}")).exists() {
+        peak.fetch_max(anonymous_bytes(process).unwrap_or(0), Ordering::Relaxed);
         std::thread::sleep(MEMORY_INTERVAL);
     }
 }

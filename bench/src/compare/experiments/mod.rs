@@ -27,6 +27,8 @@ pub mod listing;
 
 pub mod neighbour;
 
+pub mod new_member;
+
 pub mod pair;
 
 pub mod restart;

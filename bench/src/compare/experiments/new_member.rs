@@ -1,0 +1,194 @@
+//! A loaded server gains a second member while clients write: the time until that member votes, and
+//! the latency of the puts meanwhile.
+
+#![forbid(unsafe_code)]
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::task::JoinSet;
+
+use super::neighbour::percentile;
+use super::{Experiment, Round};
+use crate::compare::background::while_running;
+use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::launch::{Launch, Mode};
+use crate::compare::load::{DataSet, Side};
+use crate::compare::servers::Server;
+use crate::compare::setup::Setup;
+use crate::grpc_messages::{PUT, put};
+use crate::misbehaving::{self, grpc};
+use crate::options::Target;
+
+/// The experiment with 1 GiB of values.
+pub const NEW_MEMBER: Experiment = Experiment::prepared("new-member", prepare);
+
+/// The experiment with 10 GiB of values, compared with quoin's own figures for 1 GiB.
+pub const NEW_MEMBER_LARGE: Experiment = Experiment::once("new-member-large", |setup| {
+    let undisturbed = measure(setup, Target::Quoin, 1)?.figures;
+    Ok(Sample {
+        undisturbed,
+        ..measure(setup, Target::Quoin, 10)?
+    })
+});
+
+const VALUE_SIZE: usize = 1 << 10;
+
+/// The interval between puts, and the number of connections that they use in turn.
+const PUT_INTERVAL: Duration = Duration::from_millis(1);
+const CONNECTIONS: usize = 8;
+
+/// The duration of the puts before the learner is added. They are not measured.
+const WARM_UP: Duration = Duration::from_secs(2);
+
+/// The pause before a refused promotion, or a failed read of the new member, is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The time after which a member that does not vote fails the row, for each GiB of values.
+const LIMIT_PER_GIB: Duration = Duration::from_secs(180);
+
+/// A put that has ended.
+struct Put {
+    /// When it should have been sent. Its latency counts from then, so that no stall is omitted.
+    due: Instant,
+    latency: Duration,
+    error: Option<String>,
+}
+
+fn prepare(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
+    let target = side.target().ok_or("no server to add a member to")?;
+    // Each round writes the data anew. After a start on a copy, etcd would have read all of it into
+    // the page cache, and quoin none.
+    Ok(Box::new(move || measure(setup, target, 1)))
+}
+
+/// Loads a server with `gib` GiB of values, and adds a member under load.
+fn measure(setup: &Setup, target: Target, gib: u32) -> Result<Sample, String> {
+    let data = DataSet {
+        keys: u64::from(gib) << 20,
+        value_size: VALUE_SIZE,
+        ..DataSet::SMALL
+    };
+    let first = setup.start_with(target, Mode::Growing, data)?;
+    first.settle()?;
+    let launch = first.next_member();
+    // The new member must outlive the puts: once it votes, they need it.
+    let (((_second, began, took), first_memory), puts) = while_running(
+        |ended| put_steadily(first.address(), ended),
+        || {
+            thread::sleep(WARM_UP);
+            first.peak_memory(|| add_member(&first, &launch, LIMIT_PER_GIB * gib))
+        },
+    )?;
+    let second_memory = launch.peak_memory.load(Ordering::Relaxed);
+    (setup.peak_memory).fetch_max(second_memory, Ordering::Relaxed);
+    // A put that etcd gives up counts with the time that it took, which favours etcd.
+    if let Some(error) = puts.iter().find_map(|put| put.error.as_ref())
+        && target == Target::Quoin
+    {
+        return Err(format!("a put failed while the member joined: {error}"));
+    }
+    let meanwhile = |put: &&Put| put.due + put.latency >= began && put.due <= began + took;
+    let latencies: Vec<_> = puts.iter().filter(meanwhile).map(|it| it.latency).collect();
+    Ok(Sample {
+        figures: Figures::from([
+            (Figure::Seconds, took.as_secs_f64()),
+            (Figure::P99, percentile(&latencies, 99)),
+        ]),
+        load: match target {
+            Target::Quoin => format!(
+                "RssAnon old/new member {}/{} MB",
+                first_memory / 1_000_000,
+                second_memory / 1_000_000
+            ),
+            _ => format!("{gib} GiB, 1000 puts a second"),
+        },
+        ..Sample::default()
+    })
+}
+
+/// Adds a learner, starts it, and promotes it. Returns it, when its process started, and the time
+/// from then until it had a vote and answered a linearizable read.
+fn add_member(
+    first: &Server,
+    launch: &Launch,
+    limit: Duration,
+) -> Result<(Server, Instant, Duration), String> {
+    let request = json!({"peerURLs": [launch.own_peer_url()], "isLearner": true});
+    let added = first.http_request("POST /v3/cluster/member/add", &request.to_string())?;
+    let added: Value = serde_json::from_str(&added).map_err(|error| error.to_string())?;
+    let promotion = json!({"ID": added["member"]["ID"]}).to_string();
+    let read = json!({"key": "AA=="}).to_string();
+    let began = Instant::now();
+    let mut second = Server::spawn(launch.clone())?;
+    repeat(&mut second, began + limit, |_| {
+        first.http_request("POST /v3/cluster/member/promote", &promotion)
+    })?;
+    repeat(&mut second, began + limit, |second| {
+        second.http_request("POST /v3/kv/range", &read)
+    })?;
+    Ok((second, began, began.elapsed()))
+}
+
+/// Repeats a request until it succeeds; fails at the deadline, or when the new member has ended.
+fn repeat(
+    second: &mut Server,
+    deadline: Instant,
+    request: impl Fn(&Server) -> Result<String, String>,
+) -> Result<(), String> {
+    while let Err(error) = request(second) {
+        if second.has_ended() || Instant::now() > deadline {
+            let log = second.log_tail();
+            return Err(format!("the new member has not joined: {error}; {log}"));
+        }
+        thread::sleep(RETRY_PAUSE);
+    }
+    Ok(())
+}
+
+/// Sends puts over gRPC in an open loop until the end, whose time is not known in advance.
+fn put_steadily(server: SocketAddr, ended: &AtomicBool) -> Result<Vec<Put>, String> {
+    let (sender, schedule) = unbounded_channel();
+    thread::scope(|scope| {
+        // A thread keeps the schedule, because tokio's timers would add up to 2 ms to each latency.
+        scope.spawn(move || {
+            let mut due = Instant::now();
+            while !ended.load(Ordering::Relaxed) && sender.send(due).is_ok() {
+                due += PUT_INTERVAL;
+                thread::sleep(due.saturating_duration_since(Instant::now()));
+            }
+        });
+        grpc::run(put_when_due(server, schedule)).map_err(|error| error.to_string())
+    })
+}
+
+/// Sends a put for each time of the schedule, without waiting for earlier ones.
+async fn put_when_due(
+    server: SocketAddr,
+    mut schedule: UnboundedReceiver<Instant>,
+) -> misbehaving::Result<Vec<Put>> {
+    let mut clients = Vec::new();
+    for _ in 0..CONNECTIONS {
+        clients.push(grpc::connect(server).await?);
+    }
+    let mut puts = JoinSet::new();
+    while let Some(due) = schedule.recv().await {
+        let client = clients[puts.len() % CONNECTIONS].clone();
+        let key = format!("meanwhile/{:08}", puts.len());
+        let message = put(key.as_bytes(), &[b'v'; VALUE_SIZE]);
+        puts.spawn(async move {
+            let answer = grpc::call(&client, PUT, message).await;
+            let error = answer.and_then(grpc::Response::ok).err();
+            Put {
+                due,
+                latency: due.elapsed(),
+                error: error.map(|error| error.to_string()),
+            }
+        });
+    }
+    Ok(puts.join_all().await)
+}
