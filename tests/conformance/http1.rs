@@ -1,6 +1,6 @@
 //! Tests the JSON gateway over HTTP/1.1, with the responses that etcd gives.
 
-use super::{MEMBERS_ARE_FIXED, start, start_with};
+use super::{start, start_with};
 use crate::server::open_tcp;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -121,8 +121,8 @@ fn the_json_gateway_answers_as_etcds_does() {
         (
             "/v3/cluster/member/add",
             "{}",
-            501,
-            format!("{{\"code\":12,\"message\":\"{MEMBERS_ARE_FIXED}\"}}"),
+            400,
+            r#"{"code":3,"message":"etcdserver: given member URLs are invalid"}"#.to_owned(),
         ),
         (
             "/v3/kv/put",

@@ -6,8 +6,8 @@ use super::raw::{
     connect, connect_with, expect_ok, field, fields, finished, framed, get, grpc_status, number,
     open, put, read_to_end, request, run,
 };
+use super::start;
 use super::watch_streams::{WatchCall, watch_all, wide_open};
-use super::{MEMBERS_ARE_FIXED, start};
 use crate::abuse::{GOAWAY, greeted};
 use crate::misbehaving::frames;
 use bytes::Bytes;
@@ -34,7 +34,6 @@ fn what_is_no_call_is_refused_with_a_reason() {
                 "unknown method Nothing for service etcdserverpb.KV",
             ),
             ("/some.Service/Range", "unknown service some.Service"),
-            ("/etcdserverpb.Cluster/MemberAdd", MEMBERS_ARE_FIXED),
         ] {
             let answer = call(&client, path, get(b"k")).await;
             assert_eq!(grpc_status(&answer), (Some("12"), Some(message)));
@@ -48,6 +47,7 @@ fn what_is_no_call_is_refused_with_a_reason() {
             (PUT, cut, unary, is_cut),
             (HEALTH, not_text, unary, is_not_text),
             ("/etcdserverpb.Cluster/MemberList", cut, unary, is_cut),
+            ("/etcdserverpb.Cluster/MemberAdd", cut, unary, is_cut),
             (DEFRAGMENT, cut, unary, is_cut),
             (WATCH, cut, stream, is_cut),
             (KEEP_ALIVE, b"\x08\x80\x80", stream, is_cut),

@@ -34,6 +34,8 @@ mod metrics;
 
 mod kills;
 
+mod kubeadm;
+
 #[allow(dead_code, reason = "shared with the load tool, which uses more of it")]
 #[path = "../../bench/src/misbehaving/mod.rs"]
 mod misbehaving;
@@ -66,11 +68,6 @@ mod watch_streams;
 
 use raw::grpc_messages;
 use server::{start, start_with};
-
-/// The response to calls that would change the members.
-const MEMBERS_ARE_FIXED: &str = "this version of quoin cannot change the members of a cluster; to \
-                                 replace some, restore a backup into a new cluster ('quoinctl \
-                                 snapshot restore --help')";
 
 #[cfg(not(feature = "etcd-client"))]
 #[test]
