@@ -1,9 +1,11 @@
 //! Three members, each of which may run any version.
 
 use crate::programs::Programs;
-use crate::server::Server;
 use crate::server::ports::free_address;
+use crate::server::{Server, open_tcp, read_all};
 use quoin::client::{BlockingClient, ClientOptions};
+use serde_json::{Value, json};
+use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -53,7 +55,7 @@ impl Cluster {
         };
         let (dir, addresses) = (&cluster.dir, cluster.addresses);
         cluster.members = thread::scope(|scope| {
-            let start = |n| scope.spawn(move || serve(programs, dir, n, addresses[n]));
+            let start = |n| scope.spawn(move || serve(programs, dir, n, addresses[n], "new"));
             let starting = [0, 1, 2].map(start);
             starting.map(|member| Some(member.join().expect("it starts")))
         });
@@ -67,7 +69,50 @@ impl Cluster {
 
     /// Starts a member that has ended, and waits until it serves.
     pub fn restart(&mut self, member: usize, programs: &Programs) {
-        self.members[member] = Some(serve(programs, &self.dir, member, self.addresses[member]));
+        self.members[member] = Some(serve(
+            programs,
+            &self.dir,
+            member,
+            self.addresses[member],
+            "new",
+        ));
+    }
+
+    /// Removes a member that has ended, adds a new one with the same name and addresses, and starts
+    /// today's server for it on an empty directory. The member `through` receives the calls.
+    pub fn replace(&mut self, member: usize, through: usize) {
+        let call = |name, body: Value| eventually(|| self.member_call(through, name, &body));
+        let id_in = |response: Value| {
+            let mut members = response["members"].as_array().expect("members").iter();
+            let found = members.find(|it| it["peerURLs"][0] == PEERS[member]);
+            found.map(|it| it["ID"].clone())
+        };
+        let old = id_in(call("list", json!({}))).expect("it is listed");
+        assert_eq!(id_in(call("remove", json!({"ID": old}))), None);
+        let new = id_in(call("add", json!({"peerURLs": [PEERS[member]]})));
+        assert_ne!(new.expect("it is listed"), old);
+        std::fs::remove_dir_all(self.dir.join(format!("m{member}"))).expect("it has data");
+        let (today, address) = (Programs::today(), self.addresses[member]);
+        self.members[member] = Some(serve(&today, &self.dir, member, address, "existing"));
+    }
+
+    /// Makes a call of the Cluster service over the gateway. The error is the whole response of a
+    /// cluster that is unavailable for now; any other refusal fails the test.
+    fn member_call(&self, member: usize, name: &str, body: &Value) -> Result<Value, String> {
+        let (mut stream, body) = (open_tcp(self.addresses[member]), body.to_string());
+        let length = body.len();
+        let request = format!(
+            "POST /v3/cluster/member/{name} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
+             Content-Length: {length}\r\n\r\n{body}"
+        );
+        stream.write_all(request.as_bytes()).expect("it is sent");
+        let response = String::from_utf8(read_all(&mut stream)).expect("text");
+        if response.starts_with("HTTP/1.1 503 ") {
+            return Err(response);
+        }
+        assert!(response.starts_with("HTTP/1.1 200 "), "{name}: {response}");
+        let (_, body) = response.split_once("\r\n\r\n").expect("a body");
+        Ok(serde_json::from_str(body).expect("JSON"))
     }
 
     /// Returns a client that uses only this member.
@@ -77,7 +122,13 @@ impl Cluster {
     }
 }
 
-fn serve(programs: &Programs, dir: &Path, member: usize, address: SocketAddr) -> Server {
+fn serve(
+    programs: &Programs,
+    dir: &Path,
+    member: usize,
+    address: SocketAddr,
+    state: &str,
+) -> Server {
     let [m0, m1, m2] = PEERS;
     let flags = [
         &format!("--name=m{member}"),
@@ -86,6 +137,7 @@ fn serve(programs: &Programs, dir: &Path, member: usize, address: SocketAddr) ->
         &format!("--listen-peer-urls={}", PEERS[member]),
         &format!("--initial-advertise-peer-urls={}", PEERS[member]),
         &format!("--initial-cluster=m0={m0},m1={m1},m2={m2}"),
+        &format!("--initial-cluster-state={state}"),
         crate::contents::LARGE_REQUESTS,
     ];
     programs.serve(&dir.join(format!("m{member}")), &flags)

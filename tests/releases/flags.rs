@@ -77,20 +77,24 @@ pub fn check(fixtures: &Fixtures) {
     fixtures.assert_none_lost(LIST, &lost);
 }
 
-/// Without these settings, the first release has accepted the flags, and so does today's server.
+fn parses(line: &str) -> bool {
+    let no_file = |_: &str| Err(std::io::ErrorKind::NotFound.into());
+    config::parse(line.split(' ').map(str::to_owned), &[], no_file).is_ok()
+}
+
+/// Without a discovery service, the first release has accepted the flag, and so does today's server.
 #[test]
 fn flags_for_missing_features_are_refused_where_they_would_matter() {
-    let members = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381";
+    let flag = "--discovery-user=a";
     let service = "--discovery-endpoints=127.0.0.1:1 --discovery-token=t";
-    for (flag, others) in [
-        ("--force-new-cluster", members),
-        ("--discovery-user=a", service),
-    ] {
-        let parse = |line: &str| {
-            let no_file = |_: &str| Err(std::io::ErrorKind::NotFound.into());
-            config::parse(line.split(' ').map(str::to_owned), &[], no_file)
-        };
-        assert!(parse(flag).is_ok() && parse(others).is_ok(), "{flag}");
-        assert!(parse(&format!("{flag} {others}")).is_err(), "{flag}");
-    }
+    assert!(parses(flag) && parses(service));
+    assert!(!parses(&format!("{flag} {service}")));
+}
+
+/// The first release has accepted the flag for a sole server.
+#[test]
+fn force_new_cluster_is_accepted_alone_and_in_a_cluster() {
+    let members = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381";
+    assert!(parses("--force-new-cluster"));
+    assert!(parses(&format!("--force-new-cluster {members}")));
 }

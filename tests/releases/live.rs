@@ -47,6 +47,18 @@ impl Load {
         self.is_over.load(Ordering::Relaxed)
     }
 
+    /// Starts a writer and a reader for each member.
+    fn start<'s>(&'s self, scope: &'s thread::Scope<'s, '_>, cluster: &Cluster) {
+        for member in 0..3 {
+            let mut addresses = cluster.addresses.map(|address| address.to_string());
+            addresses.rotate_left(member);
+            let writer = BlockingClient::new(addresses, ClientOptions::default());
+            scope.spawn(move || self.write(member, &writer));
+            let reader = cluster.client(member);
+            scope.spawn(move || self.read(member, &reader));
+        }
+    }
+
     fn write(&self, writer: usize, client: &BlockingClient) {
         let _running = Running(self);
         for number in (0..).take_while(|_| !self.is_over()) {
@@ -78,8 +90,15 @@ impl Load {
 
     /// Waits until there are many more writes, and many more reads of each member.
     fn wait_for_progress(&self) {
+        self.wait_for_progress_of(3);
+    }
+
+    /// Like `wait_for_progress`, if only the first `members` run.
+    fn wait_for_progress_of(&self, members: usize) {
         let counts = || {
-            let reads = self.reads.iter().map(|it| it.load(Ordering::Relaxed));
+            let reads = self.reads[..members]
+                .iter()
+                .map(|it| it.load(Ordering::Relaxed));
             reads.chain([self.acknowledged().len()]).collect::<Vec<_>>()
         };
         let before = counts();
@@ -123,14 +142,7 @@ fn three_members_are_upgraded_one_by_one_under_load() {
     let load = &Load::default();
     thread::scope(|scope| {
         let _running = Running(load);
-        for member in 0..3 {
-            let mut addresses = cluster.addresses.map(|address| address.to_string());
-            addresses.rotate_left(member);
-            let writer = BlockingClient::new(addresses, ClientOptions::default());
-            scope.spawn(move || load.write(member, &writer));
-            let reader = cluster.client(member);
-            scope.spawn(move || load.read(member, &reader));
-        }
+        load.start(scope, &cluster);
         load.wait_for_progress();
         for member in 0..3 {
             stop(cluster.take(member));
@@ -140,6 +152,45 @@ fn three_members_are_upgraded_one_by_one_under_load() {
         }
         load.wait_for_progress();
     });
+    let failed = check_upgraded(&cluster, load);
+    assert_eq!(failed, 0, "clients have noticed the upgrade");
+}
+
+#[test]
+#[ignore = "builds the newest release from the repository's history, which takes minutes"]
+fn a_member_that_is_dead_during_the_upgrade_is_replaced() {
+    let release = Programs::of_release(RELEASES.last().expect("a release"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::start(&release, dir.path());
+    let load = &Load::default();
+    thread::scope(|scope| {
+        let _running = Running(load);
+        load.start(scope, &cluster);
+        load.wait_for_progress();
+        cluster.take(2).kill();
+        load.wait_for_progress_of(2);
+        for member in 0..2 {
+            stop(cluster.take(member));
+            cluster.restart(member, &Programs::today());
+            load.wait_for_progress_of(2);
+        }
+        cluster.replace(2, 0);
+        load.wait_for_progress();
+        check_large_value(&cluster, 2);
+        // Without the first member, writes need the vote of the new one.
+        stop(cluster.take(0));
+        let client = cluster.client(2).with_deadline(PATIENCE);
+        eventually(|| client.put("voted", "yes"));
+        cluster.restart(0, &Programs::today());
+        load.wait_for_progress();
+    });
+    // Writes may fail here: a member is killed, and each upgrade then interrupts the quorum.
+    check_upgraded(&cluster, load);
+}
+
+/// Checks that all members run today's server and have every acknowledged write. Returns the number
+/// of failed writes.
+fn check_upgraded(cluster: &Cluster, load: &Load) -> usize {
     for member in 0..3 {
         let client = cluster.client(member).with_deadline(PATIENCE);
         let version = client.status().expect("a reply").body;
@@ -151,7 +202,7 @@ fn three_members_are_upgraded_one_by_one_under_load() {
         load.failed_writes.load(Ordering::Relaxed),
     );
     println!("{writes} writes, {failed} failed; reads {:?}", load.reads);
-    assert_eq!(failed, 0, "clients have noticed the upgrade");
+    failed
 }
 
 /// Restarts today's server under the load of a release's client, and returns the client's errors.
