@@ -453,6 +453,14 @@ pub const HISTORY_PATIENCE_MS: u64 = 5_000;
 pub const PEER_QUEUE_MESSAGES: usize = 1 << 16;
 /// The same limit as [`PEER_QUEUE_MESSAGES`], in bytes.
 pub const PEER_QUEUE_BYTES: usize = 64 * MIB;
+/// A connection for heartbeats is given up if sending makes no progress for this time.
+pub const PEER_STALL_MS: u64 = 2_000;
+/// The same for entries, which may fill the buffers of a slow network.
+pub const PEER_DATA_STALL_MS: u64 = 5_000;
+/// The same for a snapshot, whose receiver also waits for its disk.
+pub const SNAPSHOT_STALL_MS: u64 = 30_000;
+/// Snapshots that one member sends at a time.
+pub const SNAPSHOT_TRANSFERS: usize = 2;
 
 /// Default of `--catch-up-log-bytes`: if there are several voters, the log keeps this many bytes of
 /// entries for members that are behind. See docs/decisions/old-entries.md.
@@ -460,6 +468,18 @@ pub const LOG_BYTES_KEPT: usize = 256 * MIB;
 /// The files with these entries may be this many times as large as the entries, because each write
 /// takes at least one block of a file.
 pub const LOG_FILES_FACTOR: u64 = 4;
+/// The same while a member receives a snapshot, and then catches up: it needs every entry since the
+/// snapshot began, or yet another snapshot.
+pub const LOG_FILES_FACTOR_SNAPSHOT: u64 = 64;
+/// How long after the end of a snapshot that factor applies.
+pub const SNAPSHOT_CATCH_UP_MS: u64 = 30 * 60 * 1_000;
+/// Requests to change the members that may wait on one member.
+pub const MEMBER_CALLS: usize = 64;
+/// After this many election timeouts without a leader, a member that seems to be cut off sends its
+/// gRPC clients away. It is more than [`LEADERLESS_ELECTION_TIMEOUTS`], so they learn the reason first.
+pub const CUT_OFF_ELECTION_TIMEOUTS: u64 = LEADERLESS_ELECTION_TIMEOUTS + 1;
+/// It does so for this long after it has refused a write.
+pub const CUT_OFF_MS: u64 = 60_000;
 
 /// The longest body of a command: what fits in one write to the log, beside all headers. The body may
 /// be longer than the gRPC request that it comes from: each small operation of a transaction takes

@@ -17,6 +17,15 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// Returns whether the store's data is damaged, so that a copy from elsewhere would help.
+    pub fn is_damage(&self) -> bool {
+        use mvcc::Error::{Corrupt, Tree};
+        matches!(
+            self,
+            Failure::Broken(Corrupt { .. } | Tree(TreeError::Corrupt { .. }))
+        )
+    }
+
     /// Returns the error for the client.
     pub fn to_api(&self) -> api::Error {
         match self {

@@ -44,7 +44,7 @@ pub use failure::Failure;
 pub use history_hash::HistoryHash;
 pub use lease::LeaseChange;
 pub use lease_reader::LeaseReader;
-pub use member::member_record;
+pub use member::{RosterChange, member_record, roster_record, version_floor};
 pub use outcome::Outcome;
 pub use progress::CommandProgress;
 pub use range::{PairSize, RangeReader, RangeWalk, StopReason, key_only, range};

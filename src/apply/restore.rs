@@ -66,6 +66,8 @@ impl From<mvcc::Error> for RestoreError {
 pub enum RestorePurpose {
     /// The store is the first state of a new cluster.
     NewCluster,
+    /// The store is a copy of that of another member of the same cluster.
+    SameCluster,
     /// To check the snapshot. Every value is replaced by an empty one, which is enough for that.
     Check,
 }
@@ -84,8 +86,10 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
         let problem = match reader.next_record()? {
             None => return Ok(false),
             Some(SnapshotRecord::Lease { id, mut record }) => {
-                // The log of the new cluster begins anew, so none of its entries granted the lease.
-                record.granted_at = 0;
+                // The log of a new cluster begins anew, so none of its entries granted the lease.
+                if purpose != RestorePurpose::SameCluster {
+                    record.granted_at = 0;
+                }
                 lease::grant(tree, meta, id, &record)?;
                 let ttl = record.ttl;
                 (ttl > LEASE_TTL_MAX_S)

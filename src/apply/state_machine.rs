@@ -5,6 +5,7 @@ use super::counts::Counts;
 use super::execute::execute;
 use super::failure::Failure;
 use super::lease::{LeaseChange, append_changes};
+use super::member::{self, RosterChange};
 use super::outcome::Outcome;
 use super::progress::CommandProgress;
 use super::space_estimate::{LargeChange, SpaceEstimate};
@@ -25,6 +26,8 @@ pub struct Entry<'e, W> {
     pub bytes: usize,
     /// The voters after this entry, if it changes them, in the encoding of consensus.
     pub conf_state: Option<Vec<u8>>,
+    /// The record of the member that this entry changes.
+    pub roster: Option<RosterChange>,
     /// The commands, in order.
     pub commands: Vec<Command<'e, W>>,
 }
@@ -315,6 +318,9 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             meta.applied_term = entry.term;
             if let Some(conf_state) = &entry.conf_state {
                 meta.conf_state.clone_from(conf_state);
+            }
+            if let Some(change) = &entry.roster {
+                member::change(&mut txn, change)?;
             }
         }
         txn.commit(&meta.encode()).map_err(mvcc::Error::from)?;

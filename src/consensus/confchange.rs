@@ -19,6 +19,9 @@ pub const MAX_CONTEXT: usize = 1024;
 /// in [`quoin_storage::mvcc::CONF_STATE_MAX`] bytes.
 pub const REMOVED_MAX: usize = 32;
 
+/// The entry type of a configuration change, as the log stores it.
+pub const KIND_CHANGE: u8 = 2;
+
 /// The version of the stored form without removed members.
 const VERSION: u8 = 1;
 /// The version with removed members.
@@ -215,6 +218,70 @@ fn lists(conf: &ConfState) -> [&Vec<u64>; 4] {
         &conf.voters_outgoing,
         &conf.learners_next,
     ]
+}
+
+/// A change of one member's role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemberChange {
+    /// Add the member as a voter, or promote it.
+    Voter,
+    /// Add the member as a learner, or demote it.
+    Learner,
+    /// Remove the member.
+    Remove,
+}
+
+/// Returns a change as the raft crate expects it.
+pub(super) fn build_change(context: &[u8], changes: &[(u64, MemberChange)]) -> ConfChangeV2 {
+    let mut change = ConfChangeV2 {
+        context: context.to_vec().into(),
+        ..ConfChangeV2::default()
+    };
+    for &(member, kind) in changes {
+        let mut single = ConfChangeSingle {
+            node_id: member,
+            ..Default::default()
+        };
+        single.set_change_type(match kind {
+            MemberChange::Voter => ConfChangeType::AddNode,
+            MemberChange::Learner => ConfChangeType::AddLearnerNode,
+            MemberChange::Remove => ConfChangeType::RemoveNode,
+        });
+        change.changes.push(single);
+    }
+    change
+}
+
+/// Returns the data of an entry that changes the role of one member. `context` is not empty.
+pub fn encode_change(context: &[u8], member: u64, role: MemberChange) -> Vec<u8> {
+    let kind = match role {
+        MemberChange::Voter => 0,
+        MemberChange::Remove => 1,
+        MemberChange::Learner => 2,
+    };
+    let varint = |out: &mut Vec<u8>, mut number: u64| {
+        while number >= 0x80 {
+            out.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        out.push(number as u8);
+    };
+    let mut single = vec![1 << 3, kind, 2 << 3];
+    varint(&mut single, member);
+    let mut data = Vec::new();
+    for (field, bytes) in [(2, &single[..]), (3, context)] {
+        data.push(field << 3 | 2);
+        varint(&mut data, bytes.len() as u64);
+        data.extend_from_slice(bytes);
+    }
+    data
+}
+
+/// Returns the members that the entry with this kind and data changes; none if it is no change.
+pub fn changed_members(kind: u8, data: &[u8]) -> Vec<u64> {
+    let change = (kind == KIND_CHANGE).then(|| decode_change(data)).flatten();
+    let singles = change.into_iter().flat_map(|change| change.changes);
+    singles.map(|single| single.node_id).collect()
 }
 
 /// Decodes the data of a configuration change entry. It must be a `ConfChangeV2`, because quoin

@@ -3,13 +3,15 @@
 //! This file has the state of a member, and passes messages, proposals and old entries to the
 //! crate. [`elections`] decides when this member starts an election or gives up its leadership.
 //! [`ready`] collects the crate's outputs, some of which have to wait until the log is durable.
-//! [`commits`] informs the followers of the commit index.
+//! [`commits`] informs the followers of the commit index, and [`followers`] judges whether they keep
+//! up.
 
 mod commits;
 mod elections;
+mod followers;
 mod ready;
 
-use super::confchange::{self, Membership};
+use super::confchange::{self, MemberChange, Membership};
 use super::config::{InitialState, RaftCoreConfig, StartError};
 use super::entry::{EntryId, LogEntry};
 use super::message_check::{self, PeerError, RaftMessage};
@@ -19,9 +21,7 @@ use super::tail::LogTail;
 use crate::propose::reads::ReadContext;
 use crate::rng::Rng;
 use bytes::Bytes;
-use raft::eraftpb::{
-    ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry, EntryType, Message, MessageType,
-};
+use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{RawNode, StateRole};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -44,6 +44,18 @@ struct DiskLag {
     /// An index that was committed `ticks` ago, and that this member has not made durable yet.
     index: u64,
     ticks: usize,
+}
+
+/// What the other members have done recently. Times are in ticks.
+#[derive(Debug, Default)]
+struct Activity {
+    now: u64,
+    /// When the last message of each member arrived.
+    heard: BTreeMap<u64, u64>,
+    /// The commit index at the last two multiples of half an election timeout, the older one first.
+    commits: [u64; 2],
+    /// The position and term of the last large probe for each member, and when it was sent.
+    probes: BTreeMap<u64, ((u64, u64), u64)>,
 }
 
 /// The consensus state of one member.
@@ -73,6 +85,7 @@ pub struct RaftCore {
     disk_full: bool,
     /// Whether the disk of each other member is full, and the term in which it reported that.
     disk_reports: BTreeMap<u64, (u64, bool)>,
+    activity: Activity,
 }
 
 impl std::fmt::Debug for RaftCore {
@@ -141,6 +154,7 @@ impl RaftCore {
             sent_commits: BTreeMap::new(),
             disk_full: false,
             disk_reports: BTreeMap::new(),
+            activity: Activity::default(),
         };
         core.update_election_timeout();
         if core.is_sole_voter() {
@@ -163,6 +177,7 @@ impl RaftCore {
             committed: EntryId { index, term },
         };
         message_check::check(&message, view)?;
+        self.heard_from(message.from);
         let is_ignored = match message.get_msg_type() {
             MessageType::MsgTimeoutNow => !self.may_campaign(),
             MessageType::MsgAppend => !message.entries.is_empty() && self.has_backlog(),
@@ -253,25 +268,14 @@ impl RaftCore {
         context: &[u8],
         changes: &[(u64, MemberChange)],
     ) -> Result<(), ProposeError> {
+        assert!(
+            context.len() <= confchange::MAX_CONTEXT,
+            "followers would refuse this change"
+        );
         if !self.is_leader() {
             return Err(ProposeError::NotLeader);
         }
-        let mut change = ConfChangeV2 {
-            context: context.to_vec().into(),
-            ..ConfChangeV2::default()
-        };
-        for &(member, kind) in changes {
-            let mut single = ConfChangeSingle {
-                node_id: member,
-                ..Default::default()
-            };
-            single.set_change_type(match kind {
-                MemberChange::Voter => ConfChangeType::AddNode,
-                MemberChange::Learner => ConfChangeType::AddLearnerNode,
-                MemberChange::Remove => ConfChangeType::RemoveNode,
-            });
-            change.changes.push(single);
-        }
+        let change = confchange::build_change(context, changes);
         self.node
             .propose_conf_change(context.to_vec(), change)
             .map_err(|_| ProposeError::NotLeader)?;
@@ -291,19 +295,22 @@ impl RaftCore {
         }
     }
 
-    /// Applies a committed change of the membership, and returns the stored form of the new
-    /// membership. A change that is invalid or impossible has no effect on any member.
-    pub fn apply_change(&mut self, data: &[u8]) -> Vec<u8> {
+    /// Applies a committed change of the membership. Returns the stored form of the new membership,
+    /// and the context of the change; `None` if the change is invalid or impossible, and so has no
+    /// effect on any member.
+    pub fn apply_change(&mut self, data: &[u8]) -> (Vec<u8>, Option<Bytes>) {
+        let mut context = None;
         if let Some(change) = confchange::decode_change(data)
             && let Ok(conf_state) = self.node.apply_conf_change(&change)
         {
             self.membership.change(conf_state);
+            context = Some(change.context);
             // The crate would let a leader continue to lead after it was removed.
             if self.is_leader() && !self.is_voter() {
                 self.step_down();
             }
         }
-        self.membership.encode()
+        (self.membership.encode(), context)
     }
 
     /// Asks the quorum for the index that this member must apply before reads are linearizable. The
@@ -321,7 +328,7 @@ impl RaftCore {
             "entry {index} was applied, but only {delivered} is committed"
         );
         self.node.advance_apply_to(index);
-        let (entries, bytes) = if self.is_sole_voter() {
+        let (entries, bytes) = if self.is_alone() {
             (0, 0)
         } else {
             (self.config.tail_entries, self.config.tail_bytes)
@@ -405,6 +412,16 @@ impl RaftCore {
         roles.voters == [self.config.member] && roles.voters_outgoing.is_empty()
     }
 
+    /// Returns whether this member is the only one, whatever the role.
+    pub fn is_alone(&self) -> bool {
+        self.is_sole_voter() && self.membership.roles.learners.is_empty()
+    }
+
+    /// Returns the members and their roles, as of the last change that was passed on as committed.
+    pub fn membership(&self) -> &Membership {
+        &self.membership
+    }
+
     /// Returns whether this member is a voter.
     pub fn is_voter(&self) -> bool {
         let me = self.config.member;
@@ -427,21 +444,18 @@ impl RaftCore {
         self.node.raft.raft_log.last_index()
     }
 
+    /// Returns the last entry of the log, durable or not.
+    pub fn last_entry(&self) -> EntryId {
+        EntryId {
+            index: self.last_index(),
+            term: self.node.raft.raft_log.last_term(),
+        }
+    }
+
     /// Returns the in-memory end of the log.
     pub fn tail(&self) -> &LogTail {
         self.node.store()
     }
-}
-
-/// A change of one member's role.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MemberChange {
-    /// Add the member as a voter, or promote it.
-    Voter,
-    /// Add the member as a learner, or demote it.
-    Learner,
-    /// Remove the member.
-    Remove,
 }
 
 fn restored_tail(start: InitialState, config: &RaftCoreConfig) -> LogTail {

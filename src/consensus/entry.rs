@@ -1,12 +1,10 @@
 //! Entries of the log.
 
+use super::confchange::KIND_CHANGE;
 use bytes::Bytes;
 pub use quoin_storage::log::EntryId;
 use quoin_storage::log::{Entry, EntryRef, HardState};
 use raft::eraftpb;
-
-/// The entry type of a configuration change, as the log stores it.
-const KIND_CHANGE: u8 = 2;
 
 /// A request for one durable write to the log.
 #[derive(Debug)]

@@ -40,6 +40,16 @@ impl RaftMessage {
         self.message.get_msg_type() == MessageType::MsgTimeoutNow
     }
 
+    /// Returns whether the message keeps or elects a leader, or confirms reads. Such a message is
+    /// short, and may overtake entries.
+    pub fn is_urgent(&self) -> bool {
+        use MessageType::{MsgAppend, MsgAppendResponse, MsgTimeoutNow};
+        !matches!(
+            self.message.get_msg_type(),
+            MsgAppend | MsgAppendResponse | MsgTimeoutNow
+        )
+    }
+
     /// Returns whether this is the heartbeat of a leader.
     pub fn is_heartbeat(&self) -> bool {
         self.message.get_msg_type() == MessageType::MsgHeartbeat
@@ -72,7 +82,7 @@ pub enum PeerError {
         /// The last index of this log.
         last: u64,
     },
-    /// The message contains a snapshot; no member sends any.
+    /// The message contains a snapshot; these have connections of their own.
     Snapshot,
 }
 

@@ -18,8 +18,9 @@ pub mod confchange;
 pub mod message_check;
 pub mod tail;
 
+pub use self::confchange::MemberChange;
 pub use self::config::{InitialState, RaftCoreConfig, StartError};
-pub use self::core::{MemberChange, RaftCore};
+pub use self::core::RaftCore;
 pub use self::entry::{AppendRequest, EntryId, LogEntry};
 pub use self::message_check::{PeerError, RaftMessage};
 pub use self::outcome::{Committed, CommittedData, ProposeError, RaftOutput, ReadConfirmed};

@@ -3,7 +3,7 @@
 //! It contains every entry that is not yet applied, and as many applied ones as the limits allow,
 //! for followers that are slightly behind. The log on disk usually keeps more, and `OlderEntries`
 //! has copies of what was read from there. If the disk no longer has an entry either, the follower
-//! that needs it cannot catch up.
+//! that needs it has to fetch a snapshot.
 
 use super::entry::EntryId;
 use super::older::{OlderEntries, take_up_to};
@@ -185,8 +185,8 @@ impl Storage for LogTail {
     }
 
     fn snapshot(&self, _request_index: u64, _to: u64) -> raft::Result<Snapshot> {
-        // This version sends no snapshots, so a follower that needs one cannot catch up. After this
-        // error the crate only asks again later.
+        // A follower fetches its snapshot itself, outside consensus. After this error the crate only
+        // asks again later.
         Err(StorageError::SnapshotTemporarilyUnavailable.into())
     }
 }

@@ -333,7 +333,7 @@ fn put_store_metrics(text: &mut String, member_metrics: &MemberMetrics) {
         (
             "etcd_server_is_learner",
             "Whether or not this member is a learner. 1 if is, 0 otherwise.",
-            0,
+            i64::from(member_status.is_learner),
         ),
         (
             "quoin_needs_snapshot",

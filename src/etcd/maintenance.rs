@@ -1,5 +1,6 @@
 //! Responds to calls that depend only on the state of the member.
 
+use super::cluster::{Member, encode_members};
 use super::member::{self, CLUSTER_VERSION, MemberStatus, STORAGE_VERSION};
 use super::method::Method;
 use super::pb::{self, Fields, put_bytes, put_u64};
@@ -13,8 +14,8 @@ use crate::api::{Alarm, Header};
 pub struct MemberContext<'a> {
     /// The header of the response.
     pub header: Header,
-    /// All members of the cluster, encoded; only `MemberList` needs them.
-    pub members: &'a [Vec<u8>],
+    /// All members of the cluster; only `MemberList` needs them.
+    pub members: &'a [Member],
     /// The member's state.
     pub status: &'a MemberStatus,
     /// The raised alarms; only `Status` needs them.
@@ -34,7 +35,7 @@ pub fn respond(
     match method {
         Method::Downgrade => return encode_downgrade(message, header, out),
         Method::HealthCheck => return member::encode_health(message, out),
-        Method::MemberList => member::encode_member_list(header, context.members, out),
+        Method::MemberList => encode_members(header, None, context.members, out),
         Method::Status => member::encode_status(header, context.status, context.alarms, out),
         // The server reclaims space while it runs, so there is nothing to do.
         Method::Defragment => put_response(out, None, |_| {}),
@@ -63,6 +64,12 @@ pub fn respond(
 pub fn decode_move_leader(message: &[u8]) -> Result<u64, DecodeError> {
     let [target] = numbers(message).map_err(DecodeError::Malformed)?;
     Ok(target as u64)
+}
+
+/// Decodes `MemberList`; returns whether the list must be linearizable.
+pub fn decode_member_list(message: &[u8]) -> Result<bool, DecodeError> {
+    let [is_linearizable] = numbers(message).map_err(DecodeError::Malformed)?;
+    Ok(is_linearizable != 0)
 }
 
 /// Responds to `MoveLeader`.

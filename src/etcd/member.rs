@@ -1,9 +1,6 @@
-//! Responses about the member and its cluster: Cluster, Maintenance, Auth, and gRPC's health
-//! service.
+//! Responses about the member: Maintenance, Auth, and gRPC's health service.
 
-use super::pb::{
-    Fields, Malformed, put_bool, put_bytes, put_element, put_i64, put_message, put_u64,
-};
+use super::pb::{Fields, Malformed, put_bool, put_bytes, put_i64, put_message, put_u64};
 use super::request::DecodeError;
 use super::response::put_response;
 use super::status::{Code, Status};
@@ -19,59 +16,9 @@ pub const CLUSTER_VERSION: &str = "3.7.0";
 /// The storage schema version that a cluster of release [`CLUSTER_VERSION`] reports.
 pub const STORAGE_VERSION: &str = "3.7.0";
 
-/// The error in the status of a member that cannot catch up.
+/// The error in the status of a member that waits for a snapshot.
 const NEEDS_SNAPSHOT: &str =
     "the member needs a snapshot: the others no longer have the log entries that it is missing";
-
-/// The identity of a member.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Member {
-    /// The member's id.
-    pub id: u64,
-    /// The member's name.
-    pub name: String,
-    /// The addresses for its peers.
-    pub peer_urls: Vec<String>,
-    /// The addresses for clients.
-    pub client_urls: Vec<String>,
-    /// The newest cluster version that the member supports. This field is quoin's own.
-    pub supported_version: u8,
-}
-
-/// The number of the field with the supported version; etcd is unlikely to ever use it.
-const SUPPORTED_VERSION: u32 = 1000;
-
-impl Member {
-    /// Returns the protobuf message `Member`.
-    pub fn encode(&self) -> Vec<u8> {
-        let mut record = Vec::new();
-        put_u64(&mut record, 1, self.id);
-        put_bytes(&mut record, 2, self.name.as_bytes());
-        for (field, urls) in [(3, &self.peer_urls), (4, &self.client_urls)] {
-            for url in urls {
-                put_element(&mut record, field, url.as_bytes());
-            }
-        }
-        put_u64(
-            &mut record,
-            SUPPORTED_VERSION,
-            self.supported_version.into(),
-        );
-        record
-    }
-}
-
-/// Returns the supported cluster version in an encoded member; 0 if there is none.
-pub fn supported_version(record: &[u8]) -> u8 {
-    let mut fields = Fields::of(record);
-    while let Ok(Some((number, value))) = fields.field() {
-        if number == SUPPORTED_VERSION {
-            let version = value.number().unwrap_or(0);
-            return u8::try_from(version).unwrap_or(u8::MAX);
-        }
-    }
-    0
-}
 
 /// The state of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -95,33 +42,12 @@ pub struct MemberStatus {
     pub is_corrupt: bool,
     /// Whether the other members no longer have the log entries that this one is missing.
     pub needs_snapshot: bool,
+    /// Whether the member has no store until it has received a snapshot.
+    pub has_no_store: bool,
+    /// Whether the member was added without a vote, and has not been promoted.
+    pub is_learner: bool,
     /// The cluster version.
     pub cluster_version: u8,
-}
-
-/// Returns an encoded member without quoin's own field, which is its last one.
-fn without_supported_version(record: &[u8]) -> &[u8] {
-    let mut field = Vec::new();
-    put_u64(
-        &mut field,
-        SUPPORTED_VERSION,
-        supported_version(record).into(),
-    );
-    record.strip_suffix(&field[..]).unwrap_or(record)
-}
-
-/// Responds to `MemberList` with encoded members. The headers of responses about the cluster have
-/// no revision.
-pub fn encode_member_list(header: &Header, members: &[Vec<u8>], out: &mut Vec<u8>) {
-    let header = Header {
-        revision: 0,
-        ..*header
-    };
-    put_response(out, Some(&header), |out| {
-        for member in members {
-            put_bytes(out, 2, without_supported_version(member));
-        }
-    });
 }
 
 /// Responds to `Status`; alarms are formatted as etcd prints them.
@@ -138,10 +64,12 @@ pub fn encode_status(
         put_u64(out, 5, member_status.commit_index);
         put_u64(out, 6, header.raft_term);
         put_u64(out, 7, member_status.applied_index);
-        if member_status.leader == 0 {
+        // Operators take any error for a failure, and a learner that catches up has not failed.
+        let is_expected = member_status.is_learner && member_status.needs_snapshot;
+        if member_status.leader == 0 && !is_expected {
             put_bytes(out, 8, b"etcdserver: no leader");
         }
-        if member_status.needs_snapshot {
+        if member_status.needs_snapshot && !is_expected {
             put_bytes(out, 8, NEEDS_SNAPSHOT.as_bytes());
         }
         for alarm in alarms {
@@ -153,6 +81,7 @@ pub fn encode_status(
             put_bytes(out, 8, alarm.as_bytes());
         }
         put_u64(out, 9, member_status.live_bytes);
+        put_bool(out, 10, member_status.is_learner);
         put_bytes(out, 11, STORAGE_VERSION.as_bytes());
         // Negative numbers are encoded as 2^64 plus the number.
         put_u64(out, 12, member_status.quota_bytes as u64);
@@ -226,24 +155,6 @@ pub fn encode_health_list(out: &mut Vec<u8>) {
 mod tests {
     use super::*;
     use crate::etcd::tests::{SHORT_HEADER as HEADER, SHORT_HEADER_BYTES, written};
-
-    #[test]
-    fn a_member_is_listed_without_a_revision() {
-        let member = Member {
-            id: 2,
-            name: "n".to_owned(),
-            peer_urls: vec!["p".to_owned()],
-            client_urls: vec!["c".to_owned(), "d".to_owned()],
-            supported_version: 0,
-        };
-        let message = written(|out| encode_member_list(&HEADER, &[member.encode()], out));
-        let (head, rest) = message.split_at(8);
-        assert_eq!(head, [0x0a, 6, 8, 1, 16, 2, 32, 4]);
-        assert_eq!(
-            rest,
-            b"\x12\x0e\x08\x02\x12\x01n\x1a\x01p\x22\x01c\x22\x01d"
-        );
-    }
 
     #[test]
     fn health_is_told_of_the_whole_server_alone() {

@@ -54,7 +54,10 @@ services! {
     }
     "etcdserverpb.Cluster" {
         "MemberList" => MemberList,
-        unsupported: "MemberAdd" "MemberRemove" "MemberUpdate" "MemberPromote"
+        "MemberAdd" => MemberAdd,
+        "MemberRemove" => MemberRemove,
+        "MemberUpdate" => MemberUpdate,
+        "MemberPromote" => MemberPromote,
     }
     "etcdserverpb.Maintenance" {
         "Alarm" => Alarm,
@@ -100,11 +103,6 @@ services! {
 /// Users and roles are not supported yet. Requests that concern them are answered as by an etcd
 /// with authentication disabled.
 const AUTH: &str = "etcdserverpb.Auth";
-
-/// The error text for calls of etcd that are not supported, except those of its Auth service.
-const MEMBERS_ARE_FIXED: &str = "this version of quoin cannot change the members of a cluster; to \
-                                 replace some, restore a backup into a new cluster ('quoinctl \
-                                 snapshot restore --help')";
 
 impl Method {
     /// Whether the server keeps reading messages after the first. That includes `HealthWatch`,
@@ -193,7 +191,6 @@ impl Method {
                 Code::FailedPrecondition,
                 "etcdserver: authentication is not enabled",
             )),
-            None if known.contains(&method) => Err(unimplemented(MEMBERS_ARE_FIXED.to_owned())),
             None => Err(unimplemented(format!(
                 "unknown method {method} for service {service}"
             ))),
@@ -216,7 +213,6 @@ mod tests {
             ("/etcd.KV/Put", "unknown service etcd.KV"),
             ("/Put", "malformed method name: \"/Put\""),
             ("", "malformed method name: \"\""),
-            ("/etcdserverpb.Cluster/MemberAdd", MEMBERS_ARE_FIXED),
         ] {
             let refused = Method::from_path(path).unwrap_err();
             assert_eq!(

@@ -3,11 +3,11 @@
 //!
 //! Reading order:
 //! - `pb` is protobuf's wire format, `message` gRPC's framing, and `gzip` its compression.
-//! - `method` lists the methods, `status` the errors; `timeout` parses deadlines.
+//! - `method` lists the methods, `status` the errors; `timeout` parses deadlines, `url` URLs.
 //! - `request` decodes requests in place. `response` encodes responses, and `range_chunks` those
 //!   that are sent in chunks.
-//! - `maintenance` and `member` respond to calls about the member and its cluster, `watch` handles
-//!   watches, and `election` locks and elections.
+//! - `maintenance` and `member` respond to calls about the member, `cluster` to those about all
+//!   members; `watch` handles watches, and `election` locks and elections.
 //! - `hash` is etcd's hash of the history, and `request_summary` formats requests as in etcd's log.
 //! - `frames` and `hpack` inspect HTTP/2 data before the codec does.
 //! - `json` is the JSON mapping of the gateway, and `http` the other HTTP/1.1 endpoints.
@@ -16,6 +16,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod cluster;
 pub mod election;
 pub mod frames;
 pub mod fuzz;
@@ -35,12 +36,14 @@ pub mod request_summary;
 mod response;
 mod status;
 pub mod timeout;
+pub mod url;
 pub mod watch;
 
 #[cfg(test)]
 mod tests;
 
-pub use member::{Member, MemberStatus};
+pub use cluster::Member;
+pub use member::MemberStatus;
 pub use method::Method;
 pub use request::{DecodeError, DecodedRequest, decode};
 pub use response::{RangeEncoder, TooLong, encode_header_only, encode_response};

@@ -39,6 +39,13 @@ pub enum Fatal {
     DataDisputed,
 }
 
+impl Fatal {
+    /// Returns whether the store is damaged, so that a snapshot from another member would help.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Fatal::Store(failure) if failure.is_damage())
+    }
+}
+
 impl fmt::Display for Fatal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -191,10 +191,21 @@ impl LogDriver {
         host: &mut dyn LogHost,
     ) -> Result<bool, LogError> {
         let unneeded = self.unneeded;
-        let mut files_kept = retention.bytes.saturating_mul(limits::LOG_FILES_FACTOR);
-        if self.writer.free_disk_bytes()? < files_kept {
-            // The disk is nearly full, and the store needs the space more.
-            files_kept = retention.bytes;
+        let free = self.writer.free_disk_bytes()?;
+        let files = |factor| retention.bytes.saturating_mul(factor);
+        // If the disk is nearly full, the store needs the space more.
+        let mut files_kept = match free < files(limits::LOG_FILES_FACTOR) {
+            true => retention.bytes,
+            false => files(limits::LOG_FILES_FACTOR),
+        };
+        if retention.follows_snapshot {
+            let used = self
+                .writer
+                .truncations()
+                .next()
+                .map_or(0, |(_, left)| left.files);
+            let half = free.saturating_add(used) / 2;
+            files_kept = files_kept.max(half.min(files(limits::LOG_FILES_FACTOR_SNAPSHOT)));
         }
         let may_free = |&(index, left): &(u64, LogSize)| {
             let is_surplus = left.records >= retention.bytes && index <= retention.stored_by_all;
@@ -363,6 +374,7 @@ mod tests {
             self.truncate_to(LogRetention {
                 bytes,
                 stored_by_all: self.last,
+                follows_snapshot: false,
             });
         }
 
@@ -425,6 +437,7 @@ mod tests {
             log.truncate_to(LogRetention {
                 bytes: 4 * SEGMENT_BYTES,
                 stored_by_all: segments_stored * WRITES_PER_SEGMENT,
+                follows_snapshot: false,
             });
             let spare = LogOptions::new(1, 1).free_segments_max as u64;
             assert_eq!(log.files(), segments_kept + spare);

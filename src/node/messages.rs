@@ -3,6 +3,8 @@
 use super::fatal::Fatal;
 use crate::api::Error;
 use crate::consensus::{MemberChange, RaftMessage};
+use crate::etcd::cluster::{MemberRefusal, MemberRequest};
+use crate::node::cluster::context::CallId;
 use crate::propose::MemberRun;
 use crate::propose::command::{BatchId, EncodedBatch};
 use crate::propose::waiters::WaiterId;
@@ -43,9 +45,17 @@ pub enum ReplicaInput {
         /// The front.
         front: FrontId,
     },
-    /// Change the membership, once every front has confirmed that it no longer reads locally. There
-    /// is no reply, and the change may be lost: the requester has to check the membership.
-    ChangeMembership(MembershipRequest),
+    /// A request to change the members, for the leader.
+    ChangeMembers {
+        /// Who receives [`FrontInput::MembersChanged`], if anyone. There is no reply if the request
+        /// or its refusal is lost.
+        waiter: Option<(FrontId, WaiterId)>,
+        /// The request.
+        request: MemberRequest,
+    },
+    /// This member sends a snapshot to another one. Meanwhile nothing is purged, and the log keeps
+    /// more entries.
+    SendingSnapshot(TransferStage),
     /// Make this voter the leader, if this member leads and that voter can catch up in time. The
     /// fronts learn about a new leader from [`FrontInput::RaftStatus`].
     TransferLeader {
@@ -114,6 +124,19 @@ pub enum ReplicaInput {
     },
     /// Stop accepting proposals, finish what is in flight, write a checkpoint, then send `Drained`.
     Drain,
+    /// Like `Drain`, for a member that was removed: nothing that is in flight can finish.
+    Abandon,
+}
+
+/// How far a snapshot for another member is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TransferStage {
+    /// It begins.
+    Begun,
+    /// It has ended early.
+    Failed,
+    /// It is complete, and the other member will ask for the entries after it.
+    Sent,
 }
 
 /// The id of a cluster.
@@ -151,6 +174,10 @@ pub enum PeerBody {
     /// The leader no longer has the entries that the other member needs, so that member needs a
     /// snapshot. The number is the index of the first entry that the leader has.
     LogTruncated(u64),
+    /// A follower's request to change the members, for the leader of this term.
+    MemberCall(u64, CallId, MemberRequest),
+    /// The leader's refusal of such a request.
+    MemberCallRefused(u64, CallId, MemberRefusal),
     /// A member compares its history with that of the others.
     HashRequest(HashRequest),
     /// The leader compares its other replicated state with that of the others.
@@ -167,6 +194,8 @@ impl PeerBody {
             PeerBody::Writes(writes) => writes.batch.len(),
             PeerBody::WritesRefused(_)
             | PeerBody::LogTruncated(_)
+            | PeerBody::MemberCall(..)
+            | PeerBody::MemberCallRefused(..)
             | PeerBody::HashRequest(_)
             | PeerBody::HashResponse(_) => 0,
             PeerBody::StateHashRequest(request) => request.first.len(),
@@ -265,10 +294,10 @@ pub struct HashResponse {
     pub crc: u32,
 }
 
-/// A request to change the membership.
+/// A change of the membership, as the leader proposes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembershipRequest {
-    /// Identifies the request; its log entry contains it.
+    /// The context of its log entry.
     pub context: Vec<u8>,
     /// Members with their new roles.
     pub changes: Vec<(u64, MemberChange)>,
@@ -284,6 +313,8 @@ pub struct LogRetention {
     /// does not lead. Later entries are kept even if they have more than `bytes`, as long as their
     /// files do not become too large.
     pub stored_by_all: u64,
+    /// Whether a member continues from a snapshot, and so needs all entries since that began.
+    pub follows_snapshot: bool,
 }
 
 /// An output of the replica, for its driver to carry out.
@@ -332,6 +363,9 @@ pub enum FrontInput {
         /// `false` if there is no leader, or if too many barriers are waiting.
         ok: bool,
     },
+    /// The reply to [`ReplicaInput::ChangeMembers`]: the id of the changed member. The published
+    /// root contains the change.
+    MembersChanged(WaiterId, Result<u64, MemberRefusal>),
     /// Replies to lease requests.
     Leases(LeaseResponses),
     /// The status of Raft. Every front receives it at the start and after each change.
@@ -362,14 +396,14 @@ pub struct RaftStatus {
     /// The leader's id; 0 if there is none.
     pub leader: u64,
     /// Whether the published root serves linearizable reads without a barrier. This is true only on
-    /// a sole voter that leads and has applied an entry of its own term. Each status with `false` is
+    /// a member that is alone, leads, and has applied an entry of its own term. Each status with `false` is
     /// confirmed with [`ReplicaInput::LocalReadsEnded`].
     pub local_reads: bool,
     /// Whether this member needs a snapshot, because the others no longer have the log entries that
     /// it is missing.
     pub needs_snapshot: bool,
-    /// Whether this member has a leader but has not caught up with it, so that gRPC clients have to
-    /// use other members.
+    /// Whether other members probably serve, and this one has not caught up with them or is cut off
+    /// from them, so that gRPC clients have to use those.
     pub is_behind: bool,
 }
 

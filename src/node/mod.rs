@@ -16,6 +16,8 @@ pub mod log_driver;
 
 pub mod peer;
 
+pub mod cluster;
+
 mod history;
 
 mod state_hash;

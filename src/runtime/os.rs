@@ -14,6 +14,36 @@ fn check(result: libc::c_int) -> io::Result<()> {
     Ok(())
 }
 
+/// Lets the signals that ask for a stop end the process at once again.
+pub fn reset_stop_signals() {
+    for signal in [libc::SIGTERM, libc::SIGINT] {
+        // SAFETY: the default action runs no code of this process.
+        unsafe { libc::signal(signal, libc::SIG_DFL) };
+    }
+}
+
+/// Replaces this process by a new run of the same program, with the same id and arguments. Returns
+/// only if that fails.
+pub fn run_again() -> io::Error {
+    use std::os::unix::process::CommandExt as _;
+    // glommio accepts sockets that would survive, and their clients would hang.
+    let open = std::fs::read_dir("/proc/self/fd")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let numbers = open.filter_map(|entry| entry.file_name().to_str()?.parse::<libc::c_int>().ok());
+    for descriptor in numbers.filter(|number| *number > 2) {
+        // SAFETY: the call only sets a flag, and fails if the descriptor has been closed.
+        unsafe { libc::fcntl(descriptor, libc::F_SETFD, libc::FD_CLOEXEC) };
+    }
+    // The path gives the process its name, but an upgrade may have removed that file.
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut command = std::process::Command::new(program.unwrap_or("/proc/self/exe".into()));
+    let mut arguments = std::env::args_os();
+    command.arg0(arguments.next().unwrap_or_default());
+    command.args(arguments).exec()
+}
+
 /// Borrows the descriptor of a socket whose type does not implement [`AsFd`].
 pub fn borrow_descriptor(socket: &impl AsRawFd) -> BorrowedFd<'_> {
     // SAFETY: the descriptor is open for as long as `socket` is borrowed.

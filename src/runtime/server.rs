@@ -36,7 +36,14 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
         listeners,
         directories: _locked,
     } = startup::open(config, clock)?;
-    start::start(node, &placement, clock)?.serve(listeners)
+    // Probes and operators have to reach a member that catches up, however long that takes.
+    let own = node
+        .front
+        .members
+        .iter()
+        .find(|member| member.id == node.front.member_id);
+    let serves_at_once = node.front.has_no_store || own.is_some_and(|own| own.is_learner);
+    start::start(node, &placement, clock)?.serve(listeners, serves_at_once)
 }
 
 impl RunningThreads {
@@ -44,11 +51,14 @@ impl RunningThreads {
     /// is ready wait, because they might treat the first errors as final. They wait only for a while:
     /// the last member of a cluster is never ready, but its data and metrics are needed most. If
     /// another member leads, the fronts accept no gRPC clients until this one is ready.
-    fn serve(self, listeners: Vec<Listener>) -> Result<(), StartError> {
+    fn serve(self, listeners: Vec<Listener>, serves_at_once: bool) -> Result<(), StartError> {
         let limit = Duration::from_millis(limits::START_CLIENTS_MS);
         let started = Instant::now();
         let services: Vec<String> = listeners.iter().map(Listener::describe).collect();
         let mut listeners = Some(listeners);
+        if serves_at_once {
+            self.accept_clients(&mut listeners);
+        }
         let mut arrived = Vec::new();
         loop {
             let left = listeners
@@ -76,9 +86,27 @@ impl RunningThreads {
                     LifecycleEvent::Signal(signal) => {
                         crate::log_info!("received signal {signal}: stopping");
                         notify::send_state(notify::STOPPING);
-                        self.stop(signal);
+                        self.stop_or_abort(signal);
                         return Ok(());
                     }
+                    LifecycleEvent::Removed => {
+                        crate::log_warn!(
+                            "the member has been permanently removed from the cluster: stopping; \
+                             its data directory is of no further use"
+                        );
+                        notify::send_state(notify::STOPPING);
+                        self.replica
+                            .send(WorkerInput::Replica(ReplicaInput::Abandon));
+                        self.stop_or_abort(libc::SIGTERM);
+                        return Ok(());
+                    }
+                    LifecycleEvent::Restart => {
+                        return match self.stop() {
+                            Stop::Signalled(_) | Stop::Done(true) => Ok(()),
+                            Stop::Late | Stop::Done(false) => self.run_again(),
+                        };
+                    }
+                    LifecycleEvent::Damaged(what) => return self.repair(&what),
                     // No client has been served yet, so an ordinary error is enough.
                     LifecycleEvent::Failed(what) if listeners.is_some() => {
                         return Err(StartError::system("a worker ended")(io::Error::other(what)));
@@ -99,65 +127,118 @@ impl RunningThreads {
         }
     }
 
-    /// Answers the waiting requests, writes a checkpoint, and returns. Ends the process instead if
-    /// that takes too long or a second signal arrives.
-    fn stop(&self, signal: i32) {
-        let started = Instant::now();
-        for front in &self.fronts {
-            front.send(WorkerInput::Stop);
+    /// Begins again without the damaged store, if another member can send a copy.
+    fn repair(&self, what: &str) -> Result<(), StartError> {
+        let has_others = self.book.get().members.len() > 1;
+        if !has_others || self.book.update(|book| book.is_damaged = true).is_err() {
+            logger::fatal(format_args!("the server cannot continue: {what}"));
         }
-        let mut serving_fronts = self.fronts.len();
-        let clients = Duration::from_millis(limits::STOP_CLIENTS_MS);
-        self.wait(started, clients, |event| {
-            serving_fronts -= usize::from(matches!(event, LifecycleEvent::FrontStopped));
-            serving_fronts == 0
-        });
-        if serving_fronts > 0 {
-            crate::log_warn!(
-                "the server does not wait any longer for clients that have not read their responses"
-            );
+        crate::log_error!("the store is damaged: {what} (quoin explain 'The data is damaged')");
+        self.run_again()
+    }
+
+    /// Replaces this process by a new one, unless a signal has asked it to stop. This is the main
+    /// thread, whose cores the new process inherits. A service manager notices nothing.
+    fn run_again(&self) -> Result<(), StartError> {
+        crate::log_info!("the server starts again");
+        os::reset_stop_signals();
+        let mut arrived = Vec::new();
+        logger::flush();
+        self.events
+            .wait_take(&mut arrived, Some(Duration::from_millis(5)));
+        if arrived
+            .iter()
+            .any(|event| matches!(event, LifecycleEvent::Signal(_)))
+        {
+            return Ok(());
         }
-        self.replica.send(WorkerInput::Replica(ReplicaInput::Drain));
-        let limit = Duration::from_millis(limits::STOP_DEADLINE_MS);
-        if !self.wait(started, limit, |event| {
-            matches!(event, LifecycleEvent::Drained)
-        }) {
-            logger::abort_shutdown(
+        Err(StartError::system("the server cannot start itself again")(
+            os::run_again(),
+        ))
+    }
+
+    /// Stops. Ends the process instead if that takes too long or a second signal arrives.
+    fn stop_or_abort(&self, signal: i32) {
+        match self.stop() {
+            Stop::Done(_) => {}
+            Stop::Signalled(signal) => {
+                let what = format_args!("a second signal arrived, so the process ends at once");
+                logger::abort_shutdown(signal, what)
+            }
+            Stop::Late => logger::abort_shutdown(
                 signal,
                 format_args!(
                     "the stop took longer than {} s, so the process ends now; the log contains all \
                      acknowledged writes",
-                    limit.as_secs()
+                    limits::STOP_DEADLINE_MS / 1_000
                 ),
-            );
+            ),
         }
-        crate::log_info!("stopped after {} ms", started.elapsed().as_millis());
     }
 
-    /// Receives events until `done` returns true; `false` if that did not happen in time.
-    fn wait(
-        &self,
-        started: Instant,
-        limit: Duration,
-        mut done: impl FnMut(&LifecycleEvent) -> bool,
-    ) -> bool {
-        let mut arrived = Vec::new();
+    /// Answers the waiting requests, and writes a checkpoint.
+    fn stop(&self) -> Stop {
+        let started = Instant::now();
+        for front in &self.fronts {
+            front.send(WorkerInput::Stop);
+        }
+        let (mut serving_fronts, mut is_draining) = (self.fronts.len(), false);
+        let (mut arrived, mut had_signal, mut is_drained) = (Vec::new(), false, false);
         loop {
-            let Some(left) = limit.checked_sub(started.elapsed()) else {
-                return false;
+            let limit_ms = if is_draining {
+                limits::STOP_DEADLINE_MS
+            } else {
+                limits::STOP_CLIENTS_MS
             };
+            let left = Duration::from_millis(limit_ms).saturating_sub(started.elapsed());
+            if is_draining && is_drained {
+                crate::log_info!("stopped after {} ms", started.elapsed().as_millis());
+                return Stop::Done(had_signal);
+            }
+            if is_draining && left.is_zero() {
+                return Stop::Late;
+            }
+            if !is_draining && (serving_fronts == 0 || left.is_zero()) {
+                if serving_fronts > 0 {
+                    crate::log_warn!(
+                        "the server does not wait any longer for clients that have not read their responses"
+                    );
+                }
+                self.replica.send(WorkerInput::Replica(ReplicaInput::Drain));
+                is_draining = true;
+                continue;
+            }
             self.events.wait_take(&mut arrived, Some(left));
             for event in arrived.drain(..) {
-                if let LifecycleEvent::Signal(signal) = event
-                    && started.elapsed() >= Duration::from_millis(limits::STOP_REPEAT_MS)
-                {
-                    let what = format_args!("a second signal arrived, so the process ends at once");
-                    logger::abort_shutdown(signal, what);
-                }
-                if done(&event) {
-                    return true;
+                let is_repetition =
+                    started.elapsed() >= Duration::from_millis(limits::STOP_REPEAT_MS);
+                match event {
+                    LifecycleEvent::Signal(signal) if is_repetition => {
+                        return Stop::Signalled(signal);
+                    }
+                    LifecycleEvent::Signal(_) => had_signal = true,
+                    LifecycleEvent::FrontStopped => serving_fronts -= 1,
+                    LifecycleEvent::Drained => is_drained = true,
+                    LifecycleEvent::Damaged(what) if self.book.exists() => {
+                        crate::log_error!("the store is damaged: {what}");
+                        return Stop::Done(had_signal);
+                    }
+                    LifecycleEvent::Damaged(what) => {
+                        logger::fatal(format_args!("the server cannot continue: {what}"))
+                    }
+                    _ => {}
                 }
             }
         }
     }
+}
+
+/// How a stop has ended.
+enum Stop {
+    /// The replica has nothing left to do. The flag says whether a signal has arrived meanwhile.
+    Done(bool),
+    /// The time is up.
+    Late,
+    /// This signal has arrived long after the stop began, so somebody is impatient.
+    Signalled(i32),
 }

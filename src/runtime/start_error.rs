@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+use crate::apply::Failure;
 use quoin_storage::disk::{DiskError, DiskErrorKind};
 use quoin_storage::log::LogError;
 use quoin_storage::tree::TreeError;
@@ -41,7 +42,10 @@ pub enum StartError {
         what: &'static str,
     },
     Discovery(String),
-    RefusedInCluster(String),
+    Flags(String),
+    NotJoined(String),
+    LostData(String),
+    DamagedTree(String),
     Tls(String),
     Foreign {
         path: PathBuf,
@@ -84,12 +88,21 @@ impl From<LogError> for StartError {
     }
 }
 
+impl From<Failure> for StartError {
+    fn from(failure: Failure) -> StartError {
+        match failure.is_damage() {
+            true => StartError::DamagedTree(failure.to_string()),
+            false => StartError::Storage(failure.to_string()),
+        }
+    }
+}
+
 impl From<TreeError> for StartError {
     fn from(error: TreeError) -> StartError {
         match error {
             TreeError::Disk(error) => StartError::Disk(error),
             TreeError::NoSpace => StartError::Full,
-            other => StartError::Storage(other.to_string()),
+            damage @ TreeError::Corrupt { .. } => StartError::DamagedTree(damage.to_string()),
         }
     }
 }
@@ -124,11 +137,14 @@ impl StartError {
             StartError::Locked(_) => "The data directory is in use",
             StartError::NoMember(_) => "The data directory holds no member",
             StartError::OtherCluster { .. } => "The data belongs to another cluster",
-            StartError::Discovery(_) => "The members are not found",
             StartError::Tls(_) => "The certificates cannot be used",
-            StartError::RefusedInCluster(_) => "The majority is lost",
+            StartError::NotJoined(_) => "A member cannot join",
+            StartError::Flags(_) | StartError::Discovery(_) => "The members are not found",
+            StartError::LostData(_) => "A member has lost its data",
             StartError::Foreign { .. } => "The data directory belongs to another program",
-            StartError::BadIdentity { .. } | StartError::Storage(_) => "The data is damaged",
+            StartError::BadIdentity { .. }
+            | StartError::Storage(_)
+            | StartError::DamagedTree(_) => "The data is damaged",
             StartError::Full => "The disk is full",
             StartError::Disk(error) => match &error.kind {
                 DiskErrorKind::NoSpace => "The disk is full",
@@ -171,11 +187,7 @@ impl fmt::Display for StartError {
                 "the kernel is {release}, and quoin uses io_uring from {}.{} on",
                 KERNEL_OLDEST.0, KERNEL_OLDEST.1
             ),
-            StartError::NoIoUring { call, error } => write!(
-                f,
-                "io_uring is not available ({call}: {error}): {}",
-                io_uring_hint(error)
-            ),
+            StartError::NoIoUring { call, error } => write_no_io_uring(f, call, error),
             StartError::LockedMemory { limit, needed } => write!(
                 f,
                 "only {limit} bytes of memory may be locked, but io_uring needs {needed}: raise the \
@@ -203,15 +215,16 @@ impl fmt::Display for StartError {
             StartError::NoMember(path) => write!(
                 f,
                 "--initial-cluster-state is 'existing', but the data directory {} is empty: check \
-                 whether its disk is mounted; to create a new cluster, omit the flag",
+                 whether its disk is mounted; to join a cluster, list its members with \
+                 --initial-cluster; to create a new one, omit the flag",
                 path.display()
             ),
             StartError::OtherCluster { path, what } => {
                 write!(f, "the data directory {} belongs to {what}", path.display())
             }
             StartError::Discovery(what) => write!(f, "the members are not found: {what}"),
-            // The refusal of a flag names its section itself.
-            StartError::RefusedInCluster(refusal) => return f.write_str(refusal),
+            // The refusal of a flag says all that is needed.
+            StartError::Flags(refusal) => return f.write_str(refusal),
             StartError::Foreign { path, what } => write!(
                 f,
                 "the data directory {} does not belong to quoin: {what}; choose another with \
@@ -223,7 +236,9 @@ impl fmt::Display for StartError {
             }
             StartError::Full => f.write_str("no space is left on the data directory's file system"),
             StartError::Disk(error) => error.fmt(f),
-            StartError::Storage(what) | StartError::Tls(what) => f.write_str(what),
+            StartError::Storage(what) | StartError::DamagedTree(what) => f.write_str(what),
+            StartError::Tls(what) | StartError::NotJoined(what) => f.write_str(what),
+            StartError::LostData(what) => f.write_str(what),
             StartError::Listen { url, error } => write!(f, "cannot listen on {url}: {error}"),
             StartError::CoresNotAllowed { asked, allowed } => write!(
                 f,
@@ -236,6 +251,11 @@ impl fmt::Display for StartError {
 }
 
 impl std::error::Error for StartError {}
+
+fn write_no_io_uring(f: &mut fmt::Formatter<'_>, call: &str, error: &io::Error) -> fmt::Result {
+    let hint = io_uring_hint(error);
+    write!(f, "io_uring is not available ({call}: {error}): {hint}")
+}
 
 fn io_uring_hint(error: &io::Error) -> &'static str {
     match error.raw_os_error() {

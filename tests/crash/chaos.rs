@@ -6,7 +6,7 @@
 //! namespaces, where a partition loses packets, have as many faults, and at least half of these are
 //! partitions.
 
-use crate::cluster::{Cluster, PATIENCE, Status};
+use crate::cluster::{Cluster, PATIENCE, Status, retry};
 use crate::history::{Changes, Operation, Outcome, change, check_clients};
 use crate::load::Load;
 use crate::namespaces::Namespaces;
@@ -140,17 +140,7 @@ impl Chaos {
 
     /// Ends the load, reports what has happened, and checks the history that every member has.
     fn finish(self) {
-        let operations = self.load.end();
-        let mut changes = Changes::default();
-        let newest = self.cluster.client(0).get("none").expect("it serves");
-        let newest = newest.header.revision;
-        for at in 0..self.cluster.members.len() {
-            let count = read_changes(&self.cluster, at, newest, &mut changes);
-            assert_eq!(count, changes.count(0, newest), "member {at} lacks changes");
-        }
-        if let Err(violation) = check_clients(&operations, &changes) {
-            panic!("not linearizable: {violation}");
-        }
+        let (operations, newest) = judge(&self.cluster, self.load);
         let is_done = |operation: &&Operation| matches!(operation.outcome, Outcome::Done { .. });
         println!(
             "{} members, {} kills ({} of leaders), {} pauses, {} partitions: {} calls, {} of them \
@@ -164,6 +154,24 @@ impl Chaos {
             operations.iter().filter(is_done).count(),
         );
     }
+}
+
+/// Ends a load, and checks the history that every running member has. Returns the calls, and the
+/// newest revision.
+pub fn judge(cluster: &Cluster, load: Load) -> (Vec<Operation>, i64) {
+    let operations = load.end();
+    let mut changes = Changes::default();
+    let running: Vec<usize> = cluster.running().collect();
+    let client = cluster.client(running[0]);
+    let newest = retry(|| client.get("none")).header.revision;
+    for at in running {
+        let count = read_changes(cluster, at, newest, &mut changes);
+        assert_eq!(count, changes.count(0, newest), "member {at} lacks changes");
+    }
+    if let Err(violation) = check_clients(&operations, &changes) {
+        panic!("not linearizable: {violation}");
+    }
+    (operations, newest)
 }
 
 /// Reads the changes up to a revision from one member; returns their number.

@@ -21,7 +21,7 @@ fn key(n: usize) -> Vec<u8> {
 }
 
 /// Inverts all bits of a range of a file.
-fn flip(path: &Path, at: u64, bytes: usize) {
+pub fn flip(path: &Path, at: u64, bytes: usize) {
     let file = File::options().read(true).write(true).open(path);
     let file = file.expect("it is ours");
     let mut range = vec![0; bytes];

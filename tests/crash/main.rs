@@ -21,6 +21,10 @@ mod discovery;
 
 mod forwarders;
 
+mod founding;
+
+mod links;
+
 #[path = "../support/history.rs"]
 mod history;
 
@@ -31,6 +35,8 @@ mod load;
 mod log_writer;
 
 mod lost_data;
+
+mod members;
 
 mod memory;
 
@@ -59,6 +65,8 @@ mod raw;
 
 #[path = "../support/skip.rs"]
 mod skip;
+
+mod snapshots;
 
 mod steady_writes;
 

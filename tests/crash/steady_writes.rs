@@ -3,17 +3,6 @@
 
 use crate::cluster::{Cluster, wait_until};
 use crate::programs::{ClientProcess, number, program};
-use std::process::{Child, Stdio};
-
-/// A member that never becomes ready. It is killed by its process id when dropped.
-struct UnreadyMember(Child);
-
-impl Drop for UnreadyMember {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// Waits until the client has written `count` more times.
 fn wait_for_puts(client: &mut ClientProcess, count: u64) {
@@ -23,7 +12,7 @@ fn wait_for_puts(client: &mut ClientProcess, count: u64) {
 }
 
 #[test]
-fn no_write_fails_when_a_follower_stops_and_then_cannot_catch_up() {
+fn no_write_fails_when_a_follower_stops_and_then_needs_a_snapshot() {
     let Some(program) = program("conformance") else {
         return;
     };
@@ -45,12 +34,15 @@ fn no_write_fails_when_a_follower_stops_and_then_cannot_catch_up() {
     for key in 0..160 {
         cluster.put((follower + 1) % 3, &key.to_string(), &value);
     }
-    let mut command = cluster.command(follower);
-    let started = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-    let _member = UnreadyMember(started.expect("it starts"));
-    // After a few seconds the member answers, although it is not ready.
-    wait_until("the member answers", || cluster.status(follower).is_some());
+    cluster.restart(follower);
+    let log = &cluster.members[follower]
+        .as_ref()
+        .expect("it runs")
+        .start_log;
+    assert!(
+        log.iter()
+            .any(|line| line.contains("installed the snapshot")),
+        "{log:?}"
+    );
     wait_for_puts(&mut client, 300);
-    let refused = cluster.client(follower).put("key", "value");
-    assert!(refused.is_err(), "the member has caught up");
 }

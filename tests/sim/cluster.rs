@@ -3,7 +3,8 @@
 //! member.
 //!
 //! While a run is in its safety phase, messages are lost, delayed, duplicated and reordered, the
-//! network is partitioned, members stall, machines crash, and disks fail. After each turn of a
+//! network is partitioned, members stall, machines crash, and disks fail. With odd seeds an
+//! [`Operator`] also changes the members, and members fetch snapshots. After each turn of a
 //! member [`checker::StoreHistory`] and [`checker::Leaders`] check what must hold at any time. In
 //! the liveness phase, without faults, the cluster has to serve again within bounded time. At the end
 //! [`history::check_clients`] decides whether the clients' history is linearizable,
@@ -13,7 +14,8 @@
 //! `QUOIN_SIM_SEED` runs one seed. `QUOIN_SIM_SECONDS` sets how long seeds are tried (10 by
 //! default); this test uses a third of that time, and all cores. It begins with the seed
 //! `QUOIN_SIM_FIRST_SEED` (0 by default), and reports where the next run can continue.
-//! `QUOIN_SIM_STEPS` sets the simulated seconds for each seed.
+//! `QUOIN_SIM_STEPS` sets the simulated seconds for each seed. `QUOIN_SIM_STRIDE=2` skips every
+//! second seed, so that all runs change their members if the first seed is odd.
 
 mod checker;
 
@@ -42,11 +44,15 @@ mod network;
 
 mod older_copy;
 
+mod operator;
+
 mod order;
 
 mod replaced_entries;
 
 mod scenarios;
+
+mod transfers;
 
 mod watches;
 
@@ -61,6 +67,7 @@ use held_leases::LeaseHolders;
 use history::check_clients;
 use member::Member;
 use network::Network;
+use operator::Operator;
 use order::check_order;
 use quoin::api::AlarmKind;
 use quoin::apply::is_raised;
@@ -72,6 +79,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::Instant;
+use transfers::Transfers;
 use watches::Watches;
 use withdrawn::check_withdrawn;
 
@@ -90,6 +98,8 @@ struct Cluster {
     history: StoreHistory,
     /// Clients that watch; only in some runs, to save time.
     watches: Option<Watches>,
+    /// Changes of the members, and snapshots; only in some runs.
+    changes: Option<(Operator, Transfers)>,
     trace: u64,
 }
 
@@ -107,6 +117,8 @@ struct Totals {
     comparisons: u64,
     /// The events that watches have received.
     events: u64,
+    /// Acknowledged changes of the members, stored snapshots, and repairs.
+    changes: [u64; 3],
 }
 
 impl Totals {
@@ -119,6 +131,7 @@ impl Totals {
         self.leases += other.leases;
         self.comparisons += other.comparisons;
         self.events += other.events;
+        self.changes = [0, 1, 2].map(|at| self.changes[at] + other.changes[at]);
     }
 }
 
@@ -137,6 +150,7 @@ impl Cluster {
             leaders: Leaders::default(),
             history: StoreHistory::default(),
             watches: None,
+            changes: None,
             now_ns: SECOND,
             trace: 0,
             rng,
@@ -150,9 +164,14 @@ impl Cluster {
         let Cluster { rng, now_ns, .. } = self;
         (self.faults).inject(&mut self.members, &mut self.network, *now_ns, rng);
         self.clients.act(&mut self.members, *now_ns, rng);
+        if let Some((operator, transfers)) = &mut self.changes {
+            operator.act(&mut self.members, *now_ns, rng);
+            transfers.step(&mut self.members, &self.network, *now_ns, rng);
+        }
         for message in self.network.take_due(*now_ns) {
-            let to = message.to as usize - 1;
-            self.members[to].receive(message);
+            if let Some(to) = self.members.iter_mut().find(|to| to.id == message.to) {
+                to.receive(message);
+            }
         }
         self.report_ended();
         let first = self.rng.below(self.members.len() as u64) as usize;
@@ -208,11 +227,17 @@ impl Cluster {
             watches.run(member, outputs.watch_inputs, &mut self.rng);
         }
         self.clients.receive(member, outputs.inputs);
+        if let Some((operator, _)) = &mut self.changes {
+            operator.observe(&self.members, at, &outputs.changes);
+        }
     }
 
     /// Ends all faults, and waits until the cluster has recovered from them.
     fn recover(&mut self) {
         self.faults.end(&mut self.members, &mut self.network);
+        if let Some((operator, _)) = &mut self.changes {
+            operator.has_left = true;
+        }
         let deadline_ns = self.now_ns + RECOVERY;
         let begun_ns = self.now_ns;
         let all = self.clients.count();
@@ -248,7 +273,7 @@ impl Cluster {
         let Some(leader) = leader.filter(is_unsuitable) else {
             return;
         };
-        let complete = self.members.iter().filter(|member| !member.had_full_disk);
+        let complete = self.listed().filter(|member| !member.had_full_disk);
         let next = complete.max_by_key(|member| member.applied());
         if let Some(to) = next.map(|member| member.id)
             && self.rng.one_in(200)
@@ -265,7 +290,11 @@ impl Cluster {
             && !self.is_alarmed()
             && self.clients.served_since(since_ns) == self.clients.count()
             && self.agree()
-            && self.members.iter().any(has_compared)
+            && (self.listed().any(has_compared) || self.listed().count() == 1)
+            && self
+                .changes
+                .as_ref()
+                .is_none_or(|(operator, _)| operator.is_settled(&self.members))
             && self.watches.as_ref().is_none_or(Watches::are_complete)
     }
 
@@ -286,26 +315,48 @@ impl Cluster {
             let meta = node.map(|node| node.replica.state_machine().meta());
             meta.is_some_and(|meta| is_raised(meta, AlarmKind::NoSpace))
         };
-        self.members.iter().any(is_alarmed)
+        self.listed().any(is_alarmed)
+    }
+
+    /// Returns the members that belong to the cluster.
+    fn listed(&self) -> impl Iterator<Item = &Member> {
+        let operator = self.changes.as_ref().map(|(operator, _)| operator);
+        let members = self.members.iter();
+        members.filter(move |member| operator.is_none_or(|operator| operator.lists(member)))
     }
 
     fn agree(&self) -> bool {
-        let first = self.members[0].applied();
-        first.is_some() && self.members.iter().all(|member| member.applied() == first)
+        let first = self.listed().next().and_then(Member::applied);
+        first.is_some() && self.listed().all(|member| member.applied() == first)
+    }
+
+    /// Prepares a random run.
+    fn varied(seed: u64) -> Cluster {
+        let mut cluster = Cluster::new(seed);
+        cluster.clients.some_are_hasty = true;
+        for member in &mut cluster.members {
+            member.steps_per_turn = 2 * member.id;
+        }
+        if seed % 8 < 2 {
+            cluster.watches = Some(Watches::new(cluster.members.len()));
+        }
+        if seed % 2 == 1 {
+            cluster.changes = Some(Default::default());
+            for member in &mut cluster.members {
+                member.log_bytes_kept = operator::LOG_BYTES_KEPT;
+                if !cluster.rng.one_in(6) {
+                    member.heal();
+                }
+            }
+        }
+        cluster
     }
 }
 
 /// Runs a seed; returns a hash of everything that happened, and the counts.
 fn run(seed: u64) -> (u64, Totals) {
     let seconds = number("QUOIN_SIM_STEPS").unwrap_or(60);
-    let mut cluster = Cluster::new(seed);
-    cluster.clients.some_are_hasty = true;
-    for member in &mut cluster.members {
-        member.steps_per_turn = 2 * member.id;
-    }
-    if seed.is_multiple_of(4) {
-        cluster.watches = Some(Watches::new(cluster.members.len()));
-    }
+    let mut cluster = Cluster::varied(seed);
     let end_ns = cluster.now_ns + seconds * SECOND;
     while cluster.now_ns < end_ns {
         cluster.step();
@@ -336,7 +387,10 @@ fn run(seed: u64) -> (u64, Totals) {
     let ended = &cluster.history.leases.ended;
     let kept = cluster.lease_holders.check(&cluster.clients.renewed, ended);
     kept.expect("the time of each lease");
+    let (operator, transfers) = cluster.changes.take().unwrap_or_default();
+    operator.check_refusals();
     let totals = Totals {
+        changes: [operator.changes, transfers.count, operator.repairs],
         simulated_ns: cluster.now_ns,
         operations: operations.len(),
         acknowledged: cluster.clients.acknowledged(),
@@ -354,7 +408,7 @@ fn run(seed: u64) -> (u64, Totals) {
 fn check(seed: u64) -> Option<Totals> {
     let once = catch_unwind(AssertUnwindSafe(|| {
         let (trace, totals) = run(seed);
-        if seed.is_multiple_of(10) {
+        if seed % 20 < 2 {
             assert_eq!(trace, run(seed).0, "one seed, two histories");
         }
         totals
@@ -377,13 +431,14 @@ fn clusters_keep_their_promises() {
     let budget = budget() / 3;
     let first = number("QUOIN_SIM_FIRST_SEED").unwrap_or(0);
     let (begun, next) = (Instant::now(), AtomicU64::new(first));
+    let stride = number("QUOIN_SIM_STRIDE").unwrap_or(1);
     let has_failed = AtomicBool::new(false);
     let try_seeds = || {
         let mut counts = Totals::default();
         while !has_failed.load(Relaxed)
             && (next.load(Relaxed) < first + 4 || begun.elapsed() < budget)
         {
-            match check(next.fetch_add(1, Relaxed)) {
+            match check(next.fetch_add(stride, Relaxed)) {
                 Some(totals) => counts.add(&totals),
                 None => has_failed.store(true, Relaxed),
             }
@@ -403,9 +458,10 @@ fn clusters_keep_their_promises() {
     let next = next.into_inner();
     println!(
         "{} clusters on {cores} cores, {:.2} hours: {} calls, {} of them acknowledged, {} faults, \
-         {} terms, {} leases, {} comparisons of all data, {:.1} s; QUOIN_SIM_FIRST_SEED={next} \
+         {} terms, {} leases, {} comparisons of all data, {:?} changes of members, snapshots and \
+         repairs, {:.1} s; QUOIN_SIM_FIRST_SEED={next} \
          continues",
-        next - first,
+        (next - first) / stride,
         all.simulated_ns as f64 / (3600 * SECOND) as f64,
         all.operations,
         all.acknowledged,
@@ -413,8 +469,10 @@ fn clusters_keep_their_promises() {
         all.terms,
         all.leases,
         all.comparisons,
+        all.changes,
         begun.elapsed().as_secs_f64()
     );
     assert!(all.acknowledged > all.operations / 4, "{all:?}");
     assert!(all.leases > 0, "{all:?}");
+    assert!(all.changes.iter().all(|count| *count > 0), "{all:?}");
 }

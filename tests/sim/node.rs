@@ -3,10 +3,12 @@
 use super::MS;
 use quoin::apply::{BatchLimits, StateMachine};
 use quoin::consensus::RecoveredLog;
+use quoin::node::cluster::install::{MemberFiles, install};
 use quoin::node::log_driver::{LogDriver, LogHost, LogTask};
 use quoin::node::messages::{ClusterId, LogEntry, ReplicaInput, ReplicaOutput};
 use quoin::node::replica::{CheckpointConfig, NextTurn, Replica, ReplicaConfig};
 use quoin::propose::MemberRun;
+use quoin_storage::disk::Disk;
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::log::{LogError, LogOptions, LogWriter, SpareJob};
 use quoin_storage::mvcc::Horizon;
@@ -111,10 +113,17 @@ impl Node {
         now_ns: u64,
     ) -> Result<Node, Stopped> {
         let stopped = |what: &dyn std::fmt::Display| Stopped(what.to_string());
-        let disk: Arc<SimDisk> = Arc::new(disk.clone());
+        let disk: Arc<dyn Disk> = Arc::new(disk.clone());
         let mut options = LogOptions::new(5, seed);
         options.segment_bytes = settings.segment_bytes;
         options.free_segments_max = 2;
+        let files = MemberFiles {
+            disk: &disk,
+            tree: (TREE, &settings.tree),
+            log: (&disk, &options),
+            has_had_log: false,
+        };
+        install(&files, &mut || Ok(())).map_err(|e| stopped(&e))?;
         let (writer, shared) =
             tree::open(disk.clone(), TREE, settings.tree.clone()).map_err(|e| stopped(&e))?;
         let limits = BatchLimits {

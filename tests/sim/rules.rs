@@ -4,12 +4,13 @@ use super::MS;
 use super::node::{CLUSTER, Node, Settings, Stopped, run};
 use super::values::value;
 use quoin::api::{DeleteRangeRequest, Error, PutRequest, Request};
+use quoin::consensus::RaftMessage;
 use quoin::consensus::confchange::Membership;
-use quoin::consensus::{MemberChange, RaftMessage};
+use quoin::etcd::cluster::MemberRequest;
 use quoin::limits::{APPLY_STEPS_PER_TURN, LOG_QUEUE_REQUESTS};
 use quoin::node::messages::{
-    ClusterId, FrontId, FrontInput, LeaseRequests, MembershipRequest, Outcome, PeerBody,
-    PeerMessage, RaftStatus, RefusedWrites, ReplicaInput, ReplicaOutput, Reply,
+    ClusterId, FrontId, FrontInput, LeaseRequests, Outcome, PeerBody, PeerMessage, RaftStatus,
+    RefusedWrites, ReplicaInput, ReplicaOutput, Reply,
 };
 use quoin::node::replica::CheckpointConfig;
 use quoin::propose::command::{BatchBuilder, CommandKind};
@@ -537,7 +538,7 @@ fn a_member_that_has_led_for_a_moment_requests_no_barriers_for_leases() {
 }
 
 #[test]
-fn no_second_voter_is_proposed_while_a_front_reads_locally() {
+fn no_second_member_is_proposed_while_a_front_reads_locally() {
     let disk = SimDisk::new(1);
     let mut node = start(&disk, &settings(1));
     // Returns the fronts that have been switched to read barriers.
@@ -556,10 +557,14 @@ fn no_second_voter_is_proposed_while_a_front_reads_locally() {
     };
     assert_eq!(ended(&mut node), []);
     let last = node.replica.state_machine().meta().applied_index;
-    node.send(ReplicaInput::ChangeMembership(MembershipRequest {
-        context: b"learner".to_vec(),
-        changes: vec![(2, MemberChange::Learner)],
-    }));
+    let request = MemberRequest::Add {
+        peer_urls: vec!["http://b:1".to_owned()],
+        is_learner: false,
+    };
+    node.send(ReplicaInput::ChangeMembers {
+        waiter: None,
+        request,
+    });
     let fronts = ended(&mut node);
     assert_eq!(fronts, [FrontId(0), FrontId(1)]);
     for front in fronts {
@@ -572,8 +577,11 @@ fn no_second_voter_is_proposed_while_a_front_reads_locally() {
     let on = later.filter(|(_, status)| status.local_reads).count();
     let meta = node.replica.state_machine().meta();
     let membership = Membership::decode(&meta.conf_state).expect("a membership");
-    assert_eq!(membership.ids(), [1, 2]);
-    assert_eq!(on, 2, "there is still one voter");
+    assert_eq!(membership.ids().len(), 2);
+    assert_eq!(
+        on, 0,
+        "a learner may acknowledge writes before the leader has applied them"
+    );
 }
 
 #[test]

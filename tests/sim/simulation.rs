@@ -363,7 +363,9 @@ impl Simulation {
                 self.fronts[front].local_reads = status.local_reads;
             }
             FrontInput::Published => unreachable!("nobody watches here"),
-            FrontInput::PurgeHeld => unreachable!("nobody takes snapshots here"),
+            FrontInput::MembersChanged(..) | FrontInput::PurgeHeld => {
+                unreachable!("nobody takes snapshots here")
+            }
             FrontInput::ReadReady { ok, .. } => assert!(ok),
             FrontInput::Leases(answers) => panic!("nobody has asked: {answers:?}"),
             FrontInput::Stats { .. } | FrontInput::Tick | FrontInput::Stop => {

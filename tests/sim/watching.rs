@@ -61,6 +61,7 @@ pub fn front_config(front: FrontId, (member_id, boot): (u64, u64), seed: u64) ->
         version: "0",
         election_ns: 1_000 * MS,
         members: Arc::default(),
+        has_no_store: false,
     }
 }
 

@@ -29,6 +29,7 @@ pub fn entries(history: &[Request<'static>], sizes: &[usize]) -> Vec<Entry<'stat
             term: 1 + index / 7,
             bytes: 100,
             conf_state,
+            roster: None,
             commands,
         });
     }
@@ -255,6 +256,7 @@ fn a_gap_in_the_log_stops_everything() {
         term: 1,
         bytes: 0,
         conf_state: None,
+        roster: None,
         commands: vec![],
     };
     let mut machine = open(MapStore::default(), 9);

@@ -175,6 +175,7 @@ impl Server {
             term: 1,
             bytes: 1,
             conf_state: None,
+            roster: None,
             commands: commands.collect(),
         }
     }

@@ -30,6 +30,11 @@ impl RaftCore {
         if self.may_campaign() {
             self.node.tick();
         }
+        // The other voters may just have been removed.
+        if self.is_sole_voter() && !self.is_leader() {
+            self.campaign();
+        }
+        self.tick_activity();
         self.node.mut_store().older.tick();
         self.update_election_timeout();
         self.check_disk();
@@ -83,7 +88,7 @@ impl RaftCore {
     /// Voters that have not reported to this leader count as having space.
     pub fn member_without_space(&self) -> Option<u64> {
         let members = self.node.raft.prs();
-        let ids = || members.iter().map(|(id, _)| *id);
+        let ids = || self.membership.roles.voters.iter().copied();
         let is_full = |id: &u64| self.has_full_disk(*id) == Some(true);
         let full = ids().filter(is_full).min()?;
         let has_majority = members.has_quorum(&ids().filter(|id| !is_full(id)).collect());

@@ -22,6 +22,10 @@ impl RaftCore {
     }
 
     fn handle_ready(&mut self, mut ready: Ready, out: &mut RaftOutput) {
+        // A removed member stops. If this one then restarted without knowing that the removal is
+        // committed, it might wait for that member's vote for ever.
+        let is_change = |entry: &Entry| entry.get_entry_type() != EntryType::EntryNormal;
+        let commits_change = ready.committed_entries().iter().any(is_change);
         for entry in ready.take_committed_entries() {
             out.committed.push_back(self.deliver(entry));
         }
@@ -42,7 +46,8 @@ impl RaftCore {
         let entries = ready.take_entries();
         self.check_append(&entries);
         self.hard_state_due |= ready.hs().is_some();
-        let append = (ready.must_sync() || !entries.is_empty()).then(|| {
+        let must_sync = ready.must_sync() || commits_change && self.hard_state_due;
+        let append = (must_sync || !entries.is_empty()).then(|| {
             let number = self.next_append;
             self.next_append += 1;
             let state = &self.node.raft;
@@ -132,6 +137,7 @@ impl RaftCore {
             match message.get_msg_type() {
                 MessageType::MsgAppend => {
                     self.sent_commits.insert(message.to, message.commit);
+                    self.spare_slow_link(&mut message);
                 }
                 MessageType::MsgHeartbeatResponse => message.reject = self.disk_full,
                 _ => {}

@@ -131,7 +131,7 @@ impl Node {
                 CommittedData::Empty => Bytes::new(),
                 CommittedData::Batch(data) => data,
                 CommittedData::Change(data) => {
-                    self.conf_state = self.core.apply_change(&data);
+                    self.conf_state = self.core.apply_change(&data).0;
                     data
                 }
             };

@@ -224,45 +224,14 @@ pub struct CallSchema {
 
 /// Returns the call with this path in the gateway.
 pub fn find(path: &str) -> Option<CallSchema> {
-    let served = GATEWAY_CALLS.iter().find(|call| call.0 == path);
-    let served =
-        served.map(|&(path, method, request, response)| (path, method.path(), request, response));
-    let (path, method, request, response) = served.or_else(|| {
-        let &(path, request, response) = MEMBER_CHANGES.iter().find(|call| call.0 == path)?;
-        let (_, method) = UNSUPPORTED_CALLS.iter().find(|call| call.0 == path)?;
-        Some((path, (*method).to_owned(), request, response))
-    })?;
+    let &(path, method, request, response) = GATEWAY_CALLS.iter().find(|call| call.0 == path)?;
     Some(CallSchema {
         path,
-        method,
+        method: method.path(),
         request,
         response,
     })
 }
-
-/// The messages of the calls that change members, which `quoinctl` can send to etcd.
-const MEMBER_CHANGES: &[(&str, &[Field], &[Field])] = &[
-    (
-        "/cluster/member/add",
-        &[repeated(1, "peerURLs", Text), field(2, "isLearner", Bool)],
-        &[
-            HEADER,
-            field(2, "member", MEMBER),
-            repeated(3, "members", MEMBER),
-        ],
-    ),
-    ("/cluster/member/remove", &[field(1, "ID", Uint64)], MEMBERS),
-    (
-        "/cluster/member/update",
-        &[field(1, "ID", Uint64), repeated(2, "peerURLs", Text)],
-        MEMBERS,
-    ),
-    (
-        "/cluster/member/promote",
-        &[field(1, "ID", Uint64)],
-        MEMBERS,
-    ),
-];
 
 /// A call of the gateway: its path after `/v3`, its method, and the fields of its request and its
 /// response.
@@ -317,6 +286,34 @@ pub static GATEWAY_CALLS: &[GatewayCall] = &[
         Method::LeaseLeases,
         &[],
         LEASES_RESPONSE,
+    ),
+    (
+        "/cluster/member/add",
+        Method::MemberAdd,
+        &[repeated(1, "peerURLs", Text), field(2, "isLearner", Bool)],
+        &[
+            HEADER,
+            field(2, "member", MEMBER),
+            repeated(3, "members", MEMBER),
+        ],
+    ),
+    (
+        "/cluster/member/remove",
+        Method::MemberRemove,
+        &[field(1, "ID", Uint64)],
+        MEMBERS,
+    ),
+    (
+        "/cluster/member/update",
+        Method::MemberUpdate,
+        &[field(1, "ID", Uint64), repeated(2, "peerURLs", Text)],
+        MEMBERS,
+    ),
+    (
+        "/cluster/member/promote",
+        Method::MemberPromote,
+        &[field(1, "ID", Uint64)],
+        MEMBERS,
     ),
     (
         "/cluster/member/list",
@@ -541,19 +538,6 @@ const LEADER_RESPONSE: &[Field] = &[HEADER, field(2, "kv", PAIR)];
 /// The paths and names of the calls of etcd's gateway that are refused, whatever their requests
 /// contain.
 pub static UNSUPPORTED_CALLS: &[(&str, &str)] = &[
-    ("/cluster/member/add", "/etcdserverpb.Cluster/MemberAdd"),
-    (
-        "/cluster/member/remove",
-        "/etcdserverpb.Cluster/MemberRemove",
-    ),
-    (
-        "/cluster/member/update",
-        "/etcdserverpb.Cluster/MemberUpdate",
-    ),
-    (
-        "/cluster/member/promote",
-        "/etcdserverpb.Cluster/MemberPromote",
-    ),
     ("/auth/enable", "/etcdserverpb.Auth/AuthEnable"),
     ("/auth/authenticate", "/etcdserverpb.Auth/Authenticate"),
     ("/auth/user/add", "/etcdserverpb.Auth/UserAdd"),

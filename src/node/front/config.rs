@@ -37,8 +37,10 @@ pub struct FrontConfig {
     pub version: &'static str,
     /// The election timeout.
     pub election_ns: u64,
-    /// The members of the cluster in the order of their ids.
+    /// The members as they were known at the start, in the order of their ids.
     pub members: Arc<[Member]>,
+    /// Whether the member waits for a snapshot, and its store is only an empty stand-in.
+    pub has_no_store: bool,
 }
 
 impl FrontConfig {

@@ -157,8 +157,17 @@ impl Front {
                 clients.shared.header.raft_term = status.term;
                 router.pending.local_reads = status.local_reads;
                 router.member.set_raft_status(status, now_ns);
+                // The next tick publishes this member's addresses, if the cluster lacks them.
+                self.next_scan_ns = now_ns;
                 router.leader_transfers.notify(clients, status.leader);
                 clients.for_each(|client| router.member.close_if_behind(client));
+            }
+            FrontInput::MembersChanged(waiter, result) => {
+                (router.member).answer_change(
+                    (waiter, result),
+                    (clients, &mut router.pending),
+                    reader,
+                );
             }
             FrontInput::Published => router.watches.root_published(now_ns),
             FrontInput::PurgeHeld => router.reads.streams.start_snapshots(clients),
@@ -238,7 +247,7 @@ impl Front {
         self.next_scan_ns = now_ns + limits::DEADLINE_SCAN_MS * 1_000_000;
         clients.shared.shrink_pool();
         router.locks.tick(now_ns);
-        router.member.publish(&mut router.pending, reader);
+        router.member.review(&mut router.pending, reader);
         (router.leader_transfers).notify(clients, router.member.raft.leader);
         // A client that reads nothing only costs memory. While there is enough memory, such a
         // client stays connected if it has watches, as in etcd.

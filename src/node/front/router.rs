@@ -12,11 +12,12 @@ use super::ids::ConnectionId;
 use super::locks::workflow::LockEvent;
 use super::locks::{LockContext, Locks};
 use super::member::MemberState;
+use super::member::changes::MemberChanges;
 use super::member::leader_transfers::LeaderTransfers;
 use super::requests::admission::Admission;
 use super::requests::leases::LeaseCalls;
 use super::requests::operation::{Operation, StoreCall};
-use super::requests::pending::{HeldRead, Pending, RequestInfo, Waiter};
+use super::requests::pending::{HeldKind, HeldRead, Pending, RequestInfo, Waiter};
 use super::requests::reads::Reads;
 use super::requests::response_size;
 use super::requests::writes::Writes;
@@ -44,6 +45,7 @@ pub struct Router {
     event_buffers: EventBuffers,
     pub locks: Locks,
     pub leader_transfers: LeaderTransfers,
+    member_changes: MemberChanges,
     pub lingering: LingeringConnections,
     /// Counters since the start; the fields for current values are unused here.
     pub counts: FrontCounts,
@@ -52,7 +54,7 @@ pub struct Router {
 impl Router {
     pub fn new(config: FrontConfig, now_ns: u64) -> Router {
         Router {
-            admission: Admission::new(config.limits),
+            admission: Admission::new(&config),
             pending: Pending::new(&config, now_ns),
             leases: LeaseCalls::new(config.front),
             reads: Reads::default(),
@@ -61,6 +63,7 @@ impl Router {
             event_buffers: EventBuffers::default(),
             locks: Locks::default(),
             leader_transfers: LeaderTransfers::default(),
+            member_changes: MemberChanges::default(),
             lingering: LingeringConnections::new(),
             counts: FrontCounts::default(),
             member: MemberState::new(config),
@@ -70,6 +73,7 @@ impl Router {
     pub fn has_work(&self) -> bool {
         self.pending.has_work()
             || self.leases.has_work()
+            || self.member_changes.has_work()
             || self.locks.has_work()
             || self.watches.has_work()
             || self.reads.streams.has_work()
@@ -155,7 +159,20 @@ impl Router {
             Operation::Snapshot if self.pending.local_reads => {
                 return self.begin_snapshot(client, number, true);
             }
-            Operation::Snapshot => return self.hold_snapshot(client, info),
+            // There is no time limit, because this member may first have to catch up with the others.
+            Operation::Snapshot => return self.hold(client, info, HeldKind::Snapshot, u64::MAX),
+            // Tools take a list as proof that the cluster exists, or that it has a quorum.
+            Operation::ListMembers(is_linearizable)
+                if !self.pending.local_reads
+                    && (*is_linearizable || !self.member.is_founded(turn.reader)) =>
+            {
+                let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
+                return self.hold(client, info, HeldKind::Members, deadline_ns);
+            }
+            Operation::ListMembers(_) => self.list_members(client, number, turn),
+            Operation::ChangeMembers(request) => {
+                return (self.member_changes).add(client, &mut self.pending, (info, request));
+            }
             Operation::Hash { revision, all } => {
                 let which = (*revision, *all);
                 return self.reads.streams.begin_hash(client, number, which, turn);
@@ -172,7 +189,7 @@ impl Router {
                 self.pending.cancel(client.id, Some(number));
             }
             Operation::MoveLeader(target) => {
-                (self.leader_transfers).add(client, (number, *target), &self.member);
+                (self.leader_transfers).add(client, (number, *target), (&self.member, turn.reader));
             }
             // The health stays the same while the server runs, so no other message follows.
             Operation::WatchHealth(health) => client.write(|connection| {
@@ -256,29 +273,34 @@ impl Router {
         let waiter = self.pending.add(client, waiter, deadline_ns)?;
         self.pending.hold_read(HeldRead {
             waiter,
-            kind: Some(wire::request_kind(&call.request)),
+            kind: HeldKind::Keys(wire::request_kind(&call.request)),
             body,
             streamed: call.streamed,
         });
         Ok(())
     }
 
-    /// Lets a snapshot wait for the next barrier. There is no time limit, because this member may
-    /// first have to catch up with the others.
-    fn hold_snapshot(
+    /// Lets a call without a body wait for the next barrier.
+    fn hold(
         &mut self,
         client: &mut Client<'_>,
         info: &RequestInfo<'_>,
+        kind: HeldKind,
+        deadline_ns: u64,
     ) -> Result<(), api::Error> {
         let waiter = Waiter::new(client, info);
-        let waiter = self.pending.add(client, waiter, u64::MAX)?;
+        let waiter = self.pending.add(client, waiter, deadline_ns)?;
         self.pending.hold_read(HeldRead {
             waiter,
-            kind: None,
+            kind,
             body: Vec::new(),
-            streamed: true,
+            streamed: false,
         });
         Ok(())
+    }
+
+    fn list_members(&self, client: &mut Client<'_>, stream: u64, turn: &TurnContext<'_>) {
+        (self.member).answer(client, (stream, Method::MemberList, &[]), turn.reader);
     }
 
     /// Begins a snapshot; `is_current` says whether the store contains every acknowledged write. If
@@ -415,14 +437,20 @@ impl Router {
             };
             let number = waiter.request;
             client.count_answer(number, |client| {
-                let request = held.kind.map(|kind| wire::decode_request(kind, &held.body));
-                let served = match request {
-                    None => self.begin_snapshot(client, number, ok),
-                    Some(Ok(Request::Range(range))) if ok => {
-                        (self.reads).range(client, (number, held.streamed), &range, turn)
+                let served = match held.kind {
+                    HeldKind::Snapshot => self.begin_snapshot(client, number, ok),
+                    _ if !ok => Err(api::Error::NoLeader),
+                    HeldKind::Members => {
+                        self.list_members(client, number, turn);
+                        Ok(())
                     }
-                    Some(Ok(Request::Txn(txn))) if ok => self.reads.txn(client, number, &txn, turn),
-                    _ => Err(api::Error::NoLeader),
+                    HeldKind::Keys(kind) => match wire::decode_request(kind, &held.body) {
+                        Ok(Request::Range(range)) => {
+                            (self.reads).range(client, (number, held.streamed), &range, turn)
+                        }
+                        Ok(Request::Txn(txn)) => self.reads.txn(client, number, &txn, turn),
+                        _ => Err(api::Error::NoLeader),
+                    },
                 };
                 client.finish(number, served);
             });
@@ -504,6 +532,10 @@ impl Router {
         }
         if let Some(token) = self.pending.take_barrier() {
             return Some(ReplicaInput::ReadBarrier { front, token });
+        }
+        if let Some((waiter, request)) = self.member_changes.take() {
+            let waiter = Some((front, waiter));
+            return Some(ReplicaInput::ChangeMembers { waiter, request });
         }
         if let Some(to) = self.leader_transfers.take_request() {
             return Some(ReplicaInput::TransferLeader { to });

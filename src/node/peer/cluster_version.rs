@@ -6,19 +6,22 @@
 //! is at least the one that added it. Members that do not support the cluster version are refused.
 #![forbid(unsafe_code)]
 
-use crate::apply::{Failure, member_record};
-use crate::etcd::member::supported_version;
+use crate::apply::{Failure, member_record, version_floor};
+use crate::etcd::Member;
 use quoin_storage::tree::TreeRead;
 
 /// The newest cluster version that this release supports. A release that adds a command, or a
 /// message between members, raises it by one.
-pub const SUPPORTED: u8 = 2;
+pub const SUPPORTED: u8 = 3;
 
 /// The first cluster version in which members ask each other for hashes of their history.
 pub const HASHES: u8 = 1;
 
 /// The first cluster version in which members also ask for hashes of the other replicated state.
 pub const STATE_HASHES: u8 = 2;
+
+/// The first cluster version in which members change, and send each other snapshots.
+pub const MEMBER_CHANGES: u8 = 3;
 
 /// Returns the cluster version according to a store; `members` are the ids of all members. For a
 /// sole member it is [`SUPPORTED`].
@@ -32,8 +35,10 @@ pub fn cluster_version(
     let mut lowest = u8::MAX;
     for member in members {
         // Releases without a cluster version publish none.
-        let published = member_record(tree, member)?.map_or(0, supported_version);
+        let record = member_record(tree, member)?.and_then(|record| Member::decode(record).ok());
+        let published = record.map_or(0, |record| record.supported_version);
         lowest = lowest.min(published);
     }
-    Ok(lowest)
+    // A member that was added and has not started yet must not lower the version.
+    Ok(lowest.max(version_floor(tree)?))
 }

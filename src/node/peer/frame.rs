@@ -3,6 +3,7 @@
 //! A frame is a header of [`HEADER_BYTES`] and a body. The checksum covers everything after it, so
 //! a damaged message never reaches consensus.
 
+use super::member_frame::{self, Opening};
 use super::{hash_frame, lease_frame};
 use crate::api::Error;
 use crate::consensus::RaftMessage;
@@ -95,6 +96,8 @@ pub struct Hello {
 pub enum Frame {
     /// The beginning of a connection.
     Hello(Hello),
+    /// What follows the hellos, if both members support cluster version 3.
+    Opening(Opening),
     /// A message.
     Message(PeerMessage),
 }
@@ -152,6 +155,12 @@ impl Header {
                     directory: u32::from_le_bytes([0, 1, 2, 3].map(|n| frame[DIRECTORY_AT + n])),
                 }));
             }
+            member_frame::WELCOME..=member_frame::SNAPSHOT_ANSWER => {
+                let opening = Opening::decode(kind, &body);
+                return opening.map(Frame::Opening).ok_or(FrameError::Malformed);
+            }
+            member_frame::MEMBER_CALL => member_frame::decode_call(from, &body),
+            member_frame::MEMBER_CALL_REFUSED => member_frame::decode_refusal(to, &body),
             RAFT => RaftMessage::decode((from, to), body).map(PeerBody::Raft),
             WRITES => decode_writes(from, &body),
             WRITES_REFUSED => decode_refused(to, &body),
@@ -208,6 +217,12 @@ impl Hello {
             Some(HELLO)
         });
     }
+
+    /// Appends a frame that the sender of this hello sends after it.
+    pub fn encode_opening(&self, opening: &Opening, out: &mut Vec<u8>) {
+        let ids = (self.cluster, self.from, self.to);
+        frame(ids, out, |out| Some(opening.encode_body(out)));
+    }
 }
 
 impl PeerMessage {
@@ -239,6 +254,14 @@ impl PeerMessage {
                 PeerBody::LogTruncated(first) => {
                     out.extend_from_slice(&first.to_le_bytes());
                     LOG_TRUNCATED
+                }
+                PeerBody::MemberCall(term, call, request) => {
+                    member_frame::encode_call(*term, *call, request, out);
+                    member_frame::MEMBER_CALL
+                }
+                PeerBody::MemberCallRefused(term, call, refusal) => {
+                    member_frame::encode_refusal(*term, *call, *refusal, out);
+                    member_frame::MEMBER_CALL_REFUSED
                 }
                 PeerBody::HashRequest(request) => {
                     hash_frame::encode_request(request, out);

@@ -5,3 +5,4 @@ pub mod cluster_version;
 pub mod frame;
 mod hash_frame;
 mod lease_frame;
+pub mod member_frame;

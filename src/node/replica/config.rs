@@ -2,9 +2,12 @@
 
 use super::auto_compact::AutoCompaction;
 use crate::consensus::RaftCoreConfig;
+use crate::etcd::Member;
 use crate::limits;
+use crate::node::cluster::changes::ChangeRules;
 use crate::node::messages::{ClusterId, PeerBody, PeerMessage};
 use crate::propose::MemberRun;
+use std::sync::Arc;
 
 /// One millisecond, in nanoseconds.
 pub(super) const MS: u64 = 1_000_000;
@@ -22,6 +25,10 @@ pub struct ReplicaConfig {
     pub fronts: u16,
     /// The voters of a new cluster.
     pub voters: Vec<u64>,
+    /// The members as they were known at the start.
+    pub members: Arc<[Member]>,
+    /// The settings that decide about changes of the members.
+    pub change_rules: ChangeRules,
     /// How many bytes of entries the log keeps for other voters, which may be behind.
     pub log_bytes_kept: u64,
     /// The length of one Raft tick.
@@ -99,6 +106,8 @@ impl ReplicaConfig {
             run,
             fronts,
             voters: vec![run.member],
+            members: Arc::default(),
+            change_rules: ChangeRules::default(),
             log_bytes_kept: limits::LOG_BYTES_KEPT as u64,
             tick_ns: limits::HEARTBEAT_MS_DEFAULT * MS,
             in_flight_bytes: limits::COMMAND_BYTES_IN_FLIGHT,

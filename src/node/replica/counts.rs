@@ -3,6 +3,7 @@
 
 use super::applier::PurgeCounts;
 use crate::apply::Counts;
+use crate::consensus::EntryId;
 
 /// Counters since the process started, and current values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -13,6 +14,14 @@ pub struct ReplicaCounts {
     pub applied_index: u64,
     /// The index of the newest entry that this member knows to be committed.
     pub commit_index: u64,
+    /// The leader; 0 if there is none.
+    pub leader: u64,
+    /// The last entry of the log.
+    pub log_end: EntryId,
+    /// The oldest entry with which a snapshot for this member may end.
+    pub snapshot_min: u64,
+    /// Whether the leader no longer has the entries that this member is missing.
+    pub needs_snapshot: bool,
     /// Lease renewals since the start.
     pub renewals: u64,
     /// The current number of leases.

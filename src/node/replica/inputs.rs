@@ -1,10 +1,14 @@
 //! Accepts the inputs of the replica. The next turn does most of the work.
 
 use super::Replica;
+use super::config::MS;
 use super::reads::barriers::read_ready;
 use crate::consensus::PeerError;
+use crate::limits;
 use crate::node::fatal::Fatal;
-use crate::node::messages::{LogRetention, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput};
+use crate::node::messages::{
+    FrontInput, LogRetention, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput, TransferStage,
+};
 
 impl Replica {
     /// Accepts one input. Most of the work is done in the next turn.
@@ -26,7 +30,22 @@ impl Replica {
                 }
             }
             ReplicaInput::LocalReadsEnded { front } => self.local_reads.confirmed(front),
-            ReplicaInput::ChangeMembership(request) => self.local_reads.request(request),
+            ReplicaInput::ChangeMembers { waiter, request } => {
+                let deadline_ns = now_ns + self.config.request_limit_ns();
+                let added = self.own_calls.add(waiter, request, deadline_ns);
+                if let (Some((front, waiter)), Err(refusal)) = (waiter, added) {
+                    let refused = FrontInput::MembersChanged(waiter, Err(refusal));
+                    out.push(ReplicaOutput::Front(front, refused));
+                }
+            }
+            ReplicaInput::SendingSnapshot(stage) => {
+                self.applier
+                    .readers
+                    .count_transfer(stage == TransferStage::Begun);
+                if stage == TransferStage::Sent {
+                    self.snapshot_catch_up_ns = now_ns + limits::SNAPSHOT_CATCH_UP_MS * MS;
+                }
+            }
             ReplicaInput::Leases(requests) => self.accept_lease_requests(requests, now_ns, out),
             ReplicaInput::TransferLeader { to } => self.raft.transfer_leader(to),
             ReplicaInput::Appended { number } => self.raft.persisted(number, &mut self.raft_output),
@@ -34,13 +53,7 @@ impl Replica {
             ReplicaInput::LogTruncated { index } => self.raft.log_truncated(index),
             ReplicaInput::LogFull(full) => self.log_full = full,
             ReplicaInput::Checkpointed(done) => {
-                let retention = LogRetention {
-                    bytes: match self.raft.is_sole_voter() {
-                        true => 0,
-                        false => self.config.log_bytes_kept,
-                    },
-                    stored_by_all: self.raft.stored_by_all(),
-                };
+                let retention = self.log_retention(now_ns);
                 self.applier
                     .checkpoint_ended((*done, retention), now_ns, out);
                 self.proposals.checkpoint_ended(&self.applier);
@@ -50,7 +63,7 @@ impl Replica {
                     self.fail(fatal, out);
                 }
             }
-            ReplicaInput::MemberEnded { member } => self.raft.member_ended(member),
+            ReplicaInput::MemberEnded { member } => self.member_ended(member),
             ReplicaInput::WatchState { front, on, seen } => {
                 self.applier.readers.set_watch_state(front, on, seen);
             }
@@ -62,9 +75,23 @@ impl Replica {
                 self.applier.responses.received(front, bytes);
             }
             ReplicaInput::Tick => {}
+            ReplicaInput::Abandon => (self.draining, self.is_abandoned) = (Some(now_ns), true),
             ReplicaInput::Drain => {
                 self.draining.get_or_insert(now_ns);
             }
+        }
+    }
+
+    /// Returns which entries the log keeps for other members.
+    fn log_retention(&self, now_ns: u64) -> LogRetention {
+        LogRetention {
+            bytes: match self.raft.is_alone() {
+                true => 0,
+                false => self.config.log_bytes_kept,
+            },
+            stored_by_all: self.raft.stored_by_all(),
+            follows_snapshot: self.applier.readers.has_transfers()
+                || now_ns < self.snapshot_catch_up_ns,
         }
     }
 
@@ -76,6 +103,7 @@ impl Replica {
         if (message.cluster, message.to) != (config.cluster, config.core.member) {
             return Ok(());
         }
+        self.ended.retain(|member| *member != message.from);
         match message.body {
             // Members that stop at the same time would otherwise pass the leadership to each other
             // again and again. A member that stops accepts it only once. It cannot refuse the first
@@ -117,7 +145,13 @@ impl Replica {
                     leases.answered_by_leader(forwarded, revision, now_ns);
                 }
             }
-            PeerBody::LogTruncated(first) => self.leader_log_first = first,
+            PeerBody::LogTruncated(first) => self.leader_log_begins(message.from, first),
+            PeerBody::MemberCall(term, id, request) => {
+                self.accept_member_call((term, id), request, now_ns)
+            }
+            PeerBody::MemberCallRefused(term, id, refusal) => {
+                self.own_calls.refused(id, term, refusal)
+            }
             PeerBody::HashRequest(request) => self.corruption_check.requested(request),
             PeerBody::StateHashRequest(request) => self.corruption_check.state_requested(request),
             PeerBody::HashResponse(response) => {

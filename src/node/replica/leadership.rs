@@ -1,7 +1,8 @@
 //! Which member leads, whether this one can follow it, and the status that the fronts receive.
 
 use super::Replica;
-use super::reads::start_barrier::StartBarrier;
+use super::config::MS;
+use super::members::calls::LeaderCalls;
 use crate::api::Error;
 use crate::limits;
 use crate::node::messages::{FrontId, FrontInput, RaftStatus, ReplicaOutput};
@@ -27,11 +28,13 @@ impl Replica {
             return;
         }
         if before.1 != leader.1 {
-            self.leader_since_ns = now_ns;
+            (self.leader_since_ns, self.leader_log_first) = (now_ns, 0);
         }
         self.leader_changes += u64::from(leader.1 != 0);
         self.proposals.leader_changed(&mut self.applier);
         self.reads.leader_changed();
+        self.local_reads.leader_changed();
+        self.leader_calls = LeaderCalls::default();
         // This member may have led for a moment since the last check, and held lease requests.
         self.leader_tasks.leases.clear();
         let unanswered = &self.leader_tasks.leases.unanswered;
@@ -50,8 +53,13 @@ impl Replica {
         if !is_leaderless && !self.cannot_follow() {
             return;
         }
+        let refused = self.proposals.refused();
         self.proposals
             .refuse_queued(Error::NoLeader, &mut self.applier);
+        if self.proposals.refused() > refused {
+            self.writers_wait_until_ns = now_ns + limits::CUT_OFF_MS * MS;
+        }
+        self.own_calls.refuse_unsent();
         // The fronts must know the leader before their read barriers fail: without a leader, they
         // accept that a backup contains old data.
         self.send_status(now_ns, out);
@@ -76,14 +84,48 @@ impl Replica {
     }
 
     /// Returns whether the leader no longer has the entries that this member is missing.
-    fn needs_snapshot(&self) -> bool {
-        self.applier.meta().applied_index + 1 < self.leader_log_first
+    pub(super) fn needs_snapshot(&self) -> bool {
+        self.raft.commit_index() + 1 < self.leader_log_first
+    }
+
+    /// Handles a report of the member `from` that this one lacks entries before `first`, with which
+    /// the log of that member begins.
+    pub(super) fn leader_log_begins(&mut self, from: u64, first: u64) {
+        if self.raft.other_leader() == Some(from) {
+            self.leader_log_first = first;
+            if self.raft.durable_commit() + 1 >= first {
+                self.raft.report_position();
+            }
+        }
+    }
+
+    /// Handles a report that the process of another member has ended.
+    pub(super) fn member_ended(&mut self, member: u64) {
+        let voters = &self.raft.membership().roles.voters;
+        self.ended.retain(|id| *id != member && voters.contains(id));
+        self.ended.push(member);
+        self.raft.member_ended(member);
+    }
+
+    /// Returns whether this member has lost its leader long ago, and fails the writes of clients,
+    /// although the others may have a leader. They may also be gone for good, and then an operator
+    /// needs the data of this member. So the result is false if nobody writes, if too many of the
+    /// others have ended, or if this process has never had a leader.
+    fn seems_cut_off(&self, now_ns: u64) -> bool {
+        let limit_ns = self.election_timeouts_ns(limits::CUT_OFF_ELECTION_TIMEOUTS);
+        let voters = &self.raft.membership().roles.voters;
+        let may_run = |id: &&u64| **id != self.config.core.member && !self.ended.contains(id);
+        self.raft.leader() == 0
+            && self.leader_changes > 0
+            && now_ns < self.writers_wait_until_ns
+            && now_ns >= self.leader_since_ns + limit_ns
+            && voters.iter().filter(may_run).count() > voters.len() / 2
     }
 
     /// Returns whether another member leads, and this one cannot follow it or has not caught up
     /// since its start. After the leader has been found, it first has a little time to catch up.
     fn is_behind(&self, now_ns: u64) -> bool {
-        let is_starting = self.start_barrier != StartBarrier::Passed
+        let is_starting = !self.start_barrier.has_passed()
             && now_ns >= self.leader_since_ns + self.election_timeouts_ns(1);
         is_starting && self.raft.other_leader().is_some() || self.cannot_follow()
     }
@@ -97,7 +139,7 @@ impl Replica {
     /// do so until all fronts have confirmed that they no longer read locally.
     fn can_serve_local_reads(&self) -> bool {
         let applied = self.applier.meta().applied_index;
-        self.raft.is_sole_voter() && self.leads() && !self.local_reads.are_suspended(applied)
+        self.raft.is_alone() && self.leads() && !self.local_reads.are_suspended(applied)
     }
 
     /// Sends the status of Raft to the fronts if it has changed.
@@ -107,7 +149,7 @@ impl Replica {
             leader: self.raft.leader(),
             local_reads: self.can_serve_local_reads(),
             needs_snapshot: self.needs_snapshot(),
-            is_behind: self.is_behind(now_ns),
+            is_behind: self.is_behind(now_ns) || self.seems_cut_off(now_ns),
         };
         if self.sent_status.replace(status) == Some(status) {
             return;

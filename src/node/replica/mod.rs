@@ -8,7 +8,7 @@
 //!
 //! - [`Replica`]: Raft, read barriers, and the status that it sends to the fronts. The steps of a
 //!   turn are in this file, and its other methods in `inputs`, `leadership`,
-//!   `leases::forwarding`, `reads::barriers` and `space::disks`.
+//!   `leases::forwarding`, `members`, `reads::barriers` and `space::disks`.
 //! - `Proposals`: the fronts' writes until they are applied.
 //! - `LeaderTasks`: what only the leader does, such as expiring leases.
 //! - `CorruptionCheck`: the comparison of this member's data with that of the others.
@@ -29,6 +29,7 @@ mod internal_commands;
 mod leader_tasks;
 mod leadership;
 mod leases;
+mod members;
 mod reads;
 mod space;
 mod writes;
@@ -44,12 +45,13 @@ use self::config::MS;
 use self::corruption::check::CorruptionCheck;
 use self::leader_tasks::LeaderTasks;
 use self::leases::pending_revocations::PendingRevocations;
+use self::members::calls::{LeaderCalls, OwnCalls};
 use self::reads::local_reads::LocalReads;
 use self::reads::start_barrier::StartBarrier;
 use self::space::disk_stall::DiskStall;
 use self::writes::proposals::Proposals;
 use super::fatal::Fatal;
-use super::messages::{MembershipRequest, PeerBody, RaftStatus, ReplicaOutput};
+use super::messages::{PeerBody, RaftStatus, ReplicaOutput};
 use crate::api::Error;
 use crate::consensus::confchange::Membership;
 use crate::consensus::{
@@ -84,6 +86,16 @@ pub struct Replica {
     revocations: PendingRevocations,
     start_barrier: StartBarrier,
     local_reads: LocalReads,
+    own_calls: OwnCalls,
+    leader_calls: LeaderCalls,
+    /// Whether a learner was in sync at the last tick.
+    is_promotion_due: bool,
+    /// The other voters whose processes seem to have ended.
+    ended: Vec<u64>,
+    /// Until when clients are taken to want to write, since this member has refused a write.
+    writers_wait_until_ns: u64,
+    /// Until when the log keeps more entries, for a member that continues from a snapshot.
+    snapshot_catch_up_ns: u64,
     /// The current term, and the id of its leader; 0 if the leader is unknown.
     leader: (u64, u64),
     /// When the current leader became known, or the last one was lost.
@@ -103,6 +115,8 @@ pub struct Replica {
     draining: Option<u64>,
     /// Whether this member has led during the drain.
     led_while_draining: bool,
+    /// Whether the drain waits for nothing.
+    is_abandoned: bool,
     drained: bool,
     failed: bool,
 }
@@ -145,6 +159,12 @@ impl Replica {
             revocations: PendingRevocations::default(),
             start_barrier: StartBarrier::Due,
             local_reads: LocalReads::new(config.fronts),
+            own_calls: OwnCalls::new(config.run),
+            leader_calls: LeaderCalls::default(),
+            is_promotion_due: false,
+            ended: Vec::new(),
+            writers_wait_until_ns: 0,
+            snapshot_catch_up_ns: 0,
             leader: (0, 0),
             leader_since_ns: now_ns,
             leader_changes: 0,
@@ -157,6 +177,7 @@ impl Replica {
             commit_notice: CommitNotice::default(),
             draining: None,
             led_while_draining: false,
+            is_abandoned: false,
             drained: false,
             failed: false,
             config,
@@ -227,6 +248,7 @@ impl Replica {
         self.review_disk_space();
         self.review_disk_stall(now_ns);
         self.run_leader_tasks(now_ns)?;
+        self.change_members(now_ns, out)?;
         // Propose the batches that had to wait until other entries were applied.
         self.propose(now_ns)?;
 
@@ -238,6 +260,7 @@ impl Replica {
         self.applier.send_responses(out);
         self.applier.notify_fronts(now_ns, out);
         self.serve_reads(now_ns, out);
+        self.report_ready(now_ns, out)?;
         self.send_lease_responses(now_ns, out);
         self.commit_notice.send(&mut self.raft, now_ns);
         // Raft messages that applying and reading have caused are sent in this turn, too.
@@ -257,12 +280,14 @@ impl Replica {
             return;
         }
         // With each tick, a leader sends a heartbeat to every other member.
-        let sends_heartbeats = self.led_term().is_some() && !self.raft.is_sole_voter();
+        let sends_heartbeats = self.led_term().is_some() && !self.raft.is_alone();
         self.late_heartbeats += u64::from(sends_heartbeats && passed_ns > 2 * tick);
         // After a stall only one missed tick is made up for; the others are dropped. Otherwise this
         // member would take others for dead because its own loop stood still.
         self.last_tick_ns = (self.last_tick_ns + tick).max(now_ns.saturating_sub(tick));
         self.raft.tick();
+        let mut learners = self.raft.membership().roles.learners.iter();
+        self.is_promotion_due = learners.any(|learner| self.raft.is_in_sync(*learner));
         let unanswered = &mut self.leader_tasks.leases.unanswered;
         let overdue = unanswered.overdue(&self.config, now_ns);
         if self.led_term().is_none() {
@@ -283,20 +308,6 @@ impl Replica {
         let state = (self.log_full, now_ns);
         self.proposals
             .propose(state, &mut self.raft, &mut self.applier)
-    }
-
-    /// Proposes a change of the membership, once no front reads locally any more. A change that is
-    /// currently impossible is dropped.
-    fn propose_membership(&mut self) {
-        // The fronts are notified in the turn in which the request arrives, and confirm later that
-        // they no longer read locally.
-        let is_withdrawn = self.sent_status.is_some_and(|sent| !sent.local_reads);
-        if is_withdrawn && let Some(request) = self.local_reads.take_ready() {
-            let MembershipRequest { context, changes } = request;
-            if self.raft.propose_change(&context, &changes).is_ok() {
-                self.local_reads.proposed(self.raft.last_index());
-            }
-        }
     }
 
     /// Collects the outputs of Raft, and passes on those for other threads and members.
@@ -332,21 +343,26 @@ impl Replica {
             Some(_) => u64::MAX,
             None => now_ns.saturating_sub(self.election_timeouts_ns(1)),
         };
-        for entry in self.raft_output.committed.drain(..count) {
+        for _ in 0..count {
+            let entry = self
+                .raft_output
+                .committed
+                .pop_front()
+                .expect("they were counted");
             self.proposals
                 .reached_term(entry.term, repeated_since_ns, &mut self.applier);
-            let (mut front, mut conf_state) = (None, None);
+            let (mut front, mut change) = (None, None);
             match &entry.data {
                 CommittedData::Empty => {}
                 CommittedData::Batch(batch) => {
                     front = (self.proposals).committed(batch, &mut self.applier);
                 }
-                CommittedData::Change(change) => conf_state = Some(self.raft.apply_change(change)),
+                CommittedData::Change(data) => change = Some(self.commit_change(entry.index, data)),
             }
             if front.is_none() {
                 self.commit_notice.expect();
             }
-            self.applier.queue(entry, conf_state, front);
+            self.applier.queue(entry, change, front);
         }
     }
 
@@ -393,7 +409,7 @@ impl Replica {
         self.led_while_draining |= self.raft.is_leader();
         // Wait at most this long for the quorum to commit the accepted writes.
         let limit_ns = limits::STOP_DEADLINE_MS / 2 * MS;
-        let out_of_time = now_ns.saturating_sub(since) >= limit_ns;
+        let out_of_time = self.is_abandoned || now_ns.saturating_sub(since) >= limit_ns;
         if out_of_time && !self.proposals.is_empty() {
             self.proposals
                 .drop_proposed(|_| true, Error::Stopped, &mut self.applier);
@@ -447,7 +463,7 @@ impl Replica {
             || self.leader_tasks.expiry_check.is_counting(now_ns)
             || (self.proposals).can_be_checked(self.log_full, &self.raft, &self.applier);
         NextTurn {
-            now: has_work && !self.applier.must_wait(),
+            now: has_work && !self.applier.must_wait() || self.can_propose_membership(),
             at_ns: at_ns.max(now_ns),
             notice_ns: self.commit_notice.due_ns(),
         }
@@ -467,6 +483,10 @@ impl Replica {
             applied: *machine.counts(),
             applied_index: machine.meta().applied_index,
             commit_index: self.raft.commit_index(),
+            leader: self.raft.leader(),
+            log_end: self.raft.last_entry(),
+            snapshot_min: self.leader_log_first.max(self.raft.first_index()) - 1,
+            needs_snapshot: self.needs_snapshot(),
             renewals,
             leases: leases as u64,
             pending: self.proposals.commands() as u64,

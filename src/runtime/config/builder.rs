@@ -24,6 +24,8 @@ pub struct ConfigBuilder {
     pub discovery_service: DiscoveryService,
     pub compaction_mode: String,
     pub compaction_retention: String,
+    /// The flags that a discovery service cannot be used with, each with the reason.
+    pub discovery_conflicts: Vec<(&'static str, &'static str)>,
     gates: Vec<GateSetting>,
 }
 
@@ -203,10 +205,17 @@ impl ConfigBuilder {
         }
         if !self.initial_cluster.is_empty() {
             let members = parse_members(&self.initial_cluster)?;
+            config.cluster_refusal = check_own_entry(&members, &config).err();
             check_members(&members, &config)?;
             config.cluster = members;
         }
-        config.check_conditional_flags()?;
+        for (name, why) in self.discovery_conflicts {
+            if matches!(config.discovery, Some(Discovery::Registry(_))) {
+                return Err(FlagError(format!("--{name} {why}")));
+            }
+            let text = format!("--{name} has no effect with the other settings");
+            config.notices.push(FlagNotice::info(text));
+        }
         check_tls(&mut config)?;
         check_ranges(&config)?;
         Ok(config)
@@ -221,6 +230,7 @@ impl Config {
         if let Some(own) = members.iter().find(|member| member.name == self.name) {
             self.advertise_peer.clone_from(&own.peer_urls);
         }
+        check_own_entry(&members, self)?;
         check_members(&members, self)?;
         self.cluster = members;
         Ok(())
@@ -297,19 +307,20 @@ fn parse_members(cluster: &str) -> Result<Vec<ClusterMember>, FlagError> {
     Ok(members)
 }
 
-/// Checks the members of the cluster, which must include this one.
-fn check_members(members: &[ClusterMember], config: &Config) -> Result<(), FlagError> {
+/// Returns URLs for a comparison. As in etcd, their order does not matter.
+fn in_order(urls: &[Url]) -> Vec<String> {
+    let mut texts: Vec<String> = urls.iter().map(ToString::to_string).collect();
+    texts.sort_unstable();
+    texts
+}
+
+/// Checks that the members of the cluster include this one.
+fn check_own_entry(members: &[ClusterMember], config: &Config) -> Result<(), FlagError> {
     let Some(own) = members.iter().find(|member| member.name == config.name) else {
         return Err(FlagError(format!(
             "--initial-cluster does not list this member, '{}' (--name)",
             config.name
         )));
-    };
-    // As in etcd, the order of the URLs does not matter.
-    let in_order = |urls: &[Url]| {
-        let mut texts: Vec<String> = urls.iter().map(ToString::to_string).collect();
-        texts.sort_unstable();
-        texts
     };
     if in_order(&own.peer_urls) != in_order(&config.advertise_peer) {
         return Err(FlagError(
@@ -318,6 +329,10 @@ fn check_members(members: &[ClusterMember], config: &Config) -> Result<(), FlagE
                 .to_owned(),
         ));
     }
+    Ok(())
+}
+
+fn check_members(members: &[ClusterMember], config: &Config) -> Result<(), FlagError> {
     // The id of a member is computed from its URLs. Without this check, the first start would fail
     // only after it has written the wrong members to the data directory.
     let urls: Vec<_> = members.iter().map(|m| in_order(&m.peer_urls)).collect();

@@ -4,7 +4,7 @@ use crate::runtime::observability::logger::Level;
 use std::fmt;
 
 /// An invalid configuration; the text says how to correct it.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FlagError(pub String);
 
 impl fmt::Display for FlagError {

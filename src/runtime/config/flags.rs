@@ -6,7 +6,6 @@
 //! [`Config`]: super::settings::Config
 
 use super::builder::{ConfigBuilder, Setter, set};
-use super::conditional::Condition;
 use super::error::FlagError;
 use super::spelling::nearest;
 use super::syntax;
@@ -40,8 +39,8 @@ pub enum Support {
     Unsupported(&'static str),
     /// Asks for something that the server must not run without; the text says what is missing.
     Rejected(&'static str),
-    /// Like `Rejected` if the condition holds, and without any effect otherwise.
-    RejectedIf(Condition, &'static str),
+    /// Like `Rejected` if a discovery service is used, and without any effect otherwise.
+    RejectedWithDiscovery(&'static str),
 }
 
 /// A flag: its name, type, default, treatment and help text.
@@ -91,10 +90,6 @@ const fn etcd_flag(
 const ENGINE: Support =
     Support::Ignored("it tunes etcd's storage engine, and quoin has a different one");
 const PEERS: Support = Support::Ignored("quoin's members have no such setting");
-const NEW_CLUSTER: Support = Support::RejectedIf(
-    Condition::Cluster,
-    "asks this member to go on alone, which this version cannot do: save a backup of it, and restore that as a new cluster (quoin explain 'The majority is lost')",
-);
 const USERS: Support =
     Support::Ignored("this version has no users, so there are no passwords and tokens");
 const OLD_DISCOVERY: Support = Support::Rejected(
@@ -103,8 +98,7 @@ const OLD_DISCOVERY: Support = Support::Rejected(
 const OLD_DISCOVERY_DETAIL: Support = Support::Ignored("it concerns etcd's old discovery service");
 const DISCOVERY_CONNECTION: Support =
     Support::Ignored("the server sends the discovery service single calls");
-const DISCOVERY_USERS: Support = Support::RejectedIf(
-    Condition::DiscoveryService,
+const DISCOVERY_USERS: Support = Support::RejectedWithDiscovery(
     "asks for users at the discovery service, which this version does not offer",
 );
 const PROTECTION: Support = Support::Rejected(
@@ -135,9 +129,17 @@ pub const FLAGS: &[Flag] = &[
     flag("initial-advertise-peer-urls", Text, "http://localhost:2380", |b, value| set(&mut b.config.advertise_peer, value.or_default().urls()),
         "the addresses that peers receive; they determine the member id"),
     flag("initial-cluster", Text, "", |b, value| set(&mut b.initial_cluster, Ok(value.text.to_owned())),
-        "the members of a new cluster, as NAME=URL,..., the same for each of them; replace it with --initial-cluster-state=existing at later starts"),
+        "the members of a new cluster, as NAME=URL,..., the same for each of them; for a member that joins, those of the running cluster; without effect once there is data"),
     flag("initial-cluster-state", Text, "new", |b, value| set(&mut b.config.is_existing_cluster, syntax::is_existing_cluster(value)),
-        "'new', or 'existing' if the data directory must already contain a member"),
+        "'new', or 'existing' if the member has data, or joins a running cluster to which it was added"),
+    flag("found-with-majority", Bool, "false", |b, value| set(&mut b.config.founds_with_majority, Ok(value.is_true())),
+        "let a new cluster serve when a majority of its members has started, instead of all; remove the flag after that"),
+    flag("force-new-cluster", Bool, "false", |b, value| set(&mut b.config.forces_new_cluster, Ok(value.is_true())),
+        "remove all other members, after the majority is lost; acts once, until a start without it"),
+    flag("max-learners", Number, "1", |b, value| set(&mut b.config.change_rules.learners_max, value.number::<i64>().map(|most| usize::try_from(most).unwrap_or(0))),
+        "the maximum number of members without a vote"),
+    flag("strict-reconfig-check", Bool, "true", |b, value| set(&mut b.config.change_rules.is_strict, Ok(value.is_true())),
+        "refuse changes of the members after which no majority would run"),
     flag("initial-cluster-token", Text, "etcd-cluster", |b, value| set(&mut b.config.cluster_token, Ok(value.text.to_owned())),
         "distinguishes clusters with the same URLs"),
     flag("discovery-srv", Text, "", |b, value| set(&mut b.discovery_dns.domain, Ok(value.text.to_owned())),
@@ -175,8 +177,8 @@ pub const FLAGS: &[Flag] = &[
     flag("snapshot-count", Number, "0", |b, value| set(&mut b.config.snapshot_count, syntax::non_zero(value)),
         "the maximum number of log entries between checkpoints; 0 means that only bytes and time count"),
     flag("catch-up-log-bytes", Number, "268435456", |b, value| set(&mut b.config.catch_up_log_bytes, value.number()),
-        "how many bytes of log entries to keep for members that were away, in files of up to four times that size; a member that needs more cannot catch up"),
-    flag("corrupt-check-time", Duration, "0s", |b, value| set(&mut b.config.corruption_check_ns, value.nanos()),
+        "how many bytes of log entries to keep for members that were away, in files of up to four times that size; a member that needs more fetches a snapshot"),
+    flag("corrupt-check-time", Duration, "1h", |b, value| set(&mut b.config.corruption_check_ns, value.nanos()),
         "how often the leader compares the data of all members; 0 means never"),
     flag("heartbeat-interval", Number, "100", |b, value| set(&mut b.config.heartbeat_ms, value.number()),
         "the duration of a Raft tick in milliseconds"),
@@ -232,12 +234,9 @@ pub const FLAGS: &[Flag] = &[
     etcd_flag("compact-hash-check-time", Duration, "1m", PEERS),
     etcd_flag("downgrade-check-time", Duration, "5s", PEERS),
     etcd_flag("initial-election-tick-advance", Bool, "true", PEERS),
-    etcd_flag("max-learners", Number, "1", PEERS),
     etcd_flag("pre-vote", Bool, "true", PEERS),
     etcd_flag("raft-read-timeout", Duration, "5s", PEERS),
     etcd_flag("raft-write-timeout", Duration, "5s", PEERS),
-    etcd_flag("strict-reconfig-check", Bool, "true", PEERS),
-    etcd_flag("force-new-cluster", Bool, "false", NEW_CLUSTER),
     etcd_flag("socket-reuse-address", Bool, "false", Support::Ignored("the server can always reuse a port whose old connections are still closing")),
     etcd_flag("grpc-keepalive-min-time", Duration, "5s", Support::Ignored("clients may send keepalive pings as often as they like")),
     etcd_flag("grpc-keepalive-interval", Duration, "2h", Support::Ignored("TCP keepalive detects clients that have gone, after two minutes")),
@@ -386,7 +385,7 @@ mod tests {
                 Support::Supported(_) => !said.starts_with("not"),
                 Support::Ignored(_) => said.starts_with("not needed"),
                 Support::Unsupported(_) => said.starts_with("not yet: the server runs"),
-                Support::Rejected(_) | Support::RejectedIf(..) => {
+                Support::Rejected(_) | Support::RejectedWithDiscovery(_) => {
                     said.starts_with("not yet: refused")
                 }
             });

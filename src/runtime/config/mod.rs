@@ -7,7 +7,6 @@
 #![forbid(unsafe_code)]
 
 mod builder;
-mod conditional;
 mod error;
 mod file;
 mod flags;

@@ -2,7 +2,6 @@
 //! package.
 
 use super::builder::ConfigBuilder;
-use super::conditional::ConditionalFlag;
 use super::error::{FlagError, FlagNotice};
 use super::file;
 use super::flags::{self, FLAGS, Flag, GivenFlag, Support, ValueType};
@@ -202,12 +201,8 @@ fn set_flag(builder: &mut ConfigBuilder, flag: &'static Flag, text: &str) -> Res
         Support::Rejected(why) if !flag.is_default(text) => {
             return Err(FlagError(format!("--{name} {why}")));
         }
-        Support::RejectedIf(condition, why) if !flag.is_default(text) => {
-            builder.config.conditional_flags.push(ConditionalFlag {
-                name: flag.name,
-                condition,
-                why,
-            });
+        Support::RejectedWithDiscovery(why) if !flag.is_default(text) => {
+            builder.discovery_conflicts.push((flag.name, why));
         }
         Support::Ignored(why) => {
             builder.add_notice(FlagNotice::info(format!("--{name} has no effect: {why}")))
@@ -217,7 +212,7 @@ fn set_flag(builder: &mut ConfigBuilder, flag: &'static Flag, text: &str) -> Res
                 "--{name} is not supported: {what}"
             )));
         }
-        Support::Rejected(_) | Support::RejectedIf(..) | Support::Unsupported(_) => {}
+        Support::Rejected(_) | Support::RejectedWithDiscovery(_) | Support::Unsupported(_) => {}
     }
     Ok(())
 }

@@ -1,9 +1,9 @@
 //! The settings of a server.
 
-use super::conditional::{Condition, ConditionalFlag};
 use super::error::{FlagError, FlagNotice};
 use super::tls::TlsSettings;
 use super::url::Url;
+use crate::node::cluster::changes::ChangeRules;
 use crate::node::replica::AutoCompaction;
 use crate::runtime::async_io::IoBackend;
 use crate::runtime::observability::logger::{Format, Level, LogOutput};
@@ -32,7 +32,7 @@ pub struct Config {
     pub reuse_port: bool,
     /// The client URLs that this member advertises.
     pub advertise_client: Vec<Url>,
-    /// The addresses for peers; opened if the cluster has several members.
+    /// The addresses for peers; opened as soon as the cluster has several members.
     pub listen_peer: Vec<Url>,
     /// The peer URLs that this member advertises; the member id is computed from them.
     pub advertise_peer: Vec<Url>,
@@ -40,8 +40,16 @@ pub struct Config {
     pub cluster: Vec<ClusterMember>,
     /// How to find the members, if they are not given.
     pub discovery: Option<Discovery>,
-    /// Whether the data directory must already hold a member.
+    /// Why `cluster` does not fit this member. That matters only if the data directory is new.
+    pub cluster_refusal: Option<FlagError>,
+    /// Whether the member has data, or joins a running cluster.
     pub is_existing_cluster: bool,
+    /// Whether a majority of the founders is enough to begin.
+    pub founds_with_majority: bool,
+    /// Whether this member removes all others.
+    pub forces_new_cluster: bool,
+    /// The settings that decide about changes of the members.
+    pub change_rules: ChangeRules,
     /// Distinguishes clusters with the same URLs.
     pub cluster_token: String,
     /// The size of the database at which writes are refused; `None` means no limit.
@@ -97,8 +105,6 @@ pub struct Config {
     pub io_backend: Option<IoBackend>,
     /// Messages about the flags, for the log.
     pub notices: Vec<FlagNotice>,
-    /// The flags that have no effect, unless [`Config::check_conditional_flags`] refuses them.
-    pub conditional_flags: Vec<ConditionalFlag>,
 }
 
 /// How the founding members of a cluster find each other.
@@ -151,19 +157,6 @@ pub struct ClusterMember {
 }
 
 impl Config {
-    /// Refuses a flag for a missing feature if it matters with these settings. Call this again when
-    /// the list of members is known, because the data directory may contain it.
-    pub fn check_conditional_flags(&self) -> Result<(), FlagError> {
-        let matters = |flag: &&ConditionalFlag| match flag.condition {
-            Condition::Cluster => self.cluster.len() > 1 || self.discovery.is_some(),
-            Condition::DiscoveryService => matches!(self.discovery, Some(Discovery::Registry(_))),
-        };
-        match self.conditional_flags.iter().find(matters) {
-            Some(flag) => Err(FlagError(format!("--{} {}", flag.name, flag.why))),
-            None => Ok(()),
-        }
-    }
-
     /// The number of Raft ticks in an election timeout.
     pub fn election_ticks(&self) -> usize {
         usize::try_from(self.election_ms / self.heartbeat_ms).unwrap_or(usize::MAX)

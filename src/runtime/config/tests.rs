@@ -29,6 +29,9 @@ fn given(args: &[&str], variables: &[(&str, &str)]) -> Result<Command, FlagError
 fn refusal(args: &[&str]) -> String {
     match given(args, &[]) {
         Err(e) => e.0,
+        Ok(Command::Serve(config)) if config.cluster_refusal.is_some() => {
+            config.cluster_refusal.unwrap().0
+        }
         other => panic!("{args:?} was taken: {other:?}"),
     }
 }

@@ -143,7 +143,7 @@ impl DataDir {
         // `tree.spare` is created after the tree, also by a restore. So if it exists, the tree was
         // lost.
         if !has_tree && (identity.initialized || exists(SPARE)) {
-            return Err(StartError::Storage(format!(
+            return Err(StartError::DamagedTree(format!(
                 "the file {} is missing, and the log does not contain all of its data: put the file \
                  back, or restore a backup into another directory",
                 self.path.join(TREE).display()

@@ -3,7 +3,7 @@
 
 use crate::runtime::data_dir::ids;
 use crate::runtime::start_error::StartError;
-use quoin_storage::disk::Disk;
+use quoin_storage::disk::{Disk, DiskError};
 
 /// The name of the identity file.
 pub const IDENTITY: &str = "identity";
@@ -41,7 +41,12 @@ impl Identity {
 
     /// Stores the identity in a data directory, atomically and durably.
     pub fn write(&self, disk: &dyn Disk) -> Result<(), StartError> {
-        Ok(disk.write_small(IDENTITY, &self.encode())?)
+        Ok(self.store(disk)?)
+    }
+
+    /// Like [`Identity::write`], with the error of the disk.
+    pub fn store(&self, disk: &dyn Disk) -> Result<(), DiskError> {
+        disk.write_small(IDENTITY, &self.encode())
     }
 
     fn encode(&self) -> [u8; IDENTITY_BYTES] {

@@ -3,6 +3,8 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "server")]
+pub mod book_file;
 mod directory;
 mod identity;
 pub mod ids;

@@ -198,7 +198,7 @@ fn write_tree<R: Read>(
         unflushed_bytes_max: limits::UNFLUSHED_BYTES_MAX,
         reserve_file_bytes: match purpose {
             RestorePurpose::Check => 0,
-            RestorePurpose::NewCluster => defaults.reserve_file_bytes,
+            RestorePurpose::NewCluster | RestorePurpose::SameCluster => defaults.reserve_file_bytes,
         },
         ..defaults
     };

@@ -1,5 +1,6 @@
 //! Opens the log and the tree of a data directory, and initializes those of a new member.
 
+use crate::apply::Failure;
 use crate::consensus::RecoveredLog;
 use crate::runtime::data_dir::{self, DataDir, Identity};
 use crate::runtime::start_error::StartError;
@@ -40,8 +41,7 @@ impl Storage {
         dir.has_tree(&*disk, &identity)?;
         // The tree comes first: it determines which entries of the log are applied already.
         let (writer, shared) = tree::open(Arc::clone(&disk), data_dir::TREE, tree_options)?;
-        let meta = Meta::decode(writer.user_data())
-            .map_err(|error| StartError::Storage(error.to_string()))?;
+        let meta = Meta::decode(writer.user_data()).map_err(Failure::from)?;
         log_options.applied_index = meta.applied_index;
         let older_log = || {
             StartError::Storage(

@@ -134,16 +134,12 @@ pub struct PeerListener {
     pub secure: bool,
 }
 
-/// Opens a socket for each address for peers, if the cluster has other members.
-pub fn open_for_peers(config: &Config) -> Result<Vec<PeerListener>, StartError> {
-    let mut members = config.cluster.iter();
-    if members.all(|member| member.name == config.name) {
-        return Ok(Vec::new());
-    }
-    let urls = config.listen_peer.iter();
+/// Opens the sockets for the other members.
+pub fn open_for_peers(urls: &[Url], reuse_port: bool) -> Result<Vec<PeerListener>, StartError> {
+    let urls = urls.iter();
     urls.map(|url| {
         Ok(PeerListener {
-            socket: open_listener(url, config.reuse_port)?,
+            socket: open_listener(url, reuse_port)?,
             secure: url.secure,
         })
     })

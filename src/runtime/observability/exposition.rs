@@ -12,6 +12,7 @@ use crate::etcd::MemberStatus;
 use crate::etcd::http::{self as pages, Check, MemberMetrics};
 use crate::runtime::process;
 use crate::runtime::version::VERSION;
+use crate::sync::lock;
 use std::fmt::Write as _;
 
 /// The content type.
@@ -25,7 +26,7 @@ pub fn text(metrics: &Metrics, member_metrics: &MemberMetrics, keys: u64) -> Str
     put_requests(&mut text, metrics);
     put_checks(&mut text, metrics, &member_metrics.member_status);
     put_threads(&mut text, metrics);
-    put_peers(&mut text, &metrics.peers, member_metrics.member_id);
+    put_peers(&mut text, &lock(&metrics.peers), member_metrics.member_id);
     put_certificates(&mut text, &metrics.settings.tls);
     process::put_metrics(&mut text);
     text
@@ -47,9 +48,9 @@ fn put_checks(text: &mut String, metrics: &Metrics, member_status: &MemberStatus
         let healthy = u8::from(match check {
             Check::DataCorruption => !member_status.is_corrupt,
             Check::LinearizableRead => member_status.leader != 0,
-            // These checks cannot fail here: a server that answers can read its own state, and
-            // every member votes.
-            Check::SerializableRead | Check::NonLearner => true,
+            Check::NonLearner => !member_status.is_learner,
+            // A server that answers can read its own state.
+            Check::SerializableRead => true,
         });
         let check = check.name();
         let _ = writeln!(text, "{name}{{name=\"{check}\",type=\"{path}\"}} {healthy}");

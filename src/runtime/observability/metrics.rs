@@ -12,7 +12,7 @@ use crate::node::replica::ReplicaCounts;
 use crate::runtime::async_io::IoBackend;
 use crate::runtime::tls::TlsContext;
 use crate::sync::lock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
@@ -298,7 +298,13 @@ pub struct Metrics {
     /// The scrub thread.
     pub scrub: ScrubMetrics,
     /// The connections to the other members.
-    pub peers: Vec<Arc<PeerMetrics>>,
+    pub peers: Mutex<Vec<Arc<PeerMetrics>>>,
+    /// Why the cluster has not been founded yet; empty if this member takes part in it.
+    pub founding: Mutex<String>,
+    /// How often the store was replaced because it was damaged, in all processes of this member.
+    pub repairs: AtomicU64,
+    /// Whether a read of a client has found damage.
+    pub has_damaged_read: AtomicBool,
     /// The settings that decide what is reported.
     pub settings: MetricsSettings,
     /// Until when the fronts count calls by prefix; 0 if nobody has asked.
@@ -326,12 +332,8 @@ pub struct MetricsSettings {
 }
 
 impl Metrics {
-    /// Creates zeroed counters for workers on these cores; `peers` are those of other members.
-    pub fn new(
-        cores: impl Iterator<Item = usize>,
-        peers: Vec<Arc<PeerMetrics>>,
-        settings: MetricsSettings,
-    ) -> Metrics {
+    /// Creates zeroed counters for workers on these cores.
+    pub fn new(cores: impl Iterator<Item = usize>, settings: MetricsSettings) -> Metrics {
         Metrics {
             workers: cores
                 .map(|core| Arc::new(WorkerMetrics::new(core)))
@@ -339,7 +341,10 @@ impl Metrics {
             log: DiskMetrics::default(),
             checkpoint: DiskMetrics::default(),
             scrub: ScrubMetrics::default(),
-            peers,
+            peers: Mutex::default(),
+            founding: Mutex::default(),
+            repairs: AtomicU64::new(0),
+            has_damaged_read: AtomicBool::new(false),
             settings,
             count_prefixes_until_ns: AtomicU64::new(0),
         }

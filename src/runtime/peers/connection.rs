@@ -1,20 +1,21 @@
-//! The code that both ends of a connection between members share.
+//! Opens a connection to another member, and reads the frames of any connection.
 
-use super::directories::Directories;
+use super::failure::PeerFailure;
+use super::local::LocalMember;
 use super::stream::PeerStream;
 use crate::limits;
-use crate::node::messages::ClusterId;
-use crate::node::peer::cluster_version::{SUPPORTED, cluster_version};
-use crate::node::peer::frame::{Frame, FrameError, HEADER_BYTES, Header, Hello};
+use crate::node::peer::cluster_version::MEMBER_CHANGES;
+use crate::node::peer::frame::{Frame, HEADER_BYTES, Header, Hello};
+use crate::node::peer::member_frame::{Opening, Purpose, Welcome};
 use crate::runtime::config::{Address, Url};
 use crate::runtime::network::listen;
+use crate::runtime::observability::logger;
 use crate::runtime::tls::TlsContext;
 use crate::transport::{Endpoint, connect_unix};
-use quoin_storage::tree::TreeHandle;
 use socket2::SockRef;
 use std::io::{self, Read};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Both sides of a new connection must complete the handshake and send their first frame within this
@@ -24,59 +25,31 @@ pub const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 /// More than any first frame takes.
 const HELLO_BYTES_MAX: u64 = 4 << 10;
 
+/// More than the frames take that follow the first one.
+const OPENING_BYTES_MAX: u64 = 1 << 20;
+
 /// The memory that is allocated for the body of a frame before it arrives. Longer bodies get more
 /// only as their bytes arrive, because the other side may announce a long frame and never send it.
 const BODY_BYTES_ALLOCATED: usize = limits::MIB;
 
-/// This member, as it introduces itself to the others.
-#[derive(Clone)]
-pub struct LocalMember {
-    pub cluster: ClusterId,
-    pub id: u64,
-    /// The ids of all members.
-    pub members: Vec<u64>,
-    /// The store, which contains the cluster version.
-    pub tree: TreeHandle,
-    pub directories: Arc<Directories>,
-    pub tls: Option<Arc<TlsContext>>,
-}
-
-impl LocalMember {
-    /// Prepares a new connection, with a handshake if it is `secure`. `host` is the host that this
-    /// member has dialled, if it has opened the connection.
-    pub fn open_stream(
-        &self,
-        socket: TcpStream,
-        (secure, host): (bool, Option<&str>),
-        deadline: Instant,
-    ) -> io::Result<PeerStream> {
-        if !SockRef::from(&socket).local_addr()?.is_unix() {
-            socket.set_nodelay(true)?;
-        }
-        socket.set_write_timeout(Some(HELLO_TIMEOUT))?;
-        if !secure {
-            return Ok(PeerStream::plain(socket));
-        }
-        let tls = self
-            .tls
-            .as_ref()
-            .expect("the URLs were checked for a certificate");
-        PeerStream::secure(socket, tls, host, deadline)
+/// Prepares a new connection, with a handshake if it is `secure`. `host` is the host that this member
+/// has dialled, if it has opened the connection.
+pub fn open_stream(
+    socket: TcpStream,
+    tls: Option<&TlsContext>,
+    (secure, host): (bool, Option<&str>),
+    deadline: Instant,
+) -> io::Result<PeerStream> {
+    if !SockRef::from(&socket).local_addr()?.is_unix() {
+        socket.set_nodelay(true)?;
     }
-
-    /// Returns the first frame for another member.
-    pub fn hello(&self, to: u64) -> Hello {
-        let members = self.members.iter().copied();
-        let reader = self.tree.reader();
-        let version = reader.and_then(|reader| cluster_version(&reader.pin(), members).ok());
-        Hello {
-            cluster: self.cluster,
-            from: self.id,
-            to,
-            supported_version: SUPPORTED,
-            cluster_version: version.unwrap_or(0),
-            directory: self.directories.own(),
-        }
+    socket.set_write_timeout(Some(HELLO_TIMEOUT))?;
+    match tls {
+        _ if !secure => Ok(PeerStream::plain(socket)),
+        Some(tls) => PeerStream::secure(socket, tls, host, deadline),
+        None => Err(io::Error::other(
+            "its URL asks for TLS, and this member has no --peer-cert-file or --peer-auto-tls",
+        )),
     }
 }
 
@@ -96,19 +69,50 @@ pub fn check_versions(own: &Hello, other: &Hello) -> Result<(), PeerFailure> {
     }
 }
 
-/// Connects to another member at the first URL that accepts the connection, and introduces this
-/// member.
-pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<PeerStream, PeerFailure> {
+/// A connection whose two ends have accepted each other.
+pub struct Introduced {
+    pub stream: PeerStream,
+    hello: Hello,
+    /// `None` if the other member runs a release before cluster version 3.
+    pub welcome: Option<Welcome>,
+}
+
+impl Introduced {
+    /// Says what the connection is for. Earlier releases know only one purpose, to send.
+    pub fn state(self, local: &LocalMember, purpose: Purpose) -> Result<PeerStream, PeerFailure> {
+        if self.welcome.is_some() {
+            let roster = local.roster();
+            let urls = roster.member(local.id).map(|own| own.peer_urls.clone());
+            let opening = Opening::Purpose(purpose, urls.unwrap_or_default());
+            send_opening(&self.stream, &self.hello, &opening)?;
+        }
+        Ok(self.stream)
+    }
+}
+
+/// Sends a frame after the hello.
+pub fn send_opening(stream: &PeerStream, hello: &Hello, opening: &Opening) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    hello.encode_opening(opening, &mut bytes);
+    stream.write_all(&bytes)
+}
+
+/// Connects to the first URL that accepts the connection, and exchanges hellos. Also returns the
+/// time by which the other side must have sent the rest of its introduction.
+pub fn greet(
+    urls: &[Url],
+    tls: Option<&TlsContext>,
+    hello: &Hello,
+) -> Result<(PeerStream, Hello, Instant), PeerFailure> {
     let attempts = urls.iter().map(|url| {
         let socket = dial(&url.address)?;
         let (text, deadline) = (url.to_string(), Instant::now() + HELLO_TIMEOUT);
         let host = Endpoint::parse(&text)?.host();
-        let stream = local.open_stream(socket, (url.secure, Some(host)), deadline)?;
+        let stream = open_stream(socket, tls, (url.secure, Some(host)), deadline)?;
         Ok((stream, deadline))
     });
     let (stream, deadline) = first_success(attempts)?;
     let mut bytes = Vec::new();
-    let hello = local.hello(to);
     hello.encode(&mut bytes);
     stream.write_all(&bytes)?;
     let answer =
@@ -120,36 +124,64 @@ pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<PeerStream,
             }
             failure => failure,
         })?;
+    Ok((stream, answer, deadline))
+}
+
+/// Connects to another member, and introduces this one. Ends the process if the cluster refuses this
+/// member's data directory.
+pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<Introduced, PeerFailure> {
+    let hello = local.hello(to);
+    let (stream, answer, deadline) = greet(urls, local.tls.as_deref(), &hello)?;
     if (answer.cluster, answer.to, answer.from) != (hello.cluster, hello.from, hello.to) {
         return Err(PeerFailure::Stranger(answer));
     }
     check_versions(&hello, &answer)?;
+    if ![0, hello.directory].contains(&answer.directory) {
+        if local
+            .directories
+            .refused_by(to, local.roster().members.len())
+        {
+            logger::fatal(format_args!("{}", PeerFailure::LostData(local.id)));
+        }
+        // It is probably the other member whose directory has been replaced.
+        return Err(PeerFailure::LostData(to));
+    }
+    let mut welcome = None;
+    if answer.supported_version >= MEMBER_CHANGES {
+        let Opening::Welcome(found) = read_opening(&stream, deadline)? else {
+            return Err(PeerFailure::Unexpected);
+        };
+        // Ids follow from URLs, so a server with other data can have the ids of a member.
+        if ![0, found.directory].contains(&local.directory_of(to)) {
+            return Err(PeerFailure::LostData(to));
+        }
+        if found.is_removed {
+            local.is_removed.store(true, Ordering::Relaxed);
+            return Err(PeerFailure::Removed(local.id));
+        }
+        welcome = Some(found);
+    }
     match answer.directory {
-        recorded if recorded == hello.directory => local.directories.recorded_by(to),
         0 if local.directories.takes_part() => {}
         0 => return Err(PeerFailure::NotRecorded),
-        _ => {
-            let must_stop = local.directories.refused_by(to, local.members.len());
-            // Otherwise it is probably the other member whose directory has been replaced.
-            let replaced = if must_stop { local.id } else { to };
-            return Err(PeerFailure::LostData(replaced));
+        // If the book cannot be written, this member only has to ask again after a restart.
+        _ if local.directories.recorded_by(to) => {
+            drop(local.book.update(|book| book.confirmed_by.push(to)))
         }
+        _ => {}
     }
-    Ok(stream)
+    Ok(Introduced {
+        stream,
+        hello,
+        welcome,
+    })
 }
 
 /// Opens a socket. Despite its type it may be a Unix socket.
 fn dial(address: &Address) -> io::Result<TcpStream> {
     match address {
         Address::Unix(path) => connect_unix(path, Instant::now() + HELLO_TIMEOUT),
-        Address::Tcp { host, port } => {
-            let socket = connect_any(&listen::addresses(host, *port)?)?;
-            // Without this limit, the kernel would send lost packets again at ever longer intervals,
-            // and after a long partition the other member would stay unreachable for up to two
-            // minutes.
-            SockRef::from(&socket).set_tcp_user_timeout(Some(HELLO_TIMEOUT))?;
-            Ok(socket)
-        }
+        Address::Tcp { host, port } => connect_any(&listen::addresses(host, *port)?),
     }
 }
 
@@ -172,112 +204,6 @@ fn first_success<S>(attempts: impl Iterator<Item = io::Result<S>>) -> io::Result
     Err(first_error.unwrap_or_else(|| io::ErrorKind::NotFound.into()))
 }
 
-/// Why a connection between members ends.
-#[derive(Debug)]
-pub enum PeerFailure {
-    /// The connection broke.
-    Io(io::Error),
-    /// The other side sent something that is not a frame.
-    Frame(FrameError),
-    /// The same, for the first bytes of a connection.
-    NoHello(FrameError),
-    /// The other side is not a member of this cluster, or not the expected one.
-    Stranger(Hello),
-    /// One of the two members does not support the cluster version.
-    TooOld {
-        /// The member that does not support the cluster version.
-        member: u64,
-        /// The newest cluster version that this member supports.
-        supported: u8,
-        /// The cluster version.
-        needed: u8,
-    },
-    /// The other member has not recorded the data directory of this one, which is new.
-    NotRecorded,
-    /// The member with this id has another data directory than before.
-    LostData(u64),
-    /// The other side sent a frame that is not allowed at this point.
-    Unexpected,
-}
-
-impl PeerFailure {
-    fn in_hello(self) -> PeerFailure {
-        match self {
-            PeerFailure::Frame(error) => PeerFailure::NoHello(error),
-            other => other,
-        }
-    }
-
-    /// Whether the other side's process has ended, or is ending: its system refuses connections, or
-    /// closes them.
-    pub fn is_ended(&self) -> bool {
-        use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
-        let PeerFailure::Io(error) = self else {
-            return false;
-        };
-        matches!(
-            error.kind(),
-            BrokenPipe | ConnectionRefused | ConnectionReset | UnexpectedEof
-        )
-    }
-
-    /// Whether the reason is that `member` has lost its data.
-    pub fn is_lost_data_of(&self, member: u64) -> bool {
-        matches!(self, PeerFailure::LostData(id) if *id == member)
-    }
-}
-
-impl From<io::Error> for PeerFailure {
-    fn from(error: io::Error) -> PeerFailure {
-        PeerFailure::Io(error)
-    }
-}
-
-impl From<FrameError> for PeerFailure {
-    fn from(error: FrameError) -> PeerFailure {
-        PeerFailure::Frame(error)
-    }
-}
-
-impl std::fmt::Display for PeerFailure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            PeerFailure::Io(error) => error.fmt(f),
-            PeerFailure::Frame(error) => error.fmt(f),
-            PeerFailure::NoHello(error) => write!(
-                f,
-                "{error}; it is no member of quoin, or only one of the two ends uses https://"
-            ),
-            PeerFailure::Stranger(hello) => write!(
-                f,
-                "it is member {:x} of cluster {:x}, and tried to reach member {:x}: check that all \
-                 members have the same --initial-cluster and --initial-cluster-token, and that all \
-                 or none are restored from the same backup",
-                hello.from, hello.cluster.0, hello.to
-            ),
-            PeerFailure::TooOld {
-                member,
-                supported,
-                needed,
-            } => write!(
-                f,
-                "member {member:x} supports cluster version {supported}, and the cluster has \
-                 version {needed}: start a newer release of quoin on that member"
-            ),
-            PeerFailure::NotRecorded => f.write_str(
-                "it cannot record the data directory of this new member: its disk is full, or it runs \
-                 an older release of quoin",
-            ),
-            PeerFailure::LostData(member) => write!(
-                f,
-                "member {member:x} has another data directory than before, so it has lost its data, \
-                 and the cluster refuses it (quoin explain 'A member has lost its data')"
-            ),
-            PeerFailure::Unexpected => f.write_str("it sent a frame of an unexpected kind"),
-        }
-    }
-}
-
 /// Reads the next frame.
 pub fn read_frame(stream: &mut impl Read) -> Result<Frame, PeerFailure> {
     let mut head = [0; HEADER_BYTES];
@@ -298,13 +224,22 @@ pub fn read_hello(stream: &mut impl Read) -> Result<Hello, PeerFailure> {
     let frame = read_frame(&mut stream.take(HELLO_BYTES_MAX));
     match frame.map_err(PeerFailure::in_hello)? {
         Frame::Hello(hello) => Ok(hello),
-        Frame::Message(_) => Err(PeerFailure::Unexpected),
+        Frame::Opening(_) | Frame::Message(_) => Err(PeerFailure::Unexpected),
+    }
+}
+
+/// Reads a frame that follows the hello.
+pub fn read_opening(stream: &PeerStream, deadline: Instant) -> Result<Opening, PeerFailure> {
+    match read_frame(&mut stream.reader(Some(deadline)).take(OPENING_BYTES_MAX))? {
+        Frame::Opening(opening) => Ok(opening),
+        Frame::Hello(_) | Frame::Message(_) => Err(PeerFailure::Unexpected),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::node::messages::ClusterId;
     use std::net::{Ipv4Addr, Ipv6Addr, TcpListener};
 
     /// `localhost` usually has an IPv4 and an IPv6 address, and a member listens only on the first.

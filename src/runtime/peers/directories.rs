@@ -2,8 +2,8 @@
 //!
 //! A member whose data directory was created anew has forgotten its votes and the writes that it
 //! has acknowledged. If it took part in the cluster again, it could help to elect a leader without
-//! these writes. So each member records in the file `peers` which data directory every other member
-//! has, and refuses any other directory of the same member. A new member takes part in the cluster
+//! these writes. So each member records in the file `peers` which data directory every founder
+//! has, and refuses any other directory of the same member. A founder takes part in the cluster
 //! only after all others have recorded its directory. `docs/decisions/lost-data.md` gives the
 //! reasons.
 //!
@@ -38,17 +38,19 @@ pub struct Directories {
     recorded: Mutex<Vec<Record>>,
     /// The other members that still have to record this member's directory.
     missing: Mutex<Vec<u64>>,
+    /// How many of them may be missing when this member takes part.
+    missing_max: usize,
     /// The other members that have recorded another directory of this member.
     refused_by: Mutex<Vec<u64>>,
 }
 
 impl Directories {
-    /// Reads the recorded directories. This member takes part in the cluster after all members in
-    /// `missing` have recorded its own directory.
+    /// Reads the recorded directories. This member takes part in the cluster when all but `missing_max`
+    /// of the members in `missing` have recorded its own directory.
     pub fn open(
         disk: Arc<dyn Disk>,
         log_id: u64,
-        missing: Vec<u64>,
+        (missing, missing_max): (Vec<u64>, usize),
     ) -> Result<Directories, StartError> {
         let recorded = match disk.read_small(FILE, FILE_BYTES_MAX)? {
             None => Vec::new(),
@@ -69,13 +71,16 @@ impl Directories {
             log_id,
             recorded: Mutex::new(recorded),
             missing: Mutex::new(missing),
+            missing_max,
             refused_by: Mutex::new(Vec::new()),
         })
     }
 
-    /// Returns the number of this member's data directory.
-    pub fn own(&self) -> u32 {
-        (self.log_id as u32).max(1)
+    /// Returns the recorded data directory of another member; 0 if there is none.
+    pub fn recorded(&self, member: u64) -> u32 {
+        let recorded = lock(&self.recorded);
+        let found = recorded.iter().find(|(id, _)| *id == member);
+        found.map_or(0, |(_, directory)| *directory)
     }
 
     /// Records the data directory of another member, unless one is recorded. Returns the recorded
@@ -100,16 +105,23 @@ impl Directories {
     }
 
     /// Notes that another member has recorded this member's directory.
-    pub fn recorded_by(&self, member: u64) {
+    /// Returns whether that is new.
+    pub fn recorded_by(&self, member: u64) -> bool {
         lock(&self.refused_by).retain(|id| *id != member);
         let mut missing = lock(&self.missing);
-        let took_part = missing.is_empty();
+        let is_new = missing.contains(&member);
         missing.retain(|id| *id != member);
-        if missing.is_empty() && !took_part {
+        if is_new && missing.len() == self.missing_max {
             crate::log_info!(
-                "all members have been reached: this member takes part in the cluster"
+                "enough members have been reached: this member takes part in the cluster"
             );
         }
+        is_new
+    }
+
+    /// Returns the members that have not recorded this member's directory.
+    pub fn missing(&self) -> Vec<u64> {
+        lock(&self.missing).clone()
     }
 
     /// Notes that another member has recorded another directory of this member. Returns whether
@@ -125,7 +137,7 @@ impl Directories {
 
     /// Returns whether this member may exchange messages with the others.
     pub fn takes_part(&self) -> bool {
-        lock(&self.missing).is_empty()
+        lock(&self.missing).len() <= self.missing_max
     }
 }
 
@@ -167,7 +179,7 @@ mod tests {
 
     fn open(disk: &SimDisk, log_id: u64, missing: &[u64]) -> Directories {
         let disk = Arc::new(disk.clone());
-        Directories::open(disk, log_id, missing.to_vec()).expect("a sound file")
+        Directories::open(disk, log_id, (missing.to_vec(), 0)).expect("a sound file")
     }
 
     #[test]

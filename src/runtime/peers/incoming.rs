@@ -1,55 +1,43 @@
-//! Receives messages from the other members.
+//! Accepts the connections of the other members.
 
 use super::connection::{
-    HELLO_TIMEOUT, LocalMember, PeerFailure, check_versions, connect, read_frame, read_hello,
+    HELLO_TIMEOUT, check_versions, open_stream, read_hello, read_opening, send_opening,
 };
+use super::failure::PeerFailure;
+use super::links::Links;
+use super::local::parse_urls;
+use super::receive::receive;
 use super::strangers::{Strangers, check_address};
 use super::stream::PeerStream;
+use super::{pages, transfer};
 use crate::limits;
-use crate::node::messages::{PeerBody, PeerMessage, ReplicaInput};
-use crate::node::peer::frame::{Frame, Hello};
-use crate::runtime::config::Url;
+use crate::node::peer::cluster_version::MEMBER_CHANGES;
+use crate::node::peer::frame::Hello;
+use crate::node::peer::member_frame::{Lane, Opening, Purpose, Welcome};
 use crate::runtime::network::listen::PeerListener;
-use crate::runtime::observability::metrics::PeerMetrics;
 use crate::runtime::os;
-use crate::runtime::threads::messages::WorkerInput;
-use crate::runtime::threads::queue::{Full, Sender};
+use crate::sync::lock;
 use socket2::SockRef;
-use std::io::{self, BufReader, Read};
+use std::io::Read;
 use std::net::{IpAddr, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicUsize;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The maximum number of open connections, including those of strangers. Each member uses one, but
+/// The maximum number of open connections, including those of strangers. Each member uses two, but
 /// connections that it has abandoned may still be open here.
 const CONNECTIONS_MAX: usize = 64;
 
-/// The pause while the replica's inbox is full, and after a failed accept.
+/// The pause after a failed accept.
 const PAUSE: Duration = Duration::from_millis(1);
-
-/// Counts the bytes that it reads.
-struct CountingReader<'m, R> {
-    stream: R,
-    received: &'m AtomicU64,
-}
-
-impl<R: Read> Read for CountingReader<'_, R> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let count = self.stream.read(into)?;
-        self.received.fetch_add(count as u64, Ordering::Relaxed);
-        Ok(count)
-    }
-}
 
 /// Accepts connections from other members; see the module.
 #[derive(Clone)]
 pub struct IncomingPeers {
-    pub local: LocalMember,
-    pub replica: Sender<WorkerInput>,
-    /// The counters for each other member, and where the member can be reached.
-    pub others: Vec<(Arc<PeerMetrics>, Vec<Url>)>,
+    pub links: Arc<Links>,
+    /// The number of snapshots that are being sent.
+    pub transfers: Arc<AtomicUsize>,
     /// Whether the certificate of a member must name the address from which it connects.
     pub checks_addresses: bool,
 }
@@ -75,7 +63,8 @@ impl IncomingPeers {
             let serve = move || {
                 os::prefer_short_slices(limits::SLICE_NS);
                 match peers.introduce(socket, (secure, address.map(|at| at.ip()))) {
-                    Ok((stream, hello)) => {
+                    Ok(None) => {}
+                    Ok(Some((stream, hello))) => {
                         drop(stranger);
                         if let Err(failure) = peers.serve(stream, hello) {
                             crate::log_warn!("a connection from another member ended: {failure}");
@@ -99,118 +88,121 @@ impl IncomingPeers {
         }
     }
 
-    /// Completes the handshake, if there is one, and reads the first frame. A connection over a
-    /// Unix socket has no address.
+    /// Completes the handshake, if there is one, and reads the first frame; `None` if the other end is
+    /// no member, and has received its answer. A connection over a Unix socket has no address.
     fn introduce(
         &self,
         socket: TcpStream,
         (secure, address): (bool, Option<IpAddr>),
-    ) -> Result<(PeerStream, Hello), PeerFailure> {
-        let deadline = Instant::now() + HELLO_TIMEOUT;
-        let stream = self.local.open_stream(socket, (secure, None), deadline)?;
-        let hello = read_hello(&mut stream.reader(Some(deadline)))?;
+    ) -> Result<Option<(PeerStream, Hello)>, PeerFailure> {
+        let (local, deadline) = (&self.links.local, Instant::now() + HELLO_TIMEOUT);
+        let stream = open_stream(socket, local.tls.as_deref(), (secure, None), deadline)?;
+        let (mut first, roster) = ([0; 4], local.roster());
+        stream.reader(Some(deadline)).read_exact(&mut first)?;
+        let hello = match &first {
+            b"GET " => None,
+            _ => Some(read_hello(&mut first.chain(stream.reader(Some(deadline))))?),
+        };
         if let Some(admission) = stream.admission().filter(|_| self.checks_addresses)
             && let Some(address) = address
         {
-            let members = self.others.iter().flat_map(|(_, urls)| urls);
-            check_address(admission, address, members)?;
+            let urls: Vec<_> = roster
+                .members
+                .iter()
+                .flat_map(|member| parse_urls(&member.peer_urls))
+                .collect();
+            check_address(admission, address, urls.iter())?;
         }
-        Ok((stream, hello))
+        match hello {
+            None => pages::answer(&stream, &roster, deadline)?,
+            // A server that is about to join knows no ids yet.
+            Some(Hello { from: 0, .. }) => {
+                let (answer, mut bytes) = (local.hello(0), Vec::new());
+                answer.encode(&mut bytes);
+                answer.encode_opening(&Opening::Members(roster.members.clone()), &mut bytes);
+                stream.write_all(&bytes)?;
+            }
+            Some(hello) => return Ok(Some((stream, hello))),
+        }
+        Ok(None)
     }
 
-    fn serve(&self, stream: PeerStream, hello: Hello) -> Result<(), PeerFailure> {
-        let mut answer = self.local.hello(hello.from);
+    /// Answers a hello, and returns the answer if the other end may go on.
+    fn answer(&self, stream: &PeerStream, hello: &Hello) -> Result<Hello, PeerFailure> {
+        let (local, roster) = (&self.links.local, self.links.local.roster());
+        let mut answer = local.hello(hello.from);
+        let (is_current, is_removed) = (
+            hello.supported_version >= MEMBER_CHANGES,
+            roster.removed.contains(&hello.from),
+        );
+        // Members may have joined while this one was away, unless it is the only voter.
+        let may_be_member = roster.member(hello.from).is_some()
+            || is_removed
+            || is_current && roster.voters != [local.id];
         let is_for_this = (hello.cluster, hello.to) == (answer.cluster, answer.from);
-        let mut others = self.others.iter();
-        let other = others.find(|(metrics, _)| is_for_this && metrics.member == hello.from);
-        answer.directory = match other {
-            Some(_) => self.local.directories.record(hello.from, hello.directory),
-            None => 0,
+        let is_admitted = is_for_this && may_be_member && hello.from != local.id;
+        answer.directory = match is_admitted {
+            true => local.admit_directory(hello.from, hello.directory),
+            false => 0,
         };
         // Send this member's identity even if the two do not belong to the same cluster, so that
         // the other member can log the difference.
         let mut bytes = Vec::new();
         answer.encode(&mut bytes);
+        if is_admitted && is_current {
+            let welcome = Welcome {
+                directory: local.directory,
+                leader: self.links.process.metrics.replica().leader,
+                is_removed,
+            };
+            answer.encode_opening(&Opening::Welcome(welcome), &mut bytes);
+        }
         stream.write_all(&bytes)?;
-        let (metrics, urls) = other.ok_or(PeerFailure::Stranger(hello))?;
-        check_versions(&answer, &hello)?;
+        if !is_admitted {
+            return Err(PeerFailure::Stranger(*hello));
+        }
+        check_versions(&answer, hello)?;
         if answer.directory != hello.directory && answer.directory != 0 && hello.directory != 0 {
             return Err(PeerFailure::LostData(hello.from));
         }
-        stream.socket.set_read_timeout(None)?;
-        let mut has_messages = false;
-        let received = self.receive(stream, hello.from, metrics, &mut has_messages);
-        // The other member has closed the connection, but may have opened a new one. So connect to
-        // it to check whether its process has ended: if it has, an election can begin before the
-        // election timeout.
-        let has_ended = |result: &Result<_, PeerFailure>| {
-            (result.as_ref().err()).is_some_and(PeerFailure::is_ended)
+        match is_removed {
+            true => Err(PeerFailure::Removed(hello.from)),
+            false => Ok(answer),
+        }
+    }
+
+    fn serve(&self, stream: PeerStream, hello: Hello) -> Result<(), PeerFailure> {
+        let answer = self.answer(&stream, &hello)?;
+        let opening = match hello.supported_version >= MEMBER_CHANGES {
+            true => read_opening(&stream, Instant::now() + HELLO_TIMEOUT),
+            false => Ok(Opening::Purpose(Purpose::Send(Lane::Urgent), Vec::new())),
         };
-        if has_ended(&received) && !has_messages {
-            // A connection without messages was such a check by the other member. If this member
-            // responded with a check of its own, the two would check each other without end.
-            return Ok(());
-        }
-        if has_ended(&received) && has_ended(&connect(urls, &self.local, hello.from).map(drop)) {
-            let input = ReplicaInput::MemberEnded { member: hello.from };
-            self.pass_on(input, 0);
-        }
-        received
-    }
-
-    /// Passes the messages of another member to the replica until the connection fails. Sets
-    /// `has_messages` when there is one.
-    fn receive(
-        &self,
-        stream: PeerStream,
-        from: u64,
-        metrics: &PeerMetrics,
-        has_messages: &mut bool,
-    ) -> Result<(), PeerFailure> {
-        let (stream, received) = (stream.reader(None), &metrics.received_bytes);
-        let mut stream = BufReader::with_capacity(64 << 10, CountingReader { stream, received });
-        let mut needs_snapshot = false;
-        loop {
-            let Frame::Message(message) = read_frame(&mut stream)? else {
-                return Err(PeerFailure::Unexpected);
-            };
-            if (message.from, message.to) != (from, self.local.id) {
-                return Err(PeerFailure::Unexpected);
+        let (purpose, urls) = match opening {
+            Ok(Opening::Purpose(purpose, urls)) => (purpose, urls),
+            Ok(_) => return Err(PeerFailure::Unexpected),
+            // The other member has only checked whether this one runs, or which one leads.
+            Err(failure) if failure.is_ended() => return Ok(()),
+            Err(failure) => return Err(failure),
+        };
+        let (local, process) = (&self.links.local, &self.links.process);
+        let link = || {
+            self.links
+                .admit(hello.from, &urls)
+                .ok_or(PeerFailure::Stranger(hello))
+        };
+        match purpose {
+            Purpose::Send(lane) => receive(stream, (&*link()?, lane), local, process),
+            Purpose::Receive(lane) => *lock(&link()?.lanes[lane as usize].offered) = Some(stream),
+            Purpose::Snapshot(applied_min) => {
+                let reply = |found| send_opening(&stream, &answer, &Opening::SnapshotAnswer(found));
+                transfer::send(
+                    &stream,
+                    (&hello, applied_min),
+                    &reply,
+                    (local, process, &self.transfers),
+                )?;
             }
-            *has_messages = true;
-            if !self.local.directories.takes_part() {
-                continue;
-            }
-            record(&message, metrics, &mut needs_snapshot);
-            let bytes = message.body.data_bytes();
-            self.pass_on(ReplicaInput::Peer(Box::new(message)), bytes);
         }
-    }
-
-    /// Sends an input of this many bytes to the replica. While its inbox is full, the other member has
-    /// to wait.
-    fn pass_on(&self, input: ReplicaInput, bytes: usize) {
-        let mut input = WorkerInput::Replica(input);
-        while let Err(Full(rejected)) = self.replica.try_send_sized(input, bytes) {
-            input = rejected;
-            thread::sleep(PAUSE);
-        }
-    }
-}
-
-/// Counts and logs what a message says about the cluster; the log mentions a missing snapshot once.
-fn record(message: &PeerMessage, metrics: &PeerMetrics, needs_snapshot: &mut bool) {
-    match &message.body {
-        PeerBody::Raft(message) if message.is_heartbeat_response() => {
-            metrics.heartbeat_answered();
-        }
-        PeerBody::LogTruncated(first) if !std::mem::replace(needs_snapshot, true) => {
-            crate::log_error!(
-                "this member cannot catch up: the log of member {:x} begins with entry {first} \
-                 (quoin explain 'A member needs a snapshot')",
-                message.from
-            );
-        }
-        _ => {}
+        Ok(())
     }
 }

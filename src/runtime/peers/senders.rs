@@ -2,20 +2,23 @@
 //! threads of the connections.
 
 use super::stream::PeerStream;
+use crate::limits;
 use crate::node::messages::{PeerBody, PeerMessage};
+use crate::node::peer::member_frame::Lane;
+use crate::runtime::config::Url;
 use crate::runtime::observability::metrics::PeerMetrics;
-use crate::runtime::threads::queue::Sender;
+use crate::runtime::threads::queue::{self, QueueBounds, Receiver, Sender};
 use crate::sync::lock;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 /// A message with more bytes of data than this is left to the thread of the connection. To copy it
 /// into the socket would take the replica longer than to wake the thread.
-const DIRECT_BYTES_MAX: usize = 4 << 10;
+pub const DIRECT_BYTES_MAX: usize = 4 << 10;
 
 /// A connection that its thread does not use, because it has nothing to send. Invariant: while
 /// messages wait for the thread, this is `None`.
-pub type IdleConnection = Arc<Mutex<Option<Arc<PeerStream>>>>;
+pub type IdleConnection = Mutex<Option<Arc<PeerStream>>>;
 
 /// A message that the thread of a connection has to send.
 pub struct QueuedMessage {
@@ -25,37 +28,93 @@ pub struct QueuedMessage {
     pub sent_bytes: usize,
 }
 
-/// Sends messages to one other member.
-#[derive(Clone)]
-pub struct PeerSender {
-    /// The counters for the other member.
-    pub metrics: Arc<PeerMetrics>,
+/// One of the two connections to another member.
+pub struct LaneSender {
+    metrics: Arc<PeerMetrics>,
     /// The queue to the thread of the connection.
-    pub messages: Sender<QueuedMessage>,
+    messages: Sender<QueuedMessage>,
     /// The connection, unless its thread uses it.
     pub idle: IdleConnection,
+    /// A connection that the other member has opened for this one to send on.
+    pub offered: Mutex<Option<PeerStream>>,
+    /// The number of connections on which this member receives the other one's messages of this lane.
+    pub incoming: AtomicUsize,
+}
+
+/// What the threads of the connections to one other member share.
+pub struct Link {
+    /// The counters for the other member, and its id.
+    pub metrics: Arc<PeerMetrics>,
+    /// Where the other member can be reached.
+    pub urls: Mutex<Vec<Url>>,
+    /// The URLs that it has named when it last connected; this member may have missed their change.
+    pub announced: Mutex<Vec<Url>>,
+    pub lanes: [LaneSender; 2],
+    /// Whether the other member no longer belongs to the cluster, so that the threads end.
+    pub is_closed: AtomicBool,
+}
+
+impl Link {
+    /// Returns a link, and the other ends of the queues of its lanes.
+    pub fn new(member: u64, urls: Vec<Url>) -> (Arc<Link>, Vec<Receiver<QueuedMessage>>) {
+        let (metrics, mut receivers) = (PeerMetrics::new(member), Vec::new());
+        let lanes = Lane::ALL.map(|_| {
+            let (messages, receiver) = queue::bounded(QueueBounds {
+                requests: limits::PEER_QUEUE_MESSAGES,
+                bytes: limits::PEER_QUEUE_BYTES,
+                // Not used: only the replica sends, and only if there is room for another request.
+                replies: 1,
+            });
+            receivers.push(receiver);
+            LaneSender {
+                metrics: Arc::clone(&metrics),
+                messages,
+                idle: IdleConnection::default(),
+                offered: Mutex::default(),
+                incoming: AtomicUsize::new(0),
+            }
+        });
+        let link = Link {
+            metrics,
+            urls: Mutex::new(urls),
+            announced: Mutex::default(),
+            lanes,
+            is_closed: AtomicBool::new(false),
+        };
+        (Arc::new(link), receivers)
+    }
+
+    /// Returns the id of the other member.
+    pub fn member(&self) -> u64 {
+        self.metrics.member
+    }
+
+    /// Returns where the other member can be reached.
+    pub fn urls(&self) -> Vec<Url> {
+        lock(&self.urls).clone()
+    }
 }
 
 /// Sends messages to the other members.
-#[derive(Clone)]
-pub struct PeerSenders(pub Vec<PeerSender>);
+#[derive(Clone, Default)]
+pub struct PeerSenders(pub Arc<Mutex<Vec<Arc<Link>>>>);
 
 impl PeerSenders {
-    pub fn metrics(&self) -> Vec<Arc<PeerMetrics>> {
-        let metrics = self.0.iter().map(|peer| Arc::clone(&peer.metrics));
-        metrics.collect()
+    /// Returns the link to a member.
+    pub fn link(&self, member: u64) -> Option<Arc<Link>> {
+        let links = lock(&self.0);
+        links.iter().find(|link| link.member() == member).cloned()
     }
 
     /// Sends a message to its member, or drops it if too many messages for that member are waiting.
     pub fn send(&self, message: Box<PeerMessage>) {
-        let mut peers = self.0.iter();
-        if let Some(peer) = peers.find(|peer| peer.metrics.member == message.to) {
-            peer.send(message);
+        if let Some(link) = self.link(message.to) {
+            link.lanes[Lane::of(&message.body) as usize].send(message);
         }
     }
 }
 
-impl PeerSender {
+impl LaneSender {
     fn send(&self, message: Box<PeerMessage>) {
         // This stays locked until the message is in the queue. Otherwise the thread could release
         // the connection before that, and the next message could overtake this one.
@@ -104,118 +163,4 @@ pub fn encode(message: &PeerMessage, metrics: &PeerMetrics, bytes: &mut Vec<u8>)
         metrics.heartbeat_sent();
     }
     message.encode(bytes);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::node::messages::{ClusterId, ForwardedWrites};
-    use crate::node::peer::frame::{Frame, Hello};
-    use crate::propose::MemberRun;
-    use crate::propose::command::BatchId;
-    use crate::runtime::config::{Address, Url};
-    use crate::runtime::peers::connection::{read_frame, read_hello};
-    use crate::runtime::peers::{Directories, PeerSettings, start};
-    use crate::runtime::threads::queue::{self, QueueBounds};
-    use quoin_storage::disk::sim::SimDisk;
-    use quoin_storage::tree::{self, TreeOptions};
-    use std::io::Write as _;
-    use std::net::{Ipv4Addr, TcpListener, TcpStream};
-    use std::thread;
-
-    /// Starts the connection of member 1 to member 2; returns both ends.
-    fn connect() -> (PeerSenders, TcpStream) {
-        // The thread of the connection outlives the test, and tries to connect again. So this is an
-        // address at which no other test listens.
-        let listener = TcpListener::bind((Ipv4Addr::new(127, 0, 0, 2), 0)).unwrap();
-        let address = listener.local_addr().unwrap();
-        let disk = Arc::new(SimDisk::new(1));
-        let options = TreeOptions {
-            address_space_bytes: 16 << 20,
-            unflushed_bytes_max: 1 << 20,
-            reserve_file_bytes: 1 << 20,
-            ..TreeOptions::default()
-        };
-        let (_writer, tree) = tree::open(disk.clone(), "tree", options).unwrap();
-        let (replica, _inputs) = queue::bounded(QueueBounds::items(1, 0));
-        let settings = PeerSettings {
-            cluster: ClusterId(7),
-            member: 1,
-            members: vec![(
-                2,
-                vec![Url {
-                    address: Address::Tcp {
-                        host: address.ip().to_string(),
-                        port: address.port(),
-                    },
-                    secure: false,
-                }],
-            )],
-            directories: Directories::open(disk, 7, Vec::new()).unwrap(),
-            listeners: Vec::new(),
-            tls: None,
-            checks_addresses: true,
-        };
-        let senders = start(settings, &tree, &replica).unwrap();
-        let (mut other, _) = listener.accept().unwrap();
-        let hello = read_hello(&mut other).unwrap();
-        let answer = Hello {
-            from: hello.to,
-            to: hello.from,
-            ..hello
-        };
-        let mut bytes = Vec::new();
-        answer.encode(&mut bytes);
-        other.write_all(&bytes).unwrap();
-        (senders, other)
-    }
-
-    /// Returns a message of member 1 to member 2 with this number and this many bytes of data.
-    fn message(number: u64, bytes: usize) -> Box<PeerMessage> {
-        let id = BatchId {
-            run: MemberRun { member: 1, boot: 1 },
-            front: 0,
-            sequence: number,
-        };
-        Box::new(PeerMessage {
-            cluster: ClusterId(7),
-            from: 1,
-            to: 2,
-            body: PeerBody::Writes(ForwardedWrites {
-                term: 1,
-                id,
-                batch: vec![0; bytes].into(),
-            }),
-        })
-    }
-
-    #[test]
-    fn messages_arrive_whole_and_in_order_even_if_the_socket_is_full() {
-        let (senders, mut other) = connect();
-        let idle = &senders.0[0].idle;
-        while lock(idle).is_none() {
-            thread::yield_now();
-        }
-        let mut count = 0;
-        // The replica sends these messages itself, until the socket has no space for the last one.
-        while lock(idle).is_some() {
-            count += 1;
-            senders.send(message(count, DIRECT_BYTES_MAX));
-        }
-        assert!(count > 1);
-        // A long message, and a short one that must not overtake it.
-        for bytes in [DIRECT_BYTES_MAX + 1, 0] {
-            count += 1;
-            senders.send(message(count, bytes));
-        }
-        for number in 1..=count {
-            let Frame::Message(received) = read_frame(&mut other).unwrap() else {
-                panic!("a second hello");
-            };
-            let PeerBody::Writes(writes) = received.body else {
-                panic!("all messages are writes");
-            };
-            assert_eq!(writes.id.sequence, number);
-        }
-    }
 }

@@ -4,12 +4,12 @@ use crate::runtime::config::Side;
 use crate::runtime::tls::{Admission, Alpn, TlsContext, explain};
 use crate::sync::lock;
 use rustls::Connection;
-use socket2::SockRef;
+use socket2::{SockRef, TcpKeepalive};
 use std::io::{self, ErrorKind, Read, Write};
 use std::mem::MaybeUninit;
 use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// A connection between members. One thread uses it at a time.
 pub struct PeerStream {
@@ -65,6 +65,28 @@ impl PeerStream {
         Ok(PeerStream { socket, session })
     }
 
+    /// Lets the connection break if what this member sends makes no progress for `limit`. Without
+    /// that, the kernel would send lost packets again at ever longer intervals, and after a long
+    /// partition the other member would stay unreachable for up to two minutes.
+    pub fn limit_sending(&self, limit: Duration) -> io::Result<()> {
+        let socket = SockRef::from(&self.socket);
+        if !socket.local_addr()?.is_unix() {
+            socket.set_tcp_user_timeout(Some(limit))?;
+        }
+        socket.set_write_timeout(Some(limit))
+    }
+
+    /// Prepares the connection for receiving only. A read fails after `limit` without a byte.
+    pub fn limit_receiving(&self, limit: Option<Duration>) -> io::Result<()> {
+        let socket = SockRef::from(&self.socket);
+        if !socket.local_addr()?.is_unix() {
+            // Nothing else shows that the sender's machine has vanished.
+            let pause = Duration::from_secs(5);
+            socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(pause).with_interval(pause))?;
+        }
+        socket.set_read_timeout(limit)
+    }
+
     /// Returns what the other member was admitted with, if the connection has TLS.
     pub fn admission(&self) -> Option<&Admission> {
         self.session.as_ref().map(|(_, admission)| &**admission)
@@ -116,7 +138,7 @@ impl PeerStream {
 
     /// Whether an outgoing connection is still open, which a write would not show: the first write to
     /// a closed connection succeeds, and its messages are lost. The other side sends nothing after
-    /// its first frame, not even session tickets, so an open connection has nothing to read.
+    /// its introduction, not even session tickets, so an open connection has nothing to read.
     pub fn is_open(&self) -> bool {
         let mut byte = [MaybeUninit::uninit()];
         let flags = libc::MSG_DONTWAIT | libc::MSG_PEEK;
@@ -172,7 +194,11 @@ struct Timed<'s>(&'s TcpStream, Option<Instant>);
 
 impl Read for Timed<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let late = || io::Error::new(ErrorKind::TimedOut, "it has not introduced itself in time");
+        let why = match self.1 {
+            Some(_) => "it has not introduced itself in time",
+            None => "it has stopped sending",
+        };
+        let late = || io::Error::new(ErrorKind::TimedOut, why);
         loop {
             if let Some(deadline) = self.1 {
                 let left = deadline.checked_duration_since(Instant::now());

@@ -59,6 +59,12 @@ pub enum LifecycleEvent {
     FrontStopped,
     /// The replica has finished its work, so the process can end.
     Drained,
+    /// This member was removed from the cluster.
+    Removed,
+    /// The process has to begin again, to install a snapshot or to try its old store.
+    Restart,
+    /// The replica has stopped because the store is damaged; the text says how.
+    Damaged(String),
     /// A worker has ended, which is always an error.
     Failed(String),
 }

@@ -4,6 +4,7 @@
 use crate::limits;
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::{os, process};
+use crate::sync::lock;
 use quoin_storage::tree::{Reader, Scrub};
 use std::sync::Arc;
 use std::thread;
@@ -15,6 +16,9 @@ const PAGE_BYTES: u64 = 4096;
 /// The longest pause between two steps. Because of it, small trees are read more often than
 /// [`limits::SCRUB_PASS_MS`] requires.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// The same for a member that can repair itself, and so gains more from finding damage soon.
+const PAUSE_MAX_IN_CLUSTER: Duration = Duration::from_secs(1);
 
 /// The thread and its data.
 pub struct ScrubThread {
@@ -32,7 +36,12 @@ impl ScrubThread {
         let mut steps = if ended { self.pages() / STEP_PAGES } else { 0 };
         let mut so_far = 0;
         loop {
-            thread::sleep(pause(steps));
+            let has_others = !lock(&self.metrics.peers).is_empty();
+            thread::sleep(pause(steps).min(if has_others {
+                PAUSE_MAX_IN_CLUSTER
+            } else {
+                PAUSE_MAX
+            }));
             so_far += 1;
             if self.step(&mut scrub) {
                 (steps, so_far) = (so_far, 0);

@@ -4,6 +4,7 @@ use crate::limits;
 use crate::node::front::FrontConfig;
 use crate::runtime::async_io::executor::{Executor, ExecutorSettings};
 use crate::runtime::clock::Clock;
+use crate::runtime::data_dir::book_file::BookFile;
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::os::{self, ThreadId};
 use crate::runtime::peers::{self, PeerSenders};
@@ -36,6 +37,7 @@ pub struct RunningThreads {
     pub replica: Sender<WorkerInput>,
     /// The workers of the fronts, by number.
     pub fronts: Vec<Sender<WorkerInput>>,
+    pub book: Arc<BookFile>,
 }
 
 /// The receiving ends of the queues.
@@ -56,12 +58,20 @@ pub fn start(
     let inboxes: Vec<Inbox> = placement.workers.iter().map(|_| create_inbox()).collect();
     // The first worker runs the replica.
     let (replica, _) = &inboxes[0];
-    let peers = peers::start(node.peers, &node.tree, replica)?;
-    let peer_metrics = peers.metrics();
-    let (senders, receivers) = create_queues(placement, &inboxes, peers);
-    forward_signals(senders.events.clone())?;
     let cores = placement.workers.iter().map(|worker| worker.core);
-    let metrics = Arc::new(Metrics::new(cores, peer_metrics, node.metrics));
+    let metrics = Arc::new(Metrics::new(cores, node.metrics));
+    let book = Arc::clone(&node.peers.local.book);
+    let peers = PeerSenders::default();
+    let (senders, receivers) = create_queues(placement, &inboxes, peers.clone());
+    forward_signals(senders.events.clone())?;
+    let process = peers::Process {
+        tree: node.tree.clone(),
+        replica: replica.clone(),
+        events: senders.events.clone(),
+        metrics: Arc::clone(&metrics),
+        background_cores: placement.background_cores.clone(),
+    };
+    peers::start(node.peers, process, peers)?;
     start_log(node.log, receivers.log, &senders, placement, &metrics)?;
     let checkpoints = receivers.checkpoints;
     start_tree_threads(&node.tree, checkpoints, &senders, placement, &metrics)?;
@@ -95,6 +105,7 @@ pub fn start(
         events: receivers.events,
         replica: senders.replica,
         fronts: senders.fronts,
+        book,
     })
 }
 

@@ -7,7 +7,7 @@
 //! one message to each other worker, one wake-up to each connection that has something to send.
 
 use crate::limits;
-use crate::node::front::{Front, FrontConfig, FrontOutput};
+use crate::node::front::{Front, FrontConfig, FrontOutput, Notice};
 use crate::node::messages::{FrontId, FrontInput, ReplicaInput, ReplicaOutput};
 use crate::node::replica::Replica;
 use crate::runtime::async_io::task::Task;
@@ -31,11 +31,12 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
-// Each front has a slot for a reader, and so has the scrub thread. Each connection between members
-// takes one for a moment when it opens.
+// Each front has a slot for a reader, and so have the scrub thread, the thread that follows the
+// members, and each snapshot for another member.
 const _: () = assert!(READERS_MAX >= 2 * limits::FRONTS_MAX as usize);
 
 /// The parts from which a worker is created, on its own thread.
@@ -328,6 +329,11 @@ impl Worker {
                 ReplicaOutput::Peer(message) => self.senders.peers.send(message),
                 ReplicaOutput::Ready => self.senders.events.send(LifecycleEvent::Ready),
                 ReplicaOutput::Drained => self.senders.events.send(LifecycleEvent::Drained),
+                ReplicaOutput::Fatal(fatal) if fatal.is_damage() => {
+                    self.senders
+                        .events
+                        .send(LifecycleEvent::Damaged(fatal.to_string()));
+                }
                 ReplicaOutput::Fatal(fatal) => {
                     logger::fatal(format_args!("the server cannot continue: {fatal}"))
                 }
@@ -409,6 +415,9 @@ impl Worker {
             context.tasks.wake(id.slot());
         }
         for notice in output.notices.drain(..) {
+            if matches!(notice, Notice::Corrupt(_)) {
+                self.metrics.has_damaged_read.store(true, Ordering::Relaxed);
+            }
             if self.log_limit.may_log() {
                 client_log::log_notice(&notice, |id| context.client(id));
             }

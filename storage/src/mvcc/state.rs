@@ -23,6 +23,9 @@ impl StateKind {
     pub const COMPACTION_HASH: StateKind = StateKind(5);
     /// How each member can be reached, by its id.
     pub const MEMBER: StateKind = StateKind(6);
+    /// What changes of the membership have decided about each member, by its id; under the empty
+    /// name, the lowest version that the cluster may have.
+    pub const ROSTER: StateKind = StateKind(7);
 
     pub(super) fn key(self, name: &[u8]) -> Vec<u8> {
         let mut key = Vec::with_capacity(1 + name.len());

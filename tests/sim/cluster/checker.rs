@@ -82,11 +82,12 @@ impl StoreHistory {
         let (snapshot, horizon) = node.published();
         let (checksum, leases) = leases_and_alarms(&snapshot);
         self.leases.observe(&leases, meta.applied_index, now_ns);
+        let checksum = checksum ^ crc32fast::hash(&meta.conf_state);
         let state = (meta.applied_term, meta.revision, checksum);
         let known = *self.applied.entry(meta.applied_index).or_insert(state);
         assert_eq!(
             known, state,
-            "two members differ in term, revision, leases or alarms at entry {}",
+            "two members differ in term, revision, leases, alarms or members at entry {}",
             meta.applied_index
         );
         let from = (seen + 1).max(horizon.compacted).max(0);
@@ -120,16 +121,15 @@ impl StoreHistory {
     }
 }
 
-/// Returns a checksum of all leases, their keys and all alarms, and the ids of the leases that clients
+/// Returns a checksum of all leases, their keys, all alarms and members, and the ids of the leases that clients
 /// hold.
 fn leases_and_alarms(tree: &impl TreeRead) -> (u32, Vec<i64>) {
     let (mut checksum, mut held) = (crc32fast::Hasher::new(), Vec::new());
-    // Later kinds of state may differ between members.
-    let shared = Interval {
-        start: b"",
-        end: Some(&[StateKind::PURGE.0]),
-    };
-    let read = tree.scan(TreeId::State, shared, &mut |key, value| {
+    let read = tree.scan(TreeId::State, Interval::ALL, &mut |key, value| {
+        // These depend on the progress of each member's purge.
+        if [StateKind::PURGE.0, StateKind::COMPACTION_HASH.0].contains(&key[0]) {
+            return true;
+        }
         checksum.update(key);
         checksum.update(value);
         if key[0] == StateKind::LEASE.0 {

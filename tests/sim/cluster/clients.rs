@@ -65,6 +65,8 @@ pub struct Clients {
     pub errors: Vec<Error>,
     /// The fronts that serve no gRPC clients, because their members are behind the leader.
     pub behind: BTreeSet<Front>,
+    /// The fronts that read without a barrier.
+    reading_locally: BTreeSet<Front>,
 }
 
 /// The member that clients name when they raise an alarm.
@@ -97,6 +99,7 @@ impl Clients {
             refused: BTreeSet::new(),
             errors: Vec::new(),
             behind: BTreeSet::new(),
+            reading_locally: BTreeSet::new(),
         }
     }
 
@@ -142,7 +145,9 @@ impl Clients {
             {
                 // The outcome stays unknown.
                 self.clients[at].waits_for = None;
-                self.withdraw(number, &mut members[id as usize - 1]);
+                if let Some(member) = members.iter_mut().find(|member| member.id == id) {
+                    self.withdraw(number, member);
+                }
             }
             let client = &self.clients[at];
             if self.is_paused || client.waits_for.is_some() || now_ns < client.next_ns {
@@ -246,7 +251,9 @@ impl Clients {
                 expected: self.last_value(key),
             },
         };
+        let is_local = call == Call::Get && self.reading_locally.contains(&member.front());
         match call {
+            Call::Get if is_local => {}
             Call::Get => member.send(ReplicaInput::ReadBarrier {
                 front: FrontId(0),
                 token: number as u64,
@@ -270,6 +277,9 @@ impl Clients {
             outcome: Outcome::Unknown,
         });
         self.clients[client].waits_for = Some((number, member.id, self.now_ns));
+        if is_local {
+            self.read(member, number, true);
+        }
     }
 
     /// Returns the last operation known to have written a key.
@@ -306,8 +316,13 @@ impl Clients {
                 }
                 FrontInput::ReadReady { token, ok } => self.read(member, token as usize, ok),
                 FrontInput::RaftStatus(status) => {
-                    assert!(!status.local_reads, "there are other voters");
                     let front = member.front();
+                    if status.local_reads {
+                        self.reading_locally.insert(front);
+                    } else {
+                        self.reading_locally.remove(&front);
+                        member.send(ReplicaInput::LocalReadsEnded { front: FrontId(0) });
+                    }
                     self.terms.insert(front, status.term);
                     match status.is_behind {
                         true => self.behind.insert(front),

@@ -59,7 +59,7 @@ impl Faults {
             let at = rng.below(members.len() as u64) as usize;
             match kind {
                 0 => {
-                    partition(members.len() as u64, network, rng);
+                    partition(members, network, rng);
                     self.joined_at_ns = now_ns + rng.below(10 * SECOND);
                 }
                 1 => members[at].crash(now_ns + rng.below(8 * SECOND), rng),
@@ -78,7 +78,10 @@ impl Faults {
 }
 
 /// Cuts the network between one member and all others, between two groups, or in single directions.
-fn partition(size: u64, network: &mut Network, rng: &mut Rng) {
+fn partition(members: &[Member], network: &mut Network, rng: &mut Rng) {
+    let (size, id) = (members.len() as u64, |number: u64| {
+        members[number as usize - 1].id
+    });
     let alone = 1 + rng.below(size);
     let groups = rng.next_u64();
     let shape = rng.below(4);
@@ -92,7 +95,7 @@ fn partition(size: u64, network: &mut Network, rng: &mut Rng) {
                 _ => rng.one_in(3),
             };
             if is_cut {
-                network.cut(from, to);
+                network.cut(id(from), id(to));
             }
         }
     }

@@ -7,14 +7,18 @@ use crate::node::{Node, Settings, Stopped, TREE};
 use crate::values::value;
 use quoin::api::{PublishMemberRequest, PutRequest, Request};
 use quoin::apply::member_record;
+use quoin::etcd::cluster::MemberRefusal;
 use quoin::limits::APPLY_STEPS_PER_TURN;
+use quoin::node::cluster::roster::Roster;
+use quoin::node::cluster::snapshot;
 use quoin::node::messages::{
     FrontId, FrontInput, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput,
 };
-use quoin::node::peer::cluster_version::{HASHES, STATE_HASHES, SUPPORTED};
+use quoin::node::peer::cluster_version::{HASHES, MEMBER_CHANGES, STATE_HASHES, SUPPORTED};
 use quoin::node::replica::{CheckpointConfig, Replica};
 use quoin::propose::MemberRun;
 use quoin::propose::command::BatchBuilder;
+use quoin::propose::waiters::WaiterId;
 use quoin::rng::Rng;
 use quoin_storage::disk::Disk;
 use quoin_storage::disk::sim::{Fault, SimDisk};
@@ -41,12 +45,31 @@ pub struct Outputs {
     /// The messages from the replica to the front for watches.
     pub watch_inputs: Vec<FrontInput>,
     pub entries: Vec<LoggedEntry>,
+    /// The replies to requests to change the members.
+    pub changes: Vec<(WaiterId, Result<u64, MemberRefusal>)>,
     /// Whether the member has finished everything that it had accepted, and can stop.
     pub has_drained: bool,
 }
 
+/// Whether a member can run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    /// It has a store.
+    Serving,
+    /// It waits for its first snapshot.
+    Joining,
+    /// Its store is set aside as damaged. It waits for a snapshot with the first entry until the
+    /// second time, and then tries the store again.
+    Repairing(u64, u64),
+    /// It was removed, and has stopped for good.
+    Gone,
+}
+
 pub struct Member {
     pub id: u64,
+    /// Its position in the cluster. A member that is added takes that of one that has left.
+    pub place: usize,
+    pub role: Role,
     voters: Vec<u64>,
     pub disk: SimDisk,
     pub node: Option<Node>,
@@ -83,8 +106,7 @@ pub struct Member {
     /// The space that the member reserves for its tree from its next start on. Its disk counts as full
     /// if there is less.
     pub reserve_bytes: u64,
-    /// How many bytes of the log the member keeps for others. By default it keeps everything: a
-    /// member that needs older entries would need a snapshot, and members do not send any yet.
+    /// How many bytes of the log the member keeps for others. By default it keeps everything.
     pub log_bytes_kept: u64,
     /// See [`Settings::steps_per_turn`].
     pub steps_per_turn: u64,
@@ -104,6 +126,8 @@ impl Member {
     pub fn new(id: u64, voters: &[u64], rng: &mut Rng) -> Member {
         Member {
             id,
+            place: voters.iter().position(|voter| *voter == id).unwrap_or(0),
+            role: Role::Serving,
             voters: voters.to_vec(),
             disk: SimDisk::new(rng.next_u64()),
             node: None,
@@ -135,6 +159,57 @@ impl Member {
         }
     }
 
+    /// Creates a member that is added to a running cluster.
+    pub fn joining(id: u64, place: usize, rng: &mut Rng) -> Member {
+        Member {
+            place,
+            role: Role::Joining,
+            is_founded: true,
+            supported_version: SUPPORTED,
+            ..Member::new(id, &[], rng)
+        }
+    }
+
+    /// Returns whether its release changes members and sends snapshots.
+    pub fn is_current(&self) -> bool {
+        self.supported_version >= MEMBER_CHANGES
+    }
+
+    /// Returns whether its process exists, with or without a store, and is not about to end.
+    pub fn is_awake(&self, now_ns: u64) -> bool {
+        now_ns >= self.idle_until_ns && self.role != Role::Gone && self.stops_until_ns.is_none()
+    }
+
+    /// Returns the members according to its store; `None` if it is down.
+    pub fn roster(&self) -> Option<Roster> {
+        let node = self.node.as_ref()?;
+        let conf_state = &node.replica.state_machine().meta().conf_state;
+        let roster = Roster::read(&node.reader.pin(), conf_state, (self.id, &[]));
+        Some(roster.expect("it is readable")).filter(|_| !conf_state.is_empty())
+    }
+
+    /// Stores a snapshot, and starts again to install it. The disk may fail meanwhile.
+    pub fn store_snapshot(&mut self, stream: &[u8], now_ns: u64) -> bool {
+        let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
+        let mut flush = |writer: &mut tree::Writer, _| writer.checkpoint_now().map(drop);
+        let received = snapshot::receive(&disk, stream, self.settings().tree, &mut flush);
+        if let Err(error) = &received {
+            let has_failed = self.disk.is_cut() || self.disk.operations() >= self.failing_operation;
+            assert!(
+                has_failed || self.had_full_disk,
+                "member {}: {error}",
+                self.id
+            );
+            if has_failed {
+                self.end_process(true, now_ns);
+            }
+            return false;
+        }
+        self.role = Role::Serving;
+        self.stop(now_ns);
+        true
+    }
+
     /// Identifies the member's front, which lives as long as the process.
     pub fn front(&self) -> Front {
         (self.id, self.boot)
@@ -149,10 +224,15 @@ impl Member {
         let added_by = match message.body {
             PeerBody::HashRequest(_) | PeerBody::HashResponse(_) => HASHES,
             PeerBody::StateHashRequest(_) => STATE_HASHES,
+            PeerBody::MemberCall(..) => MEMBER_CHANGES,
             _ => 0,
         };
         assert!(
-            self.supported_version >= added_by,
+            // An old member that is being removed runs today's code here, which knows the new version.
+            self.supported_version >= added_by
+                || self
+                    .roster()
+                    .is_none_or(|roster| roster.member(self.id).is_none()),
             "member {} is too old for {message:?}",
             self.id
         );
@@ -313,9 +393,9 @@ impl Member {
     }
 
     /// Returns whether the disk may be full in random runs. The log of such a member reuses segments
-    /// that others need, and members send no snapshots yet. So this is possible only on a minority.
+    /// that others need, and not all runs have snapshots. So this is possible only on a minority.
     fn may_have_full_disk(&self) -> bool {
-        self.id <= (self.voters.len() as u64 - 1) / 2
+        self.place < self.voters.len().saturating_sub(1) / 2
     }
 
     /// Stops the disk for good: writes that have begun never end.
@@ -329,7 +409,8 @@ impl Member {
         let segments = self.segments();
         // The last ones are the segment that is being written, and spare ones.
         let full = segments.len().saturating_sub(4);
-        if full > 0 && self.damaged.is_none() {
+        // A log that is truncated would remove or reuse the segment.
+if full > 0 && self.damaged.is_none() && self.log_bytes_kept == u64::MAX {
             let segment = &segments[rng.below(full as u64) as usize];
             self.disk.flip_bit(segment, FIRST_BATCH, 0);
             self.damaged = Some(segment.clone());
@@ -374,7 +455,7 @@ impl Member {
             segment_bytes: SEGMENT_BYTES,
             log_bytes_kept: self.log_bytes_kept,
             checkpoint: CheckpointConfig {
-                interval_ns: self.id * SECOND,
+                interval_ns: (self.place as u64 + 1) * SECOND,
                 log_bytes: 30_000,
                 entries: 200,
                 unflushed_bytes: 300_000,
@@ -384,7 +465,7 @@ impl Member {
             },
             in_flight_bytes: 1 << 20,
             uncommitted_bytes: 8 << 20,
-            per_turn: 15 * self.id as usize,
+            per_turn: 15 * (self.place + 1),
             steps_per_turn: self.steps_per_turn,
             checks_at_start: self.checks_at_start,
             tree: TreeOptions {
@@ -450,7 +531,10 @@ impl Member {
         if now_ns >= self.disk_works_at_ns {
             self.repair_disk();
         }
-        if now_ns < self.idle_until_ns {
+        if matches!(self.role, Role::Repairing(_, until_ns) if now_ns >= until_ns) {
+            self.role = Role::Serving;
+        }
+        if now_ns < self.idle_until_ns || self.role != Role::Serving {
             return outputs;
         }
         if self.has_full_disk {
@@ -485,8 +569,16 @@ impl Member {
         for output in node.turn(self.clock_ns)? {
             match output {
                 ReplicaOutput::Peer(message) => outputs.messages.push(*message),
+                ReplicaOutput::Front(_, FrontInput::MembersChanged(waiter, result)) => {
+                    outputs.changes.push((waiter, result))
+                }
                 ReplicaOutput::Front(FrontId(0), input) => outputs.inputs.push(input),
-                ReplicaOutput::Front(_, input) => outputs.watch_inputs.push(input),
+                ReplicaOutput::Front(front, input) => {
+                    if matches!(input, FrontInput::RaftStatus(status) if !status.local_reads) {
+                        node.send(ReplicaInput::LocalReadsEnded { front });
+                    }
+                    outputs.watch_inputs.push(input);
+                }
                 ReplicaOutput::Ready => self.is_ready = true,
                 ReplicaOutput::Drained => outputs.has_drained = true,
                 other => panic!("nobody has asked for {other:?}"),
@@ -517,7 +609,7 @@ impl Member {
     /// Describes the member for a report.
     pub fn describe(&self) -> String {
         match &self.node {
-            None => format!("member {} is down", self.id),
+            None => format!("member {} is down: {:?}", self.id, self.role),
             Some(node) => {
                 let meta = node.replica.state_machine().meta();
                 format!(

@@ -64,6 +64,11 @@ impl Network {
         self.cut.insert((from, to));
     }
 
+    /// Returns whether two members can reach each other.
+    pub fn connects(&self, one: u64, other: u64) -> bool {
+        !self.cut.contains(&(one, other)) && !self.cut.contains(&(other, one))
+    }
+
     /// Ends all partitions.
     pub fn join(&mut self) {
         self.cut.clear();

@@ -47,8 +47,11 @@ impl Watches {
     /// Runs the front of a member, to which the replica has sent `inputs`. Clients connect to it,
     /// receive events and leave.
     pub fn run(&mut self, member: &mut Member, inputs: Vec<FrontInput>, rng: &mut Rng) {
-        let (at, now_ns) = (member.id as usize - 1, member.clock_ns);
+        let (at, now_ns) = (member.place, member.clock_ns);
         let process = member.front();
+        if at >= self.fronts.len() {
+            self.fronts.resize_with(at + 1, || None);
+        }
         let slot = &mut self.fronts[at];
         let has_ended = |(of, _): &(order::Front, Front)| *of != process || !member.is_up();
         if slot.as_ref().is_some_and(has_ended) {

@@ -12,7 +12,7 @@ use super::ids::{LockWorkflowId, WatchOwner};
 use super::read_revisions::ReadRevisions;
 use super::requests::admission::Admission;
 use super::requests::operation::{Operation, StoreCall};
-use super::requests::pending::{HeldRead, Pending, Waiter, encode_body};
+use super::requests::pending::{HeldKind, HeldRead, Pending, Waiter, encode_body};
 use super::requests::writes::Writes;
 use super::turn::TurnContext;
 use super::watches::FrontWatches;
@@ -368,7 +368,7 @@ fn send_store_op(
         Some(_) => quota.raise_alarm(context.pending, waiter),
         None => context.pending.hold_read(HeldRead {
             waiter,
-            kind: Some(kind),
+            kind: HeldKind::Keys(kind),
             body,
             streamed: false,
         }),

@@ -6,6 +6,7 @@ use crate::etcd::{Code, Status, maintenance};
 use crate::limits;
 use crate::node::front::connections::clients::{Client, Clients};
 use crate::node::front::ids::ConnectionId;
+use quoin_storage::tree::Reader;
 
 /// A call that waits for the next leader.
 #[derive(Debug)]
@@ -32,9 +33,9 @@ impl LeaderTransfers {
         &mut self,
         client: &mut Client<'_>,
         (stream, target): (u64, u64),
-        member: &MemberState,
+        (member, reader): (&MemberState, &Reader),
     ) {
-        let refused = match member.check_successor(target) {
+        let refused = match member.check_successor(target, reader) {
             Err(status) => Some(status),
             Ok(()) if self.calls.len() >= limits::LEADER_TRANSFERS => {
                 Some(crate::api::Error::TooManyRequests.into())

@@ -2,6 +2,7 @@
 //! information.
 #![forbid(unsafe_code)]
 
+pub mod changes;
 pub mod leader_transfers;
 
 use super::config::FrontConfig;
@@ -12,16 +13,17 @@ use super::requests::pending::Pending;
 use super::turn::TurnContext;
 use crate::api::{AlarmKind, PublishMemberRequest, Request};
 use crate::apply::{Failure, alarms, is_raised, member_record};
+use crate::etcd::Member;
 use crate::etcd::http::MemberMetrics;
 use crate::etcd::maintenance::{self, MemberContext};
 use crate::etcd::{Code, MemberStatus, Method, Status};
 use crate::limits;
+use crate::node::cluster::roster::Roster;
 use crate::node::messages::{FrontId, RaftStatus};
-use crate::node::peer::cluster_version::cluster_version;
 use crate::propose::waiters::WaiterId;
 use crate::wire::{self, Kind};
 use quoin_storage::mvcc::{Horizon, Meta, View};
-use quoin_storage::tree::{Interval, Reader, TreeRead};
+use quoin_storage::tree::{Interval, Reader};
 
 /// A front's information about its member.
 #[derive(Debug)]
@@ -35,11 +37,19 @@ pub struct MemberState {
     pub total_bytes: u64,
     /// The newest log entry known to be committed, as last reported.
     pub commit_index: u64,
+    /// The members, as of the last call of [`MemberState::review`].
+    roster: Roster,
 }
 
 impl MemberState {
     pub fn new(config: FrontConfig) -> MemberState {
+        let members = config.members.to_vec();
         MemberState {
+            roster: Roster {
+                voters: members.iter().map(|member| member.id).collect(),
+                members,
+                ..Roster::default()
+            },
             config,
             raft: RaftStatus::default(),
             leader_lost_ns: 0,
@@ -50,7 +60,31 @@ impl MemberState {
 
     /// Returns whether the cluster has other members.
     pub fn has_others(&self) -> bool {
-        self.config.members.len() > 1
+        self.roster.members.len() > 1
+    }
+
+    fn is_learner(&self) -> bool {
+        let own = self.roster.member(self.config.member_id);
+        own.is_some_and(|own| own.is_learner)
+    }
+
+    /// Returns the members according to the newest root.
+    fn roster(&self, reader: &Reader) -> Result<Roster, Failure> {
+        if self.config.has_no_store {
+            return Ok(self.roster.clone());
+        }
+        let tree = reader.pin();
+        let meta = Meta::decode(tree.user_data())?;
+        Roster::read(
+            &tree,
+            &meta.conf_state,
+            (self.config.member_id, &self.config.members),
+        )
+    }
+
+    /// Returns whether the store has the entry of a first leader, so that the cluster exists.
+    pub fn is_founded(&self, reader: &Reader) -> bool {
+        Meta::decode(reader.pin().user_data()).is_ok_and(|meta| meta.applied_index > 1)
     }
 
     /// Returns whether the cluster has a leader.
@@ -80,20 +114,24 @@ impl MemberState {
 
     /// Closes a gRPC connection if this member is behind its leader. Clients of etcd spread their
     /// calls over all members to which they are connected, and do not repeat a write that one of
-    /// them has refused.
+    /// them has refused. Learners are spared: operators ask them how far they have caught up.
     pub fn close_if_behind(&self, client: &mut Client<'_>) {
-        if self.raft.is_behind && client.connection.phase == Phase::Http(HttpVersion::Two) {
+        let is_behind = (self.raft.is_behind || self.config.has_no_store) && !self.is_learner();
+        if is_behind && client.connection.phase == Phase::Http(HttpVersion::Two) {
             client.abandon("this member is behind the others, which serve gRPC clients meanwhile");
         }
     }
 
     /// Checks, as etcd does, whether this member can make another one the leader.
-    pub fn check_successor(&self, target: u64) -> Result<(), Status> {
+    pub fn check_successor(&self, target: u64, reader: &Reader) -> Result<(), Status> {
         let refused = |text: &'static str| Err(Status::new(Code::FailedPrecondition, text));
         if self.raft.leader != self.config.member_id {
             return refused("etcdserver: not leader");
         }
-        match self.config.members.iter().any(|member| member.id == target) {
+        match self
+            .roster(reader)
+            .is_ok_and(|roster| roster.voters.contains(&target))
+        {
             true => Ok(()),
             false => refused("etcdserver: bad leader transferee"),
         }
@@ -102,11 +140,11 @@ impl MemberState {
     /// Refuses a backup if there is a leader and this member cannot catch up with it, because the
     /// backup would be old.
     pub fn check_backup(&self) -> Result<(), Status> {
-        let mut members = self.config.members.iter();
+        let mut members = self.roster.members.iter();
         match members.find(|member| member.id == self.raft.leader) {
             Some(leader) if self.raft.needs_snapshot => {
                 let text = format!(
-                    "quoin: the data of this member is old, and it cannot catch up; save a backup \
+                    "quoin: the data of this member is old, and it has not caught up yet; save a backup \
                      of the leader, '{}' (quoin explain 'A member needs a snapshot')",
                     leader.name
                 );
@@ -140,22 +178,28 @@ impl MemberState {
         });
     }
 
-    /// Publishes the names and addresses of this member if they differ from those that the cluster
-    /// has. Only the first front does that, and only if there are other members.
-    pub fn publish(&self, pending: &mut Pending, reader: &Reader) {
-        let FrontConfig {
-            member_id, members, ..
-        } = &self.config;
+    /// Notices changes of the members. Publishes the name and the addresses of this member if they
+    /// differ from those that the cluster has; only the first front does that, and only if there are
+    /// other members.
+    pub fn review(&mut self, pending: &mut Pending, reader: &Reader) {
+        // Damage is reported by the reads of clients, and by the scrub.
+        if let Ok(roster) = self.roster(reader) {
+            self.roster = roster;
+        }
+        let member_id = self.config.member_id;
         let is_needed = self.config.front == FrontId(0) && self.has_others() && self.has_leader();
-        let own = members.iter().find(|member| member.id == *member_id);
-        let Some(own) = own.filter(|_| is_needed) else {
+        let Some(own) = self.roster.member(member_id).filter(|_| is_needed) else {
             return;
         };
-        let record = own.encode();
-        let tree = reader.pin();
-        if member_record(&tree, *member_id).is_ok_and(|stored| stored != Some(&record)) {
+        let own = Member {
+            is_learner: false,
+            is_added: false,
+            ..own.clone()
+        };
+        let (record, tree) = (own.encode(), reader.pin());
+        if member_record(&tree, member_id).is_ok_and(|stored| stored != Some(&record)) {
             let request = Request::PublishMember(PublishMemberRequest {
-                member_id: *member_id,
+                member_id,
                 record: &record,
             });
             // If the command is lost, the next call of this function proposes it again.
@@ -163,20 +207,7 @@ impl MemberState {
         }
     }
 
-    /// Returns the encoded record of each member: the last one that it has published, or else the
-    /// one in this member's settings.
-    fn members(&self, tree: &impl TreeRead) -> Result<Vec<Vec<u8>>, Failure> {
-        let members = self.config.members.iter();
-        members
-            .map(|member| {
-                let published = member_record(tree, member.id)?;
-                Ok(published.map_or_else(|| member.encode(), <[u8]>::to_vec))
-            })
-            .collect()
-    }
-
-    /// Answers a call that does not concern the store. A list of the members needs no barrier,
-    /// because the members cannot change in this version.
+    /// Answers a call that does not concern the keys.
     pub fn answer(
         &self,
         client: &mut Client<'_>,
@@ -187,10 +218,9 @@ impl MemberState {
         let header = client.shared.header_at(metrics.revision);
         let read = match method {
             Method::Status => alarms(&reader.pin(), None).map(|alarms| (alarms, Vec::new())),
-            Method::MemberList => {
-                let members = self.members(&reader.pin());
-                members.map(|members| (Vec::new(), members))
-            }
+            Method::MemberList => self
+                .roster(reader)
+                .map(|roster| (Vec::new(), roster.members)),
             _ => Ok(Default::default()),
         };
         let read = read.map_err(|failure| client.shared.report_failure(&failure));
@@ -208,17 +238,12 @@ impl MemberState {
         });
     }
 
-    /// Returns the cluster version; 0 if it cannot be read.
-    fn cluster_version(&self, tree: &impl TreeRead) -> u8 {
-        let members = self.config.members.iter().map(|member| member.id);
-        cluster_version(tree, members).unwrap_or(0)
-    }
-
     /// Returns the figures about store and member for status responses.
     pub fn metrics(&self, reader: &Reader) -> MemberMetrics {
         let meta = Meta::decode(reader.pin().user_data()).unwrap_or_default();
         let member_id = self.config.member_id;
         let quota = self.config.quota_bytes;
+        let roster = self.roster(reader).unwrap_or_default();
         let member_status = MemberStatus {
             // The bytes in use and the applied index are always current, but the total and the
             // commit index are updated only once a second, so they could be too small. Alerts that
@@ -232,8 +257,10 @@ impl MemberState {
             applied_index: meta.applied_index,
             is_out_of_space: is_raised(&meta, AlarmKind::NoSpace),
             is_corrupt: is_raised(&meta, AlarmKind::Corrupt),
-            needs_snapshot: self.raft.needs_snapshot,
-            cluster_version: self.cluster_version(&reader.pin()),
+            needs_snapshot: self.raft.needs_snapshot || self.config.has_no_store,
+            is_learner: roster.member(member_id).is_some_and(|own| own.is_learner),
+            has_no_store: self.config.has_no_store,
+            cluster_version: roster.version,
         };
         MemberMetrics {
             member_status,

@@ -5,18 +5,22 @@
 use super::operation::{Operation, StoreCall};
 use crate::api;
 use crate::apply::validate::{self, Limits};
+use crate::node::front::FrontConfig;
 
 /// The rules by which requests are admitted.
 pub struct Admission {
     limits: Limits,
+    /// See [`FrontConfig::has_no_store`].
+    has_no_store: bool,
     /// Whether the server is stopping.
     pub stopping: bool,
 }
 
 impl Admission {
-    pub fn new(limits: Limits) -> Admission {
+    pub fn new(config: &FrontConfig) -> Admission {
         Admission {
-            limits,
+            limits: config.limits,
+            has_no_store: config.has_no_store,
             stopping: false,
         }
     }
@@ -32,6 +36,14 @@ impl Admission {
     pub fn admit(&self, operation: &Operation<'_>) -> Result<(), api::Error> {
         if self.stopping {
             return Err(api::Error::Stopped);
+        }
+        if self.has_no_store
+            && !matches!(
+                operation,
+                Operation::ServerInfo(_) | Operation::WatchHealth(_) | Operation::Member(..)
+            )
+        {
+            return Err(api::Error::NoLeader);
         }
         let Operation::Store(StoreCall {
             request,

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{Error, Request, WatchRequest};
+use crate::etcd::cluster::MemberRequest;
 use crate::etcd::election::{ElectionRequest, decode_election};
 use crate::etcd::member::Health;
 use crate::etcd::{self, DecodeError, DecodedRequest, Method, Status};
@@ -27,7 +28,11 @@ pub enum Operation<'a> {
     Snapshot,
     /// The hash of the history up to a revision, and if `all`, of the rest of the state.
     Hash { revision: i64, all: bool },
-    /// A call about the member or its cluster, with its message.
+    /// A call for the list of members, and whether the list must be linearizable.
+    ListMembers(bool),
+    /// A call that changes the members.
+    ChangeMembers(MemberRequest),
+    /// Another call about the member or its cluster, with its message.
     Member(Method, &'a [u8]),
 }
 
@@ -89,6 +94,15 @@ impl<'a> Operation<'a> {
             Method::HealthWatch => Operation::WatchHealth(Health::of(message).map_err(malformed)?),
             Method::MoveLeader => {
                 Operation::MoveLeader(etcd::maintenance::decode_move_leader(message)?)
+            }
+            Method::MemberList => {
+                Operation::ListMembers(etcd::maintenance::decode_member_list(message)?)
+            }
+            Method::MemberAdd
+            | Method::MemberRemove
+            | Method::MemberUpdate
+            | Method::MemberPromote => {
+                Operation::ChangeMembers(MemberRequest::from_call(method, message)?)
             }
             Method::Snapshot => {
                 etcd::pb::check(message).map_err(malformed)?;

@@ -120,12 +120,22 @@ impl Waiter {
     }
 }
 
-/// A read, or a snapshot of the store, that waits for its barrier.
+/// What a held read asks for.
+#[derive(Debug, Clone, Copy)]
+pub enum HeldKind {
+    /// Keys, with a request of this kind in its body.
+    Keys(Kind),
+    /// A snapshot of the store.
+    Snapshot,
+    /// The list of members.
+    Members,
+}
+
+/// A read that waits for its barrier.
 #[derive(Debug)]
 pub struct HeldRead {
     pub waiter: WaiterId,
-    /// The kind of the request in `body`; `None` for a snapshot, which has no body.
-    pub kind: Option<Kind>,
+    pub kind: HeldKind,
     pub body: Vec<u8>,
     /// Whether the response to a range is a stream.
     pub streamed: bool,

@@ -15,6 +15,7 @@ fn member(id: u64, client_url: &[&str]) -> Member {
         peer_urls: vec![format!("http://m{id}:2380")],
         client_urls: client_url.iter().map(|url| (*url).to_owned()).collect(),
         supported_version: 1,
+        ..Member::default()
     }
 }
 

@@ -79,6 +79,7 @@ impl Bench {
             version: "0",
             election_ns: 1_000 * MS,
             members: Arc::default(),
+            has_no_store: false,
         };
         change(&mut config);
         let mut bench = Bench {

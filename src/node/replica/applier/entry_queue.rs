@@ -2,7 +2,7 @@
 
 use super::reply_target::ReplyTarget;
 use crate::api::Request;
-use crate::apply;
+use crate::apply::{self, RosterChange};
 use crate::consensus::confchange::Membership;
 use crate::consensus::{Committed, CommittedData};
 use crate::etcd::request_summary;
@@ -22,6 +22,7 @@ struct QueuedEntry {
     entry: Committed,
     /// The membership after this entry, if the entry changes it.
     conf_state: Option<Vec<u8>>,
+    roster: Option<RosterChange>,
     /// The front that waits for the outcomes.
     front: Option<FrontId>,
 }
@@ -93,16 +94,18 @@ impl EntryQueue {
     pub fn push(
         &mut self,
         entry: Committed,
-        mut conf_state: Option<Vec<u8>>,
+        change: Option<(Vec<u8>, Option<RosterChange>)>,
         front: Option<FrontId>,
         has_voters: bool,
     ) {
+        let (mut conf_state, roster) = change.unzip();
         if !has_voters && self.entries.is_empty() {
             conf_state.get_or_insert_with(|| self.voters.clone());
         }
         self.entries.push(QueuedEntry {
             entry,
             conf_state,
+            roster: roster.flatten(),
             front,
         });
     }
@@ -167,6 +170,7 @@ impl QueuedEntry {
             term: self.entry.term,
             bytes,
             conf_state: self.conf_state.clone(),
+            roster: self.roster.clone(),
             commands,
         })
     }

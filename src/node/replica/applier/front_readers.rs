@@ -8,6 +8,8 @@
 //! - For long responses that began before the compaction, the purge waits
 //!   [`limits::READ_PURGE_WAIT_MS`] at most.
 //! - For streamed snapshots, the purge waits [`limits::SNAPSHOT_HOLD_MS`] at most.
+//!
+//! The purge also waits while a snapshot is sent to another member, however long that takes.
 
 use crate::limits;
 use crate::node::messages::{FrontId, FrontInput, ReplicaOutput};
@@ -36,6 +38,8 @@ pub struct FrontReaders {
     reads: Vec<Option<i64>>,
     /// The end of the wait for long responses; `None` while the purge need not wait for them.
     reads_until: Option<u64>,
+    /// The number of snapshots that are being sent to other members.
+    transfers: usize,
 }
 
 impl FrontReaders {
@@ -50,6 +54,7 @@ impl FrontReaders {
             held_until: None,
             reads: vec![None; usize::from(fronts)],
             reads_until: None,
+            transfers: 0,
         }
     }
 
@@ -105,6 +110,19 @@ impl FrontReaders {
         }
     }
 
+    /// Records that a snapshot for another member has begun or ended.
+    pub fn count_transfer(&mut self, has_begun: bool) {
+        self.transfers = match has_begun {
+            true => self.transfers + 1,
+            false => self.transfers.saturating_sub(1),
+        };
+    }
+
+    /// Returns whether a snapshot is being sent to another member.
+    pub fn has_transfers(&self) -> bool {
+        self.transfers > 0
+    }
+
     /// Records the oldest revision that a front's long responses read.
     pub fn reads(&mut self, front: FrontId, oldest: Option<i64>) {
         if let Some(slot) = self.reads.get_mut(usize::from(front.0)) {
@@ -121,6 +139,9 @@ impl FrontReaders {
         if !pending {
             (self.watches_until, self.reads_until) = (None, None);
             return 0;
+        }
+        if self.has_transfers() {
+            return u64::MAX;
         }
         let held_ns = self.snapshot_wait_end(horizon, now_ns);
         if horizon.kept >= horizon.compacted {

@@ -23,7 +23,7 @@ use self::responses::Responses;
 use self::trial::FittingCommands;
 use super::config::ReplicaConfig;
 use crate::api::Error;
-use crate::apply::{Outcome, Store};
+use crate::apply::{Outcome, RosterChange, Store};
 use crate::consensus::{Committed, RaftCore, RecoveredLog};
 use crate::limits;
 use crate::node::fatal::Fatal;
@@ -92,11 +92,16 @@ impl Applier {
         }
     }
 
-    /// Queues a committed entry. `conf_state` is the new membership, if the entry changes it;
-    /// `front` waits for the outcomes.
-    pub fn queue(&mut self, entry: Committed, conf_state: Option<Vec<u8>>, front: Option<FrontId>) {
+    /// Queues a committed entry. `change` is the new membership and the changed record, if the
+    /// entry changes them; `front` waits for the outcomes.
+    pub fn queue(
+        &mut self,
+        entry: Committed,
+        change: Option<(Vec<u8>, Option<RosterChange>)>,
+        front: Option<FrontId>,
+    ) {
         let has_voters = !self.machine.meta().conf_state.is_empty();
-        self.entries.push(entry, conf_state, front, has_voters);
+        self.entries.push(entry, change, front, has_voters);
     }
 
     /// Begins or continues to apply the queued entries. A command that takes long yields to the

@@ -16,7 +16,7 @@
 //! After their start, members compare only the history, because messages of a follower have no such
 //! order. This also applies to a member that leads by then.
 //!
-//! Data counts as right only if a majority of all members has it. Without a majority, the alarm
+//! Data counts as right only if a majority of all voters has it. Without a majority, the alarm
 //! names no member, because an operator would replace the data of the member that it names.
 
 use super::data_range::{DataRange, PartHash, hash_changes, hash_entries};
@@ -41,8 +41,8 @@ const UNKNOWN: u64 = 0;
 struct Pass {
     /// The other members that have answered for every part so far, and have the same data.
     others: Vec<u64>,
-    /// The number of members that are a majority of all.
-    majority: usize,
+    /// The voters; a majority of them decides which data is right.
+    voters: Vec<u64>,
     /// What is not compared yet; the next part begins with the last range.
     ranges: Vec<DataRange>,
     /// When this member first asked for the current part.
@@ -197,7 +197,7 @@ impl CorruptionCheck {
             return Ok(Vec::new());
         }
         self.answer_state(applier, messages)?;
-        if raft.is_sole_voter() {
+        if raft.is_alone() {
             return Ok(Vec::new());
         }
         self.answer(applier, messages, now_ns)?;
@@ -231,7 +231,6 @@ impl CorruptionCheck {
             self.pass_ns = now_ns + limits::HISTORY_RETRY_MS * MS;
             return Ok(());
         }
-        let majority = others.len() / 2 + 1;
         others.retain(|id| *id != self.run.member);
         // Later changes are left to the next pass: under steady load they arrive faster than they
         // are hashed.
@@ -243,7 +242,7 @@ impl CorruptionCheck {
         let state = includes_state.then(|| DataRange::State { first: Vec::new() });
         self.pass = Some(Pass {
             others,
-            majority,
+            voters: raft.membership().roles.voters.clone(),
             ranges: state.into_iter().chain([history]).collect(),
             since_ns: now_ns,
             part: None,
@@ -372,7 +371,7 @@ impl CorruptionCheck {
         // a difference, too.
         let mut hashes = vec![(self.run.member, part.hash)];
         hashes.extend(&part.responses);
-        let differing = outvoted(&hashes, pass.majority);
+        let differing = outvoted(&hashes, &pass.voters);
         let is_right = !differing.contains(&self.run.member) && !differing.contains(&UNKNOWN);
         // A member that does not answer, or that differs, is left out until the next pass.
         let others = part.responses.iter().map(|(from, _)| *from);
@@ -409,11 +408,17 @@ fn response(run: MemberRun, number: u64, (hashed_at, crc): PartHash) -> (u64, Pe
 
 /// Returns the members whose hash differs from that of a majority; [`UNKNOWN`] if there are
 /// different hashes, and no majority has the same.
-fn outvoted<H: Copy + PartialEq>(hashes: &[(u64, H)], majority: usize) -> Vec<u64> {
+fn outvoted<H: Copy + PartialEq>(hashes: &[(u64, H)], voters: &[u64]) -> Vec<u64> {
     if hashes.iter().all(|hash| hash.1 == hashes[0].1) {
         return Vec::new();
     }
-    let votes = |of: H| hashes.iter().filter(|hash| hash.1 == of).count();
+    let majority = voters.len() / 2 + 1;
+    let votes = |of: H| {
+        hashes
+            .iter()
+            .filter(|hash| hash.1 == of && voters.contains(&hash.0))
+            .count()
+    };
     let Some(&(_, right)) = hashes.iter().find(|hash| votes(hash.1) >= majority) else {
         return vec![UNKNOWN];
     };
@@ -453,14 +458,18 @@ mod tests {
     }
 
     #[test]
-    fn only_a_majority_of_all_members_shows_which_hash_is_right() {
-        assert!(outvoted(&[(1, 7), (2, 7), (3, 7)], 2).is_empty());
-        assert_eq!(outvoted(&[(1, 7), (2, 7), (3, 8)], 2), [3]);
-        assert_eq!(outvoted(&[(1, 7), (2, 8), (3, 8)], 2), [1]);
-        assert_eq!(outvoted(&[(1, 7), (2, 8)], 2), [UNKNOWN]);
-        assert_eq!(outvoted(&[(1, 7), (2, 7), (3, 8)], 3), [UNKNOWN]);
-        assert_eq!(outvoted(&[(1, 7), (2, 8), (3, 9)], 2), [UNKNOWN]);
-        assert!(outvoted(&[(1, 7), (2, 7)], 3).is_empty());
-        assert!(outvoted(&[(1, 7)], 2).is_empty());
+    fn only_a_majority_of_all_voters_shows_which_hash_is_right() {
+        assert_eq!(outvoted(&[(1, 7), (2, 8), (3, 8)], &[1]), [2, 3]);
+        assert!(outvoted(&[(1, 7), (2, 7), (3, 7)], &[1, 2, 3]).is_empty());
+        assert_eq!(outvoted(&[(1, 7), (2, 7), (3, 8)], &[1, 2, 3]), [3]);
+        assert_eq!(outvoted(&[(1, 7), (2, 8), (3, 8)], &[1, 2, 3]), [1]);
+        assert_eq!(outvoted(&[(1, 7), (2, 8)], &[1, 2, 3]), [UNKNOWN]);
+        assert_eq!(
+            outvoted(&[(1, 7), (2, 7), (3, 8)], &[1, 2, 3, 4, 5]),
+            [UNKNOWN]
+        );
+        assert_eq!(outvoted(&[(1, 7), (2, 8), (3, 9)], &[1, 2, 3]), [UNKNOWN]);
+        assert!(outvoted(&[(1, 7), (2, 7)], &[1, 2, 3, 4, 5]).is_empty());
+        assert!(outvoted(&[(1, 7)], &[1, 2, 3]).is_empty());
     }
 }

@@ -1,6 +1,7 @@
 //! Serves the read barriers: those of the fronts, and those of the replica itself.
 
 use super::start_barrier::{START_BARRIER, StartBarrier};
+use crate::node::fatal::Fatal;
 use crate::node::messages::{FrontId, FrontInput, ReplicaOutput};
 use crate::node::replica::Replica;
 use crate::node::replica::leases::LEASE_BARRIER;
@@ -37,11 +38,30 @@ impl Replica {
             });
         self.renew_during_long_command(now_ns);
         if is_ready {
-            self.start_barrier = StartBarrier::Passed;
+            self.start_barrier = StartBarrier::Passed(now_ns);
             // The fronts must know this before the first clients connect.
             self.send_status(now_ns, out);
+        }
+    }
+
+    /// Reports that this member is ready, once it has caught up. In a new cluster it first gives the
+    /// others a moment to publish their addresses, so that its first clients find all of them.
+    pub(in crate::node::replica) fn report_ready(
+        &mut self,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) -> Result<(), Fatal> {
+        let StartBarrier::Passed(since_ns) = self.start_barrier else {
+            return Ok(());
+        };
+        if self.raft.is_sole_voter()
+            || now_ns >= since_ns + self.election_timeouts_ns(1)
+            || !self.applier.machine.is_paused() && self.roster()?.is_published()
+        {
+            self.start_barrier = StartBarrier::Reported;
             out.push(ReplicaOutput::Ready);
         }
+        Ok(())
     }
 
     pub(in crate::node::replica) fn fail_reads(&mut self, out: &mut Vec<ReplicaOutput>) {

@@ -1,7 +1,7 @@
 //! Local reads: the fronts' permission to read the published root without asking the replica.
 //!
-//! Only the leader of a cluster with one voter gives this permission. With a second voter, another
-//! member could become leader and acknowledge writes that this member has not published. So before
+//! Only a member that is alone gives this permission. Any other member, even a learner, may apply
+//! and acknowledge writes that this one has not published. So before
 //! the replica proposes a change of the membership, it withdraws the permission and waits until
 //! every front has confirmed that. It gives the permission again only after the change is applied.
 
@@ -14,7 +14,7 @@ pub struct LocalReads {
     unconfirmed: Vec<u32>,
     /// The change that waits for the confirmations.
     waiting: Option<MembershipRequest>,
-    /// The index of the last change that was proposed.
+    /// The last entry that was in the log when a change was proposed or committed.
     changed_at: u64,
 }
 
@@ -27,9 +27,9 @@ impl LocalReads {
         }
     }
 
-    /// Accepts a request to change the membership. It replaces an earlier request that is still
-    /// waiting.
+    /// Accepts a change of the membership.
     pub fn request(&mut self, request: MembershipRequest) {
+        assert!(self.waiting.is_none(), "one change at a time");
         self.waiting = Some(request);
     }
 
@@ -51,16 +51,24 @@ impl LocalReads {
         }
     }
 
-    /// Returns the change to propose now, if no front reads locally any more.
-    pub fn take_ready(&mut self) -> Option<MembershipRequest> {
-        match self.unconfirmed.iter().all(|count| *count == 0) {
-            true => self.waiting.take(),
-            false => None,
-        }
+    /// Returns whether a change waits, and no front reads locally any more.
+    pub fn is_ready(&self) -> bool {
+        self.waiting.is_some() && self.unconfirmed.iter().all(|count| *count == 0)
     }
 
-    /// Records that a change was proposed as the entry `index`.
-    pub fn proposed(&mut self, index: u64) {
+    /// Returns the change that waits.
+    pub fn take_waiting(&mut self) -> Option<MembershipRequest> {
+        self.waiting.take()
+    }
+
+    /// Forgets the changes of an earlier term. The next leader may replace their entries, and local
+    /// reads begin only after an entry of the current term, which follows all that remain.
+    pub fn leader_changed(&mut self) {
+        (self.waiting, self.changed_at) = (None, 0);
+    }
+
+    /// Forbids local reads, and further changes, until the entry `index` is applied.
+    pub fn suspend_until(&mut self, index: u64) {
         self.changed_at = index;
     }
 }

@@ -15,11 +15,19 @@ pub enum StartBarrier {
     Due,
     /// Requested.
     Waiting,
-    /// The member has applied everything that was committed when it requested the barrier.
-    Passed,
+    /// The member has applied everything that was committed when it requested the barrier,
+    /// since this time.
+    Passed(u64),
+    /// The member has also reported that it is ready.
+    Reported,
 }
 
 impl StartBarrier {
+    /// Returns whether the member has caught up.
+    pub fn has_passed(&self) -> bool {
+        matches!(self, StartBarrier::Passed(_) | StartBarrier::Reported)
+    }
+
     /// Requests the barrier if it is due.
     pub fn request(&mut self, reads: &mut ReadBarriers) {
         if *self == StartBarrier::Due {

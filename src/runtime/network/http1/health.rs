@@ -5,6 +5,7 @@ use super::connection::Http1Connection;
 use crate::etcd::http::{self as pages, Check};
 use crate::etcd::timeout::NO_DEADLINE_NS;
 use crate::etcd::{MemberStatus, Method};
+use crate::sync::lock;
 use http::Response;
 use std::rc::Rc;
 
@@ -49,13 +50,21 @@ pub async fn respond_to_checks(
             continue;
         }
         let result = match check {
+            // A restart would only interrupt the snapshot for which this member waits.
+            Check::SerializableRead if is_liveness && member_status(conn).has_no_store => Ok(()),
             Check::SerializableRead => read(conn, true).await,
-            Check::LinearizableRead => read(conn, false).await,
+            Check::LinearizableRead => match founding(conn) {
+                waiting if waiting.is_empty() => read(conn, false).await,
+                waiting => Err(waiting),
+            },
+            Check::NonLearner if member_status(conn).is_learner => {
+                Err("server is a learner".to_owned())
+            }
             Check::DataCorruption if member_status(conn).is_corrupt => {
                 Err("alarm activated: CORRUPT".to_owned())
             }
             // Without an alarm, the check for corruption passes: other damage ends the process or
-            // makes reads fail. The check for learners passes because every member votes.
+            // makes reads fail.
             Check::DataCorruption | Check::NonLearner => Ok(()),
         };
         let counters =
@@ -66,6 +75,10 @@ pub async fn respond_to_checks(
     let verbose = pages::query(query, "verbose").next().is_some();
     let (healthy, text) = pages::format_checks(&results, verbose);
     build_response(if healthy { 200 } else { 503 }, PLAIN, text)
+}
+
+fn founding(conn: &Http1Connection) -> String {
+    lock(&conn.handle.context.metrics.founding).clone()
 }
 
 pub fn member_status(conn: &Http1Connection) -> MemberStatus {

@@ -1,0 +1,98 @@
+//! Whether the other members run and keep up, and how a member continues after a snapshot.
+
+use super::{Activity, RaftCore};
+use raft::ProgressState;
+use raft::eraftpb::{Message, MessageType};
+
+/// An append with this many bytes may take longer than a heartbeat interval to arrive.
+const LARGE_PROBE_BYTES: usize = 64 << 10;
+
+impl RaftCore {
+    pub(super) fn heard_from(&mut self, member: u64) {
+        if self.node.raft.prs().get(member).is_some() {
+            self.activity.heard.insert(member, self.activity.now);
+        }
+    }
+
+    pub(super) fn tick_activity(&mut self) {
+        let (commit, ticks) = (self.commit_index(), self.config.election_ticks as u64);
+        let Activity {
+            now,
+            heard,
+            commits,
+            probes,
+        } = &mut self.activity;
+        *now += 1;
+        heard.retain(|_, at| *at + ticks >= *now);
+        probes.retain(|_, (_, at)| *at + ticks >= *now);
+        if now.is_multiple_of(ticks.div_ceil(2)) {
+            *commits = [commits[1], commit];
+        }
+    }
+
+    /// Takes the entries out of an append that repeats a large one. While the crate searches for the
+    /// end of a follower's log, it repeats its append for each response to a heartbeat. Heartbeats
+    /// overtake entries, so on a slow link the copies would pile up.
+    pub(super) fn spare_slow_link(&mut self, append: &mut Message) {
+        let progress = self.node.raft.prs().get(append.to);
+        let bytes = || {
+            append
+                .entries
+                .iter()
+                .map(|entry| entry.data.len())
+                .sum::<usize>()
+        };
+        if progress.is_none_or(|known| known.state != ProgressState::Probe)
+            || bytes() < LARGE_PROBE_BYTES
+        {
+            return;
+        }
+        let (position, probes) = ((append.index, append.term), &mut self.activity.probes);
+        if probes
+            .get(&append.to)
+            .is_some_and(|(sent, _)| *sent == position)
+        {
+            append.entries.clear();
+        } else {
+            probes.insert(append.to, (position, self.activity.now));
+        }
+    }
+
+    /// Returns whether a member is this one, or has sent a message within an election timeout. Only
+    /// a leader hears from all members.
+    pub fn is_active(&self, member: u64) -> bool {
+        member == self.config.member || self.activity.heard.contains_key(&member)
+    }
+
+    /// Returns whether this member leads, and another one has stored all that was committed an
+    /// election timeout ago. A share of the index would mean nothing in an old cluster.
+    pub fn is_in_sync(&self, member: u64) -> bool {
+        let progress = self.node.raft.prs().get(member);
+        let needed = self.activity.commits[0].max(self.first_index() - 1).max(1);
+        self.is_leader()
+            && self.is_active(member)
+            && progress.is_some_and(|progress| progress.matched >= needed)
+    }
+
+    /// Returns the last committed entry that is durable in this member's log or tree.
+    pub fn durable_commit(&self) -> u64 {
+        let log = &self.node.raft.raft_log;
+        log.committed.min(log.persisted)
+    }
+
+    /// Tells the leader how far this member's log is known to equal its own. A leader sends nothing
+    /// to a member that lacks truncated entries, so it would never notice that the member has
+    /// installed a snapshot.
+    pub fn report_position(&mut self) {
+        let Some(leader) = self.other_leader() else {
+            return;
+        };
+        let mut response = Message::default();
+        response.set_msg_type(MessageType::MsgAppendResponse);
+        (response.from, response.to, response.term) = (self.config.member, leader, self.term());
+        (response.index, response.commit) = (self.durable_commit(), self.durable_commit());
+        if !self.is_log_behind() {
+            self.node.raft.msgs.push(response);
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! What a member knows about its cluster without its store, which may be missing or damaged.
+//! `docs/FORMAT.md` describes the file.
+
+use crate::etcd::Member;
+use crate::etcd::pb::{Fields, put_bool, put_element, put_u64};
+
+/// The name of the file.
+pub const BOOK: &str = "cluster";
+
+/// The longest file that is read.
+pub const BOOK_BYTES_MAX: usize = 1 << 20;
+
+const MAGIC: [u8; 8] = *b"quoincls";
+const FORMAT_VERSION: u32 = 1;
+const HEADER_BYTES: usize = 16;
+
+/// The contents of the file.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Book {
+    /// The log id of the data directory to which the file belongs.
+    pub log_id: u64,
+    /// The number under which the others know this data directory; never 0.
+    pub directory: u32,
+    /// The members that have founded the cluster; empty if this one has joined later.
+    pub founders: Vec<u64>,
+    /// The other founders that have recorded this directory.
+    pub confirmed_by: Vec<u64>,
+    /// The members as last seen, this one included, in the order of their ids.
+    pub members: Vec<Member>,
+    /// Whether this member has begun to remove all others, and its log does not show that yet.
+    pub is_forcing: bool,
+    /// Whether the last start had `--force-new-cluster`.
+    pub was_forced: bool,
+    /// The last entry with which this member has removed all others. Until it is applied, the
+    /// member has no contact with any.
+    pub forced_at: u64,
+    /// Whether the last process has ended because the store is damaged.
+    pub is_damaged: bool,
+    /// How often the store was replaced because it was damaged.
+    pub repairs: u64,
+    /// No repair begins before this time, in milliseconds since 1970.
+    pub repair_after_ms: u64,
+}
+
+impl Book {
+    /// Returns the contents of the file.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = [&MAGIC[..], &FORMAT_VERSION.to_le_bytes(), &[0; 4]].concat();
+        put_u64(&mut bytes, 1, self.log_id);
+        put_u64(&mut bytes, 2, self.directory.into());
+        for (field, ids) in [(3, &self.founders), (4, &self.confirmed_by)] {
+            ids.iter().for_each(|id| put_u64(&mut bytes, field, *id));
+        }
+        for member in &self.members {
+            put_element(&mut bytes, 5, &member.encode());
+        }
+        put_bool(&mut bytes, 6, self.is_forcing);
+        put_bool(&mut bytes, 7, self.was_forced);
+        put_u64(&mut bytes, 8, self.forced_at);
+        put_bool(&mut bytes, 9, self.is_damaged);
+        put_u64(&mut bytes, 10, self.repairs);
+        put_u64(&mut bytes, 11, self.repair_after_ms);
+        let crc = crc32fast::hash(&bytes);
+        bytes[12..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
+        bytes
+    }
+
+    /// Decodes the contents of the file; `None` if it is damaged, or has a newer format.
+    pub fn decode(bytes: &[u8]) -> Option<Book> {
+        let (mut book, mut fields) = (Book::default(), Fields::of(bytes.get(HEADER_BYTES..)?));
+        while let Some((field, value)) = fields.field().ok()? {
+            let number = value.number().unwrap_or(0);
+            match field {
+                1 => book.log_id = number,
+                2 => book.directory = number as u32,
+                3 => book.founders.push(number),
+                4 => book.confirmed_by.push(number),
+                5 => book.members.push(Member::decode(value.bytes()?).ok()?),
+                6 => book.is_forcing = true,
+                7 => book.was_forced = true,
+                8 => book.forced_at = number,
+                9 => book.is_damaged = true,
+                10 => book.repairs = number,
+                11 => book.repair_after_ms = number,
+                _ => return None,
+            }
+        }
+        // This also checks the magic, the version and the checksum.
+        (book.encode() == bytes).then_some(book)
+    }
+}

@@ -1,0 +1,97 @@
+//! The members of the cluster, put together from the places that know something about them.
+//!
+//! The meta page has their ids and roles. For the rest, what a change of the membership has recorded
+//! comes first, then what the member has published, and last what this member knew at its start.
+
+use crate::apply::{Failure, member_record, roster_record};
+use crate::consensus::confchange::Membership;
+use crate::etcd::Member;
+use crate::node::peer::cluster_version::cluster_version;
+use quoin_storage::mvcc;
+use quoin_storage::tree::{TreeId, TreeRead};
+
+/// The members according to one state of a store.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Roster {
+    /// All members, in the order of their ids.
+    pub members: Vec<Member>,
+    /// The ids of those that vote. A member that was added as a voter is not among them before it
+    /// has caught up, although [`Member::is_learner`] is false.
+    pub voters: Vec<u64>,
+    /// The ids of the last members that were removed.
+    pub removed: Vec<u64>,
+    /// The cluster version.
+    pub version: u8,
+}
+
+impl Roster {
+    /// Reads the members. `conf_state` is that of the meta page. `known` are the members at the
+    /// start of the member `own`, whose entry there has its current settings.
+    pub fn read(
+        tree: &impl TreeRead,
+        conf_state: &[u8],
+        (own, known): (u64, &[Member]),
+    ) -> Result<Roster, Failure> {
+        let membership = match conf_state {
+            [] => Membership::founding(&known.iter().map(|member| member.id).collect::<Vec<_>>()),
+            stored => Membership::decode(stored).map_err(|_| damaged())?,
+        };
+        let ids = membership.ids();
+        let read = |id: &u64| {
+            let known = known.iter().find(|member| member.id == *id);
+            read_member(tree, *id, known, *id == own)
+        };
+        Ok(Roster {
+            members: ids.iter().map(read).collect::<Result<_, _>>()?,
+            version: cluster_version(tree, ids.into_iter())?,
+            voters: membership.roles.voters,
+            removed: membership.removed,
+        })
+    }
+
+    /// Returns the member with this id.
+    pub fn member(&self, id: u64) -> Option<&Member> {
+        self.members.iter().find(|member| member.id == id)
+    }
+
+    /// Returns whether every voter has published its name and addresses.
+    pub fn is_published(&self) -> bool {
+        let mut voters = self.voters.iter().filter_map(|id| self.member(*id));
+        voters.all(has_started)
+    }
+}
+
+/// Returns whether a member has ever served.
+pub fn has_started(member: &Member) -> bool {
+    !member.client_urls.is_empty() || member.supported_version > 0
+}
+
+fn read_member(
+    tree: &impl TreeRead,
+    id: u64,
+    known: Option<&Member>,
+    is_own: bool,
+) -> Result<Member, Failure> {
+    let decode = |record| Member::decode(record).map_err(|_| damaged());
+    let published = member_record(tree, id)?.map(decode).transpose()?;
+    let recorded = roster_record(tree, id)?.map(decode).transpose()?;
+    let sources = || recorded.iter().chain(&published).chain(known);
+    let describes = known.filter(|_| is_own).or(published.as_ref()).or(known);
+    let mut urls = sources().map(|source| &source.peer_urls);
+    let mut directories = sources().map(|source| source.directory);
+    Ok(Member {
+        id,
+        peer_urls: urls
+            .find(|urls| !urls.is_empty())
+            .cloned()
+            .unwrap_or_default(),
+        directory: directories.find(|directory| *directory != 0).unwrap_or(0),
+        is_learner: recorded.as_ref().is_some_and(|record| record.is_learner),
+        is_added: recorded.as_ref().is_some_and(|record| record.is_added),
+        ..describes.cloned().unwrap_or_default()
+    })
+}
+
+fn damaged() -> Failure {
+    mvcc::Error::corrupt(TreeId::State, b"", "the record of no member").into()
+}

@@ -1,0 +1,81 @@
+//! Calls that change the members: each is answered when this member has applied the change.
+
+use super::MemberState;
+use crate::api;
+use crate::etcd::Status;
+use crate::etcd::cluster::{MemberRefusal, MemberRequest, encode_members};
+use crate::limits;
+use crate::node::front::connections::clients::{Client, Clients};
+use crate::node::front::requests::pending::{Pending, RequestInfo, Waiter};
+use crate::propose::waiters::WaiterId;
+use quoin_storage::tree::Reader;
+use std::collections::VecDeque;
+
+/// The body of the waiter of an addition, whose response also names the new member.
+const ADDITION: &[u8] = b"add";
+
+/// The calls that the replica has not received yet.
+#[derive(Debug, Default)]
+pub struct MemberChanges {
+    unsent: VecDeque<(WaiterId, MemberRequest)>,
+}
+
+impl MemberChanges {
+    /// Serves a call.
+    pub fn add(
+        &mut self,
+        client: &mut Client<'_>,
+        pending: &mut Pending,
+        (info, request): (&RequestInfo<'_>, &MemberRequest),
+    ) -> Result<(), api::Error> {
+        if self.unsent.len() >= limits::MEMBER_CALLS {
+            return Err(api::Error::TooManyRequests);
+        }
+        let mut waiter = Waiter::new(client, info);
+        if matches!(request, MemberRequest::Add { .. }) {
+            waiter.body = ADDITION.to_vec();
+        }
+        let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
+        let waiter = pending.add(client, waiter, deadline_ns)?;
+        self.unsent.push_back((waiter, request.clone()));
+        Ok(())
+    }
+
+    pub fn has_work(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
+    /// Returns the next call for the replica.
+    pub fn take(&mut self) -> Option<(WaiterId, MemberRequest)> {
+        self.unsent.pop_front()
+    }
+}
+
+impl MemberState {
+    /// Answers a call; `result` is the id of the member that it has changed.
+    pub fn answer_change(
+        &self,
+        (waiter, result): (WaiterId, Result<u64, MemberRefusal>),
+        (clients, pending): (&mut Clients, &mut Pending),
+        reader: &Reader,
+    ) {
+        let Some((waiter, mut client)) = pending.complete(clients, waiter) else {
+            return;
+        };
+        let header = client.shared.header;
+        let answered = result.map_err(Status::from).and_then(|id| {
+            let roster = self.roster(reader);
+            let roster = roster.map_err(|failure| client.shared.report_failure(&failure))?;
+            let added = match waiter.body == ADDITION {
+                // Another call may have removed the member again.
+                true => Some(roster.member(id).ok_or(MemberRefusal::NotFound)?),
+                false => None,
+            };
+            client.write(|connection| {
+                encode_members(&header, added, &roster.members, &mut connection.output);
+            });
+            Ok(())
+        });
+        client.close_call(waiter.request, answered.err());
+    }
+}

@@ -1,0 +1,311 @@
+//! The frames of cluster version 3: those that follow the hello, and requests to change the members.
+//! Their bodies are protobuf messages.
+
+use crate::etcd::Member;
+use crate::etcd::cluster::{MemberRefusal, MemberRequest, check_urls, text};
+use crate::etcd::pb::{Fields, put_element, put_u64};
+use crate::node::cluster::context::CallId;
+use crate::node::messages::PeerBody;
+use crate::propose::MemberRun;
+
+pub(super) const WELCOME: u8 = 11;
+pub(super) const PURPOSE: u8 = 12;
+pub(super) const MEMBERS: u8 = 13;
+pub(super) const SNAPSHOT_ANSWER: u8 = 14;
+pub(super) const MEMBER_CALL: u8 = 15;
+pub(super) const MEMBER_CALL_REFUSED: u8 = 16;
+
+/// The longest body of these frames.
+const BODY_BYTES_MAX: usize = 1 << 20;
+
+/// The number of the repeated field with texts or members; the fields before it are numbers.
+const LIST: u32 = 7;
+
+/// One of the two connections on which a member sends to another one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lane {
+    /// For entries, and everything else that may be long or must stay in order with them.
+    Data = 0,
+    /// For heartbeats, votes and the confirmation of reads, which must not wait for entries.
+    Urgent = 1,
+}
+
+impl Lane {
+    /// Both lanes, in the order of their numbers.
+    pub const ALL: [Lane; 2] = [Lane::Data, Lane::Urgent];
+
+    /// Returns the lane of a message.
+    pub fn of(body: &PeerBody) -> Lane {
+        match body {
+            PeerBody::Raft(message) if message.is_urgent() => Lane::Urgent,
+            _ => Lane::Data,
+        }
+    }
+}
+
+/// Why a member has opened a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// To send messages.
+    Send(Lane),
+    /// To receive messages, because the other member does not connect by itself.
+    Receive(Lane),
+    /// To receive a snapshot that contains at least the entry with this index.
+    Snapshot(u64),
+}
+
+/// What the member that accepts a connection says after its hello.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Welcome {
+    /// The number of its own data directory.
+    pub directory: u32,
+    /// Its leader; 0 if it has none.
+    pub leader: u64,
+    /// Whether the member that connects was removed from the cluster.
+    pub is_removed: bool,
+}
+
+/// A frame between the hellos and the messages of a connection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Opening {
+    /// From the member that accepts the connection.
+    Welcome(Welcome),
+    /// From the member that has opened it, with its peer URLs: the other one may not know it yet.
+    Purpose(Purpose, Vec<String>),
+    /// The answer to a server that is about to join.
+    Members(Vec<Member>),
+    /// The length of the snapshot that follows, or why there is none.
+    SnapshotAnswer(Result<u64, String>),
+}
+
+/// Appends a body: numbers from field 1 on, and a list.
+fn put_body<B: AsRef<[u8]>>(out: &mut Vec<u8>, numbers: &[u64], list: &[B]) {
+    for (field, number) in (1..LIST).zip(numbers) {
+        put_u64(out, field, *number);
+    }
+    for element in list {
+        put_element(out, LIST, element.as_ref());
+    }
+}
+
+/// Decodes a body; `read` decodes an element of its list. Later releases may add fields.
+fn read_body<T>(
+    body: &[u8],
+    read: impl Fn(crate::etcd::pb::Value<'_>) -> Option<T>,
+) -> Option<([u64; LIST as usize - 1], Vec<T>)> {
+    let (mut numbers, mut list, mut fields) = ([0; _], Vec::new(), Fields::of(body));
+    while let Some((field, value)) = fields.field().ok()? {
+        match numbers.get_mut(field as usize - 1) {
+            Some(number) => *number = value.number()?,
+            None if field == LIST && list.len() < 1024 => list.push(read(value)?),
+            None => {}
+        }
+    }
+    (body.len() <= BODY_BYTES_MAX).then_some((numbers, list))
+}
+
+fn read_texts(body: &[u8]) -> Option<([u64; LIST as usize - 1], Vec<String>)> {
+    read_body(body, |value| text(value).ok())
+}
+
+const NO_LIST: &[&[u8]] = &[];
+
+impl Opening {
+    /// Appends the body; returns the kind of the frame.
+    pub(super) fn encode_body(&self, out: &mut Vec<u8>) -> u8 {
+        match self {
+            Opening::Welcome(welcome) => {
+                let numbers = [
+                    welcome.directory.into(),
+                    welcome.leader,
+                    welcome.is_removed.into(),
+                ];
+                put_body(out, &numbers, NO_LIST);
+                WELCOME
+            }
+            Opening::Purpose(purpose, urls) => {
+                let numbers = match *purpose {
+                    Purpose::Send(lane) => [1, lane as u64],
+                    Purpose::Receive(lane) => [2, lane as u64],
+                    Purpose::Snapshot(index) => [3, index],
+                };
+                put_body(out, &numbers, urls);
+                PURPOSE
+            }
+            Opening::Members(members) => {
+                put_body(
+                    out,
+                    &[],
+                    &members.iter().map(Member::encode).collect::<Vec<_>>(),
+                );
+                MEMBERS
+            }
+            Opening::SnapshotAnswer(answer) => {
+                match answer {
+                    Ok(bytes) => put_body(out, &[*bytes], NO_LIST),
+                    Err(why) => put_body(out, &[], &[why]),
+                }
+                SNAPSHOT_ANSWER
+            }
+        }
+    }
+
+    pub(super) fn decode(kind: u8, body: &[u8]) -> Option<Opening> {
+        if kind == MEMBERS {
+            let (_, members) = read_body(body, |value| Member::decode(value.bytes()?).ok())?;
+            return Some(Opening::Members(members));
+        }
+        let ([first, second, third, ..], mut texts) = read_texts(body)?;
+        let lane = Lane::ALL.into_iter().find(|lane| *lane as u64 == second);
+        Some(match (kind, first) {
+            (WELCOME, _) => Opening::Welcome(Welcome {
+                directory: u32::try_from(first).ok()?,
+                leader: second,
+                is_removed: third != 0,
+            }),
+            (PURPOSE, 1) => Opening::Purpose(Purpose::Send(lane?), texts),
+            (PURPOSE, 2) => Opening::Purpose(Purpose::Receive(lane?), texts),
+            (PURPOSE, 3) => Opening::Purpose(Purpose::Snapshot(second), texts),
+            (SNAPSHOT_ANSWER, _) => Opening::SnapshotAnswer(texts.pop().map_or(Ok(first), Err)),
+            _ => return None,
+        })
+    }
+}
+
+pub(super) fn encode_call(term: u64, call: CallId, request: &MemberRequest, out: &mut Vec<u8>) {
+    let (kind, id, number, urls) = match request {
+        MemberRequest::Add {
+            peer_urls,
+            is_learner,
+        } => (1, 0, u64::from(*is_learner), &peer_urls[..]),
+        MemberRequest::Remove(id) => (2, *id, 0, &[][..]),
+        MemberRequest::Update(id, peer_urls) => (3, *id, 0, &peer_urls[..]),
+        MemberRequest::Promote(id) => (4, *id, 0, &[][..]),
+        MemberRequest::Claim(id, directory) => (5, *id, u64::from(*directory), &[][..]),
+    };
+    put_body(
+        out,
+        &[call.run.boot, call.number, term, kind, id, number],
+        urls,
+    );
+}
+
+pub(super) fn decode_call(member: u64, body: &[u8]) -> Option<PeerBody> {
+    let ([boot, number, term, kind, id, argument], urls) = read_texts(body)?;
+    let request = match kind {
+        1 => MemberRequest::Add {
+            peer_urls: check_urls(&urls)?,
+            is_learner: argument != 0,
+        },
+        2 => MemberRequest::Remove(id),
+        3 => MemberRequest::Update(id, check_urls(&urls)?),
+        4 => MemberRequest::Promote(id),
+        5 => MemberRequest::Claim(id, u32::try_from(argument).ok()?),
+        _ => return None,
+    };
+    let run = MemberRun { member, boot };
+    Some(PeerBody::MemberCall(term, CallId { run, number }, request))
+}
+
+pub(super) fn encode_refusal(term: u64, call: CallId, refusal: MemberRefusal, out: &mut Vec<u8>) {
+    put_body(
+        out,
+        &[call.run.boot, call.number, term, refusal as u64],
+        NO_LIST,
+    );
+}
+
+pub(super) fn decode_refusal(member: u64, body: &[u8]) -> Option<PeerBody> {
+    let ([boot, number, term, refusal, ..], _) = read_texts(body)?;
+    let (run, refusal) = (
+        MemberRun { member, boot },
+        MemberRefusal::from_number(refusal)?,
+    );
+    Some(PeerBody::MemberCallRefused(
+        term,
+        CallId { run, number },
+        refusal,
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn openings_have_these_bytes() {
+        let welcome = Welcome {
+            directory: 5,
+            leader: 6,
+            is_removed: true,
+        };
+        let member = Member {
+            id: 1,
+            ..Member::default()
+        };
+        let purpose = |purpose| Opening::Purpose(purpose, vec!["u".into()]);
+        for (opening, kind, bytes) in [
+            (
+                Opening::Welcome(welcome),
+                11,
+                &b"\x08\x05\x10\x06\x18\x01"[..],
+            ),
+            (purpose(Purpose::Send(Lane::Data)), 12, b"\x08\x01\x3a\x01u"),
+            (
+                purpose(Purpose::Receive(Lane::Urgent)),
+                12,
+                b"\x08\x02\x10\x01\x3a\x01u",
+            ),
+            (
+                purpose(Purpose::Snapshot(9)),
+                12,
+                b"\x08\x03\x10\x09\x3a\x01u",
+            ),
+            (Opening::Members(vec![member]), 13, b"\x3a\x02\x08\x01"),
+            (Opening::SnapshotAnswer(Ok(7)), 14, b"\x08\x07"),
+            (Opening::SnapshotAnswer(Err("no".into())), 14, b"\x3a\x02no"),
+        ] {
+            let mut body = Vec::new();
+            assert_eq!((opening.encode_body(&mut body), &body[..]), (kind, bytes));
+            assert_eq!(Opening::decode(kind, bytes), Some(opening));
+        }
+    }
+
+    #[test]
+    fn calls_have_these_bytes() {
+        let call = CallId {
+            run: MemberRun { member: 1, boot: 2 },
+            number: 3,
+        };
+        let urls = || vec!["unix://a".to_owned()];
+        let add = MemberRequest::Add {
+            peer_urls: urls(),
+            is_learner: true,
+        };
+        for (request, end) in [
+            (add, &b"\x01\x30\x01\x3a\x08unix://a"[..]),
+            (MemberRequest::Remove(7), b"\x02\x28\x07"),
+            (
+                MemberRequest::Update(7, urls()),
+                b"\x03\x28\x07\x3a\x08unix://a",
+            ),
+            (MemberRequest::Promote(7), b"\x04\x28\x07"),
+            (MemberRequest::Claim(7, 8), b"\x05\x28\x07\x30\x08"),
+        ] {
+            let mut body = Vec::new();
+            encode_call(4, call, &request, &mut body);
+            assert_eq!(body, [b"\x08\x02\x10\x03\x18\x04\x20", end].concat());
+            let decoded = decode_call(1, &body);
+            assert!(
+                matches!(decoded, Some(PeerBody::MemberCall(4, id, found)) if (id, &found) == (call, &request))
+            );
+        }
+        let mut body = Vec::new();
+        encode_refusal(4, call, MemberRefusal::Unhealthy, &mut body);
+        assert_eq!(body, b"\x08\x02\x10\x03\x18\x04\x20\x05");
+        let decoded = decode_refusal(1, &body);
+        assert!(
+            matches!(decoded, Some(PeerBody::MemberCallRefused(4, id, MemberRefusal::Unhealthy)) if id == call)
+        );
+    }
+}

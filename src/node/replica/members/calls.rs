@@ -1,0 +1,168 @@
+//! The requests to change the members that wait on this member.
+//!
+//! The member that has received a request sends it to the leader, once in each term, and answers when
+//! it has applied the change itself. If it applies an entry of a later term first, the request is
+//! lost, and goes to the next leader. So a request takes effect at most once, as writes do.
+
+use crate::etcd::cluster::{MemberRefusal, MemberRequest};
+use crate::limits;
+use crate::node::cluster::context::CallId;
+use crate::node::messages::{FrontId, FrontInput, ReplicaOutput};
+use crate::propose::MemberRun;
+use crate::propose::waiters::WaiterId;
+use std::collections::{BTreeMap, VecDeque};
+
+/// The maximum number of runs of members whose requests a leader accepts in one term.
+const RUNS_MAX: usize = 1 << 12;
+
+/// A request that this member has received.
+#[derive(Debug)]
+struct OwnCall {
+    id: CallId,
+    waiter: Option<(FrontId, WaiterId)>,
+    request: MemberRequest,
+    deadline_ns: u64,
+    /// The term in which it was last sent to the leader; 0 if it never was.
+    term: u64,
+    /// The result, and the entry that has to be applied before it is reported.
+    result: Option<(u64, Result<u64, MemberRefusal>)>,
+}
+
+/// The requests that this member has received, until they are answered.
+#[derive(Debug)]
+pub struct OwnCalls {
+    last: CallId,
+    calls: Vec<OwnCall>,
+}
+
+impl OwnCalls {
+    pub fn new(run: MemberRun) -> OwnCalls {
+        OwnCalls {
+            last: CallId { run, number: 0 },
+            calls: Vec::new(),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+    }
+
+    /// Accepts a request, unless too many are waiting.
+    pub fn add(
+        &mut self,
+        waiter: Option<(FrontId, WaiterId)>,
+        request: MemberRequest,
+        deadline_ns: u64,
+    ) -> Result<(), MemberRefusal> {
+        if self.calls.len() >= limits::MEMBER_CALLS {
+            return Err(MemberRefusal::Busy);
+        }
+        self.last.number += 1;
+        self.calls.push(OwnCall {
+            id: self.last,
+            waiter,
+            request,
+            deadline_ns,
+            term: 0,
+            result: None,
+        });
+        Ok(())
+    }
+
+    /// Returns the requests to send to the leader of `term`. This member has applied an entry of
+    /// that term.
+    pub fn take_unsent(&mut self, term: u64) -> Vec<(CallId, MemberRequest)> {
+        let calls = self.calls.iter_mut();
+        let unsent = calls.filter(|call| call.term < term && call.result.is_none());
+        let send = |call: &mut OwnCall| {
+            call.term = term;
+            (call.id, call.request.clone())
+        };
+        unsent.map(send).collect()
+    }
+
+    /// Records that the entry `index` carries out a request, and changes `member`.
+    pub fn committed(&mut self, id: CallId, index: u64, member: u64) {
+        if let Some(call) = self.calls.iter_mut().find(|call| call.id == id) {
+            call.result = Some((index, Ok(member)));
+        }
+    }
+
+    /// Records that the leader of `term` has refused a request. A late refusal from an earlier term
+    /// says nothing about the copy that was sent since.
+    pub fn refused(&mut self, id: CallId, term: u64, refusal: MemberRefusal) {
+        let mut calls = self.calls.iter_mut();
+        if let Some(call) = calls.find(|call| (call.id, call.term) == (id, term)) {
+            call.result.get_or_insert((0, Err(refusal)));
+        }
+    }
+
+    /// Refuses the requests that no leader has received.
+    pub fn refuse_unsent(&mut self) {
+        for call in self.calls.iter_mut().filter(|call| call.term == 0) {
+            call.result = Some((0, Err(MemberRefusal::NoLeader)));
+        }
+    }
+
+    /// Answers the requests that have ended, and forgets those whose clients have been told that
+    /// their time is up.
+    pub fn answer(&mut self, applied: u64, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        self.calls.retain(|call| {
+            let result = call.result.filter(|(index, _)| *index <= applied);
+            if let (Some((front, waiter)), Some((_, result))) = (call.waiter, result) {
+                out.push(ReplicaOutput::Front(
+                    front,
+                    FrontInput::MembersChanged(waiter, result),
+                ));
+            }
+            result.is_none() && now_ns < call.deadline_ns
+        });
+    }
+}
+
+/// The requests about which this member has to decide in the term in which it leads.
+#[derive(Debug, Default)]
+pub struct LeaderCalls {
+    /// The requests, each with its deadline.
+    queue: VecDeque<(CallId, MemberRequest, u64)>,
+    /// The number of the newest request of each run.
+    newest: BTreeMap<(u64, u64), u64>,
+}
+
+impl LeaderCalls {
+    /// Accepts a request. A copy is ignored, and so is a request that a later one has overtaken.
+    pub fn add(
+        &mut self,
+        id: CallId,
+        request: MemberRequest,
+        deadline_ns: u64,
+    ) -> Result<(), MemberRefusal> {
+        let run = (id.run.member, id.run.boot);
+        if self.newest.len() >= RUNS_MAX && !self.newest.contains_key(&run) {
+            return Err(MemberRefusal::Busy);
+        }
+        let newest = self.newest.entry(run).or_default();
+        if id.number <= *newest {
+            return Ok(());
+        }
+        *newest = id.number;
+        if self.queue.len() >= limits::MEMBER_CALLS {
+            return Err(MemberRefusal::Busy);
+        }
+        self.queue.push_back((id, request, deadline_ns));
+        Ok(())
+    }
+
+    /// Returns the oldest request for which a client may still wait.
+    pub fn first(&mut self, now_ns: u64) -> Option<(CallId, MemberRequest)> {
+        self.queue
+            .retain(|(_, _, deadline_ns)| now_ns < *deadline_ns);
+        let (id, request, _) = self.queue.front()?;
+        Some((*id, request.clone()))
+    }
+
+    /// Removes the request that [`LeaderCalls::first`] has returned.
+    pub fn remove_first(&mut self) {
+        self.queue.pop_front();
+    }
+}

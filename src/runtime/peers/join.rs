@@ -1,0 +1,111 @@
+//! The first step of a server that joins a running cluster: it finds out which member it is.
+
+use super::connection::{check_versions, greet, read_opening};
+use super::failure::PeerFailure;
+use crate::etcd::Member;
+use crate::node::cluster::changes::may_claim;
+use crate::node::messages::ClusterId;
+use crate::node::peer::cluster_version::{MEMBER_CHANGES, SUPPORTED};
+use crate::node::peer::frame::Hello;
+use crate::node::peer::member_frame::Opening;
+use crate::runtime::config::{Config, Url};
+use crate::runtime::start_error::StartError;
+use crate::runtime::tls::TlsContext;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// How long the others may take to answer, and to know the new member.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How long they may take to replace an earlier member with the same URLs.
+const REPLACEMENT_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The cluster that a server joins.
+pub struct JoinedCluster {
+    pub cluster: ClusterId,
+    /// The id of the server.
+    pub member: u64,
+    pub members: Vec<Member>,
+}
+
+/// Asks the members in `--initial-cluster` for the one that was added with this server's URLs.
+pub fn find_own_member(
+    config: &Config,
+    tls: Option<&TlsContext>,
+) -> Result<JoinedCluster, StartError> {
+    let own: Vec<String> = config
+        .advertise_peer
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    let started = Instant::now();
+    loop {
+        let (mut failures, mut used) = (Vec::new(), None);
+        for other in config
+            .cluster
+            .iter()
+            .filter(|other| other.name != config.name)
+        {
+            let (cluster, members) = match ask(&other.peer_urls, tls) {
+                Ok(answer) => answer,
+                Err(failure) => {
+                    failures.push(format!("'{}' does not answer: {failure}", other.name));
+                    continue;
+                }
+            };
+            match members
+                .iter()
+                .find(|member| member.peer_urls.iter().any(|url| own.contains(url)))
+            {
+                Some(member) if may_claim(member, 0) => {
+                    return Ok(JoinedCluster {
+                        cluster,
+                        member: member.id,
+                        members,
+                    });
+                }
+                Some(member) => used = Some(member.id),
+                None => failures.push(format!(
+                    "'{}' knows no member at {}; add it first with 'quoinctl member add'",
+                    other.name,
+                    own.join(",")
+                )),
+            }
+        }
+        let path = config.data_dir.display();
+        match used {
+            Some(member) if started.elapsed() >= REPLACEMENT_PATIENCE => {
+                return Err(StartError::LostData(format!(
+                    "the data directory {path} is empty, but member {member:x} is no new member: \
+                     check whether its disk is mounted; if the data is gone, run 'quoinctl member \
+                     replace {member:x}'"
+                )));
+            }
+            None if started.elapsed() >= PATIENCE => {
+                return Err(StartError::NotJoined(format!(
+                    "--initial-cluster-state is 'existing' and the data directory {path} is empty, \
+                     but the server cannot join the cluster: {}",
+                    failures.join("; ")
+                )));
+            }
+            _ => thread::sleep(Duration::from_millis(50)),
+        }
+    }
+}
+
+fn ask(urls: &[Url], tls: Option<&TlsContext>) -> Result<(ClusterId, Vec<Member>), PeerFailure> {
+    let hello = Hello {
+        cluster: ClusterId(0),
+        from: 0,
+        to: 0,
+        supported_version: SUPPORTED,
+        cluster_version: MEMBER_CHANGES,
+        directory: 0,
+    };
+    let (stream, answer, deadline) = greet(urls, tls, &hello)?;
+    check_versions(&hello, &answer)?;
+    match read_opening(&stream, deadline)? {
+        Opening::Members(members) => Ok((answer.cluster, members)),
+        _ => Err(PeerFailure::Unexpected),
+    }
+}

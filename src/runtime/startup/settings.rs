@@ -1,0 +1,122 @@
+//! Derives the settings of the parts of a server from its flags and its data.
+
+use super::member::OpenedMember;
+use super::store::Store;
+use crate::apply::validate;
+use crate::consensus::bootstrap_log;
+use crate::node::front::{FrontConfig, WatchLimits};
+use crate::node::messages::{ClusterId, FrontId};
+use crate::node::replica::ReplicaConfig;
+use crate::propose::MemberRun;
+use crate::runtime::config::Config;
+use crate::runtime::data_dir::ids;
+use crate::runtime::peers::{Directories, LocalMember, PeerSettings};
+use crate::runtime::start_error::StartError;
+use crate::runtime::tls::TlsContext;
+use crate::runtime::version::VERSION;
+use quoin_storage::disk::Disk;
+use std::sync::Arc;
+
+pub fn front(
+    config: &Config,
+    (member, store): (&OpenedMember, &Store),
+    boot: u64,
+) -> Result<FrontConfig, StartError> {
+    let identity = &member.identity;
+    Ok(FrontConfig {
+        front: FrontId(0),
+        cluster_id: identity.cluster_id,
+        member_id: identity.member_id,
+        boot,
+        limits: validate::Limits {
+            txn_ops: config.txn_ops_max,
+            request_bytes: config.request_bytes_max,
+            lease_ttl_min: validate::lease_ttl_min(
+                config.election_ticks() as u64,
+                config.heartbeat_ms,
+            ),
+        },
+        quota_bytes: config.quota_bytes,
+        watch_limits: WatchLimits::default(),
+        watch_progress_ns: config.watch_progress_ms.saturating_mul(1_000_000),
+        seed: ids::random()?,
+        hash_seed: ids::random()?,
+        version: VERSION,
+        election_ns: config.election_ms * 1_000_000,
+        members: member.book.get().members.into(),
+        has_no_store: store.missing.is_some(),
+    })
+}
+
+pub fn replica(
+    config: &Config,
+    (member, store): (&OpenedMember, &Store),
+    boot: u64,
+    fronts: usize,
+) -> ReplicaConfig {
+    let (identity, book) = (&member.identity, member.book.get());
+    let fronts = u16::try_from(fronts).unwrap_or(u16::MAX);
+    let run = MemberRun {
+        member: identity.member_id,
+        boot,
+    };
+    let mut settings = ReplicaConfig::single_member(ClusterId(identity.cluster_id), run, fronts);
+    (settings.voters, settings.members) = (book.founders, book.members.into());
+    settings.change_rules = config.change_rules;
+    settings.core.election_ticks = config.election_ticks();
+    settings.checkpoint.entries = config.snapshot_count.unwrap_or(u64::MAX);
+    settings.log_bytes_kept = config.catch_up_log_bytes;
+    settings.tick_ns = config.heartbeat_ms * 1_000_000;
+    settings.auto_compaction = config.auto_compaction;
+    settings.corruption_check_ns = config.corruption_check_ns;
+    settings.corruption_check_at_start = config.corruption_check_at_start;
+    if store.missing.is_some() {
+        // The replica of a stand-in waits for a leader that does not exist.
+        settings.voters = vec![!identity.member_id | 1];
+        (
+            settings.checkpoint.reserve_kept,
+            settings.corruption_check_at_start,
+        ) = (0, false);
+    }
+    settings
+}
+
+/// Returns how to reach the other members, and how they reach this one.
+pub fn peers(
+    config: &Config,
+    (member, store): (OpenedMember, &Store),
+    disk: &Arc<dyn Disk>,
+    tls: Option<Arc<TlsContext>>,
+) -> Result<PeerSettings, StartError> {
+    let OpenedMember {
+        identity,
+        book,
+        mut listeners,
+        ..
+    } = member;
+    let known = book.get();
+    // Every log begins in the first term, and a member stores a newer term before it votes or
+    // acknowledges an entry. So a log in the first term belongs to a new member.
+    let is_new =
+        store.missing.is_none() && store.recovered.hard_state.term <= bootstrap_log().0.term;
+    let is_missing =
+        |id: &u64| is_new && *id != identity.member_id && !known.confirmed_by.contains(id);
+    let missing = known.founders.iter().copied().filter(is_missing).collect();
+    let missing_max = match config.founds_with_majority {
+        true => known.founders.len().saturating_sub(1) / 2,
+        false => 0,
+    };
+    let directories = Directories::open(Arc::clone(disk), identity.log_id, (missing, missing_max))?;
+    if store.missing.is_some() || known.members.len() == 1 {
+        listeners.clear();
+    }
+    let ids = (ClusterId(identity.cluster_id), identity.member_id);
+    Ok(PeerSettings {
+        local: LocalMember::new(ids, Arc::new(book), directories, tls),
+        listeners,
+        addresses: (config.listen_peer.clone(), config.reuse_port),
+        checks_addresses: !config.tls.skips_peer_addresses,
+        disk: Arc::clone(disk),
+        missing_store: store.missing,
+    })
+}

@@ -1,0 +1,131 @@
+//! What the tools that manage a cluster rely on when it is founded and restarted.
+
+use crate::cluster::{Cluster, ask, wait_until};
+use crate::server::Server;
+use serde_json::{Value, json};
+use std::process::Child;
+
+/// A process that may never serve.
+struct Waiting(Child);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        let _ = (self.0.kill(), self.0.wait());
+    }
+}
+
+fn spawn(cluster: &Cluster, at: usize) -> Waiting {
+    Waiting(cluster.command(at).spawn().expect("it starts"))
+}
+
+fn list(cluster: &Cluster, at: usize, is_linearizable: bool) -> Value {
+    cluster.post(
+        at,
+        "cluster/member/list",
+        &json!({"linearizable": is_linearizable}),
+    )
+}
+
+#[test]
+fn once_there_is_data_the_stored_members_count() {
+    let mut cluster = Cluster::start(3);
+    let own = format!(
+        "--initial-cluster=m0=http://{}",
+        cluster.addresses[0].advertised
+    );
+    for flags in [
+        &[own.as_str()][..],
+        &["--initial-cluster-token=other"],
+        &["--initial-cluster=x=http://127.0.0.1:1,y=http://127.0.0.1:2"],
+    ] {
+        cluster.kill(0);
+        cluster.put(1, "key", flags[0]);
+        let server = Server::start_as(cluster.command(0).args(flags));
+        let log = &server.start_log;
+        for text in [
+            "have no effect",
+            "established TCP streaming connection with remote peer",
+        ] {
+            assert!(
+                log.iter().any(|line| line.contains(text)),
+                "{text}: {log:?}"
+            );
+        }
+        cluster.members[0] = Some(server);
+        assert_eq!(cluster.get(0, "key").as_deref(), Some(flags[0].as_bytes()));
+    }
+}
+
+#[test]
+fn a_list_of_members_is_complete_at_once_and_proves_a_quorum() {
+    let mut cluster = Cluster::start(3);
+    let members = list(&cluster, 0, true)["members"].clone();
+    assert!(
+        (0..3).all(|at| members[at]["clientURLs"][0].is_string()),
+        "{members}"
+    );
+
+    let page = |path| {
+        let text = ask(
+            cluster.addresses[0].peers,
+            &format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n"),
+        );
+        serde_json::from_str::<Value>(&text.expect("it answers")).expect("JSON")
+    };
+    wait_until("the page has all", || {
+        (0..3).all(|at| page("/members")[at]["clientURLs"] == members[at]["clientURLs"])
+    });
+    assert_eq!(page("/members")[0]["id"].to_string(), members[0]["ID"]);
+    assert_eq!(page("/version")["etcdserver"], "3.7.3");
+
+    (1..3).for_each(|at| cluster.kill(at));
+    assert!(list(&cluster, 0, true)["message"].is_string());
+    assert_eq!(list(&cluster, 0, false)["members"], members);
+}
+
+#[test]
+fn founders_wait_for_all_and_say_so_unless_a_majority_is_enough() {
+    let mut cluster = Cluster::new(3);
+    let early = [0, 1].map(|at| spawn(&cluster, at));
+    wait_until("it answers", || cluster.status(0).is_some());
+    assert!(list(&cluster, 0, false)["message"].is_string());
+    let ready =
+        ask(cluster.addresses[0].clients, "GET /readyz HTTP/1.0\r\n\r\n").expect("it answers");
+    assert!(
+        ready.contains("waits for 'm2'") && ready.contains("--found-with-majority"),
+        "{ready}"
+    );
+    drop(early);
+
+    cluster.flags = &["--found-with-majority"];
+    let started = [0, 1].map(|at| cluster.start_member(at));
+    cluster.members = started.map(|member| member.join().ok()).into();
+    cluster.put(0, "key", "value");
+    cluster.flags = &[];
+    cluster.members.push(None);
+    cluster.restart(2);
+    assert_eq!(cluster.get(2, "key").as_deref(), Some(&b"value"[..]));
+}
+
+#[test]
+fn a_founder_that_was_killed_before_the_first_election_completes_a_majority() {
+    let mut cluster = Cluster::new(3);
+    // No election begins while the test runs.
+    cluster.flags = &["--election-timeout=50000"];
+    let mut founders = [0, 1, 2].map(|at| spawn(&cluster, at));
+    for Waiting(child) in &mut founders {
+        let lines = std::io::BufRead::lines(std::io::BufReader::new(
+            child.stderr.as_mut().expect("it is piped"),
+        ));
+        // The second line of this kind follows the record of both confirmations.
+        let mut connected = lines
+            .map_while(Result::ok)
+            .filter(|line| line.contains("established TCP"));
+        assert!(connected.nth(1).is_some());
+    }
+    drop(founders);
+    cluster.flags = &[];
+    let started = [0, 1].map(|at| cluster.start_member(at));
+    cluster.members = started.map(|member| member.join().ok()).into();
+    cluster.put(0, "key", "value");
+}

@@ -1,0 +1,75 @@
+//! Links between members that are slow, or work in one direction only.
+
+use crate::cluster::{Cluster, wait_until};
+use crate::namespaces::Namespaces;
+use crate::server::ports::free_address;
+use crate::server::{Server, open_tcp};
+use crate::skip::skip;
+use quoin::client::{BlockingClient, ClientOptions};
+use std::io::{Read, Write};
+use std::net::SocketAddr;
+
+/// Returns whether a server answers the beginning of a gRPC connection.
+fn accepts_grpc(server: SocketAddr) -> bool {
+    let mut stream = open_tcp(server);
+    let sent = stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0");
+    sent.is_ok() && stream.read_exact(&mut [0; 9]).is_ok()
+}
+
+#[test]
+fn a_member_that_is_cut_off_sends_its_grpc_clients_away_until_it_is_back() {
+    let cluster = Cluster::start(3);
+    let address = cluster.addresses[0].clients;
+    assert!(accepts_grpc(address));
+    cluster.isolate(0);
+    // Until somebody writes, it may as well be the last member, whose data an operator wants.
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    assert!(accepts_grpc(address));
+    let refused = cluster.post(0, "kv/put", &serde_json::json!({"key": "a2V5"}));
+    assert_eq!(refused["message"], "etcdserver: no leader");
+    wait_until("it sends them away", || !accepts_grpc(address));
+    cluster.cut(&[]);
+    wait_until("it accepts them", || accepts_grpc(address));
+}
+
+#[test]
+fn a_member_that_the_others_cannot_dial_rejoins() {
+    let mut cluster = Cluster::start(3);
+    cluster.kill(2);
+    cluster.put(0, "key", "old");
+    let moved = format!("--listen-peer-urls=http://{}", free_address());
+    cluster.members[2] = Some(Server::start_as(cluster.command(2).arg(moved)));
+    assert_eq!(cluster.get(2, "key").as_deref(), Some(&b"old"[..]));
+    // Each of the others now needs its vote.
+    cluster.kill(1);
+    cluster.put(2, "key", "new");
+    assert_eq!(cluster.get(0, "key").as_deref(), Some(&b"new"[..]));
+}
+
+#[test]
+fn a_large_write_over_slow_links_causes_no_election() {
+    let Some(namespaces) = Namespaces::connect(3) else {
+        return;
+    };
+    let cluster = Cluster::start_in(namespaces, false);
+    cluster.put(0, "key", "small");
+    if !cluster.limit_links("10mbit") {
+        return skip("slow links need the queueing discipline tbf");
+    }
+    let before = cluster.status(0).expect("it runs");
+    let leader = cluster
+        .ids
+        .iter()
+        .position(|id| *id == before.leader)
+        .expect("a leader");
+    // The leader sends to two members, so each link has 5 Mbit/s.
+    let client = BlockingClient::new(&cluster.endpoints(leader)[..1], ClientOptions::default());
+    client
+        .put("key", vec![7; 1_400_000])
+        .expect("it is written");
+    assert!((0..3).all(|at| {
+        cluster
+            .status(at)
+            .is_some_and(|status| status.term == before.term)
+    }));
+}

@@ -1,0 +1,318 @@
+//! Members are added, removed, replaced and moved while clients write and read.
+
+use crate::chaos::judge;
+use crate::cluster::{Cluster, ask, retry, wait_until};
+use crate::load::Load;
+use crate::pki::Files;
+use crate::server::ports::free_address;
+use crate::server::{Server, refused};
+use quoin::api::{RangeRequest, WatchCreate};
+use quoin::client::WatchMessage;
+use quoin::rng::Rng;
+use serde_json::{Value, json};
+use std::fs;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+/// Returns the first of `size` machines as a server that runs alone.
+pub fn alone(size: usize) -> Cluster {
+    let mut cluster = Cluster::new(size);
+    let list = format!("--initial-cluster=m0={}", url(&cluster, 0));
+    cluster.members = (0..size).map(|_| None).collect();
+    cluster.members[0] = Some(Server::start_as(cluster.command(0).arg(list)));
+    cluster.ids = vec![0; size];
+    cluster.ids[0] = cluster.status(0).expect("it runs").member;
+    cluster
+}
+
+fn url(cluster: &Cluster, at: usize) -> String {
+    format!("http://{}", cluster.addresses[at].advertised)
+}
+
+/// Sends a request to change the members to the last one that runs; returns the response.
+fn call(cluster: &Cluster, what: &str, request: &Value) -> Value {
+    let at = cluster.running().last().expect("a member runs");
+    cluster.post(at, &format!("cluster/member/{what}"), request)
+}
+
+/// Repeats a request while the cluster is not ready for it.
+#[track_caller]
+fn change(cluster: &Cluster, what: &str, request: &Value) -> Value {
+    let mut response = Value::Null;
+    wait_until(what, || {
+        response = call(cluster, what, request);
+        let error = response["message"].as_str().unwrap_or_default();
+        let passes = ["in sync", "no leader", "unhealthy", "not enough started"];
+        assert!(
+            error.is_empty() || passes.iter().any(|text| error.contains(text)),
+            "{response}"
+        );
+        error.is_empty()
+    });
+    response
+}
+
+fn id(cluster: &Cluster, at: usize) -> Value {
+    json!({"ID": cluster.ids[at].to_string()})
+}
+
+/// Adds a member without starting it.
+pub fn add(cluster: &mut Cluster, at: usize, is_learner: bool) {
+    let added = change(
+        cluster,
+        "add",
+        &json!({"peerURLs": [url(cluster, at)], "isLearner": is_learner}),
+    );
+    let id = added["member"]["ID"]
+        .as_str()
+        .and_then(|id| id.parse().ok());
+    cluster.ids[at] = id.unwrap_or_else(|| panic!("{added}"));
+}
+
+pub fn joining(cluster: &Cluster, at: usize) -> Command {
+    let mut command = cluster.command(at);
+    command.arg("--initial-cluster-state=existing");
+    command
+}
+
+/// Adds a learner with an empty data directory, starts it, and promotes it.
+fn join(cluster: &mut Cluster, at: usize) {
+    let _ = fs::remove_dir_all(cluster.data_dir(at));
+    add(cluster, at, true);
+    cluster.members[at] = Some(Server::start_as(&mut joining(cluster, at)));
+    change(cluster, "promote", &id(cluster, at));
+}
+
+/// Removes a member. If it runs, it must stop by itself.
+fn remove(cluster: &mut Cluster, at: usize) {
+    let removed = cluster.members[at].take();
+    change(cluster, "remove", &id(cluster, at));
+    if let Some((code, lines)) = removed.map(Server::ended) {
+        assert_eq!(code, Some(0), "{lines:?}");
+        assert!(
+            lines
+                .iter()
+                .any(|line| line.contains("permanently removed")),
+            "{lines:?}"
+        );
+    }
+}
+
+fn listed(cluster: &Cluster) -> Vec<Value> {
+    let list = change(cluster, "list", &json!({"linearizable": true}));
+    list["members"].as_array().expect("a list").clone()
+}
+
+#[test]
+fn a_server_grows_to_three_and_five_members_and_shrinks_again_under_load() {
+    let mut cluster = alone(5);
+    let load = Load::start(&cluster, &mut Rng::new(1));
+    load.wait_for_write(Instant::now());
+    for at in 1..5 {
+        join(&mut cluster, at);
+        load.wait_for_write(Instant::now());
+    }
+    load.wait_for_all();
+    assert_eq!(listed(&cluster).len(), 5);
+    // The first one leads.
+    for at in [0, 1] {
+        remove(&mut cluster, at);
+        load.wait_for_write(Instant::now());
+    }
+    let names: Vec<_> = listed(&cluster)
+        .iter()
+        .map(|member| member["name"].to_string())
+        .collect();
+    assert!(
+        names.len() == 3 && !names.contains(&"\"m0\"".to_owned()),
+        "{names:?}"
+    );
+    judge(&cluster, load);
+}
+
+#[test]
+fn every_member_is_replaced_twice_under_load() {
+    let mut cluster = Cluster::start(3);
+    let load = Load::start(&cluster, &mut Rng::new(2));
+    for round in 0..6 {
+        // In the first round each member has lost its disk, and in the second one it runs.
+        if round < 3 {
+            cluster.kill(round);
+            load.wait_for_write(Instant::now());
+        }
+        remove(&mut cluster, round % 3);
+        join(&mut cluster, round % 3);
+        load.wait_for_all();
+    }
+    judge(&cluster, load);
+}
+
+#[test]
+fn a_member_that_has_slept_while_all_others_were_replaced_returns() {
+    let mut cluster = alone(6);
+    (1..4).for_each(|at| join(&mut cluster, at));
+    cluster.kill(3);
+    (4..6).for_each(|at| join(&mut cluster, at));
+    (0..3).for_each(|at| remove(&mut cluster, at));
+    cluster.put(4, "key", "value");
+    cluster.restart(3);
+    cluster.kill(5);
+    assert_eq!(cluster.get(3, "key").as_deref(), Some(&b"value"[..]));
+}
+
+#[test]
+fn a_second_voter_that_has_not_started_costs_no_quorum() {
+    let mut cluster = alone(3);
+    add(&mut cluster, 1, false);
+    cluster.kill(0);
+    cluster.restart(0);
+    cluster.put(0, "key", "value");
+    let error = |what, request| call(&cluster, what, &request)["message"].to_string();
+    for (what, request, expected) in [
+        (
+            "add",
+            json!({"peerURLs": [url(&cluster, 1)]}),
+            "Peer URLs already exists",
+        ),
+        (
+            "add",
+            json!({"peerURLs": [url(&cluster, 2)]}),
+            "not enough started members",
+        ),
+        ("add", json!({"peerURLs": ["m2:2380"]}), "URLs are invalid"),
+        (
+            "update",
+            json!({"ID": "7", "peerURLs": ["http://m2:1"]}),
+            "member not found",
+        ),
+        (
+            "promote",
+            id(&cluster, 1),
+            "can only promote a learner member",
+        ),
+        ("remove", id(&cluster, 0), "not enough started members"),
+    ] {
+        let error = error(what, request);
+        assert!(error.contains(expected), "{what}: {error}");
+    }
+    cluster.members[1] = Some(Server::start_as(&mut joining(&cluster, 1)));
+    let transfer = json!({"targetID": cluster.ids[1].to_string()});
+    wait_until("the leader has promoted it", || {
+        cluster.post(0, "maintenance/transfer-leadership", &transfer);
+        cluster
+            .status(1)
+            .is_some_and(|status| status.leader == status.member)
+    });
+    assert_eq!(cluster.get(1, "key").as_deref(), Some(&b"value"[..]));
+
+    cluster.kill(1);
+    fs::remove_dir_all(cluster.data_dir(1)).expect("it is ours");
+    let (code, said) = refused(&mut joining(&cluster, 1));
+    assert!(
+        code == Some(1) && said.contains("quoinctl member replace"),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_learner_is_a_read_replica() {
+    let mut cluster = alone(2);
+    cluster.put(0, "key", "old");
+    add(&mut cluster, 1, true);
+    cluster.members[1] = Some(Server::start_as(&mut joining(&cluster, 1)));
+    assert_eq!(
+        cluster.post(1, "maintenance/status", &json!({}))["isLearner"],
+        true
+    );
+    let ready = ask(cluster.addresses[1].clients, "GET /readyz HTTP/1.0\r\n\r\n");
+    assert!(ready.is_some_and(|text| text.contains("[-]non_learner")));
+    let client = cluster.client(1);
+    let mut stream = client.watch_stream();
+    stream.watch(&WatchCreate {
+        key: b"key",
+        start_revision: 3,
+        ..WatchCreate::default()
+    });
+    cluster.put(0, "key", "new");
+    wait_until("the event arrives", || {
+        matches!(
+            stream.next(Duration::from_secs(1)),
+            Ok(Some(WatchMessage::Events { .. }))
+        )
+    });
+    cluster.kill(0);
+    let read = RangeRequest {
+        key: b"key",
+        serializable: true,
+        ..RangeRequest::default()
+    };
+    assert_eq!(retry(|| client.range(read.clone())).header.revision, 3);
+}
+
+#[test]
+fn a_forced_member_goes_on_alone_with_all_its_writes_and_grows_again() {
+    let mut cluster = Cluster::start(3);
+    cluster.put(0, "key", "value");
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.flags = &["--force-new-cluster"];
+    cluster.restart(0);
+    assert_eq!(cluster.get(0, "key").as_deref(), Some(&b"value"[..]));
+    assert_eq!(listed(&cluster).len(), 1);
+    join(&mut cluster, 1);
+    cluster.put(1, "key", "newer");
+
+    // The flag stays in the settings, and an old member returns.
+    cluster.kill(0);
+    cluster.restart(0);
+    assert_eq!(listed(&cluster).len(), 2);
+    cluster.flags = &[];
+    let mut old = cluster.command(2).spawn().expect("it starts");
+    wait_until("the old member answers", || cluster.status(2).is_some());
+    assert_eq!(cluster.status(2).map(|status| status.leader), Some(0));
+    old.kill().expect("the process is ours");
+    old.wait().expect("the process is ours");
+    assert_eq!(cluster.get(0, "key").as_deref(), Some(&b"newer"[..]));
+}
+
+#[test]
+fn the_members_move_from_http_to_https_under_load() {
+    let mut cluster = Cluster::start(3);
+    let load = Load::start(&cluster, &mut Rng::new(3));
+    let files = Files::new();
+    files.write_identity(
+        "",
+        &files.authority.issue_with("member", &["127.0.0.1"], |_| {}),
+    );
+    let secure = [(); 3].map(|()| format!("https://{}", free_address()));
+    let restart = |cluster: &mut Cluster, at: usize, urls: &str| {
+        cluster.members[at].take().expect("it runs").terminate();
+        let mut command = cluster.command(at);
+        for (flag, file) in [("trusted-ca", "ca"), ("cert", "cert"), ("key", "key")] {
+            command
+                .arg(format!("--peer-{flag}-file"))
+                .arg(files.path(file));
+        }
+        cluster.members[at] = Some(Server::start_as(command.args(["--listen-peer-urls", urls])));
+        load.wait_for_all();
+    };
+    for (at, url) in secure.iter().enumerate() {
+        let both = format!("http://{},{url}", cluster.addresses[at].peers);
+        restart(&mut cluster, at, &both);
+    }
+    for (at, url) in secure.iter().enumerate() {
+        change(
+            &cluster,
+            "update",
+            &json!({"ID": cluster.ids[at].to_string(), "peerURLs": [url]}),
+        );
+    }
+    for (at, url) in secure.iter().enumerate() {
+        restart(&mut cluster, at, url);
+    }
+    assert!(
+        listed(&cluster)
+            .iter()
+            .all(|member| member["peerURLs"].to_string().contains("https"))
+    );
+    judge(&cluster, load);
+}

@@ -1,0 +1,189 @@
+//! Members that are far behind, or whose tree file is damaged, fetch a snapshot under load.
+//!
+//! Half of `QUOIN_CRASH_ROUNDS` is the number of kills, and an eighth the number of repairs.
+
+use crate::chaos::judge;
+use crate::cluster::{Cluster, ask, retry, wait_until};
+use crate::damage::flip;
+use crate::history::LEASED;
+use crate::load::Load;
+use crate::members::{add, alone, joining};
+use crate::server::{Server, rounds_and_seed};
+use quoin::node::cluster::book::{BOOK, Book};
+use quoin::rng::Rng;
+use serde_json::json;
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// Members keep no entries for others, except those in memory.
+const FORGETFUL: &[&str] = &["--catch-up-log-bytes=0", "--snapshot-count=50"];
+
+const VALUE_BYTES: usize = 256 << 10;
+
+/// Writes large values, to keys that the load does not use.
+fn fill(cluster: &Cluster, at: usize, count: u8) {
+    let client = cluster.client(at);
+    for number in 0..count {
+        retry(|| client.put([LEASED, number], vec![0; VALUE_BYTES]));
+    }
+}
+
+fn forget_last_repair(dir: &Path) {
+    let book = Book::decode(&fs::read(dir.join(BOOK)).expect("it is ours"));
+    let book = Book {
+        repair_after_ms: 0,
+        ..book.expect("it is sound")
+    };
+    fs::write(dir.join(BOOK), book.encode()).expect("it is ours");
+}
+
+fn assert_same_hashes(cluster: &Cluster, revision: i64) {
+    let request = json!({"revision": revision.to_string()});
+    let hash = |at| cluster.post(at, "maintenance/hashkv", &request)["hash"].clone();
+    let hashes: Vec<_> = cluster.running().map(hash).collect();
+    assert!(
+        hashes
+            .iter()
+            .all(|hash| hash.is_number() && *hash == hashes[0]),
+        "{hashes:?}"
+    );
+}
+
+#[test]
+fn a_member_that_is_far_behind_catches_up_by_itself() {
+    let mut cluster = Cluster::start_with(3, FORGETFUL);
+    let load = Load::start(&cluster, &mut Rng::new(1));
+    load.wait_for_all();
+    cluster.kill(2);
+    fill(&cluster, 0, 200);
+    cluster.restart(2);
+    let log = &cluster.members[2].as_ref().expect("it runs").start_log;
+    assert!(
+        log.iter()
+            .any(|line| line.contains("installed the snapshot")),
+        "{log:?}"
+    );
+    cluster.kill(0);
+    load.wait_for_write(Instant::now());
+    let (_, newest) = judge(&cluster, load);
+    assert_same_hashes(&cluster, newest);
+}
+
+#[test]
+fn a_kill_at_any_moment_of_a_transfer_or_an_installation_loses_nothing() {
+    let (rounds, seed) = rounds_and_seed();
+    let mut rng = Rng::new(seed);
+    let mut cluster = Cluster::start_with(3, FORGETFUL);
+    fill(&cluster, 0, 24);
+    let load = Load::start(&cluster, &mut rng);
+    cluster.kill(2);
+    let moments = [
+        "receiving a snapshot",
+        "received the snapshot",
+        "starts again",
+        "installed the snapshot",
+    ];
+    for _ in 0..rounds / 2 {
+        // The pause between two repairs would take most of the time.
+        forget_last_repair(&cluster.data_dir(2));
+        // Without its tree file, the member needs a snapshot, unless it has a complete one.
+        for file in ["tree", "tree.install"] {
+            let _ = fs::remove_file(cluster.data_dir(2).join(file));
+        }
+        let moment = moments[rng.below(4) as usize];
+        let mut child = cluster.command(2).spawn().expect("it starts");
+        let mut lines = BufReader::new(child.stderr.take().expect("it is piped")).lines();
+        let mut said = Vec::new();
+        while !said
+            .last()
+            .is_some_and(|line: &String| line.contains(moment))
+        {
+            said.push(
+                lines
+                    .next()
+                    .and_then(Result::ok)
+                    .unwrap_or_else(|| panic!("{said:?}")),
+            );
+        }
+        thread::sleep(Duration::from_micros(rng.below(20_000)));
+        child.kill().expect("the process is ours");
+        child.wait().expect("the process is ours");
+        if rng.one_in(2) {
+            cluster.restart(2);
+            cluster.get(2, "any");
+            cluster.kill(2);
+        }
+    }
+    cluster.restart(2);
+    load.wait_for_all();
+    let (_, newest) = judge(&cluster, load);
+    assert_same_hashes(&cluster, newest);
+}
+
+#[test]
+fn flipped_bytes_in_the_tree_file_of_a_running_member_are_healed() {
+    let (rounds, seed) = rounds_and_seed();
+    let mut rng = Rng::new(seed);
+    let cluster = Cluster::start_with(3, &["--snapshot-count=50"]);
+    fill(&cluster, 0, 16);
+    let load = Load::start(&cluster, &mut rng);
+    for round in 0..rounds.div_ceil(8) {
+        let at = (round % 3) as usize;
+        let (tree, repaired) = (
+            cluster.data_dir(at).join("tree"),
+            format!("quoin_repairs_total {}\n", round / 3 + 1),
+        );
+        // Most of the file is in the large values, once a checkpoint has written them.
+        let mut bytes = 0;
+        wait_until("a checkpoint", || {
+            bytes = fs::metadata(&tree).map_or(0, |file| file.len());
+            bytes > 16 * VALUE_BYTES as u64
+        });
+        (0..30).for_each(|_| flip(&tree, rng.below(bytes), 1));
+        wait_until("the member is repaired", || {
+            cluster
+                .metrics(at)
+                .is_some_and(|metrics| metrics.contains(&repaired))
+        });
+        load.wait_for_all();
+    }
+    let (_, newest) = judge(&cluster, load);
+    assert_same_hashes(&cluster, newest);
+}
+
+#[test]
+fn a_member_that_waits_for_its_first_snapshot_answers_probes_and_no_reads() {
+    let mut cluster = alone(3);
+    cluster.put(0, "key", "value");
+    add(&mut cluster, 1, false);
+    cluster.members[1] = Some(Server::start_as(&mut joining(&cluster, 1)));
+    let transfer = json!({"targetID": cluster.ids[1].to_string()});
+    wait_until("it votes", || {
+        cluster.post(0, "maintenance/transfer-leadership", &transfer)["message"].is_null()
+    });
+    add(&mut cluster, 2, true);
+    // Without a quorum, the cluster cannot record the new member.
+    wait_until("all know it", || {
+        cluster.post(0, "cluster/member/list", &json!({}))["members"][2].is_object()
+    });
+    cluster.kill(1);
+    let mut new = joining(&cluster, 2).spawn().expect("it starts");
+    wait_until("it answers", || cluster.status(2).is_some());
+    let live = ask(cluster.addresses[2].clients, "GET /livez HTTP/1.0\r\n\r\n");
+    let read = cluster.post(2, "kv/range", &json!({"key": "a2V5", "serializable": true}));
+    let status = cluster.post(2, "maintenance/status", &json!({}));
+    new.kill().expect("the process is ours");
+    new.wait().expect("the process is ours");
+    assert_eq!(live.as_deref(), Some("ok\n"));
+    assert_eq!(read["message"], "etcdserver: no leader");
+    assert!(
+        status["isLearner"] == true && status["errors"].is_null(),
+        "{status}"
+    );
+    cluster.restart(1);
+    cluster.restart(2);
+    assert_eq!(cluster.get(2, "key").as_deref(), Some(&b"value"[..]));
+}
