@@ -197,7 +197,8 @@ impl Cluster {
     fn run(&mut self, at: usize, passed_ns: u64) {
         let is_altered = self.members.iter().any(|member| member.is_altered);
         let member = &mut self.members[at];
-        if !member.is_up() {
+        let was_down = !member.is_up();
+        if was_down {
             self.leaders.restarted(member.id);
             self.history.restarted(member.id);
         }
@@ -212,6 +213,9 @@ impl Cluster {
             }
         }
         if let Some(node) = &member.node {
+            if was_down {
+                self.leaders.started(member.id, node.first_term);
+            }
             self.leaders.check(member.id, node.replica.led_term());
             self.leaders.check_entries(member.id, &outputs.entries);
             if !member.is_altered {

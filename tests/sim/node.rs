@@ -56,6 +56,8 @@ pub struct Node {
     logged: Vec<(u64, u64, u32)>,
     /// Number of entries that were in the log but not in the tree at start.
     pub replayed: u64,
+    /// The term in the log at the start.
+    pub first_term: u64,
     /// Number of checkpoints that found no space.
     pub refused_checkpoints: u64,
 }
@@ -138,6 +140,7 @@ impl Node {
         if settings.founding {
             recovered.bootstrap(&mut log).map_err(|e| stopped(&e))?;
         }
+        let first_term = recovered.hard_state.term;
         let replica = Replica::new(config(settings), recovered, applier, seed, now_ns)
             .map_err(|e| stopped(&e))?;
         let reader = shared.reader().expect("a reader's slot is free");
@@ -157,6 +160,7 @@ impl Node {
             checkpoint: None,
             logged: Vec::new(),
             replayed,
+            first_term,
             refused_checkpoints: 0,
         })
     }

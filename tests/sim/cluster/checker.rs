@@ -7,7 +7,7 @@ use crate::node::Node;
 use quoin_storage::mvcc::state::StateKind;
 use quoin_storage::mvcc::{Revision, View};
 use quoin_storage::tree::{Interval, TreeId, TreeRead};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks the elections of leaders, and the logs of all members.
 #[derive(Default)]
@@ -17,6 +17,8 @@ pub struct Leaders {
     entries: BTreeMap<(u64, u64), (u32, Option<u64>)>,
     /// For each member, the entry that it logged last since its process began.
     last: BTreeMap<u64, (u64, u64)>,
+    /// The terms of which a follower has logged an entry.
+    shared: BTreeSet<u64>,
 }
 
 impl Leaders {
@@ -35,6 +37,9 @@ impl Leaders {
     /// Checks the log matching property: logs that contain the same entry are equal up to it.
     pub fn check_entries(&mut self, member: u64, entries: &[LoggedEntry]) {
         for &(index, term, crc) in entries {
+            if self.by_term.get(&term) != Some(&member) {
+                self.shared.insert(term);
+            }
             let last = self.last.insert(member, (index, term));
             let before = last.filter(|last| last.0 + 1 == index).map(|last| last.1);
             let known = self.entries.entry((index, term)).or_insert((crc, before));
@@ -47,6 +52,22 @@ impl Leaders {
                 before.is_none() || known.1 == before,
                 "entry {index} of term {term} follows entries of two terms"
             );
+        }
+    }
+
+    /// Records that a member has started in `term`. A sole voter leads before its term is durable, and
+    /// may use that term again after a crash, as long as nobody has seen its entries.
+    pub fn started(&mut self, member: u64, term: u64) {
+        let led = self
+            .by_term
+            .range(term + 1..)
+            .filter(|(_, leader)| **leader == member);
+        let lost: Vec<u64> = led
+            .map(|(term, _)| *term)
+            .filter(|term| !self.shared.contains(term))
+            .collect();
+        if !lost.is_empty() {
+            self.entries.retain(|(_, term), _| !lost.contains(term));
         }
     }
 

@@ -410,7 +410,7 @@ impl Member {
         // The last ones are the segment that is being written, and spare ones.
         let full = segments.len().saturating_sub(4);
         // A log that is truncated would remove or reuse the segment.
-if full > 0 && self.damaged.is_none() && self.log_bytes_kept == u64::MAX {
+        if full > 0 && self.damaged.is_none() && self.log_bytes_kept == u64::MAX {
             let segment = &segments[rng.below(full as u64) as usize];
             self.disk.flip_bit(segment, FIRST_BATCH, 0);
             self.damaged = Some(segment.clone());
