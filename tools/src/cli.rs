@@ -3,13 +3,12 @@
 use crate::certs::CertsArgs;
 use crate::commands::admin::{AuthCommand, DowngradeCommand};
 use crate::commands::check::CheckCommand;
-use crate::commands::cluster::{
-    AlarmCommand, DefragArgs, EndpointArgs, MemberCommand, MoveLeaderArgs,
-};
+use crate::commands::cluster::{AlarmCommand, DefragArgs, EndpointArgs, MoveLeaderArgs};
 use crate::commands::history::HistoryArgs;
 use crate::commands::kv::{CompactionArgs, DelArgs, GetArgs, PutArgs};
 use crate::commands::lease::LeaseCommand;
 use crate::commands::lock::{ElectArgs, LockArgs};
+use crate::commands::member::MemberCommand;
 use crate::commands::snapshot::SnapshotCommand;
 use crate::commands::top::TopArgs;
 use crate::commands::transfer::{ExportArgs, ImportArgs, MirrorArgs};
@@ -97,6 +96,11 @@ pub enum ServerCommand {
     /// Lists and changes the members of the cluster
     #[command(subcommand)]
     Member(MemberCommand),
+    /// Compares the survivors of a cluster that has lost its majority, and prints the steps to take
+    ///
+    /// Changes nothing. Asks the endpoints, and all members that these know. The exit code is 1 if no
+    /// member with data answers, or if the servers belong to different clusters.
+    Recover,
     /// Makes another member the leader
     MoveLeader(MoveLeaderArgs),
     /// Lists and disarms alarms

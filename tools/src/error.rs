@@ -165,7 +165,7 @@ fn next_step(refusal: api::Error) -> Option<&'static str> {
         }
         api::Error::TooManyOps => Some("the server's --max-txn-ops sets the limit"),
         api::Error::NoLeader => Some(
-            "more than half of the members must run; 'quoinctl endpoint status --cluster' shows them. \
+            "more than half of the members must run; 'quoinctl recover' shows which do. \
              If only this endpoint refuses writes, its disk may be full: use another one",
         ),
         api::Error::TooManyRequests => Some("the server is overloaded; try again later"),

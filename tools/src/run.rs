@@ -3,7 +3,8 @@
 use crate::certs;
 use crate::cli::{Cli, Command, ServerCommand};
 use crate::commands::{
-    admin, check, cluster, history, kv, lease, lock, snapshot, top, transfer, txn, usage, watch,
+    admin, check, cluster, history, kv, lease, lock, member, recover, snapshot, top, transfer, txn,
+    usage, watch,
 };
 use crate::context::Context;
 use crate::data;
@@ -56,7 +57,8 @@ fn run_on_server(context: &mut Context<'_>, command: ServerCommand) -> Result<()
         ServerCommand::Compaction(arguments) => kv::compaction(context, &arguments),
         ServerCommand::Lease(command) => lease::lease(context, &command),
         ServerCommand::Endpoint(arguments) => cluster::endpoint(context, &arguments),
-        ServerCommand::Member(command) => cluster::member(context, &command),
+        ServerCommand::Member(command) => member::member(context, &command),
+        ServerCommand::Recover => recover::recover(context),
         ServerCommand::MoveLeader(arguments) => cluster::move_leader(context, &arguments),
         ServerCommand::Alarm(command) => cluster::alarm(context, &command),
         ServerCommand::Defrag(arguments) => cluster::defrag(context, &arguments),

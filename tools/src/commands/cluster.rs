@@ -1,11 +1,10 @@
-//! `endpoint`, `member`, `move-leader`, `alarm` and `defrag`.
+//! `endpoint`, `move-leader`, `alarm` and `defrag`.
 
-use super::kv::Consistency;
+use super::member::{members, parse_member};
 use crate::context::Context;
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::output::{
-    EndpointHash, EndpointHealth, EndpointStatus, Format, LeaderMoved, Member, MemberChange,
-    Members, alarm_kind,
+    EndpointHash, EndpointHealth, EndpointStatus, LeaderMoved, Member, alarm_kind,
 };
 use crate::remote::Remote;
 use crate::remote::fields::{no_fields, number, text, texts};
@@ -50,21 +49,42 @@ pub fn header(response: &Value) -> Header {
     }
 }
 
-/// Returns the endpoints of all members if `of_cluster` is set, otherwise those of `--endpoints`.
-fn endpoints(context: &Context<'_>, of_cluster: bool) -> Result<Vec<String>, CommandError> {
+/// Returns the endpoints of all members if `of_cluster` is set, otherwise those of `--endpoints`; and
+/// the members that are left out because they have no client URLs yet.
+fn endpoints(
+    context: &Context<'_>,
+    of_cluster: bool,
+) -> Result<(Vec<String>, Vec<Member>), CommandError> {
     if !of_cluster {
-        return Ok(context.flags.endpoints.clone());
+        return Ok((context.flags.endpoints.clone(), Vec::new()));
     }
-    let members = context.first_remote(|remote| members(remote, true))?;
+    let mut members = context
+        .first_remote(|remote| members(remote, true))?
+        .members;
     let urls = members
-        .members
-        .into_iter()
-        .flat_map(|member| member.client_urls);
-    Ok(urls.collect())
+        .iter()
+        .flat_map(|member| member.client_urls.clone())
+        .collect();
+    members.retain(|member| member.client_urls.is_empty());
+    Ok((urls, members))
+}
+
+/// Fails if members were left out, because equal hashes of the others say nothing about their data.
+fn check_all_hashed(left_out: &[Member]) -> Result<(), CommandError> {
+    if left_out.is_empty() {
+        return Ok(());
+    }
+    let labels: Vec<String> = left_out.iter().map(Member::label).collect();
+    let message = format!(
+        "not all members were checked, because these have no client URLs yet: {}\n\
+         start them, or wait until they have joined, and run the command again",
+        labels.join(", ")
+    );
+    Err(exit(exit_code::ERROR, message))
 }
 
 pub fn endpoint(context: &mut Context<'_>, arguments: &EndpointArgs) -> Result<(), CommandError> {
-    let endpoints = endpoints(context, arguments.cluster)?;
+    let (endpoints, left_out) = endpoints(context, arguments.cluster)?;
     match &arguments.command {
         EndpointCommand::Health => health(context, endpoints),
         EndpointCommand::Status => {
@@ -85,7 +105,7 @@ pub fn endpoint(context: &mut Context<'_>, arguments: &EndpointArgs) -> Result<(
             };
             let (found, result) = ask_each(context, &endpoints, "hash", hash);
             context.output.print(&found)?;
-            result
+            check_all_hashed(&left_out).and(result)
         }
     }
 }
@@ -111,7 +131,8 @@ fn ask_each<T>(
     (found, result)
 }
 
-fn status(remote: &Remote) -> Result<EndpointStatus, CommandError> {
+/// Asks a server for its status.
+pub fn status(remote: &Remote) -> Result<EndpointStatus, CommandError> {
     let status = remote.call("/maintenance/status", &no_fields())?;
     let downgrade = &status["downgradeInfo"];
     Ok(EndpointStatus {
@@ -177,150 +198,6 @@ fn health(context: &mut Context<'_>, endpoints: Vec<String>) -> Result<(), Comma
     }
 }
 
-#[derive(Debug, Subcommand)]
-pub enum MemberCommand {
-    /// Lists all members
-    List {
-        /// Whether to ask the quorum (l), or one member (s)
-        #[arg(long, value_enum, default_value = "l", hide_possible_values = true)]
-        consistency: Consistency,
-    },
-    /// Adds a member
-    Add {
-        /// The name of the new member
-        name: String,
-        /// The addresses at which the other members reach it
-        #[arg(long, value_name = "URLS", value_delimiter = ',', required = true)]
-        peer_urls: Vec<String>,
-        /// Add it without a vote at first
-        #[arg(long)]
-        learner: bool,
-    },
-    /// Removes a member
-    Remove {
-        /// The member, in hexadecimal
-        #[arg(value_parser = parse_member)]
-        id: u64,
-    },
-    /// Changes the peer addresses of a member
-    Update {
-        /// The member, in hexadecimal
-        #[arg(value_parser = parse_member)]
-        id: u64,
-        /// The addresses at which the other members reach it
-        #[arg(long, value_name = "URLS", value_delimiter = ',', required = true)]
-        peer_urls: Vec<String>,
-    },
-    /// Gives a learner a vote
-    Promote {
-        /// The member, in hexadecimal
-        #[arg(value_parser = parse_member)]
-        id: u64,
-    },
-}
-
-/// Reads the id of a member.
-pub fn parse_member(text: &str) -> Result<u64, String> {
-    let id = u64::from_str_radix(text, 16);
-    id.map_err(|_| "a member id is expected, in hexadecimal".to_owned())
-}
-
-fn read_member(member: &Value) -> Member {
-    Member {
-        id: number(&member["ID"]),
-        name: text(&member["name"]),
-        peer_urls: texts(&member["peerURLs"]),
-        client_urls: texts(&member["clientURLs"]),
-        is_learner: member["isLearner"] == true,
-    }
-}
-
-fn read_members(response: &Value) -> Members {
-    let members = response["members"].as_array().into_iter().flatten();
-    Members {
-        header: header(response),
-        members: members.map(read_member).collect(),
-    }
-}
-
-fn members(remote: &Remote, linearizable: bool) -> Result<Members, CommandError> {
-    let request = json!({"linearizable": linearizable});
-    let response = remote.call("/cluster/member/list", &request)?;
-    Ok(read_members(&response))
-}
-
-pub fn member(context: &mut Context<'_>, command: &MemberCommand) -> Result<(), CommandError> {
-    let (path, request, what, id) = match command {
-        MemberCommand::List { consistency } => {
-            let linearizable = *consistency == Consistency::L;
-            let members = context.first_remote(|remote| members(remote, linearizable))?;
-            return context.output.print(&members);
-        }
-        MemberCommand::Add {
-            name,
-            peer_urls,
-            learner,
-        } => return add_member(context, name, peer_urls, *learner),
-        MemberCommand::Remove { id } => {
-            ("remove", json!({"ID": id.to_string()}), "removed from", id)
-        }
-        MemberCommand::Update { id, peer_urls } => {
-            let request = json!({"ID": id.to_string(), "peerURLs": peer_urls});
-            ("update", request, "updated in", id)
-        }
-        MemberCommand::Promote { id } => {
-            ("promote", json!({"ID": id.to_string()}), "promoted in", id)
-        }
-    };
-    let path = format!("/cluster/member/{path}");
-    let response = context.first_remote(|remote| remote.call(&path, &request))?;
-    context.output.print(&MemberChange {
-        what,
-        id: *id,
-        after: read_members(&response),
-    })
-}
-
-fn add_member(
-    context: &mut Context<'_>,
-    name: &str,
-    peer_urls: &[String],
-    learner: bool,
-) -> Result<(), CommandError> {
-    let request = json!({"peerURLs": peer_urls, "isLearner": learner});
-    let response = context.first_remote(|remote| remote.call("/cluster/member/add", &request))?;
-    let added = MemberChange {
-        what: match learner {
-            true => "added as learner to",
-            false => "added to",
-        },
-        id: number(&response["member"]["ID"]),
-        after: read_members(&response),
-    };
-    context.output.print(&added)?;
-    if context.output.format != Format::Simple {
-        return Ok(());
-    }
-    let cluster = added.after.members.iter().flat_map(|member| {
-        let name = if member.id == added.id {
-            name
-        } else {
-            &member.name
-        };
-        member
-            .peer_urls
-            .iter()
-            .map(move |url| format!("{name}={url}"))
-    });
-    let cluster: Vec<String> = cluster.collect();
-    context.line(format_args!(
-        "\nETCD_NAME={name:?}\nETCD_INITIAL_CLUSTER={:?}\nETCD_INITIAL_ADVERTISE_PEER_URLS={:?}\n\
-         ETCD_INITIAL_CLUSTER_STATE=\"existing\"",
-        cluster.join(","),
-        peer_urls.join(",")
-    ))
-}
-
 #[derive(Debug, Args)]
 pub struct MoveLeaderArgs {
     /// The id of the new leader, in hexadecimal
@@ -380,7 +257,7 @@ pub struct DefragArgs {
 
 pub fn defrag(context: &mut Context<'_>, arguments: &DefragArgs) -> Result<(), CommandError> {
     let mut result = Ok(());
-    for endpoint in endpoints(context, arguments.cluster)? {
+    for endpoint in endpoints(context, arguments.cluster)?.0 {
         let began = Instant::now();
         let remote = context.remote(&endpoint)?;
         let done = remote.call("/maintenance/defragment", &no_fields());

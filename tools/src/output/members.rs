@@ -33,6 +33,14 @@ pub struct MemberChange {
 }
 
 impl Member {
+    /// Returns how messages name the member. It has no name until it has started.
+    pub fn label(&self) -> String {
+        match self.name.is_empty() {
+            true => format!("{:x}", self.id),
+            false => format!("'{}' ({:x})", self.name, self.id),
+        }
+    }
+
     fn row(&self) -> Vec<String> {
         let status = match self.name.is_empty() {
             true => "unstarted",

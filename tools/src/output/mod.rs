@@ -6,6 +6,7 @@ mod kv;
 mod lease;
 mod members;
 mod message;
+mod recovery;
 mod table;
 
 pub use auth::AuthStatus;
@@ -14,6 +15,7 @@ pub use kv::{WatchReport, event_kind};
 pub use lease::{LeaseInfo, Revoked};
 pub use members::{LeaderMoved, Member, MemberChange, Members};
 pub use message::{Message, Value};
+pub use recovery::{Recovery, Silent, Step, Survivor, Verdict};
 pub use table::Table;
 
 use crate::error::{CommandError, exit, exit_code};

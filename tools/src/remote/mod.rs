@@ -3,6 +3,7 @@
 //!
 //! Commands see messages in their JSON form, so the server's table of messages serves them, too. At
 //! an address of `--listen-client-http-urls`, which has no gRPC, the calls go to the JSON gateway.
+//! So they do at a member that sends its gRPC clients away, because it is cut off or behind.
 
 pub mod fields;
 mod http1;

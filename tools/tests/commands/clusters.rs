@@ -236,7 +236,7 @@ fn the_leader_is_moved_on_request() {
 }
 
 #[test]
-fn a_member_that_cannot_catch_up_says_so() {
+fn a_member_that_is_far_behind_catches_up_with_a_snapshot() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut cluster = Cluster::new();
     // With these flags, the log keeps no old entries for members that are behind. Only the newest
@@ -249,20 +249,20 @@ fn a_member_that_cannot_catch_up_says_so() {
         // If the killed member was the leader, the others need a moment to elect a new one.
         cluster.wait_for(0, &["put", &number.to_string(), &value], |_| true);
     }
-    discard(cluster.start_member(2, dir.path()));
-    cluster.wait_for(2, &["endpoint", "status"], |line| {
-        line.contains("the member needs a snapshot")
+    let mut log = cluster.start_member(2, dir.path());
+    // The member starts itself again in the same process, so its log goes on in the same pipe.
+    let (installed, has_installed) = std::sync::mpsc::channel();
+    thread::spawn(move || {
+        let _ = installed.send(log.any(|line| line.contains("installed the snapshot")));
+        log.for_each(drop);
     });
-    assert!(cluster.metrics(2).contains("\nquoin_needs_snapshot 1\n"));
-    assert!(cluster.metrics(0).contains("\nquoin_needs_snapshot 0\n"));
+    assert_eq!(has_installed.recv_timeout(PATIENCE), Ok(true));
+    cluster.wait_for(2, &["get", "159"], |read| read.contains(&value));
+    assert!(cluster.metrics(2).contains("\nquoin_needs_snapshot 0\n"));
+    cluster.run(2, &["put", "key", "value"]).expect("a write");
     let backup = dir.path().join("backup.db");
-    let backup = backup.to_str().expect("a path");
-    let refused = cluster.run(2, &["snapshot", "save", backup]);
-    let refused = refused.expect_err("its data is old");
-    assert!(refused.contains("save a backup of the leader"), "{refused}");
-    let put = cluster.run(2, &["put", "key", "value"]);
-    let refused = put.expect_err("the other members must serve it");
-    assert!(refused.contains("no leader"), "{refused}");
+    let save = ["snapshot", "save", backup.to_str().expect("a path")];
+    cluster.run(2, &save).expect("a backup");
 }
 
 /// Restores the data directory of a member.

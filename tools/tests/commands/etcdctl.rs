@@ -222,16 +222,13 @@ fn refusals_name_the_next_step() {
     let mirror = format!("make-mirror --rev 2 {}", server.address);
     for (line, expected) in [
         (&*mirror, "into an empty store"),
+        ("member remove 5", "'quoinctl member list'"),
         (
-            "member add d --peer-urls http://10.0.0.4:2380",
-            "restore a backup",
+            "member update 5 --peer-urls http://127.0.0.1:1",
+            "'quoinctl member list'",
         ),
-        ("member remove 5", "restore a backup"),
-        (
-            "member update 5 --peer-urls http://10.0.0.4:2380",
-            "restore a backup",
-        ),
-        ("member promote 5", "restore a backup"),
+        ("member promote 5", "'quoinctl member list'"),
+        ("member replace 5", "'quoinctl member list'"),
         ("move-leader 5", "'quoinctl member list'"),
         ("auth enable", "--listen-client-urls"),
         ("user add root", "--listen-client-urls"),

@@ -6,6 +6,7 @@ mod directories;
 mod etcdctl;
 mod keys;
 mod long_running;
+mod members;
 #[path = "../../../bench/src/compare/ports.rs"]
 mod ports;
 mod server;
@@ -13,3 +14,4 @@ mod shell;
 #[path = "../../../tests/support/skip.rs"]
 mod skip;
 mod tls;
+mod workplace;

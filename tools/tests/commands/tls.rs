@@ -1,86 +1,9 @@
 //! `certs`, the commands of docs/security.md, and all commands at every kind of client URL.
 
 use super::ports::free_address;
-use super::server::QUOINCTL;
+use super::workplace::{Workplace, sh_blocks};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
-
-/// A directory in which scripts run. The servers that they have started end with it.
-struct Workplace {
-    dir: tempfile::TempDir,
-    servers: Vec<Child>,
-    /// Runs before each script.
-    exports: String,
-}
-
-impl Workplace {
-    fn new() -> Workplace {
-        Workplace {
-            dir: tempfile::tempdir().expect("a temporary directory"),
-            servers: Vec::new(),
-            exports: String::new(),
-        }
-    }
-
-    fn shell(&self, script: &str) -> Command {
-        let programs = Path::new(QUOINCTL).parent().expect("a directory");
-        let path = format!("{}:{}", programs.display(), env!("PATH"));
-        let mut command = Command::new("bash");
-        command.args(["-ec", &format!("{}\n{script}", self.exports)]);
-        command.current_dir(self.dir.path()).env("PATH", path);
-        command.stdin(Stdio::null());
-        command
-    }
-
-    fn attempt(&self, script: &str) -> Output {
-        self.shell(script).output().expect("a shell")
-    }
-
-    #[track_caller]
-    fn run(&self, script: &str) -> String {
-        let output = self.attempt(script);
-        assert!(output.status.success(), "{script}: {output:?}");
-        String::from_utf8(output.stdout).expect("text")
-    }
-
-    #[track_caller]
-    fn refusal(&self, script: &str) -> String {
-        let output = self.attempt(script);
-        assert!(!output.status.success(), "{script}: {output:?}");
-        String::from_utf8(output.stderr).expect("text")
-    }
-
-    fn start(&mut self, command: &str) {
-        let script = format!("exec {command} 2>log{}", self.servers.len());
-        let server = self.shell(&script).spawn().expect("a shell");
-        self.servers.push(server);
-    }
-
-    /// Waits until each server has logged a text this often.
-    #[track_caller]
-    fn wait_for_logs(&self, text: &str, times: usize) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        for at in 0..self.servers.len() {
-            let log = || fs::read_to_string(self.dir.path().join(format!("log{at}")));
-            while log().unwrap_or_default().matches(text).count() < times {
-                assert!(Instant::now() < deadline, "no '{text}' in {:?}", log());
-                std::thread::sleep(Duration::from_millis(20));
-            }
-        }
-    }
-}
-
-impl Drop for Workplace {
-    fn drop(&mut self) {
-        for server in &mut self.servers {
-            let _ = server.kill();
-            let _ = server.wait();
-        }
-    }
-}
 
 #[test]
 fn the_manual_leads_to_mutual_tls_and_through_two_rotations() {
@@ -90,8 +13,7 @@ fn the_manual_leads_to_mutual_tls_and_through_two_rotations() {
         text.replace(":2379", &ports[0]).replace(":2380", &ports[1])
     };
     let page = here(include_str!("../../../docs/security.md"));
-    let blocks = page.split("```sh\n").skip(1);
-    let blocks: Vec<&str> = blocks.filter_map(|rest| rest.split("```").next()).collect();
+    let blocks = sh_blocks(&page);
     let [create, member, client, renew, trust, switch, forget] = blocks[..] else {
         panic!("this test must run every block: {blocks:?}");
     };
@@ -155,6 +77,7 @@ fn every_command_works_at_every_client_url() {
         ("member list", "started"),
         ("endpoint status", "3.7"),
         ("endpoint hashkv", ","),
+        ("recover", "No recovery is needed"),
         ("defrag", "Finished"),
         ("auth status", "false"),
         ("top --reports 1 --interval 1", "writes/s"),

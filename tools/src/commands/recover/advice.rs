@@ -1,0 +1,244 @@
+//! Decides from the answers of the servers whether a cluster needs a recovery, and which.
+
+use super::survey::is_same_address;
+use crate::commands::member::{add_command, shell_word};
+use crate::output::{Member, Recovery, Silent, Step, Survivor, Verdict};
+
+/// Returns the advice for these survivors. `failures` are the addresses that have not answered.
+pub fn advise(survivors: Vec<Survivor>, failures: Vec<Silent>) -> Recovery {
+    // Of equal logs, a voter's is better, and then the one that is applied further.
+    let rank = |it: &&Survivor| {
+        (
+            it.serves,
+            it.has_store,
+            it.log_end,
+            !it.member.is_learner,
+            it.revision,
+        )
+    };
+    let mut ranked: Vec<&Survivor> = survivors.iter().collect();
+    ranked.sort_by_key(|it| std::cmp::Reverse(rank(it)));
+    let members = ranked
+        .iter()
+        .map(|it| &it.members[..])
+        .find(|it| !it.is_empty());
+    let members = members.unwrap_or_default();
+    let (verdict, summary) = judge(&ranked, members);
+    let chosen = ranked.first().filter(|_| verdict == Verdict::MajorityLost);
+    let silent = silent(&survivors, members, failures);
+    Recovery {
+        verdict,
+        summary,
+        chosen: chosen.map(|it| it.member.id),
+        warnings: chosen.map(|it| warnings(it, members)).unwrap_or_default(),
+        steps: chosen.map(|it| steps(it, members)).unwrap_or_default(),
+        silent,
+        survivors,
+    }
+}
+
+/// Returns the verdict and its explanation. The best survivor is the first.
+fn judge(ranked: &[&Survivor], members: &[Member]) -> (Verdict, String) {
+    // This comes first: a member that has started alone on an empty disk serves, too.
+    if ranked.iter().any(|it| it.cluster != ranked[0].cluster) {
+        let text = "The servers belong to different clusters, so their logs cannot be compared. Stop \
+                    those that do not belong here, or leave them out of --endpoints, and run this \
+                    command again.";
+        return (Verdict::DifferentClusters, text.to_owned());
+    }
+    let Some(best) = ranked.first().filter(|it| it.has_store) else {
+        let text = "No member with data answers. Start the members that still have their data \
+                    directories, and name them with --endpoints. If there is none, restore a backup \
+                    with 'quoinctl snapshot restore'.";
+        return (Verdict::NoSurvivor, text.to_owned());
+    };
+    let label = best.member.label();
+    if best.serves {
+        let text = format!(
+            "No recovery is needed: member {label} has a leader and serves linearizable reads."
+        );
+        return (Verdict::Serves, text);
+    }
+    let voters = members.iter().filter(|member| !member.is_learner);
+    let has_survived = |voter: &&Member| {
+        ranked
+            .iter()
+            .any(|it| it.has_store && it.member.id == voter.id)
+    };
+    let (left, all) = (voters.clone().filter(has_survived).count(), voters.count());
+    if left > all / 2 {
+        let text = format!(
+            "The survivors are a majority ({left} of {all} voters), so do not force a new cluster. \
+             They should elect a leader within seconds. If they do not, check that they reach each \
+             other's peer URLs, and read their logs."
+        );
+        return (Verdict::MajorityAnswers, text);
+    }
+    let count = match all {
+        0 => "No survivor serves, or lists the members".to_owned(),
+        _ => format!(
+            "The majority is lost: only {left} of {all} voters can be reached and have data"
+        ),
+    };
+    (
+        Verdict::MajorityLost,
+        format!("{count}. Member {label} has the newest log."),
+    )
+}
+
+/// Returns each member that does not answer once, and then the other addresses that have failed.
+fn silent(survivors: &[Survivor], members: &[Member], mut failures: Vec<Silent>) -> Vec<Silent> {
+    let mut silent = Vec::new();
+    for member in members {
+        let is_own = |it: &Silent| {
+            member
+                .client_urls
+                .iter()
+                .any(|url| is_same_address(url, &it.endpoint))
+        };
+        let failure = failures.iter().rfind(|it| is_own(it)).cloned();
+        failures.retain(|it| !is_own(it));
+        if survivors.iter().all(|it| it.member.id != member.id) {
+            let failure = failure.unwrap_or_else(|| Silent {
+                endpoint: member.client_urls.join(","),
+                member: None,
+                error: format!(
+                    "member {} has no client URL at which it answers",
+                    member.label()
+                ),
+            });
+            silent.push(Silent {
+                member: Some(member.clone()),
+                ..failure
+            });
+        }
+    }
+    silent.extend(failures);
+    silent
+}
+
+fn warnings(chosen: &Survivor, members: &[Member]) -> Vec<String> {
+    let (term, index) = chosen.log_end;
+    let mut warnings = vec![
+        "if enough of the other members can start again with their data, start them instead: then \
+         nothing is lost."
+            .to_owned(),
+        format!(
+            "writes after entry {index} of term {term} are lost, even if they were acknowledged, and \
+             their revisions are used again; restart clients that watch or cache keys. Writes up to \
+             that entry take effect, even if they were never acknowledged."
+        ),
+        "if the members that do not answer still run elsewhere, there will be two clusters."
+            .to_owned(),
+    ];
+    if members.is_empty() {
+        warnings
+            .push("the list of members is unknown, so there may be other survivors.".to_owned());
+    }
+    warnings
+}
+
+fn steps(chosen: &Survivor, members: &[Member]) -> Vec<Step> {
+    let (label, endpoint) = (chosen.member.label(), &chosen.endpoint);
+    let mut others: Vec<Member> = members.to_vec();
+    others.retain(|other| other.id != chosen.member.id);
+    others.sort_by_key(|other| (other.is_learner, other.name.clone()));
+    for other in others.iter_mut().filter(|other| other.name.is_empty()) {
+        other.name = format!("member-{:x}", other.id);
+    }
+    let step = |text: String, commands| Step { text, commands };
+    let save = format!(
+        "quoinctl --endpoints {} snapshot save survivor.db",
+        shell_word(endpoint)
+    );
+    vec![
+        step(
+            format!(
+                "Stop all members but {label}, and keep them stopped, also those that do not answer."
+            ),
+            Vec::new(),
+        ),
+        step(format!("Save a backup of {label}:"), vec![save]),
+        step(
+            format!("Restart {label} once with --force-new-cluster. It then serves alone."),
+            Vec::new(),
+        ),
+        step(
+            "Remove --force-new-cluster from its settings.".to_owned(),
+            Vec::new(),
+        ),
+        step(
+            "Add the other members one at a time. Start each with an empty data directory and the \
+             settings that its command prints, before you add the next:"
+                .to_owned(),
+            others
+                .iter()
+                .map(|other| add_command(endpoint, other))
+                .collect(),
+        ),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(id: u64) -> Member {
+        Member {
+            id,
+            name: format!("m {id}"),
+            peer_urls: vec![format!("http://m{id}:2380")],
+            client_urls: vec![format!("http://m{id}:2379")],
+            is_learner: id == 6,
+        }
+    }
+
+    /// Returns a survivor of five voters and a learner.
+    fn survivor(id: u64, log_end: (u64, u64)) -> Survivor {
+        Survivor {
+            endpoint: format!("m{id}:2379"),
+            member: member(id),
+            log_end,
+            has_store: true,
+            members: (1..=6).map(member).collect(),
+            ..Survivor::default()
+        }
+    }
+
+    #[test]
+    fn the_term_counts_before_the_index() {
+        let advice = advise(vec![survivor(1, (2, 90)), survivor(2, (3, 80))], Vec::new());
+        assert_eq!(
+            (advice.verdict, advice.chosen),
+            (Verdict::MajorityLost, Some(2))
+        );
+        assert_eq!(advice.silent.len(), 4);
+        let additions = &advice.steps[4].commands;
+        assert_eq!(additions.len(), 5);
+        assert_eq!(
+            additions[4],
+            "quoinctl --endpoints m2:2379 member add 'm 6' --peer-urls http://m6:2380 --learner"
+        );
+    }
+
+    #[test]
+    fn only_voters_with_a_store_make_a_majority() {
+        let empty = Survivor {
+            has_store: false,
+            ..survivor(3, (9, 1))
+        };
+        for (third, verdict, chosen) in [
+            (survivor(3, (2, 5)), Verdict::MajorityAnswers, None),
+            (survivor(6, (2, 7)), Verdict::MajorityLost, Some(2)),
+            (survivor(6, (2, 8)), Verdict::MajorityLost, Some(6)),
+            (empty.clone(), Verdict::MajorityLost, Some(2)),
+        ] {
+            let advice = advise(
+                vec![third, survivor(1, (2, 6)), survivor(2, (2, 7))],
+                Vec::new(),
+            );
+            assert_eq!((advice.verdict, advice.chosen), (verdict, chosen));
+        }
+        assert_eq!(advise(vec![empty], Vec::new()).verdict, Verdict::NoSurvivor);
+    }
+}

@@ -1,0 +1,219 @@
+//! Prints what `recover` has found, and its advice.
+
+use super::{Member, Message, Printable, Printer, Table, Value, text_list};
+use crate::go_text::quote;
+use std::io;
+
+/// A server that answers.
+#[derive(Debug, Clone, Default)]
+pub struct Survivor {
+    pub endpoint: String,
+    pub cluster: u64,
+    pub member: Member,
+    /// The term and the index of the last entry of its log; a larger pair is newer.
+    pub log_end: (u64, u64),
+    pub revision: i64,
+    /// Whether it has data; otherwise it waits for a snapshot.
+    pub has_store: bool,
+    /// Whether it has a leader and serves a linearizable read.
+    pub serves: bool,
+    /// The members that it knows; empty if it does not say.
+    pub members: Vec<Member>,
+}
+
+/// A member or an endpoint that does not answer.
+#[derive(Debug, Clone)]
+pub struct Silent {
+    /// Empty if the member has no client URLs.
+    pub endpoint: String,
+    /// `None` if no known member has this endpoint.
+    pub member: Option<Member>,
+    pub error: String,
+}
+
+/// The state of the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    Serves,
+    MajorityAnswers,
+    DifferentClusters,
+    NoSurvivor,
+    MajorityLost,
+}
+
+/// One thing that the operator must do.
+#[derive(Debug)]
+pub struct Step {
+    pub text: String,
+    pub commands: Vec<String>,
+}
+
+/// The result of `recover`.
+#[derive(Debug)]
+pub struct Recovery {
+    pub survivors: Vec<Survivor>,
+    pub silent: Vec<Silent>,
+    pub verdict: Verdict,
+    /// The verdict in words.
+    pub summary: String,
+    /// The member with which the cluster should go on.
+    pub chosen: Option<u64>,
+    pub warnings: Vec<String>,
+    pub steps: Vec<Step>,
+}
+
+impl Verdict {
+    /// Returns the name for scripts.
+    fn name(self) -> &'static str {
+        match self {
+            Verdict::Serves => "serves",
+            Verdict::MajorityAnswers => "majority-answers",
+            Verdict::DifferentClusters => "different-clusters",
+            Verdict::NoSurvivor => "no-survivor",
+            Verdict::MajorityLost => "majority-lost",
+        }
+    }
+}
+
+fn id(id: u64, hex: bool) -> Value {
+    match hex {
+        true => Value::Text(format!("{id:x}")),
+        false => Value::Uint(id),
+    }
+}
+
+fn message(endpoint: &str, member: Option<&Member>, hex: bool) -> Message {
+    let message = Message::default().json_field("endpoint", Value::Text(endpoint.to_owned()));
+    match member {
+        None => message,
+        Some(member) => message
+            .json_field("ID", id(member.id, hex))
+            .json_field("name", Value::Text(member.name.clone()))
+            .json_field("isLearner", Value::Bool(member.is_learner)),
+    }
+}
+
+fn row(endpoint: &str, member: Option<&Member>, state: &str, rest: [String; 4]) -> Vec<String> {
+    let known = member.map(|member| {
+        let role = if member.is_learner {
+            "learner"
+        } else {
+            "voter"
+        };
+        [
+            member.name.clone(),
+            format!("{:x}", member.id),
+            role.to_owned(),
+        ]
+    });
+    let found = [endpoint.to_owned(), state.to_owned()];
+    [&known.unwrap_or_default()[..], &found, &rest].concat()
+}
+
+impl Recovery {
+    fn servers(&self) -> Table {
+        let survivors = self.survivors.iter().map(|it| {
+            let state = match (it.has_store, it.serves) {
+                (false, _) => "no store",
+                (true, true) => "serves",
+                (true, false) => "answers",
+            };
+            let (term, index) = it.log_end;
+            let rest = [
+                format!("{:x}", it.cluster),
+                term.to_string(),
+                index.to_string(),
+                it.revision.to_string(),
+            ];
+            row(&it.endpoint, Some(&it.member), state, rest)
+        });
+        let silent = self.silent.iter();
+        let silent = silent.map(|it| {
+            row(
+                &it.endpoint,
+                it.member.as_ref(),
+                "no answer",
+                Default::default(),
+            )
+        });
+        let names = [
+            "name",
+            "ID",
+            "role",
+            "endpoint",
+            "state",
+            "cluster",
+            "log term",
+            "log index",
+            "revision",
+        ];
+        Table {
+            header: names.map(str::to_owned).to_vec(),
+            rows: survivors.chain(silent).collect(),
+        }
+    }
+}
+
+impl Printable for Recovery {
+    fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
+        self.servers().write(to.to)?;
+        // The reason tells a dead member from a wrong certificate.
+        self.silent
+            .iter()
+            .try_for_each(|silent| to.line(&silent.error))?;
+        to.line(format_args!("\n{}", self.summary))?;
+        for warning in &self.warnings {
+            to.line(format_args!("Warning: {warning}"))?;
+        }
+        for (number, step) in (1..).zip(&self.steps) {
+            to.line(format_args!("\n{number}. {}", step.text))?;
+            for command in &step.commands {
+                to.line(format_args!("     {command}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {
+        to.field("Verdict", quote(self.verdict.name().as_bytes()))?;
+        to.field("Summary", quote(self.summary.as_bytes()))?;
+        self.chosen.map_or(Ok(()), |id| to.id_field("Chosen", id))
+    }
+
+    fn json(&self, hex: bool) -> Value {
+        let survivors = self.survivors.iter().map(|it| {
+            message(&it.endpoint, Some(&it.member), hex)
+                .json_field("clusterID", id(it.cluster, hex))
+                .json_field("logTerm", Value::Uint(it.log_end.0))
+                .json_field("logIndex", Value::Uint(it.log_end.1))
+                .json_field("revision", Value::Int(it.revision))
+                .json_field("hasStore", Value::Bool(it.has_store))
+                .json_field("serves", Value::Bool(it.serves))
+        });
+        let silent = self.silent.iter().map(|it| {
+            message(&it.endpoint, it.member.as_ref(), hex)
+                .json_field("error", Value::Text(it.error.clone()))
+        });
+        let steps = self.steps.iter().map(|step| {
+            Message::default()
+                .json_field("text", Value::Text(step.text.clone()))
+                .json_field("commands", text_list(&step.commands))
+        });
+        let report = Message::default()
+            .json_field("verdict", Value::Text(self.verdict.name().to_owned()))
+            .json_field("summary", Value::Text(self.summary.clone()))
+            .json_field("chosen", self.chosen.map_or(Value::Null, |it| id(it, hex)))
+            .json_field(
+                "survivors",
+                Value::List(survivors.map(Value::Message).collect()),
+            )
+            .json_field("silent", Value::List(silent.map(Value::Message).collect()))
+            .json_field("warnings", text_list(&self.warnings))
+            .json_field("steps", Value::List(steps.map(Value::Message).collect()));
+        Value::Message(report)
+    }
+
+    fn table(&self) -> Option<Table> {
+        Some(self.servers())
+    }
+}

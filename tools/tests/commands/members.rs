@@ -1,0 +1,340 @@
+//! The commands of docs/members.md and of the restore of a cluster, `member replace` and `recover`.
+
+use super::ports::free_address;
+use super::workplace::{Workplace, sh_blocks};
+use quoin::client::Security;
+use quoin::transport::grpc::{CallError, Channel};
+use serde_json::Value;
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+/// The ids in docs/members.md, and the members for which they stand.
+const EXAMPLE_IDS: [(&str, &str); 2] = [("91bc3c398fb3c146", "c"), ("fd422379fda50e48", "replica")];
+
+/// Someone who follows the manual.
+struct Reader {
+    place: Workplace,
+    /// The newest server of each name.
+    servers: HashMap<String, usize>,
+}
+
+impl Reader {
+    /// Runs the commands of a block; returns what the last one has printed.
+    fn follow(&mut self, block: &str) -> String {
+        let mut said = String::new();
+        for line in block.replace("\\\n", " ").lines().map(str::trim) {
+            if let Some(flags) = line.strip_prefix("quoin --name ") {
+                let name = flags.split(' ').next().expect("a name").to_owned();
+                self.servers.insert(name, self.place.serve(line));
+            } else if line.starts_with("export ") {
+                self.place.exports = line.to_owned();
+            } else if !line.is_empty() {
+                let line = match EXAMPLE_IDS.iter().find(|(id, _)| line.contains(id)) {
+                    Some((id, name)) => line.replace(id, &id_of(&self.place, name)),
+                    None => line.to_owned(),
+                };
+                said = match line.contains("member promote") {
+                    true => self.place.wait_for(&line, "promoted"),
+                    false => self.place.run(&line),
+                };
+            }
+        }
+        said
+    }
+
+    fn lose(&mut self, name: &str) {
+        self.place.kill(self.servers[name]);
+        self.place.run(&format!("rm -r {name}.etcd"));
+    }
+}
+
+/// Returns the id of a member, as soon as it has published its name.
+fn id_of(place: &Workplace, name: &str) -> String {
+    let name = format!(", started, {name}, ");
+    let list = place.wait_for("quoinctl member list", &name);
+    let id = list.lines().find_map(|line| line.split_once(&name));
+    id.expect("it is listed").0.to_owned()
+}
+
+/// Returns a page whose example ports are replaced by free ones.
+fn with_free_ports(page: &str, ports: &[u16]) -> String {
+    // Two passes, because a free port may be one of the examples.
+    let marked = ports.iter().fold(page.to_owned(), |page, port| {
+        page.replace(&format!(":{port}"), &format!(":<{port}>"))
+    });
+    ports.iter().fold(marked, |page, port| {
+        page.replace(&format!("<{port}>"), &free_address().port().to_string())
+    })
+}
+
+#[test]
+fn the_manual_grows_shrinks_repairs_and_recovers_a_cluster() {
+    let ports = [12379, 12380, 22379, 22380, 32379, 32380, 42379, 42380];
+    let page = with_free_ports(include_str!("../../../docs/members.md"), &ports);
+    let blocks = sh_blocks(&page);
+    let [
+        first,
+        second,
+        third,
+        replica,
+        shrink,
+        replace,
+        recover,
+        save,
+        force,
+        regrow,
+    ] = blocks[..]
+    else {
+        panic!("this test must run every block: {blocks:?}");
+    };
+    let mut reader = Reader {
+        place: Workplace::new(),
+        servers: HashMap::new(),
+    };
+    for block in [first, second, third] {
+        reader.follow(block);
+    }
+    assert_eq!(reader.follow(replica), "greeting\nhello\n");
+    reader.follow(shrink);
+    reader.place.wait_for_end(reader.servers["replica"]);
+
+    let old = id_of(&reader.place, "c");
+    reader.lose("c");
+    assert!(reader.follow(replace).contains("ETCD_NAME=\"c\""));
+    assert_ne!(id_of(&reader.place, "c"), old);
+    let hashes = reader.place.run("quoinctl endpoint hashkv --cluster");
+    assert_eq!(hashes.lines().count(), 3, "{hashes}");
+    assert!(reader.follow(recover).contains("No recovery is needed"));
+
+    reader.lose("b");
+    reader.lose("c");
+    let advice = reader.follow(recover);
+    assert!(advice.contains("only 1 of 3 voters"), "{advice}");
+    assert!(advice.contains("Member 'a' ("), "{advice}");
+    for block in [save, regrow] {
+        let command = block.lines().next().expect("a command").trim();
+        assert!(advice.contains(command), "{command}: {advice}");
+    }
+    reader.follow(save);
+    reader.place.kill(reader.servers["a"]);
+    reader.follow(force);
+    reader.follow(regrow);
+    assert_eq!(
+        reader.place.run("quoinctl get greeting"),
+        "greeting\nhello\n"
+    );
+    assert_eq!(reader.place.run("quoinctl member list").lines().count(), 2);
+}
+
+#[test]
+fn the_manual_restores_a_cluster() {
+    let page = include_str!("../../../docs/backup.md");
+    let (_, section) = page
+        .split_once("# Restore a cluster\n")
+        .expect("the section");
+    let section = section.split("\n#").next().expect("its text");
+    let [restore] = sh_blocks(section)[..] else {
+        panic!("this test must run every block: {section}");
+    };
+    let (mut place, _) = alone("");
+    place.run("quoinctl put key saved; quoinctl snapshot save backup.db");
+    let (peers, clients) = (free_address().port(), free_address().port());
+    let restore = restore
+        .replace("10.0.0.", "127.0.0.")
+        .replace(":2380", &format!(":{peers}"));
+    for (name, host) in [("a", "127.0.0.1"), ("b", "127.0.0.2"), ("c", "127.0.0.3")] {
+        let own = restore.replace("a.etcd --name a", &format!("{name}.etcd --name {name}"));
+        place.run(&own.replace("urls http://127.0.0.1", &format!("urls http://{host}")));
+        place.start(&format!(
+            "quoin --name {name} --initial-cluster-state existing \
+             --listen-peer-urls http://{host}:{peers} --listen-client-urls http://{host}:{clients}"
+        ));
+    }
+    place.wait_for_logs("ready to serve client requests", 1);
+    let read = place.run(&format!("quoinctl --endpoints 127.0.0.3:{clients} get key"));
+    assert_eq!(read, "key\nsaved\n");
+}
+
+/// Starts the member `one`, which commands then use. Returns the command that has started it.
+fn alone(flags: &str) -> (Workplace, String) {
+    let (mut place, peers, clients) = (Workplace::new(), free_address(), free_address());
+    let command = format!(
+        "quoin --name one --listen-client-urls http://{clients} --listen-peer-urls http://{peers} \
+         --initial-advertise-peer-urls http://{peers} {flags}"
+    );
+    place.serve(&command);
+    place.exports = format!("export QUOINCTL_ENDPOINTS={clients}");
+    (place, command)
+}
+
+/// Starts a member with the settings that a command has printed; returns its address for clients.
+fn join(place: &mut Workplace, printed: &str, peers: SocketAddr) -> SocketAddr {
+    let settings: Vec<&str> = printed
+        .lines()
+        .filter(|line| line.starts_with("ETCD_"))
+        .collect();
+    let clients = free_address();
+    place.serve(&format!(
+        "env {} quoin --listen-peer-urls http://{peers} --listen-client-urls http://{clients}",
+        settings.join(" ")
+    ));
+    clients
+}
+
+/// Adds a voter and starts it; returns its addresses for peers and clients.
+fn grow(place: &mut Workplace, name: &str) -> (SocketAddr, SocketAddr) {
+    let peers = free_address();
+    let printed = place.run(&format!(
+        "quoinctl member add {name} --peer-urls http://{peers}"
+    ));
+    let clients = join(place, &printed, peers);
+    id_of(place, name);
+    (peers, clients)
+}
+
+#[test]
+fn a_member_that_answers_is_replaced_only_by_force() {
+    let (mut place, _) = alone("");
+    let said = place.refusal("quoinctl member replace one --force");
+    assert!(said.contains("no voter but 'one'"), "{said}");
+    let (taken, _) = grow(&mut place, "two");
+    grow(&mut place, "three");
+    let before = place.run("quoinctl member list");
+    for (arguments, expected) in [
+        ("one", "still answers"),
+        ("three", "add --force"),
+        ("four", "no member has the id or name 'four'"),
+        ("three --force --name two", "has the same name"),
+        (
+            "three --force --peer-urls nonsense",
+            "--peer-urls is invalid",
+        ),
+        (
+            &format!("three --force --peer-urls http://{taken}"),
+            "has the same peer URL",
+        ),
+    ] {
+        let said = place.refusal(&format!("quoinctl member replace {arguments}"));
+        assert!(said.contains(expected), "{arguments}: {said}");
+    }
+    assert_eq!(place.run("quoinctl member list"), before);
+    // This member is the leader, and the only endpoint.
+    let (id, peers) = (id_of(&place, "one"), free_address());
+    let printed = place.run(&format!(
+        "quoinctl member replace {id} --force --name new --peer-urls http://{peers}"
+    ));
+    place.wait_for_end(0);
+    let clients = join(&mut place, &printed, peers);
+    place.exports = format!("export QUOINCTL_ENDPOINTS={clients}");
+    assert_ne!(id_of(&place, "new"), id);
+}
+
+#[test]
+fn a_replacement_that_fails_halfway_says_how_to_complete_it() {
+    let (mut place, command) = alone("");
+    let peers = free_address();
+    let added = place.run(&format!(
+        "quoinctl member add two --learner --peer-urls http://{peers}"
+    ));
+    let id = added.split_whitespace().nth(1).expect("an id");
+    let said = place.refusal(&format!("quoinctl member replace {id}"));
+    assert!(said.contains("--name"), "{said}");
+    place.kill(0);
+    let strict = place.serve(&format!("{command} --max-learners 0"));
+    let said = place.refusal(&format!("quoinctl member replace {id} --name two"));
+    assert!(said.contains("raise --max-learners"), "{said}");
+    assert_eq!(place.run("quoinctl member list").lines().count(), 1);
+    place.kill(strict);
+    place.serve(&command);
+    let completed = place.run(said.lines().last().expect("a command"));
+    assert!(completed.contains("added as learner"), "{completed}");
+}
+
+#[test]
+fn a_member_that_has_not_started_has_no_hash_and_no_name() {
+    let (mut place, _) = alone("--max-learners 2");
+    let [absent, peers] = [free_address(), free_address()];
+    place.run(&format!(
+        "quoinctl member add two --learner --peer-urls http://{absent}"
+    ));
+    let output = place.attempt("quoinctl endpoint hashkv --cluster");
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert_eq!(String::from_utf8_lossy(&output.stdout).lines().count(), 1);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("no client URLs yet"));
+    // etcdctl prints the same, so the server must start with such a list.
+    let printed = place.run(&format!(
+        "quoinctl member add three --learner --peer-urls http://{peers}"
+    ));
+    let nameless = format!("=http://{absent}");
+    assert!(
+        printed.split([',', '"']).any(|entry| entry == nameless),
+        "{printed}"
+    );
+    join(&mut place, &printed, peers);
+}
+
+#[test]
+fn recover_gives_no_advice_without_survivors_of_one_cluster() {
+    let [(one, _), (other, _)] = [alone(""), alone("")];
+    let (_, stranger) = other.exports.split_once('=').expect("an address");
+    for (endpoints, verdict) in [
+        (
+            format!("$QUOINCTL_ENDPOINTS,{stranger}"),
+            "different-clusters",
+        ),
+        (free_address().to_string(), "no-survivor"),
+    ] {
+        let output = one.attempt(&format!("quoinctl recover -w json --endpoints {endpoints}"));
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        let report: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        assert_eq!(report["verdict"], verdict, "{report}");
+        assert_eq!(report["steps"], Value::Array(Vec::new()));
+    }
+}
+
+/// Writes to a member until it closes gRPC connections: it sends clients away only while some write.
+fn write_until_sent_away(place: &Workplace, clients: SocketAddr) {
+    let (since, patience) = (Instant::now(), Duration::from_secs(30));
+    let connector = (&Security::default()).into();
+    loop {
+        place.refusal("quoinctl put key value --command-timeout 300ms");
+        let opened = Channel::open(&clients.to_string(), &connector, Instant::now() + patience);
+        if matches!(opened, Err(CallError::NotHttp2(_))) {
+            return;
+        }
+        assert!(since.elapsed() < patience, "the member still accepts gRPC");
+    }
+}
+
+/// Paused members keep their connections open, so the third believes that it is cut off from them.
+#[test]
+fn a_member_that_is_cut_off_still_answers_the_operator() {
+    let (mut place, _) = alone("");
+    grow(&mut place, "two");
+    let (_, clients) = grow(&mut place, "three");
+    // Only this shows that the new member has received its vote.
+    let lead = format!("quoinctl move-leader {}", id_of(&place, "three"));
+    place.wait_for(&lead, "transferred");
+    place.exports = format!("export QUOINCTL_ENDPOINTS={clients} QUOINCTL_DIAL_TIMEOUT=1s");
+    place.run("quoinctl put key value");
+    place.run(&format!(
+        "kill -STOP {} {}",
+        place.servers[0].id(),
+        place.servers[1].id()
+    ));
+    for (command, expected) in [
+        ("endpoint status", "no leader"),
+        ("member list --consistency s", "started, two"),
+        ("snapshot save backup", "saved"),
+    ] {
+        write_until_sent_away(&place, clients);
+        let said = place.run(&format!("timeout 30 quoinctl {command}"));
+        assert!(said.contains(expected), "{command}: {said}");
+    }
+    write_until_sent_away(&place, clients);
+    let report: Value = serde_json::from_str(&place.run("quoinctl recover -w json")).expect("JSON");
+    assert_eq!(report["verdict"], "majority-lost", "{report}");
+    assert_eq!(report["chosen"], report["survivors"][0]["ID"]);
+    assert_eq!(report["silent"].as_array().map(Vec::len), Some(2));
+}
