@@ -34,6 +34,11 @@ impl RaftCore {
         if self.is_sole_voter() && !self.is_leader() {
             self.campaign();
         }
+        // A learner starts no election, so the crate would let it follow a dead leader for ever.
+        let is_silent = self.node.raft.election_elapsed >= 2 * self.config.election_ticks;
+        if is_silent && !self.is_voter() && self.other_leader().is_some() {
+            self.step_down();
+        }
         self.tick_activity();
         self.node.mut_store().older.tick();
         self.update_election_timeout();
