@@ -397,6 +397,10 @@ fn flags_for_another_cluster_are_refused() {
     let mut member = command(&dir);
     member.args([two, "--listen-peer-urls=http://127.0.0.1:0"]);
     kill_when_founded(&mut member, &dir);
+    // An earlier release wrote neither of these files, and so only the flags name the members.
+    for file in ["cluster", "members"] {
+        fs::remove_file(dir.join(file)).expect("it is ours");
+    }
     let b = [
         "--name=b",
         "--initial-advertise-peer-urls=http://localhost:2381",
