@@ -242,7 +242,9 @@ fn a_learner_is_a_read_replica() {
     });
     // Its connections stay open, so only the silence shows that the leader is gone.
     cluster.members[0].as_ref().expect("it runs").pause();
-    wait_until("it notices", || cluster.status(1).is_some_and(|status| status.leader == 0));
+    wait_until("it notices", || {
+        cluster.status(1).is_some_and(|status| status.leader == 0)
+    });
     let read = RangeRequest {
         key: b"key",
         serializable: true,

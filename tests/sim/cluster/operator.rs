@@ -22,6 +22,10 @@ pub struct Operator {
     /// Every peer URL that was ever in a store. Each request has a URL of its own.
     urls: BTreeSet<String>,
     next_ns: u64,
+    /// The size up to which members are added; 0 until it is chosen.
+    size: usize,
+    /// When the leader is killed, so that a request is still undecided.
+    kill_ns: Option<u64>,
     /// Whether the operator only provides machines for members that were added.
     pub has_left: bool,
     /// The acknowledged changes, and the repairs that have begun.
@@ -48,6 +52,17 @@ impl Operator {
     /// Takes the next step.
     pub fn act(&mut self, members: &mut Vec<Member>, now_ns: u64, rng: &mut Rng) {
         self.provide_machines(members, rng);
+        if self.kill_ns.take_if(|kill_ns| now_ns >= *kill_ns).is_some() {
+            let leads =
+                |member: &&mut Member| member.is_up() && member.replica().led_term().is_some();
+            members
+                .iter_mut()
+                .filter(leads)
+                .for_each(|leader| leader.end_process(false, now_ns + SECOND));
+        }
+        if self.size == 0 {
+            self.size = [2, 4, 6][rng.below(3) as usize];
+        }
         if self.has_left || now_ns < self.next_ns || self.newest.0 == 0 {
             return;
         }
@@ -69,7 +84,7 @@ impl Operator {
         let id = listed[rng.below(listed.len() as u64) as usize].id;
         let peer_urls = vec![format!("http://m{number}:1")];
         let request = match rng.below(8) {
-            0..=2 if listed.len() < 6 => MemberRequest::Add {
+            0..=2 if listed.len() < self.size => MemberRequest::Add {
                 peer_urls,
                 is_learner: rng.one_in(3),
             },
@@ -83,6 +98,7 @@ impl Operator {
             ),
         };
         self.calls.push((request.clone(), false));
+        self.kill_ns = rng.one_in(4).then(|| now_ns + rng.below(SECOND / 10));
         let waiter = Some((FrontId(0), WaiterId(number)));
         member.send(ReplicaInput::ChangeMembers { waiter, request });
     }
