@@ -1,10 +1,10 @@
 //! `auth` and `downgrade`. quoin has no users and no earlier releases, but it answers these calls,
 //! because scripts make them.
 
-use super::cluster::header;
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
 use crate::output::AuthStatus;
+use crate::remote::fields::header;
 use crate::remote::fields::{no_fields, number, text};
 use clap::Subcommand;
 use serde_json::json;

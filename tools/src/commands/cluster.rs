@@ -1,17 +1,16 @@
 //! `endpoint`, `move-leader`, `alarm` and `defrag`.
 
-use super::member::{members, parse_member};
+use super::membership::{members, parse_member};
 use crate::context::Context;
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::output::{
     EndpointHash, EndpointHealth, EndpointStatus, LeaderMoved, Member, alarm_kind,
 };
 use crate::remote::Remote;
-use crate::remote::fields::{no_fields, number, text, texts};
+use crate::remote::fields::{header, no_fields, number, text, texts};
 use clap::{Args, Subcommand};
-use quoin::api::Header;
 use quoin::runtime::go_duration;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::time::Instant;
 
 #[derive(Debug, Args)]
@@ -36,17 +35,6 @@ enum EndpointCommand {
         #[arg(default_value_t = 0, hide_default_value = true)]
         rev: i64,
     },
-}
-
-/// Reads the header of a response.
-pub fn header(response: &Value) -> Header {
-    let header = &response["header"];
-    Header {
-        cluster_id: number(&header["cluster_id"]),
-        member_id: number(&header["member_id"]),
-        revision: number(&header["revision"]),
-        raft_term: number(&header["raft_term"]),
-    }
 }
 
 /// Returns the endpoints of all members if `of_cluster` is set, otherwise those of `--endpoints`; and

@@ -9,6 +9,7 @@ pub mod kv;
 pub mod lease;
 pub mod lock;
 pub mod member;
+mod membership;
 mod pages;
 pub mod recover;
 mod replace;

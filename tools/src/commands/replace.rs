@@ -1,7 +1,7 @@
 //! `member replace`: removes a member that has lost its data, and adds a new one in its place.
 
 use super::cluster::status;
-use super::member::{add, add_command, members, parse_member, print_added, with_next_step};
+use super::membership::{add, add_command, members, parse_member, print_added, with_next_step};
 use crate::context::Context;
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::output::{Format, Member, MemberChange, Members};

@@ -1,5 +1,6 @@
 //! Reads the fields of messages in their JSON form.
 
+use quoin::api::Header;
 use serde_json::{Value, json};
 
 /// Returns a number: those of 64 bits are strings, and 0 is left out.
@@ -20,6 +21,17 @@ pub fn text(value: &Value) -> String {
 /// Returns a list of texts.
 pub fn texts(value: &Value) -> Vec<String> {
     value.as_array().into_iter().flatten().map(text).collect()
+}
+
+/// Reads the header of a response.
+pub fn header(response: &Value) -> Header {
+    let header = &response["header"];
+    Header {
+        cluster_id: number(&header["cluster_id"]),
+        member_id: number(&header["member_id"]),
+        revision: number(&header["revision"]),
+        raft_term: number(&header["raft_term"]),
+    }
 }
 
 /// Returns the request without fields.

@@ -1,7 +1,7 @@
 //! Decides from the answers of the servers whether a cluster needs a recovery, and which.
 
 use super::survey::is_same_address;
-use crate::commands::member::{add_command, shell_word};
+use crate::commands::membership::{add_command, shell_word};
 use crate::output::{Member, Recovery, Silent, Step, Survivor, Verdict};
 
 /// Returns the advice for these survivors. `failures` are the addresses that have not answered.

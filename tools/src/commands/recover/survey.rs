@@ -1,7 +1,7 @@
 //! Finds the servers that answer, and how far their logs reach.
 
 use crate::commands::cluster::status;
-use crate::commands::member::members;
+use crate::commands::membership::members;
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::output::{Member, Silent, Survivor};
