@@ -73,6 +73,8 @@ pub struct RaftCore {
     /// The newest append that changes the term or the vote, and the newest durable append.
     vote_append: u64,
     durable_append: u64,
+    /// The append with the commit index of the newest committed change of the membership.
+    change_append: u64,
     /// The term and vote of the newest append.
     written_vote: (u64, u64),
     /// Whether the hard state has changed since the last append. A new commit index alone causes no
@@ -148,6 +150,7 @@ impl RaftCore {
             next_append: 1,
             vote_append: 0,
             durable_append: 0,
+            change_append: 0,
             written_vote,
             hard_state_due: false,
             disk_lag: DiskLag::default(),

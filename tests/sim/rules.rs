@@ -584,6 +584,40 @@ fn no_second_member_is_proposed_while_a_front_reads_locally() {
     );
 }
 
+/// A removed member stops when another one has applied its removal. If that one could forget the
+/// removal in a power cut, it might wait for the vote of the removed member for ever.
+#[test]
+fn a_change_of_the_members_is_applied_only_when_its_commit_is_durable() {
+    let disk = SimDisk::new(1);
+    let mut node = start(&disk, &settings(1));
+    let request = MemberRequest::Add {
+        peer_urls: vec!["http://b:1".to_owned()],
+        is_learner: true,
+    };
+    node.send(ReplicaInput::ChangeMembers {
+        waiter: None,
+        request,
+    });
+    for _ in 0..100 {
+        for (front, status) in statuses(node.turn(0).expect("nothing fails")) {
+            if !status.local_reads {
+                node.send(ReplicaInput::LocalReadsEnded { front });
+            }
+        }
+        let meta = node.replica.state_machine().meta();
+        if Membership::decode(&meta.conf_state).is_ok_and(|stored| stored.ids().len() == 2) {
+            let applied = meta.applied_index;
+            drop(node);
+            let mut options = settings(2);
+            options.founding = false;
+            assert!(start(&disk.crash(), &options).replica.counts().commit_index >= applied);
+            return;
+        }
+        node.log_step(10).expect("nothing fails");
+    }
+    panic!("the change is never applied");
+}
+
 #[test]
 fn an_empty_disk_under_an_old_identity_is_refused() {
     let mut settings = settings(1);

@@ -22,8 +22,7 @@ impl RaftCore {
     }
 
     fn handle_ready(&mut self, mut ready: Ready, out: &mut RaftOutput) {
-        // A removed member stops. If this one then restarted without knowing that the removal is
-        // committed, it might wait for that member's vote for ever.
+        // See `RaftCore::may_apply_changes`.
         let is_change = |entry: &Entry| entry.get_entry_type() != EntryType::EntryNormal;
         let commits_change = ready.committed_entries().iter().any(is_change);
         for entry in ready.take_committed_entries() {
@@ -62,6 +61,9 @@ impl RaftCore {
             });
             number
         });
+        if commits_change {
+            self.change_append = self.next_append - 1;
+        }
         // A leader may send messages before its entries are durable, but not before its term is. A
         // sole voter leads as soon as it has voted for itself. If it crashed before the term was
         // durable, it would use the same term again for other entries, which its learners could not
@@ -190,6 +192,13 @@ impl RaftCore {
     /// writes are then collected for the next append, which follows when the log reports progress.
     pub fn is_log_behind(&self) -> bool {
         self.pending.len() >= limits::LOG_QUEUE_REQUESTS
+    }
+
+    /// Returns whether the log durably records that the committed changes of the membership are
+    /// committed. A removed member stops when this one has applied its removal. If this one then
+    /// restarted without that record, it might wait for the vote of that member for ever.
+    pub fn may_apply_changes(&self) -> bool {
+        self.durable_append >= self.change_append
     }
 
     /// Returns whether every append requested so far is durable.

@@ -55,7 +55,7 @@ use super::messages::{PeerBody, RaftStatus, ReplicaOutput};
 use crate::api::Error;
 use crate::consensus::confchange::Membership;
 use crate::consensus::{
-    CommittedData, EntryId, InitialState, RaftCore, RaftOutput, RecoveredLog, StartError,
+    Committed, CommittedData, EntryId, InitialState, RaftCore, RaftOutput, RecoveredLog, StartError,
 };
 use crate::limits;
 use crate::propose::reads::ReadBarriers;
@@ -337,7 +337,8 @@ impl Replica {
         let in_parts = self.applier.machine.store().extra_reserve() == 0
             && !self.corruption_check.compares_state();
         let count = (self.applier.accepts(committed, in_parts))
-            .min(self.corruption_check.accepts(committed, applied));
+            .min(self.corruption_check.accepts(committed, applied))
+            .min(self.applicable());
         let repeated_since_ns = match self.draining {
             // A member that is about to stop does not repeat lost writes.
             Some(_) => u64::MAX,
@@ -364,6 +365,19 @@ impl Replica {
             }
             self.applier.queue(entry, change, front);
         }
+    }
+
+    /// Returns how many of the committed entries come before a change that has to wait for the log.
+    fn applicable(&self) -> usize {
+        let committed = &self.raft_output.committed;
+        if self.raft.may_apply_changes() {
+            return committed.len();
+        }
+        let is_change = |entry: &Committed| matches!(entry.data, CommittedData::Change(_));
+        committed
+            .iter()
+            .position(is_change)
+            .unwrap_or(committed.len())
     }
 
     /// Returns whether the leader may propose commands of its own.
@@ -458,7 +472,8 @@ impl Replica {
         }
         let applied = self.applier.meta().applied_index;
         at_ns = at_ns.min(self.corruption_check.next_ns(applied));
-        let has_work = self.has_entries_to_apply()
+        let has_work = self.applicable() > 0
+            || !self.applier.entries.is_empty()
             || purge_ns <= now_ns
             || self.leader_tasks.expiry_check.is_counting(now_ns)
             || (self.proposals).can_be_checked(self.log_full, &self.raft, &self.applier);
