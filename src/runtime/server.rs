@@ -219,7 +219,7 @@ impl RunningThreads {
                     LifecycleEvent::Signal(_) => had_signal = true,
                     LifecycleEvent::FrontStopped => serving_fronts -= 1,
                     LifecycleEvent::Drained => is_drained = true,
-                    LifecycleEvent::Damaged(what) if self.book.exists() => {
+                    LifecycleEvent::Damaged(what) if self.book.has_had_others() => {
                         crate::log_error!("the store is damaged: {what}");
                         return Stop::Done(had_signal);
                     }

@@ -45,7 +45,7 @@ impl BookFile {
     }
 
     /// Returns whether the member has, or has had, others.
-    pub fn exists(&self) -> bool {
+    pub fn has_had_others(&self) -> bool {
         let (book, stored) = &*lock(&self.state);
         stored.is_some() || book.members.len() > 1
     }

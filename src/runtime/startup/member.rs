@@ -82,7 +82,7 @@ pub fn open(
     }
     Ok(OpenedMember {
         identity,
-        is_listed_with_others: !book.exists() && found.cluster.len() > 1,
+        is_listed_with_others: !book.has_had_others() && found.cluster.len() > 1,
         book,
         listeners,
     })

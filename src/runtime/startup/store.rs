@@ -70,7 +70,7 @@ impl Store {
         if book.founders.is_empty() && !identity.initialized {
             return stand_in(dir, MissingStore::Joining);
         }
-        let must_force = member.book.exists()
+        let must_force = member.book.has_had_others()
             && (book.is_forcing || config.forces_new_cluster && !book.was_forced);
         let may_repair = identity.initialized && book.members.len() > 1 && !must_force;
         let opened = match book.is_damaged && may_repair && !is_installed {
