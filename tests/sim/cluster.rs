@@ -4,8 +4,8 @@
 //!
 //! While a run is in its safety phase, messages are lost, delayed, duplicated and reordered, the
 //! network is partitioned, members stall, machines crash, and disks fail. With odd seeds an
-//! [`Operator`] also changes the members, and members fetch snapshots. After each turn of a
-//! member [`checker::StoreHistory`] and [`checker::Leaders`] check what must hold at any time. In
+//! [`Operator`] also changes the members, members fetch snapshots, and now and then all but one are
+//! lost. After each turn of a member [`checker::StoreHistory`] and [`checker::Leaders`] check what must hold at any time. In
 //! the liveness phase, without faults, the cluster has to serve again within bounded time. At the end
 //! [`history::check_clients`] decides whether the clients' history is linearizable,
 //! [`LeaseHolders::check`] whether a lease has ended early, and [`check_withdrawn`] whether a member
@@ -22,6 +22,8 @@ mod checker;
 mod clients;
 
 mod damaged_log;
+
+mod disaster;
 
 mod elections;
 
@@ -117,8 +119,8 @@ struct Totals {
     comparisons: u64,
     /// The events that watches have received.
     events: u64,
-    /// Acknowledged changes of the members, stored snapshots, and repairs.
-    changes: [u64; 3],
+    /// Acknowledged changes of the members, stored snapshots, repairs, and disasters.
+    changes: [u64; 4],
 }
 
 impl Totals {
@@ -131,7 +133,7 @@ impl Totals {
         self.leases += other.leases;
         self.comparisons += other.comparisons;
         self.events += other.events;
-        self.changes = [0, 1, 2].map(|at| self.changes[at] + other.changes[at]);
+        self.changes = [0, 1, 2, 3].map(|at| self.changes[at] + other.changes[at]);
     }
 }
 
@@ -362,7 +364,15 @@ fn run(seed: u64) -> (u64, Totals) {
     let seconds = number("QUOIN_SIM_STEPS").unwrap_or(60);
     let mut cluster = Cluster::varied(seed);
     let end_ns = cluster.now_ns + seconds * SECOND;
+    let mut disaster_ns =
+        (seed % 6 == 3).then(|| cluster.now_ns + cluster.rng.below(seconds * SECOND));
     while cluster.now_ns < end_ns {
+        if disaster_ns
+            .take_if(|at_ns| *at_ns <= cluster.now_ns)
+            .is_some()
+        {
+            cluster.lose_all_but_one();
+        }
         cluster.step();
         let Cluster {
             members,
@@ -394,7 +404,12 @@ fn run(seed: u64) -> (u64, Totals) {
     let (operator, transfers) = cluster.changes.take().unwrap_or_default();
     operator.check_refusals();
     let totals = Totals {
-        changes: [operator.changes, transfers.count, operator.repairs],
+        changes: [
+            operator.changes,
+            transfers.count,
+            operator.repairs,
+            operator.disasters,
+        ],
         simulated_ns: cluster.now_ns,
         operations: operations.len(),
         acknowledged: cluster.clients.acknowledged(),
@@ -462,8 +477,8 @@ fn clusters_keep_their_promises() {
     let next = next.into_inner();
     println!(
         "{} clusters on {cores} cores, {:.2} hours: {} calls, {} of them acknowledged, {} faults, \
-         {} terms, {} leases, {} comparisons of all data, {:?} changes of members, snapshots and \
-         repairs, {:.1} s; QUOIN_SIM_FIRST_SEED={next} \
+         {} terms, {} leases, {} comparisons of all data, {:?} changes of members, snapshots, \
+         repairs and disasters, {:.1} s; QUOIN_SIM_FIRST_SEED={next} \
          continues",
         (next - first) / stride,
         all.simulated_ns as f64 / (3600 * SECOND) as f64,

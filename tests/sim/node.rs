@@ -3,6 +3,8 @@
 use super::MS;
 use quoin::apply::{BatchLimits, StateMachine};
 use quoin::consensus::RecoveredLog;
+use quoin::consensus::confchange::Membership;
+use quoin::node::cluster::force;
 use quoin::node::cluster::install::{MemberFiles, install};
 use quoin::node::log_driver::{LogDriver, LogHost, LogTask};
 use quoin::node::messages::{ClusterId, LogEntry, ReplicaInput, ReplicaOutput};
@@ -58,6 +60,8 @@ pub struct Node {
     pub replayed: u64,
     /// The term in the log at the start.
     pub first_term: u64,
+    /// The term and the index of the last entry in the log at the start.
+    pub first_entry: (u64, u64),
     /// Number of checkpoints that found no space.
     pub refused_checkpoints: u64,
 }
@@ -67,6 +71,8 @@ pub struct Settings {
     /// The voters of a new cluster.
     pub voters: Vec<u64>,
     pub founding: bool,
+    /// The member's own record, if it starts with `--force-new-cluster`.
+    pub forced: Option<quoin::etcd::Member>,
     pub segment_bytes: u64,
     pub log_bytes_kept: u64,
     pub checkpoint: CheckpointConfig,
@@ -141,6 +147,13 @@ impl Node {
             recovered.bootstrap(&mut log).map_err(|e| stopped(&e))?;
         }
         let first_term = recovered.hard_state.term;
+        let last = recovered.last_index;
+        let first_entry = (recovered.terms.term(last).unwrap_or(0), last);
+        if let Some(own) = &settings.forced {
+            let stored = Membership::decode(&applier.meta().conf_state);
+            let ids = stored.map_or_else(|_| settings.voters.clone(), |stored| stored.ids());
+            force::remove_others(&mut log, &mut recovered, own, ids).map_err(|e| stopped(&e))?;
+        }
         let replica = Replica::new(config(settings), recovered, applier, seed, now_ns)
             .map_err(|e| stopped(&e))?;
         let reader = shared.reader().expect("a reader's slot is free");
@@ -161,6 +174,7 @@ impl Node {
             logged: Vec::new(),
             replayed,
             first_term,
+            first_entry,
             refused_checkpoints: 0,
         })
     }

@@ -23,6 +23,7 @@ pub fn settings(boot: u64) -> Settings {
         run: run(boot),
         voters: vec![1],
         founding: true,
+        forced: None,
         segment_bytes: 1 << 20,
         log_bytes_kept: 0,
         checkpoint: CheckpointConfig::default(),

@@ -114,6 +114,7 @@ impl Simulation {
     fn settings(&self) -> Settings {
         Settings {
             founding: !self.founded,
+            forced: None,
             segment_bytes: self.segment_bytes,
             checkpoint: CheckpointConfig {
                 interval_ns: 300 * MS,

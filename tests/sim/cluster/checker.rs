@@ -71,6 +71,13 @@ impl Leaders {
         }
     }
 
+    /// Forgets the terms after `term`: all members that knew of them are lost.
+    pub fn forget_after(&mut self, term: u64) {
+        self.by_term.retain(|led, _| *led <= term);
+        self.shared.retain(|shared| *shared <= term);
+        self.entries.retain(|(_, logged), _| *logged <= term);
+    }
+
     pub fn restarted(&mut self, member: u64) {
         self.last.remove(&member);
     }

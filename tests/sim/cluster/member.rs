@@ -51,6 +51,15 @@ pub struct Outputs {
     pub has_drained: bool,
 }
 
+/// What a member that is down has on its disk.
+pub struct Stored {
+    pub term: u64,
+    /// The term and the index of the last entry in its log.
+    pub last_entry: (u64, u64),
+    /// Its own record; `None` if it has applied its removal.
+    pub own: Option<quoin::etcd::Member>,
+}
+
 /// Whether a member can run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
@@ -452,6 +461,7 @@ impl Member {
             },
             voters: self.voters.clone(),
             founding: !self.is_founded,
+            forced: None,
             segment_bytes: SEGMENT_BYTES,
             log_bytes_kept: self.log_bytes_kept,
             checkpoint: CheckpointConfig {
@@ -497,6 +507,35 @@ impl Member {
             // If the batch is full, a later call repeats it.
             let _ = self.builder.push_request(NOBODY, &request, None);
         }
+    }
+
+    /// Reads the disk of a member that is down.
+    pub fn inspect(&mut self, rng: &mut Rng) -> Stored {
+        self.start(rng);
+        let node = self.node.as_ref().expect("its disk works");
+        let founder = quoin::etcd::Member {
+            id: self.id,
+            ..Default::default()
+        };
+        let stored = Stored {
+            term: node.first_term,
+            last_entry: node.first_entry,
+            own: (self.roster()).map_or(Some(founder), |roster| roster.member(self.id).cloned()),
+        };
+        self.end_process(false, 0);
+        stored
+    }
+
+    /// Does what `--force-new-cluster` does before a server serves. Then the power fails.
+    pub fn force(&mut self, own: quoin::etcd::Member, rng: &mut Rng) {
+        let settings = Settings {
+            forced: Some(own),
+            ..self.settings()
+        };
+        if let Err(Stopped(why)) = Node::start(&self.disk, &settings, rng.next_u64(), 0) {
+            panic!("member {} cannot go on alone: {why}", self.id);
+        }
+        self.end_process(true, 0);
     }
 
     fn start(&mut self, rng: &mut Rng) {

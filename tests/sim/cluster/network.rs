@@ -59,6 +59,11 @@ impl Network {
         due.into_values().filter(arrives).collect()
     }
 
+    /// Drops the messages in flight.
+    pub fn lose_all(&mut self) {
+        self.in_flight.clear();
+    }
+
     /// Blocks all messages from one member to another.
     pub fn cut(&mut self, from: u64, to: u64) {
         self.cut.insert((from, to));

@@ -28,7 +28,10 @@ pub struct Operator {
     kill_ns: Option<u64>,
     /// Whether the operator only provides machines for members that were added.
     pub has_left: bool,
-    /// The acknowledged changes, and the repairs that have begun.
+    /// The last entry before the newest recovery from a disaster.
+    pub forced_after: u64,
+    /// The acknowledged changes, the repairs that have begun, and the recoveries from a disaster.
+    pub disasters: u64,
     pub changes: u64,
     pub repairs: u64,
 }
@@ -47,6 +50,11 @@ impl Operator {
                 && listed.is_learner != roster.voters.contains(&listed.id)
         };
         roster.members.iter().all(is_settled)
+    }
+
+    fn is_recovering(&self, members: &[Member]) -> bool {
+        let is_lost = |member: &Member| member.role == Role::Gone && self.lists(member);
+        self.newest.0 <= self.forced_after || members.iter().any(is_lost)
     }
 
     /// Takes the next step.
@@ -124,6 +132,10 @@ impl Operator {
                 members[at].end_process(false, 0);
                 members[at].role = Role::Gone;
             }
+        }
+        // The survivor of a disaster still has to remove the members that are lost.
+        if self.is_recovering(members) {
+            return;
         }
         let has_machine = |id: u64| members.iter().any(|member| member.id == id);
         let new = roster.members.iter().find(|listed| !has_machine(listed.id));

@@ -41,10 +41,15 @@ impl Replica {
         if self.own_calls.is_empty() || leader == 0 || self.applier.meta().applied_term != term {
             return Ok(());
         }
+        // A leader that was removed is about to step down, and its release is unknown.
+        let roster = self.roster()?;
+        if roster.member(leader).is_none() {
+            return Ok(());
+        }
         for (id, request) in self.own_calls.take_unsent(term) {
             if self.raft.is_leader() {
                 self.accept_member_call((term, id), request, now_ns);
-            } else if supports_changes(&self.roster()?, leader) {
+            } else if supports_changes(&roster, leader) {
                 let call = PeerBody::MemberCall(term, id, request);
                 self.proposals.messages.push((leader, call));
             } else {
