@@ -12,6 +12,8 @@ pub mod troubleshooting;
 #[cfg(feature = "server")]
 mod async_io;
 #[cfg(feature = "server")]
+mod cgroup;
+#[cfg(feature = "server")]
 mod clock;
 #[cfg(feature = "server")]
 pub mod config;
