@@ -22,6 +22,10 @@ mod sync;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod transport;
 
+#[cfg(feature = "grpc-client")]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod dns;
+
 #[cfg(feature = "tls")]
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod tls;

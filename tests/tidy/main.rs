@@ -22,6 +22,7 @@ const MAY_USE: &Directions = &[
     ("wire", &["api"]),
     ("etcd", &["api"]),
     ("sync", &[]),
+    ("dns", &[]),
     ("transport", &["etcd"]),
     ("tls", &["sync", "transport"]),
     ("client", &["wire", "api", "sync", "transport", "tls"]),
@@ -58,6 +59,7 @@ const MAY_USE: &Directions = &[
             "apply",
             "node",
             "sync",
+            "dns",
             "transport",
             "tls",
         ],
@@ -98,6 +100,7 @@ const QUARANTINED: &[(&str, &[&str])] = &[
         "tokio",
         &[
             "src/client/",
+            "src/dns.rs",
             "src/runtime/async_io/",
             "src/transport/",
             "src/runtime/os.rs",

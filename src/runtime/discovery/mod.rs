@@ -17,14 +17,8 @@ use quoin_storage::disk::Disk;
 const MEMBERS_BYTES_MAX: usize = 1 << 16;
 
 /// Returns the configuration with the members of the cluster. They are listed in the flags or
-/// [stored](store_members) in the data directory; otherwise they are found by discovery. `random` is
-/// a random number.
-pub fn find_members(
-    config: &Config,
-    dir: &DataDir,
-    disk: &dyn Disk,
-    random: u64,
-) -> Result<Config, StartError> {
+/// [stored](store_members) in the data directory; otherwise they are found by discovery.
+pub fn find_members(config: &Config, dir: &DataDir, disk: &dyn Disk) -> Result<Config, StartError> {
     let discovery = &config.discovery;
     let mut config = config.clone();
     let stored = match dir.identity(disk)? {
@@ -48,7 +42,7 @@ pub fn find_members(
         }
         (None, Some(discovery)) => {
             let found = match discovery {
-                Discovery::Dns(service) => dns::find_members(&config, service, random as u16),
+                Discovery::Dns(service) => dns::find_members(&config, service),
                 Discovery::Registry(service) => registry::join(&config, service),
             };
             let found = found.map_err(StartError::Discovery)?;

@@ -47,7 +47,7 @@ pub fn open(
             )
         }
         (None, _) => {
-            let found = discovery::find_members(config, dir, &**disk, ids::random()?)?;
+            let found = discovery::find_members(config, dir, &**disk)?;
             let (identity, book) = match found.is_existing_cluster {
                 true if found.cluster.len() < 2 => {
                     return Err(StartError::NoMember(dir.path().to_owned()));
@@ -208,12 +208,12 @@ fn find_founders(
         ..config.clone()
     };
     if !identity.is_sole_member()
-        && let Ok(stored) = discovery::find_members(&without_list, dir, disk, 0)
+        && let Ok(stored) = discovery::find_members(&without_list, dir, disk)
         && fits(&stored)
     {
         return Ok(stored);
     }
-    let found = discovery::find_members(config, dir, disk, ids::random()?)?;
+    let found = discovery::find_members(config, dir, disk)?;
     // A server that runs alone may change its URLs.
     if identity.is_sole_member() || fits(&found) {
         return Ok(found);
