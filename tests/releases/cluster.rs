@@ -81,7 +81,8 @@ impl Cluster {
     /// Removes a member that has ended, adds a new one with the same name and addresses, and starts
     /// today's server for it on an empty directory. The member `through` receives the calls.
     pub fn replace(&mut self, member: usize, through: usize) {
-        let call = |name, body: Value| eventually(|| self.member_call(through, name, &body));
+        let call =
+            |name, body: Value| eventually(|| member_call(self.addresses[through], name, &body));
         let id_in = |response: Value| {
             let mut members = response["members"].as_array().expect("members").iter();
             let found = members.find(|it| it["peerURLs"][0] == PEERS[member]);
@@ -96,30 +97,30 @@ impl Cluster {
         self.members[member] = Some(serve(&today, &self.dir, member, address, "existing"));
     }
 
-    /// Makes a call of the Cluster service over the gateway. The error is the whole response of a
-    /// cluster that is unavailable for now; any other refusal fails the test.
-    fn member_call(&self, member: usize, name: &str, body: &Value) -> Result<Value, String> {
-        let (mut stream, body) = (open_tcp(self.addresses[member]), body.to_string());
-        let length = body.len();
-        let request = format!(
-            "POST /v3/cluster/member/{name} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
-             Content-Length: {length}\r\n\r\n{body}"
-        );
-        stream.write_all(request.as_bytes()).expect("it is sent");
-        let response = String::from_utf8(read_all(&mut stream)).expect("text");
-        if response.starts_with("HTTP/1.1 503 ") {
-            return Err(response);
-        }
-        assert!(response.starts_with("HTTP/1.1 200 "), "{name}: {response}");
-        let (_, body) = response.split_once("\r\n\r\n").expect("a body");
-        Ok(serde_json::from_str(body).expect("JSON"))
-    }
-
     /// Returns a client that uses only this member.
     pub fn client(&self, member: usize) -> BlockingClient {
         let address = self.addresses[member].to_string();
         BlockingClient::new([address], ClientOptions::default())
     }
+}
+
+/// Makes a call of the Cluster service over the gateway. The error is the whole response of a
+/// cluster that is unavailable for now; any other refusal fails the test.
+pub fn member_call(server: SocketAddr, name: &str, body: &Value) -> Result<Value, String> {
+    let (mut stream, body) = (open_tcp(server), body.to_string());
+    let length = body.len();
+    let request = format!(
+        "POST /v3/cluster/member/{name} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
+         Content-Length: {length}\r\n\r\n{body}"
+    );
+    stream.write_all(request.as_bytes()).expect("it is sent");
+    let response = String::from_utf8(read_all(&mut stream)).expect("text");
+    if response.starts_with("HTTP/1.1 503 ") {
+        return Err(response);
+    }
+    assert!(response.starts_with("HTTP/1.1 200 "), "{name}: {response}");
+    let (_, body) = response.split_once("\r\n\r\n").expect("a body");
+    Ok(serde_json::from_str(body).expect("JSON"))
 }
 
 fn serve(

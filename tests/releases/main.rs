@@ -18,6 +18,8 @@ mod fixtures;
 mod flags;
 mod http;
 mod live;
+
+mod loads;
 mod native;
 mod programs;
 #[allow(dead_code, reason = "a program of its own; here it is only compiled")]
@@ -46,6 +48,7 @@ macro_rules! releases {
                 its_metrics_are_exported: http::check_metrics,
                 its_client_receives_the_same_bytes: native::check,
                 its_stopped_store_opens_whole: stores::check_stopped,
+                its_server_grows_into_a_cluster: stores::check_growth,
                 its_killed_servers_open_whole: stores::check_killed,
                 its_backup_is_restored_whole: stores::check_backup,
             }

@@ -8,13 +8,15 @@
 //! | `backup` | a snapshot |
 //! | `cluster` | three members: two were killed, and the third was stopped earlier and is behind |
 
-use crate::cluster::{Cluster, eventually};
+use crate::cluster::{Cluster, eventually, member_call};
 use crate::contents::{self, LARGE_REQUESTS, LATE_VALUE, PATIENCE, describe};
 use crate::fixtures::Fixtures;
 use crate::programs::{Programs, stop, succeed};
 use crate::server::Server;
+use crate::server::ports::free_address;
 use quoin::api::{CompactRequest, DeleteRangeRequest, Error};
 use quoin::client::{BlockingClient, ClientError};
+use serde_json::json;
 use std::path::Path;
 use std::process::Command;
 
@@ -160,6 +162,32 @@ pub fn check_backup(fixtures: &Fixtures) {
     let dir = fixtures.unpack("backup");
     succeed(quoinctl(dir.path()).args(["snapshot", "restore", "backup.db", "--data-dir=data"]));
     check_store(dir.path(), false, &fixtures.read("backup.txt"));
+}
+
+/// Adds a second member to a server with the data of a release, which must arrive there whole.
+pub fn check_growth(fixtures: &Fixtures) {
+    let dir = fixtures.unpack("stopped");
+    let urls = [(); 2].map(|()| format!("http://{}", free_address()));
+    let start = |at: usize, name: &str, more: &[&str]| {
+        let own = [
+            &format!("--name={name}"),
+            &format!("--listen-peer-urls={}", urls[at]),
+            &format!("--initial-advertise-peer-urls={}", urls[at]),
+            LARGE_REQUESTS,
+        ];
+        Programs::today().serve(&dir.path().join(name), &[&own, more].concat())
+    };
+    let first = start(0, "data", &[]);
+    eventually(|| member_call(first.address, "add", &json!({"peerURLs": [urls[1]]})));
+    let list = format!("--initial-cluster=data={},second={}", urls[0], urls[1]);
+    let second = start(1, "second", &[&list, "--initial-cluster-state=existing"]);
+    let client = second.client().with_deadline(PATIENCE);
+    eventually(|| client.get("config"));
+    assert_eq!(describe(&client), fixtures.read("stopped.txt"));
+    disarm(&client);
+    client.put("new", "value").expect("a write");
+    let read = first.client().with_deadline(PATIENCE).get("new");
+    assert!(read.expect("a read").body.is_some());
 }
 
 fn check_cluster(fixtures: &Fixtures) {

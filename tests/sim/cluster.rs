@@ -72,7 +72,7 @@ use network::Network;
 use operator::Operator;
 use order::check_order;
 use quoin::api::AlarmKind;
-use quoin::apply::is_raised;
+use quoin::apply::{alarms, is_raised};
 use quoin::limits;
 use quoin::node::messages::ReplicaInput;
 use quoin::rng::Rng;
@@ -261,7 +261,9 @@ impl Cluster {
             }
             if self.is_alarmed() && self.rng.one_in(100) {
                 let at = self.rng.below(self.members.len() as u64) as usize;
-                disarm(&mut self.members[at], ALARMED);
+                for alarmed in self.alarmed(at) {
+                    disarm(&mut self.members[at], alarmed);
+                }
             }
             if self.clients.served_since(begun_ns) == all {
                 self.clients.pause();
@@ -322,6 +324,17 @@ impl Cluster {
             meta.is_some_and(|meta| is_raised(meta, AlarmKind::NoSpace))
         };
         self.listed().any(is_alarmed)
+    }
+
+    /// Returns the members whose alarm *no space* the operator clears through the member at `at`.
+    /// Only in a cluster that shrinks can those with a full disk become a majority, and raise it.
+    fn alarmed(&self, at: usize) -> Vec<u64> {
+        let node = self.members[at].node.as_ref();
+        let Some(node) = node.filter(|_| self.changes.is_some()) else {
+            return vec![ALARMED];
+        };
+        let raised = alarms(&node.reader.pin(), Some(AlarmKind::NoSpace)).expect("readable alarms");
+        raised.iter().map(|alarm| alarm.member_id).collect()
     }
 
     /// Returns the members that belong to the cluster.

@@ -652,12 +652,15 @@ impl Member {
             Some(node) => {
                 let meta = node.replica.state_machine().meta();
                 format!(
-                    "member {} leads in {:?}, has applied entry {} of term {}, revision {}",
+                    "member {} leads in {:?}, has applied entry {} of term {}, revision {}, has \
+                     compared {} times, and knows {:?}",
                     self.id,
                     node.replica.led_term(),
                     meta.applied_index,
                     meta.applied_term,
-                    meta.revision
+                    meta.revision,
+                    self.comparisons(),
+                    self.roster()
                 )
             }
         }
