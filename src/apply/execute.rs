@@ -8,6 +8,7 @@ use super::txn::{ReadLimit, write_txn};
 use super::{alarm, compaction_hash, delete_range, lease, member, put, validate};
 use crate::api::{Error, Request};
 use crate::limits;
+use crate::propose::command::TxnBound;
 use quoin_storage::mvcc::{Meta, REVISION_MAX, WriteTxn};
 use quoin_storage::tree::TreeWrite;
 
@@ -29,7 +30,7 @@ use quoin_storage::tree::TreeWrite;
 pub fn execute<T: TreeWrite>(
     tree: &mut T,
     meta: &mut Meta,
-    (request, bounded): (&Request<'_>, bool),
+    (request, bound): (&Request<'_>, TxnBound),
     budget: &mut usize,
     unfinished: &mut Option<CommandProgress>,
     steps: &mut u64,
@@ -53,10 +54,7 @@ pub fn execute<T: TreeWrite>(
             CommandProgress::new(ResponseLimit::new(large.max(small).min(most)))
         }
     };
-    let reads = match bounded {
-        true => ReadLimit::replicated(),
-        false => ReadLimit::unbounded(),
-    };
+    let reads = ReadLimit::replicated(bound);
     let before = (meta.revision, meta.compacted);
     let done = run(tree, meta, (request, reads), &mut progress, steps);
     check_revisions(request, before, meta);

@@ -52,4 +52,6 @@ pub use restore::{RestoreError, RestorePurpose, check_store, finish_restore, res
 pub use space_estimate::{LargeChange, SpaceEstimate, large_changes};
 pub use state_machine::{BatchLimits, Command, Entry, ResponseBudget, StateMachine};
 pub use store::{Store, StoreTxn};
-pub use txn::{TxnReader, check_reads, has_intervals, is_read_only, is_serializable};
+pub use txn::{
+    TxnReader, check_reads, deletes_intervals, has_intervals, is_read_only, is_serializable,
+};

@@ -5,8 +5,8 @@
 //! not change, like the format of the log. A release that needs other limits adds a kind of
 //! command, as was done for the first limit on transactions (`src/propose/command/format.rs`).
 
-/// The number of keys that a transaction with writes can read and delete. All other writes wait for
-/// such a transaction. See docs/decisions/bounded-transactions.md.
+/// The number of keys that a transaction with writes can visit. All other writes wait for such a
+/// transaction. See docs/decisions/bounded-transactions.md.
 pub const TXN_KEYS_MAX: u64 = 100_000;
 /// Reading a value costs as much as visiting this many keys.
 pub const VALUE_STEPS: u64 = 3;

@@ -11,6 +11,7 @@ use super::progress::CommandProgress;
 use super::space_estimate::{LargeChange, SpaceEstimate};
 use super::store::{Store, StoreTxn};
 use crate::api::{GrantedLease, Request};
+use crate::propose::command::TxnBound;
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::{self, Meta, Purger};
 use quoin_storage::tree::{TreeRead, WARM_KEYS};
@@ -39,11 +40,8 @@ pub struct Command<'e, W> {
     pub waiter: W,
     /// The request, decoded but not validated.
     pub request: Request<'e>,
-    /// Whether a transaction may read and delete at most [`TXN_KEYS_MAX`] keys. Commands logged by
-    /// older versions have no such limit.
-    ///
-    /// [`TXN_KEYS_MAX`]: super::replicated_limits::TXN_KEYS_MAX
-    pub bounded: bool,
+    /// What counts against the limit of a transaction.
+    pub bound: TxnBound,
 }
 
 /// Limits on a transaction of the tree, and on a turn. The limits on commands and bytes are checked
@@ -285,14 +283,14 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
                 let Command {
                     waiter,
                     request,
-                    bounded,
+                    bound,
                 } = command;
                 let outcome = match *steps {
                     0 => None,
                     _ => execute(
                         &mut txn,
                         meta,
-                        (request, *bounded),
+                        (request, *bound),
                         budget.budget_for(*waiter),
                         &mut open.unfinished,
                         steps,

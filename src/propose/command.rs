@@ -33,4 +33,6 @@ mod format;
 
 pub use self::batch::{Batch, Command, CommandError, Commands, fuzz_batch};
 pub use self::builder::{BatchBuilder, BatchFull, EncodedBatch};
-pub use self::format::{BATCH_HEADER, BatchId, COMMAND_HEADER, CommandKind, MAX_BODY, VERSION};
+pub use self::format::{
+    BATCH_HEADER, BatchId, COMMAND_HEADER, CommandKind, MAX_BODY, TxnBound, VERSION,
+};

@@ -10,8 +10,10 @@ use crate::cluster::{Cluster, eventually};
 use crate::contents::{self, PATIENCE};
 use crate::programs::{Programs, stop};
 use crate::server::ports::free_address;
-use quoin::api::RangeRequest;
-use quoin::client::{BlockingClient, ClientOptions};
+use quoin::api::{
+    DeleteRangeRequest, Error, PutRequest, RangeRequest, RequestOp, Response, TxnRequest,
+};
+use quoin::client::{BlockingClient, ClientError, ClientOptions};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -154,6 +156,60 @@ fn three_members_are_upgraded_one_by_one_under_load() {
     });
     let failed = check_upgraded(&cluster, load);
     assert_eq!(failed, 0, "clients have noticed the upgrade");
+}
+
+#[test]
+#[ignore = "builds the newest release from the repository's history, which takes minutes"]
+fn a_transaction_deletes_many_keys_once_all_members_are_upgraded() {
+    let release = Programs::of_release(RELEASES.last().expect("a release"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::start(&release, dir.path());
+    let run = |cluster: &Cluster, member, success: Vec<RequestOp<'_>>| {
+        let client = cluster.client(member).with_deadline(PATIENCE);
+        eventually(|| client.get("is ready"));
+        let txn = TxnRequest {
+            success,
+            ..TxnRequest::default()
+        };
+        client.txn(txn).map(|response| response.body.responses)
+    };
+    let delete = |from, to| vec![RequestOp::DeleteRange(DeleteRangeRequest::new(from, to))];
+    let keys: Vec<String> = (0..100_101).map(|number| format!("k{number:06}")).collect();
+    let client = cluster.client(0).with_deadline(PATIENCE);
+    for keys in keys.chunks(128) {
+        let puts = keys
+            .iter()
+            .map(|key| RequestOp::Put(PutRequest::new(key.as_bytes(), b"")));
+        let txn = TxnRequest {
+            success: puts.collect(),
+            ..TxnRequest::default()
+        };
+        eventually(|| client.txn(txn.clone()));
+    }
+    for member in 0..2 {
+        stop(cluster.take(member));
+        cluster.restart(member, &Programs::today());
+    }
+    // The member of the release could not apply a command without the bound.
+    let refused = run(&cluster, 0, delete(b"k", b"l"));
+    assert!(
+        matches!(refused, Err(ClientError::Refused(Error::TxnTooCostly))),
+        "{refused:?}"
+    );
+    eventually(|| run(&cluster, 0, delete(b"k", b"k000100")));
+    let survivor = cluster.client(2).with_deadline(PATIENCE);
+    assert_eq!(eventually(|| survivor.get("k000099")).body, None);
+    stop(cluster.take(2));
+    cluster.restart(2, &Programs::today());
+    let responses = eventually(|| run(&cluster, 0, delete(b"k", b"l")));
+    assert!(
+        matches!(&responses[..], [Response::DeleteRange(done)] if done.deleted == 100_001),
+        "{responses:?}"
+    );
+    for member in 0..3 {
+        let client = cluster.client(member).with_deadline(PATIENCE);
+        assert_eq!(eventually(|| client.get("k100100")).body, None);
+    }
 }
 
 #[test]

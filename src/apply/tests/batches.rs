@@ -13,7 +13,11 @@ pub fn entries(history: &[Request<'static>], sizes: &[usize]) -> Vec<Entry<'stat
     let mut commands = history.iter().enumerate().map(|(at, request)| Command {
         waiter: at as u64,
         request: request.clone(),
-        bounded: at % 2 == 0,
+        bound: [
+            TxnBound::Nothing,
+            TxnBound::Reads,
+            TxnBound::ReadsAndDeletes,
+        ][at % 3],
     });
     let mut entries = Vec::new();
     for (at, size) in sizes.iter().cycle().enumerate() {

@@ -5,6 +5,7 @@ use crate::apply::progress::BYTES_PER_STEP;
 use crate::apply::replicated_limits::{LEASE_TTL_MAX_S, TXN_DEPTH_MAX, TXN_KEYS_MAX};
 use crate::apply::txn::ReadLimit;
 use crate::limits;
+use crate::propose::command::TxnBound::{Nothing, Reads, ReadsAndDeletes};
 use quoin_storage::mvcc::{REVISION_MAX, compact_step};
 
 /// Creates a store with this many keys, and deletes the first half of them.
@@ -56,9 +57,9 @@ fn scans(count: usize) -> TxnRequest<'static> {
 }
 
 /// Applies a command that is in the log.
-fn apply(server: &mut Server, txn: &TxnRequest<'static>, bounded: bool) -> Result<(), Error> {
+fn apply(server: &mut Server, txn: &TxnRequest<'static>, bound: TxnBound) -> Result<(), Error> {
     let mut entry = server.next_entry([Request::Txn(txn.clone())]);
-    entry.commands[0].bounded = bounded;
+    entry.commands[0].bound = bound;
     let mut outcomes = Vec::new();
     let entries = [entry];
     while !server
@@ -85,7 +86,7 @@ fn the_limits_on_logged_commands_are_the_same_in_every_release() {
     server.put("b", "w");
     let view = server.view();
     let cost = |request: RangeRequest<'_>| {
-        let mut reads = ReadLimit::replicated();
+        let mut reads = ReadLimit::replicated(Reads);
         reads.range(&view, &request).unwrap();
         reads.used()
     };
@@ -104,13 +105,45 @@ fn a_transaction_that_reads_too_much_changes_nothing_unless_an_older_version_has
     let mut server = store(2 * live);
     let revision = server.revision();
     assert_eq!(
-        apply(&mut server, &scans(5), true),
+        apply(&mut server, &scans(5), ReadsAndDeletes),
         Err(Error::TxnTooCostly)
     );
     assert_eq!(server.revision(), revision);
-    assert_eq!(apply(&mut server, &scans(3), true), Ok(()));
-    assert_eq!(apply(&mut server, &scans(5), false), Ok(()));
+    assert_eq!(apply(&mut server, &scans(3), ReadsAndDeletes), Ok(()));
+    assert_eq!(apply(&mut server, &scans(5), Nothing), Ok(()));
     assert_eq!(server.revision(), revision + 2);
+}
+
+#[test]
+fn a_transaction_deletes_any_number_of_keys_unless_its_kind_bounds_deletes() {
+    let mut server = store(2 * (TXN_KEYS_MAX + 1));
+    let revision = server.revision();
+    let with = |op| always(vec![RequestOp::Txn(always(vec![delete_op("\0", "a")])), op]);
+    let deletes = with(put_op("z", "v"));
+    let first = |revision| {
+        RequestOp::Range(RangeRequest {
+            limit: 1,
+            revision,
+            sort_order: crate::api::SortOrder::Descend,
+            ..all()
+        })
+    };
+    // Reads keep their bound.
+    for (txn, bound) in [
+        (&deletes, ReadsAndDeletes),
+        (&with(RequestOp::Range(all())), Reads),
+        (&with(first(revision)), Reads),
+    ] {
+        assert!(check_reads(&server.view(), txn, bound).is_err());
+        assert_eq!(apply(&mut server, txn, bound), Err(Error::TxnTooCostly));
+    }
+    assert!(check_reads(&server.view(), &with(first(0)), Reads).is_ok());
+    assert!(check_reads(&server.view(), &deletes, Reads).is_ok());
+    assert_eq!(apply(&mut server, &deletes, Reads), Ok(()));
+    let left = server
+        .view()
+        .count_at(quoin_storage::tree::Interval::ALL, 0);
+    assert_eq!((left.unwrap(), server.revision()), (1, revision + 1));
 }
 
 /// Members may differ in how much they have purged, but must treat a log entry in the same way.
@@ -123,11 +156,12 @@ fn the_verdict_on_a_log_entry_does_not_depend_on_the_purge() {
     lags.compact(4).unwrap();
     let mut purged = purged(&lags);
     for count in [3, 4] {
-        let admitted = |server: &Server| check_reads(&server.view(), &scans(count)).is_ok();
+        let admitted =
+            |server: &Server| check_reads(&server.view(), &scans(count), ReadsAndDeletes).is_ok();
         assert_eq!((admitted(&purged), admitted(&lags)), (count == 3, false));
         let verdicts = [
-            apply(&mut purged, &scans(count), true),
-            apply(&mut lags, &scans(count), true),
+            apply(&mut purged, &scans(count), ReadsAndDeletes),
+            apply(&mut lags, &scans(count), ReadsAndDeletes),
         ];
         assert_eq!(verdicts[0], verdicts[1]);
         assert_eq!(verdicts[0].is_ok(), count == 3);

@@ -17,6 +17,7 @@ mod writes;
 
 use super::*;
 use crate::api::*;
+use crate::propose::command::TxnBound;
 use quoin_storage::mvcc::{Meta, View};
 use quoin_storage::tree::model::ModelTree;
 use quoin_storage::tree::{Interval, ScanMode, TreeError, TreeId, TreeRead, TreeWrite};
@@ -168,7 +169,7 @@ impl Server {
         let commands = requests.into_iter().map(|request| Command {
             waiter: index,
             request,
-            bounded: true,
+            bound: TxnBound::ReadsAndDeletes,
         });
         Entry {
             index,

@@ -6,13 +6,18 @@ use crate::api::{DeleteRangeRequest, Error, PutRequest, RangeRequest, RequestOp,
 use crate::apply::failure::Failure;
 use crate::apply::intervals::{End, IntervalSet, interval_end};
 use crate::apply::lease;
+use crate::propose::command::TxnBound;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::TreeRead;
 
-/// Refuses a transaction that would read or delete too many keys in the current state. Returns how
+/// Refuses a transaction that would exceed its bound in the current state. Returns how
 /// many keys this check has visited. Other errors are reported when the transaction runs.
-pub fn check_reads<T: TreeRead>(view: &View<'_, T>, txn: &TxnRequest<'_>) -> Result<u64, Failure> {
-    let mut reads = ReadLimit::admitting();
+pub fn check_reads<T: TreeRead>(
+    view: &View<'_, T>,
+    txn: &TxnRequest<'_>,
+    bound: TxnBound,
+) -> Result<u64, Failure> {
+    let mut reads = ReadLimit::admitting(bound);
     let path = BranchPath::of(view, txn, &mut reads)?;
     let mut deleted = IntervalSet::default();
     match check(view, txn, &mut path.walk(), &mut deleted, &mut reads) {

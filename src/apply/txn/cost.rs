@@ -1,8 +1,9 @@
-//! Limits how much a transaction may read and delete.
+//! Limits how much a transaction may read.
 //!
 //! While a transaction is applied, every other write waits. So the keys that it will access are
 //! counted before it changes anything, and a transaction with more than [`TXN_KEYS_MAX`] is
-//! refused.
+//! refused. Whether its deletes count depends on the kind of its command: they take as many turns
+//! as they need, while a read takes place in one.
 //!
 //! When a log entry is applied, every member must come to the same result, also after a restart. So
 //! only replicated state counts then: keys that exist. When a request is admitted, entries of
@@ -20,6 +21,7 @@ use crate::apply::range::{limit, passes};
 use crate::apply::replicated_limits::{
     HISTORY_STEPS, TXN_KEYS_MAX, VALUE_BYTES_PER_STEP, VALUE_STEPS,
 };
+use crate::propose::command::TxnBound;
 use quoin_storage::mvcc::{self, Revision, ScanItem, View};
 use quoin_storage::tree::{Interval, TreeRead};
 
@@ -29,7 +31,9 @@ pub struct ReadLimit {
     left: u64,
     /// The number of tree entries that may still be read, including those of deleted keys.
     entries: u64,
-    bounded: bool,
+    bound: TxnBound,
+    /// The keys in the intervals of the deletes so far, if those do not count.
+    deleted: u64,
 }
 
 /// Looks at a key; returns its cost, and whether to continue.
@@ -37,37 +41,31 @@ type Visit<'a> = dyn FnMut(&ScanItem<'_>) -> Result<(u64, bool), mvcc::Error> + 
 
 impl ReadLimit {
     /// Returns the limit for a command in the log.
-    pub fn replicated() -> ReadLimit {
+    pub fn replicated(bound: TxnBound) -> ReadLimit {
         ReadLimit {
-            left: TXN_KEYS_MAX,
+            left: match bound {
+                TxnBound::Nothing => u64::MAX,
+                TxnBound::Reads | TxnBound::ReadsAndDeletes => TXN_KEYS_MAX,
+            },
             entries: u64::MAX,
-            bounded: true,
+            bound,
+            deleted: 0,
         }
     }
 
     /// Returns the limit for a request that is being admitted.
-    pub fn admitting() -> ReadLimit {
+    pub fn admitting(bound: TxnBound) -> ReadLimit {
         ReadLimit {
             entries: TXN_KEYS_MAX,
-            ..ReadLimit::replicated()
-        }
-    }
-
-    /// Returns a limit that refuses nothing, for commands logged by old releases: these had no
-    /// limit, and the result of a logged command must never change.
-    pub fn unbounded() -> ReadLimit {
-        ReadLimit {
-            left: u64::MAX,
-            entries: u64::MAX,
-            bounded: false,
+            ..ReadLimit::replicated(bound)
         }
     }
 
     /// Returns the cost of all reads and deletes so far, in keys visited.
     pub fn used(&self) -> u64 {
-        match self.bounded {
-            true => TXN_KEYS_MAX - self.left.min(self.entries),
-            false => 0,
+        match self.bound {
+            TxnBound::Nothing => 0,
+            _ => TXN_KEYS_MAX - self.left.min(self.entries),
         }
     }
 
@@ -84,9 +82,14 @@ impl ReadLimit {
         request: &RangeRequest<'_>,
     ) -> Result<(), Failure> {
         let interval = interval(request.key, request.range_end);
-        let Some(interval) = interval.filter(|_| self.bounded) else {
+        let Some(interval) = interval.filter(|_| self.bound != TxnBound::Nothing) else {
             return Ok(());
         };
+        if request.revision > 0 && self.deleted > TXN_KEYS_MAX {
+            // At a given revision the deleted keys still exist, and finding or counting them means
+            // reading every one of these deletes.
+            return Err(Error::TxnTooCostly.into());
+        }
         let revision = view.resolve(request.revision)?;
         let is_old = revision < view.horizon().revision;
         let by_key = request.sort_target == SortTarget::Key;
@@ -128,8 +131,12 @@ impl ReadLimit {
         view: &View<'_, T>,
         request: &DeleteRangeRequest<'_>,
     ) -> Result<(), Failure> {
-        match interval(request.key, request.range_end) {
-            Some(interval) if self.bounded => {
+        match (interval(request.key, request.range_end), self.bound) {
+            (Some(interval), TxnBound::Reads) => {
+                self.deleted = self.deleted.saturating_add(view.count_at(interval, 0)?);
+                Ok(())
+            }
+            (Some(interval), TxnBound::ReadsAndDeletes) => {
                 self.check_count(view, interval)?;
                 self.scan(view, interval, (0, false), &mut |_| Ok((1, true)))
             }

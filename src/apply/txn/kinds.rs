@@ -39,3 +39,12 @@ pub fn has_intervals(txn: &TxnRequest<'_>) -> bool {
             RequestOp::Txn(nested) => has_intervals(nested),
         })
 }
+
+/// Returns whether a transaction may delete more than single keys.
+pub fn deletes_intervals(txn: &TxnRequest<'_>) -> bool {
+    ops(txn).any(|op| match op {
+        RequestOp::DeleteRange(delete) => !delete.range_end.is_empty(),
+        RequestOp::Txn(nested) => deletes_intervals(nested),
+        RequestOp::Range(_) | RequestOp::Put(_) => false,
+    })
+}

@@ -10,7 +10,7 @@ mod run;
 
 pub use check::check_reads;
 pub(super) use cost::ReadLimit;
-pub use kinds::{has_intervals, is_read_only, is_serializable};
+pub use kinds::{deletes_intervals, has_intervals, is_read_only, is_serializable};
 pub(super) use path::BranchPath;
 pub use reader::TxnReader;
 pub(super) use run::write_txn;

@@ -11,6 +11,7 @@ use crate::apply::intervals::IntervalSet;
 use crate::apply::range::{RangeReader, StopReason};
 use crate::apply::response_limit::ResponseLimit;
 use crate::limits;
+use crate::propose::command::TxnBound;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::TreeRead;
 
@@ -40,11 +41,14 @@ impl TxnReader {
         if !is_read_only(txn) {
             return Err(Failure::Refused(Error::Unimplemented));
         }
-        let mut reads = ReadLimit::admitting();
+        let mut reads = ReadLimit::admitting(TxnBound::Reads);
         let path = BranchPath::of(view, txn, &mut reads)?;
         let entries_read = reads.used() as usize;
         // No limit applies to these ranges, because they are read in parts.
-        let (mut deleted, mut reads) = (IntervalSet::default(), ReadLimit::unbounded());
+        let (mut deleted, mut reads) = (
+            IntervalSet::default(),
+            ReadLimit::replicated(TxnBound::Nothing),
+        );
         check(view, txn, &mut path.walk(), &mut deleted, &mut reads)?;
         let (succeeded, ops) = path.walk().next_branch(txn);
         let mut reader = TxnReader {

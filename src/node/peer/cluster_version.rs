@@ -23,6 +23,9 @@ pub const STATE_HASHES: u8 = 2;
 /// The first cluster version in which members change, and send each other snapshots.
 pub const MEMBER_CHANGES: u8 = 3;
 
+/// The first cluster version in which a transaction may delete any number of keys.
+pub const LONG_DELETES: u8 = 3;
+
 /// Returns the cluster version according to a store; `members` are the ids of all members. For a
 /// sole member it is [`SUPPORTED`].
 pub fn cluster_version(

@@ -305,6 +305,18 @@ mod tests {
     ];
 
     #[test]
+    fn the_kinds_of_transactions_keep_their_numbers_and_bounds() {
+        use crate::propose::command::TxnBound::{Nothing, Reads, ReadsAndDeletes};
+        for (code, bound) in [(3, Nothing), (10, ReadsAndDeletes), (12, Reads)] {
+            let kind = CommandKind::from_code(code).unwrap();
+            assert_eq!(
+                (kind.wire_kind(), kind.txn_bound()),
+                (crate::wire::Kind::Txn, bound)
+            );
+        }
+    }
+
+    #[test]
     fn the_bytes_are_those_of_the_format() {
         let built = golden().take().unwrap();
         assert_eq!(built.bytes, GOLDEN);

@@ -93,6 +93,18 @@ impl BatchBuilder {
         body: Option<&[u8]>,
     ) -> Result<(), BatchFull> {
         let kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
+        self.push_request_as(waiter, (kind, request), body)
+    }
+
+    /// Like [`BatchBuilder::push_request`], for a request that has several kinds of commands.
+    #[inline]
+    pub fn push_request_as(
+        &mut self,
+        waiter: u64,
+        (kind, request): (CommandKind, &Request<'_>),
+        body: Option<&[u8]>,
+    ) -> Result<(), BatchFull> {
+        debug_assert_eq!(kind.wire_kind(), wire::request_kind(request));
         if let Some(body) = body {
             return self.push(waiter, kind, body);
         }

@@ -56,7 +56,7 @@ macro_rules! command_kinds {
 
             /// Returns the kind of command that has the same body as a kind of frame; `None` if
             /// such a frame is not a write.
-            #[expect(unreachable_patterns, reason = "the first of two kinds with the same body")]
+            #[expect(unreachable_patterns, reason = "the first of several kinds with one body")]
             pub fn from_wire(kind: Kind) -> Option<CommandKind> {
                 match kind {
                     $($wire => Some(CommandKind::$kind),)*
@@ -76,6 +76,8 @@ command_kinds! {
     Txn = 10, Kind::Txn;
     /// A transaction without a limit on what it reads and deletes, as logged by older versions.
     UnboundedTxn = 3, Kind::Txn;
+    /// A transaction that may delete any number of keys; refused if it reads too much.
+    DeletingTxn = 12, Kind::Txn;
     /// Compact history.
     Compact = 4, Kind::Compact;
     /// Grant a lease; the id and the TTL are already chosen.
@@ -90,6 +92,28 @@ command_kinds! {
     Alarm = 9, Kind::Alarm;
     /// Store how a member can be reached.
     PublishMember = 11, Kind::PublishMember;
+}
+
+/// What counts against the limit on the keys that a transaction in the log may visit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TxnBound {
+    /// It has no limit.
+    Nothing,
+    /// Its conditions and ranges.
+    Reads,
+    /// Its conditions, ranges and deletes.
+    ReadsAndDeletes,
+}
+
+impl CommandKind {
+    /// Returns the bound of a transaction of this kind. Other commands ignore it.
+    pub fn txn_bound(self) -> TxnBound {
+        match self {
+            CommandKind::UnboundedTxn => TxnBound::Nothing,
+            CommandKind::DeletingTxn => TxnBound::Reads,
+            _ => TxnBound::ReadsAndDeletes,
+        }
+    }
 }
 
 /// The unique id of a batch.

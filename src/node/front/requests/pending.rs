@@ -12,7 +12,7 @@ use crate::node::front::fair_queue::FairQueue;
 use crate::node::front::ids::{ConnectionId, LockWorkflowId};
 use crate::node::messages::{FrontId, Replies, Reply};
 use crate::propose::MemberRun;
-use crate::propose::command::{BatchBuilder, EncodedBatch};
+use crate::propose::command::{BatchBuilder, CommandKind, EncodedBatch};
 use crate::propose::waiters::{WaiterId, Waiters};
 use crate::wire::{self, Kind};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -362,12 +362,23 @@ impl Pending {
     /// Adds a write to the batch of this turn. `body` is the request in the form that the log
     /// stores, if the caller has it.
     pub fn propose(&mut self, waiter: WaiterId, request: &Request<'_>, body: Option<&[u8]>) {
-        if (self.batch.push_request(waiter.0, request, body)).is_err() {
+        let kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
+        self.propose_as(waiter, (kind, request), body);
+    }
+
+    /// Like [`Pending::propose`], for a request that has several kinds of commands.
+    pub fn propose_as(
+        &mut self,
+        waiter: WaiterId,
+        (kind, request): (CommandKind, &Request<'_>),
+        body: Option<&[u8]>,
+    ) {
+        if (self.batch.push_request_as(waiter.0, (kind, request), body)).is_err() {
             if let Some(full) = self.close_batch() {
                 self.full_bytes += full.bytes.len();
                 self.full_batches.push_back(full);
             }
-            let pushed = self.batch.push_request(waiter.0, request, body);
+            let pushed = self.batch.push_request_as(waiter.0, (kind, request), body);
             assert!(pushed.is_ok(), "an empty batch takes any command");
         }
         self.may_change_much |= !large_changes(request).is_empty();

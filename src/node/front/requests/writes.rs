@@ -4,14 +4,20 @@
 use super::pending::{Pending, RequestInfo, Waiter};
 use super::quota::Quota;
 use super::response_size;
-use crate::api::{self, LeaseGrantRequest, Request};
-use crate::apply::{self, validate};
+use crate::api::{self, LeaseGrantRequest, Request, TxnRequest};
+use crate::apply::{self, Failure, validate};
+use crate::etcd::Member;
 use crate::limits;
+use crate::node::cluster::roster::Roster;
 use crate::node::front::config::FrontConfig;
 use crate::node::front::connections::clients::Client;
 use crate::node::front::turn::TurnContext;
+use crate::node::peer::cluster_version::LONG_DELETES;
+use crate::propose::command::CommandKind;
 use crate::rng::Rng;
 use crate::wire;
+use quoin_storage::mvcc::Meta;
+use quoin_storage::tree::Reader;
 
 /// The state with which a front proposes writes.
 pub struct Writes {
@@ -19,6 +25,9 @@ pub struct Writes {
     /// The shortest TTL of a lease in seconds.
     lease_ttl_min: i64,
     rng: Rng,
+    /// This member, and all members at its start.
+    member_id: u64,
+    members: Vec<Member>,
 }
 
 impl Writes {
@@ -27,6 +36,8 @@ impl Writes {
             quota: Quota::new(config),
             lease_ttl_min: config.limits.lease_ttl_min,
             rng: Rng::new(config.seed.wrapping_add(u64::from(config.front.0))),
+            member_id: config.member_id,
+            members: config.members.to_vec(),
         }
     }
 
@@ -41,6 +52,20 @@ impl Writes {
         settled
     }
 
+    /// Returns the kind of command for a transaction: one that all members can apply.
+    fn kind_of(&self, txn: &TxnRequest<'_>, reader: &Reader) -> Result<CommandKind, Failure> {
+        if !apply::deletes_intervals(txn) {
+            return Ok(CommandKind::Txn);
+        }
+        let tree = reader.pin();
+        let meta = Meta::decode(tree.user_data())?;
+        let roster = Roster::read(&tree, &meta.conf_state, (self.member_id, &self.members))?;
+        Ok(match roster.version >= LONG_DELETES {
+            true => CommandKind::DeletingTxn,
+            false => CommandKind::Txn,
+        })
+    }
+
     /// Proposes a client's write, or refuses it.
     pub fn propose(
         &mut self,
@@ -49,14 +74,17 @@ impl Writes {
         (info, request): (&RequestInfo<'_>, &Request<'_>),
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
+        let mut kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
         if let Request::Txn(txn) = request
             && apply::has_intervals(txn)
         {
+            let chosen = self.kind_of(txn, turn.reader);
+            kind = chosen.map_err(|failure| client.shared.report_failure(&failure))?;
             // The transaction is checked again when it is applied. A refusal here saves the other
             // members the work.
             let view = turn.view();
             let view = view.map_err(|error| client.shared.report_damage(error))?;
-            let checked = apply::check_reads(&view, txn);
+            let checked = apply::check_reads(&view, txn, kind.txn_bound());
             let entries_read = checked.map_err(|failure| client.shared.report_failure(&failure))?;
             turn.charge_entries(entries_read as usize);
         }
@@ -77,7 +105,7 @@ impl Writes {
             return Err(api::Error::RequestTooLarge);
         }
         let waiter = pending.add(client, waiter, deadline_ns)?;
-        pending.propose(waiter, request, info.body);
+        pending.propose_as(waiter, (kind, request), info.body);
         Ok(())
     }
 }

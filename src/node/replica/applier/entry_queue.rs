@@ -10,7 +10,7 @@ use crate::limits::{APPLY_BYTES_MAX, APPLY_COMMANDS_MAX, TURN_BYTES, TURN_COMMAN
 use crate::node::fatal::Fatal;
 use crate::node::messages::FrontId;
 use crate::node::replica::config::ReplicaConfig;
-use crate::propose::command::{Batch, CommandKind};
+use crate::propose::command::Batch;
 use crate::propose::waiters::WaiterId;
 use std::collections::VecDeque;
 
@@ -161,7 +161,7 @@ impl QueuedEntry {
                 commands.push(apply::Command {
                     waiter,
                     request,
-                    bounded: command.kind != CommandKind::UnboundedTxn,
+                    bound: command.kind.txn_bound(),
                 });
             }
         }

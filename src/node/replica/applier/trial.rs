@@ -3,7 +3,7 @@
 use super::reply_target::TreeStateMachine;
 use crate::apply::{Failure, Store, execute};
 use crate::node::fatal::Fatal;
-use crate::propose::command::{Batch, CommandKind};
+use crate::propose::command::Batch;
 use bytes::Bytes;
 
 /// How many commands fit in the space that is left.
@@ -40,8 +40,7 @@ pub fn count_fitting<'b>(
         let commands = Batch::decode(batch).ok();
         for command in commands.iter().flat_map(Batch::commands) {
             if let Ok(request) = command.request() {
-                let bounded = command.kind != CommandKind::UnboundedTxn;
-                let (command, mut left) = ((&request, bounded), steps_max);
+                let (command, mut left) = ((&request, command.kind.txn_bound()), steps_max);
                 match execute(&mut txn, &mut meta, command, &mut 0, &mut None, &mut left) {
                     Ok(Some(_)) => steps += steps_max - left,
                     // `None`: the command takes too many steps for a trial. `Refused`: there is not
