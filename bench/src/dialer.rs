@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use quoin::client::{BlockingClient, ClientOptions, Security, TlsOptions};
@@ -13,22 +14,24 @@ use quoin::transport::{
     with_default_scheme,
 };
 
-use crate::args::{Flag, Parsed, flag, switch};
+use crate::values::items;
 
 /// The flags for TLS; the names are etcdctl's.
-pub const TLS_FLAGS: &[Flag] = &[
-    flag(
-        "cacert",
-        "FILE",
-        "TLS: the authorities of the servers [the system's]",
-    ),
-    flag("cert", "FILE", "TLS: the certificate of this client"),
-    flag("key", "FILE", "TLS: the key of --cert"),
-    switch(
-        "insecure-skip-tls-verify",
-        "TLS: accept every certificate of a server",
-    ),
-];
+#[derive(Debug, clap::Args)]
+pub struct TlsArgs {
+    /// TLS: the authorities of the servers [default: the system's]
+    #[arg(long, value_name = "FILE")]
+    cacert: Option<PathBuf>,
+    /// TLS: the certificate of this client
+    #[arg(long, value_name = "FILE")]
+    cert: Option<PathBuf>,
+    /// TLS: the key of --cert
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// TLS: accepts every certificate of a server
+    #[arg(long)]
+    insecure_skip_tls_verify: bool,
+}
 
 /// Opens connections. The default uses no TLS.
 #[derive(Debug, Clone, Default)]
@@ -40,21 +43,24 @@ pub struct Dialer {
 
 impl Dialer {
     /// Reads a list of endpoints and the flags for TLS; also returns the addresses.
-    pub fn from_args(list: &str, parsed: &Parsed) -> Result<(Dialer, Vec<SocketAddr>), String> {
+    pub fn from_args(list: &str, args: &TlsArgs) -> Result<(Dialer, Vec<SocketAddr>), String> {
         let mut tls = TlsOptions::default();
-        if let Some(path) = parsed.text("cacert") {
+        if let Some(path) = &args.cacert {
             tls = tls.authorities_file(path);
         }
-        match (parsed.text("cert"), parsed.text("key")) {
+        match (&args.cert, &args.key) {
             (Some(cert), Some(key)) => tls = tls.identity_files(cert, key),
             (None, None) => {}
             _ => return Err("--cert and --key need each other".into()),
         }
-        if parsed.has("insecure-skip-tls-verify") {
+        if args.insecure_skip_tls_verify {
             tls = tls.insecure_skip_verify();
         }
-        let secure = TLS_FLAGS.iter().any(|flag| parsed.has(flag.name));
-        let urls = list.split(',').map(|at| with_default_scheme(at, secure));
+        if items(list).next().is_none() {
+            return Err("--endpoints: the list is empty (wanted: host:port,...)".into());
+        }
+        let secure = args.cacert.is_some() || args.cert.is_some() || args.insecure_skip_tls_verify;
+        let urls = items(list).map(|at| with_default_scheme(at, secure));
         Dialer::new(urls, tls)
     }
 

@@ -9,38 +9,36 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::args::{Flag, Flags, Parsed, flag};
-use crate::dialer::TLS_FLAGS;
 use crate::driver::{Limits, Worker};
-use crate::options::{Leases, Options, RUN_FLAGS, SERVER_FLAGS};
+use crate::options::{Leases, Options, ServerArgs};
 use crate::record::{Recorder, StatsCollector, Totals, before_and_during};
 use crate::report::{Outcome, time};
 use crate::run::{self, nanos};
+use crate::values::{duration, number};
 use crate::watching::{self, EventChecker, KeyVersion, StopCondition, WatchLoad};
 use crate::workload::Phase;
 
 /// The flags of `lease-churn`.
-pub const FLAGS: &Flags = &[SERVER_FLAGS, OWN_FLAGS, TLS_FLAGS, RUN_FLAGS];
-
-const OWN_FLAGS: &[Flag] = &[
-    flag("leases", "N", "leases, each with a key [10k]"),
-    flag(
-        "connections",
-        "N",
-        "connections that grant leases and write their keys [50]",
-    ),
-    flag("in-flight", "N", "requests in flight on each of them [32]"),
-    flag(
-        "lead",
-        "TIME",
-        "time from the first grant until the last lease expires [15s]",
-    ),
-    flag(
-        "writers",
-        "N",
-        "connections that write other keys meanwhile [64]",
-    ),
-];
+#[derive(Debug, clap::Args)]
+pub struct ExpiryArgs {
+    /// Leases, each with a key
+    #[arg(long, value_name = "N", default_value = "10k", value_parser = number::<u64>(1, 1 << 24))]
+    leases: u64,
+    /// Connections that grant leases and write their keys
+    #[arg(long, value_name = "N", default_value = "50", value_parser = number::<usize>(1, 60_000))]
+    connections: usize,
+    /// Requests in flight on each of them
+    #[arg(long, value_name = "N", default_value = "32", value_parser = number::<usize>(1, 65_536))]
+    in_flight: usize,
+    /// Time from the first grant until the last lease expires
+    #[arg(long, value_name = "TIME", default_value = "15s", value_parser = duration)]
+    lead: Duration,
+    /// Connections that write other keys meanwhile
+    #[arg(long, value_name = "N", default_value = "64", value_parser = number::<usize>(1, 10_000))]
+    writers: usize,
+    #[command(flatten)]
+    server: ServerArgs,
+}
 
 /// The settings of a run.
 #[derive(Debug, Clone)]
@@ -98,19 +96,14 @@ impl ExpiryPlan {
     }
 
     /// Returns the plan for the command line.
-    pub fn from_args(parsed: &Parsed) -> Result<ExpiryPlan, String> {
-        let plain = Options::plain_from_args(parsed)?;
-        let shape = (
-            parsed.number("connections", 50, 1, 60_000)? as usize,
-            parsed.number("in-flight", 32, 1, 65_536)? as usize,
-        );
-        let lead = parsed.duration("lead", Duration::from_secs(15))?;
+    pub fn from_args(args: &ExpiryArgs) -> Result<ExpiryPlan, String> {
+        let plain = Options::of_server(&args.server)?;
+        let (shape, lead) = ((args.connections, args.in_flight), args.lead);
         if lead < QUIET_PERIOD + Duration::from_secs(2) || lead > Duration::from_secs(3600) {
             return Err("--lead: must lie between 7 seconds and an hour".into());
         }
-        let leases = parsed.number("leases", 10_000, 1, 1 << 24)?;
-        let mut plan = ExpiryPlan::with(plain, leases, shape, lead);
-        plan.puts.connections = parsed.number("writers", 64, 1, 10_000)? as usize;
+        let mut plan = ExpiryPlan::with(plain, args.leases, shape, lead);
+        plan.puts.connections = args.writers;
         Ok(plan)
     }
 
@@ -230,7 +223,7 @@ fn put_latencies(trace: &[(u64, u64)], due: u64, last_expiry: u64) -> Result<Put
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::parse_line;
+    use crate::values::parse_line;
 
     #[test]
     fn the_time_after_the_last_expiry_does_not_count() {
@@ -267,7 +260,7 @@ mod tests {
 
     #[test]
     fn flags_are_read_and_checked() {
-        let plan = |text| ExpiryPlan::from_args(&parse_line(FLAGS, text)?);
+        let plan = |text| ExpiryPlan::from_args(&parse_line(text)?);
         let plain = plan("--leases 50 --writers 3").unwrap();
         assert_eq!((plain.entries.writes.keys, plain.puts.connections), (50, 3));
         assert_eq!(plain.entries.layout().keys_per_watch, 50);

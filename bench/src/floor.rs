@@ -12,22 +12,28 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-use crate::args::{Flags, Parsed, flag};
 use crate::os::{cores, pin};
 use crate::record::histogram;
 use crate::report::{format_count, micros, time};
+use crate::values::{directory, number};
 
 /// The flags of `floor`.
-pub const FLAGS: &Flags = &[&[
-    flag("dir", "PATH", "directory whose disk is measured [.]"),
-    flag("seconds", "N", "time per measurement [2]"),
-    flag(
-        "block",
-        "BYTES",
-        "bytes of a synced write, a multiple of 4096 [4096]",
-    ),
-    flag("json", "FILE", "write the result as JSON"),
-]];
+#[derive(Debug, clap::Args)]
+pub struct FloorArgs {
+    /// Directory whose disk is measured
+    #[arg(long, value_name = "PATH", default_value = ".", value_parser = directory)]
+    dir: PathBuf,
+    /// Time per measurement
+    #[arg(long, value_name = "N", default_value = "2", value_parser = number::<u64>(1, 3600))]
+    seconds: u64,
+    /// Bytes of a synced write, a multiple of 4096
+    #[arg(long, value_name = "BYTES", default_value = "4096")]
+    #[arg(value_parser = number::<usize>(4096, 16 << 20))]
+    block: usize,
+    /// Writes the result as JSON
+    #[arg(long, value_name = "FILE")]
+    json: Option<String>,
+}
 
 /// A limit: the duration of one operation.
 pub struct Measurement {
@@ -47,14 +53,13 @@ impl Measurement {
 }
 
 /// Measures all limits and prints them.
-pub fn main(parsed: &Parsed) -> Result<(), String> {
-    let dir = PathBuf::from(parsed.text("dir").unwrap_or("."));
-    let duration = Duration::from_secs(parsed.number("seconds", 2, 1, 3600)?);
-    let block = parsed.number("block", 4096, 4096, 16 << 20)? as usize;
+pub fn main(args: &FloorArgs) -> Result<(), String> {
+    let (dir, block) = (&args.dir, args.block);
+    let duration = Duration::from_secs(args.seconds);
     if !block.is_multiple_of(4096) {
         return Err(format!("--block {block}: not a multiple of 4096"));
     }
-    let mut measurements = vec![synced_write(&dir, block, duration)?];
+    let mut measurements = vec![synced_write(dir, block, duration)?];
     let placements = match cores()[..] {
         [] => return Err("the kernel did not report which cores this process may use".into()),
         [only] => vec![("loopback, same core", (only, only))],
@@ -66,7 +71,7 @@ pub fn main(parsed: &Parsed) -> Result<(), String> {
     for (name, cores) in placements {
         measurements.push(round_trip(name, Some(cores), None, duration)?);
     }
-    let file = SyncedFile::create(&dir, block)?;
+    let file = SyncedFile::create(dir, block)?;
     measurements.push(round_trip(
         "write over loopback",
         None,
@@ -92,7 +97,7 @@ pub fn main(parsed: &Parsed) -> Result<(), String> {
         { dir.display() }
     );
     println!("write over loopback: one client, and a server that does nothing but a synced write");
-    match parsed.text("json") {
+    match &args.json {
         None => Ok(()),
         Some(file) => std::fs::write(file, format!("{}\n", to_json(&measurements)))
             .map_err(|error| format!("--json {file}: {error}")),

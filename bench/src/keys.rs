@@ -33,7 +33,7 @@ impl Rng {
 }
 
 /// The distribution of the chosen keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Distribution {
     /// All keys are equally likely.
     Uniform,

@@ -6,12 +6,14 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use crate::args::{Flag, Flags, Parsed, flag, switch};
-use crate::dialer::{Dialer, TLS_FLAGS};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+
+use crate::dialer::{Dialer, TlsArgs};
 use crate::keys::{Distribution, min_key_size};
+use crate::values::{duration, fraction, number, positive_duration};
 
 /// The kind of server, and the protocol in which it is driven.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Target {
     /// quoin, over its native protocol.
     Quoin,
@@ -186,95 +188,128 @@ pub struct Options {
     pub html: Option<PathBuf>,
 }
 
-/// The flag for the addresses of servers, for the loads that Redis cannot run.
-pub const ENDPOINTS: Flag = flag(
-    "endpoints",
-    "LIST",
-    "addresses, host:port,... [127.0.0.1:2379]",
-);
-
-/// The flags that name a server, for the loads that Redis cannot run.
-pub const SERVER_FLAGS: &[Flag] = &[
-    flag("target", "NAME", "server to load: quoin or etcd [quoin]"),
-    ENDPOINTS,
-];
-
 /// The flags that every load has.
-pub const RUN_FLAGS: &[Flag] = &[
-    flag(
-        "timeout",
-        "TIME",
-        "requests and events that do not arrive for this long have failed [10s]",
-    ),
-    flag("seed", "N", "seed of keys and values [1]"),
-    flag("json", "FILE", "write the result as JSON"),
-    flag(
-        "html",
-        "FILE",
-        "write the result as one self-contained page",
-    ),
-    switch("quiet", "no progress line"),
-];
+#[derive(Debug, clap::Args)]
+pub struct RunArgs {
+    /// Addresses of the servers, host:port,... [default: 127.0.0.1:2379; Redis 127.0.0.1:6379]
+    #[arg(long, value_name = "LIST")]
+    endpoints: Option<String>,
+    #[command(flatten)]
+    tls: TlsArgs,
+    /// Requests and events that do not arrive for this long have failed
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = positive_duration)]
+    timeout: Duration,
+    /// Seed of keys and values
+    #[arg(long, value_name = "N", default_value = "1", value_parser = number::<u64>(0, u64::MAX))]
+    seed: u64,
+    /// Writes the result as JSON
+    #[arg(long, value_name = "FILE")]
+    json: Option<PathBuf>,
+    /// Writes the result as one self-contained page
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+    /// Shows no progress line
+    #[arg(long)]
+    quiet: bool,
+}
+
+/// The flags of the loads that Redis cannot run.
+#[derive(Debug, clap::Args)]
+pub struct ServerArgs {
+    /// Protocol: quoin (its own), or etcd (gRPC, which quoin supports, too)
+    #[arg(long, value_name = "NAME", default_value = "quoin", value_parser = quoin_or_etcd())]
+    target: Target,
+    #[command(flatten)]
+    run: RunArgs,
+}
+
+fn quoin_or_etcd() -> impl TypedValueParser<Value = Target> {
+    PossibleValuesParser::new(["quoin", "etcd"])
+        .try_map(|name| clap::ValueEnum::from_str(&name, false))
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Consistency {
+    #[value(name = "l", alias = "linearizable")]
+    Linearizable,
+    #[value(name = "s", alias = "serializable")]
+    Serializable,
+}
 
 /// The flags of the loads in [`Workload`].
-pub const FLAGS: &Flags = &[LOAD_FLAGS, TLS_FLAGS, RUN_FLAGS];
-
-const LOAD_FLAGS: &[Flag] = &[
-    flag(
-        "target",
-        "NAME",
-        "protocol: quoin (its own), etcd (gRPC, which quoin supports, too) or redis [quoin]",
-    ),
-    flag(
-        "endpoints",
-        "LIST",
-        "addresses, host:port,... [127.0.0.1:2379; redis 127.0.0.1:6379]",
-    ),
-    flag("connections", "N", "connections [50]"),
-    flag("in-flight", "N", "requests in flight per connection [32]"),
-    flag(
-        "rate",
-        "N",
-        "open loop: N requests per second, latency from the intended send time",
-    ),
-    flag(
-        "keys",
-        "N",
-        "number of different keys, which stay in the store [100k]",
-    ),
-    flag(
-        "distribution",
-        "NAME",
-        "keys: uniform, zipfian or sequential [uniform]",
-    ),
-    flag("key-size", "BYTES", "length of a key [24]"),
-    flag("value-size", "BYTES", "length of a value [256]"),
-    flag("duration", "TIME", "length of the measured part [10s]"),
-    flag(
-        "total",
-        "N",
-        "stop after N requests instead of after a time",
-    ),
-    flag("warmup", "TIME", "load before the measured part [1s]"),
-    flag("threads", "N", "worker threads [1]"),
-    flag(
-        "consistency",
-        "l|s",
-        "reads: l (linearizable) or s (serializable) [l]",
-    ),
-    flag("range-keys", "N", "range: keys per request [100]"),
-    flag("rw-ratio", "N", "mixed: reads per write [1]"),
-    flag("leases", "N", "keepalive: leases to renew [10k]"),
-    flag(
-        "ttl",
-        "SECONDS",
-        "keepalive: time to live of the leases [600]",
-    ),
-    switch(
-        "no-preload",
-        "do not write all keys before a load that reads",
-    ),
-];
+#[derive(Debug, clap::Args)]
+pub struct LoadArgs {
+    /// Protocol: quoin (its own), etcd (gRPC, which quoin supports, too) or redis
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "quoin",
+        hide_possible_values = true
+    )]
+    target: Target,
+    /// Connections
+    #[arg(long, value_name = "N", default_value = "50", value_parser = number::<usize>(1, 60_000))]
+    connections: usize,
+    /// Requests in flight per connection
+    #[arg(long, value_name = "N", default_value = "32", value_parser = number::<usize>(1, 65_536))]
+    in_flight: usize,
+    /// Open loop: N requests per second, latency from the intended send time
+    #[arg(long, value_name = "N", value_parser = fraction(0.001, 1e9))]
+    rate: Option<f64>,
+    /// Number of different keys, which stay in the store
+    #[arg(long, value_name = "N", default_value = "100k")]
+    #[arg(value_parser = number::<u64>(1, u64::MAX))]
+    keys: u64,
+    /// How keys are chosen: uniform, zipfian or sequential
+    #[arg(
+        long,
+        value_name = "NAME",
+        default_value = "uniform",
+        hide_possible_values = true
+    )]
+    distribution: Distribution,
+    /// Length of a key
+    #[arg(long, value_name = "BYTES", default_value = "24")]
+    #[arg(value_parser = number::<usize>(1, 64 << 20))]
+    key_size: usize,
+    /// Length of a value
+    #[arg(long, value_name = "BYTES", default_value = "256")]
+    #[arg(value_parser = number::<usize>(0, 1 << 30))]
+    value_size: usize,
+    /// Length of the measured part
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = positive_duration)]
+    duration: Duration,
+    /// Stops after N requests instead of after a time
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, u64::MAX))]
+    #[arg(conflicts_with = "duration")]
+    total: Option<u64>,
+    /// Load before the measured part
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = duration)]
+    warmup: Duration,
+    /// Worker threads
+    #[arg(long, value_name = "N", default_value = "1", value_parser = number::<usize>(1, 1024))]
+    threads: usize,
+    /// Reads: l (linearizable) or s (serializable) [default: l]
+    #[arg(long, value_name = "MODE")]
+    consistency: Option<Consistency>,
+    /// range: keys per request [default: 100]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, 1 << 32))]
+    range_keys: Option<u64>,
+    /// mixed: reads per write [default: 1]
+    #[arg(long, value_name = "N", value_parser = fraction(0.0, 1e9))]
+    rw_ratio: Option<f64>,
+    /// keepalive: leases to renew [default: 10k]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, 1 << 32))]
+    leases: Option<u64>,
+    /// keepalive: time to live of the leases [default: 600]
+    #[arg(long, value_name = "SECONDS", value_parser = number::<i64>(1, 9_000_000_000))]
+    ttl: Option<i64>,
+    /// Does not write all keys before a load that reads
+    #[arg(long)]
+    no_preload: bool,
+    #[command(flatten)]
+    run: RunArgs,
+}
 
 impl Options {
     /// Returns a closed loop of puts, with one connection and one request in flight, that lasts a
@@ -310,93 +345,64 @@ impl Options {
         }
     }
 
-    /// Returns [`Options::plain`] with the options that all loads based on it have on the command
-    /// line: addresses, timeout, and reports.
-    pub fn plain_from_args(parsed: &Parsed) -> Result<Options, String> {
-        let targets = [("quoin", Target::Quoin), ("etcd", Target::Etcd)];
-        let target = parsed.choice("target", &targets, Target::Quoin)?;
-        Options::of_run(parsed, target, "127.0.0.1:2379")
+    /// Returns [`Options::plain`] with the flags of a load that Redis cannot run.
+    pub fn of_server(args: &ServerArgs) -> Result<Options, String> {
+        Options::of_run(args.target, &args.run)
     }
 
-    fn of_run(parsed: &Parsed, target: Target, default: &str) -> Result<Options, String> {
-        let list = parsed.text("endpoints").unwrap_or(default);
-        let (dialer, endpoints) = Dialer::from_args(list, parsed)?;
+    /// Returns [`Options::plain`] with the flags that every load has.
+    pub fn of_run(target: Target, args: &RunArgs) -> Result<Options, String> {
+        let list = args.endpoints.as_deref().unwrap_or(match target {
+            Target::Quoin | Target::Etcd => "127.0.0.1:2379",
+            Target::Redis => "127.0.0.1:6379",
+        });
+        let (dialer, endpoints) = Dialer::from_args(list, &args.tls)?;
         Ok(Options {
-            timeout: parsed.duration("timeout", Duration::from_secs(10))?,
-            seed: parsed.number("seed", 1, 0, u64::MAX)?,
-            quiet: parsed.has("quiet"),
-            json: parsed.text("json").map(PathBuf::from),
-            html: parsed.text("html").map(PathBuf::from),
+            timeout: args.timeout,
+            seed: args.seed,
+            quiet: args.quiet,
+            json: args.json.clone(),
+            html: args.html.clone(),
             endpoints: endpoints.clone(),
             dialer,
             ..Options::plain(target, endpoints[0])
         })
     }
 
-    /// Parses and checks the options of `workload`.
-    pub fn from_args(workload: Workload, parsed: &Parsed) -> Result<Options, String> {
-        let targets = [
-            ("quoin", Target::Quoin),
-            ("etcd", Target::Etcd),
-            ("redis", Target::Redis),
-        ];
-        let distributions = [
-            ("uniform", Distribution::Uniform),
-            ("zipfian", Distribution::Zipfian),
-            ("sequential", Distribution::Sequential),
-        ];
-        let target = parsed.choice("target", &targets, Target::Quoin)?;
-        let default = if target == Target::Redis {
-            "127.0.0.1:6379"
-        } else {
-            "127.0.0.1:2379"
-        };
-        if parsed.has("total") && parsed.has("duration") {
-            return Err("--total and --duration exclude each other".into());
-        }
-        let stop = match parsed.has("total") {
-            true => Stop::Total(parsed.number("total", 0, 1, u64::MAX)?),
-            false => Stop::After(parsed.duration("duration", Duration::from_secs(10))?),
-        };
-        let workload = with_read_ratio(workload, parsed)?;
+    /// Returns the options of `workload`, and checks that they fit together.
+    pub fn from_args(workload: Workload, args: &LoadArgs) -> Result<Options, String> {
+        let ratio = args.rw_ratio.unwrap_or(1.0);
         let options = Options {
-            workload,
-            serializable: parsed.choice(
-                "consistency",
-                &[
-                    ("l", false),
-                    ("s", true),
-                    ("linearizable", false),
-                    ("serializable", true),
-                ],
-                false,
-            )?,
-            connections: parsed.number("connections", 50, 1, 60_000)? as usize,
-            in_flight: parsed.number("in-flight", 32, 1, 65_536)? as usize,
-            rate: parsed.fraction("rate", 0.001, 1e9)?,
-            keys: parsed.number("keys", 100_000, 1, u64::MAX)?,
-            distribution: parsed.choice("distribution", &distributions, Distribution::Uniform)?,
-            key_size: parsed.number("key-size", 24, 1, 64 << 20)? as usize,
-            value_size: parsed.number("value-size", 256, 0, 1 << 30)? as usize,
-            range_keys: parsed.number("range-keys", 100, 1, 1 << 32)?,
-            leases: leases(workload, parsed)?,
-            stop,
-            warmup: parsed.duration("warmup", Duration::from_secs(1))?,
-            threads: parsed.number("threads", 1, 1, 1024)? as usize,
-            preload: workload.leases() || workload.reads() && !parsed.has("no-preload"),
-            ..Options::of_run(parsed, target, default)?
+            workload: match workload {
+                Workload::Mixed { .. } => Workload::Mixed {
+                    reads: ratio / (ratio + 1.0),
+                },
+                other => other,
+            },
+            serializable: args.consistency == Some(Consistency::Serializable),
+            connections: args.connections,
+            in_flight: args.in_flight,
+            rate: args.rate,
+            keys: args.keys,
+            distribution: args.distribution,
+            key_size: args.key_size,
+            value_size: args.value_size,
+            range_keys: args.range_keys.unwrap_or(100),
+            leases: match workload.leases() {
+                true => Leases::new(args.leases.unwrap_or(10_000), args.ttl.unwrap_or(600)),
+                false => Leases::default(),
+            },
+            stop: args.total.map_or(Stop::After(args.duration), Stop::Total),
+            warmup: args.warmup,
+            threads: args.threads,
+            preload: workload.leases() || workload.reads() && !args.no_preload,
+            ..Options::of_run(args.target, &args.run)?
         };
-        options.check(parsed)?;
+        options.check(args)?;
         Ok(options)
     }
 
-    fn check(&self, parsed: &Parsed) -> Result<(), String> {
-        if self.stop == Stop::After(Duration::ZERO) {
-            return Err("--duration 0: nothing would be measured".into());
-        }
-        if self.timeout.is_zero() {
-            return Err("--timeout 0: every request would fail".into());
-        }
+    fn check(&self, args: &LoadArgs) -> Result<(), String> {
         let shortest = min_key_size(self.keys);
         if self.key_size < shortest {
             return Err(format!(
@@ -410,22 +416,26 @@ impl Options {
                 self.threads, self.connections
             ));
         }
-        let reject_flag = |flag: &str, workload: &str| match parsed.has(flag) {
+        let reject_flag = |is_given: bool, flag: &str, workload: &str| match is_given {
             true => Err(format!("--{flag} belongs to '{workload}'")),
             false => Ok(()),
         };
         if !matches!(self.workload, Workload::Mixed { .. }) {
-            reject_flag("rw-ratio", "mixed")?;
+            reject_flag(args.rw_ratio.is_some(), "rw-ratio", "mixed")?;
         }
         if self.workload != Workload::Range {
-            reject_flag("range-keys", "range")?;
+            reject_flag(args.range_keys.is_some(), "range-keys", "range")?;
         }
         if !self.workload.leases() {
-            reject_flag("leases", "keepalive")?;
-            reject_flag("ttl", "keepalive")?;
+            reject_flag(args.leases.is_some(), "leases", "keepalive")?;
+            reject_flag(args.ttl.is_some(), "ttl", "keepalive")?;
         }
         if !self.workload.reads() && self.workload != Workload::Txn {
-            reject_flag("consistency", "get, range, txn or mixed")?;
+            reject_flag(
+                args.consistency.is_some(),
+                "consistency",
+                "get, range, txn or mixed",
+            )?;
         }
         if self.target == Target::Redis {
             if matches!(self.workload, Workload::Range | Workload::Txn) || self.workload.leases() {
@@ -434,40 +444,19 @@ impl Options {
                     "'{name}' has no counterpart in Redis; use put, get or mixed"
                 ));
             }
-            reject_flag("consistency", "quoin and etcd")?;
+            reject_flag(args.consistency.is_some(), "consistency", "quoin and etcd")?;
         }
         Ok(())
     }
 }
 
-fn leases(workload: Workload, parsed: &Parsed) -> Result<Leases, String> {
-    if !workload.leases() {
-        return Ok(Leases::default());
-    }
-    let count = parsed.number("leases", 10_000, 1, 1 << 32)?;
-    let ttl = parsed.number("ttl", 600, 1, 9_000_000_000)? as i64;
-    Ok(Leases::new(count, ttl))
-}
-
-fn with_read_ratio(workload: Workload, parsed: &Parsed) -> Result<Workload, String> {
-    Ok(match workload {
-        Workload::Mixed { .. } => {
-            let ratio = parsed.fraction("rw-ratio", 0.0, 1e9)?.unwrap_or(1.0);
-            Workload::Mixed {
-                reads: ratio / (ratio + 1.0),
-            }
-        }
-        other => other,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::parse_line;
+    use crate::values::parse_line;
 
     fn options(workload: Workload, text: &str) -> Result<Options, String> {
-        Options::from_args(workload, &parse_line(FLAGS, text)?)
+        Options::from_args(workload, &parse_line(text)?)
     }
 
     #[test]
@@ -503,10 +492,10 @@ mod tests {
         refused(
             Workload::Put,
             "--total 5 --duration 3s",
-            "exclude each other",
+            "cannot be used with",
         );
-        refused(Workload::Put, "--duration 0", "nothing would be measured");
-        refused(Workload::Put, "--timeout 0", "every request would fail");
+        refused(Workload::Put, "--duration 0", "longer than 0");
+        refused(Workload::Put, "--timeout 0", "longer than 0");
         refused(Workload::Put, "--key-size 3", "need 5 bytes");
         refused(
             Workload::Put,
@@ -516,15 +505,16 @@ mod tests {
         refused(Workload::Put, "--rw-ratio 2", "belongs to 'mixed'");
         refused(Workload::Get, "--range-keys 2", "belongs to 'range'");
         refused(Workload::Put, "--consistency s", "belongs to");
-        refused(Workload::Get, "--consistency x", "must be one of l, s");
+        refused(Workload::Get, "--consistency x", "values: l, s");
         refused(Workload::Txn, "--target redis", "no counterpart in Redis");
         refused(
             Workload::Put,
             "--target mysql",
-            "must be one of quoin, etcd, redis",
+            "values: quoin, etcd, redis",
         );
         refused(Workload::Put, "--cert a.crt", "need each other");
         refused(Workload::Put, "--endpoints nowhere", "wanted: host:port");
+        refused(Workload::Put, "--endpoints ,", "the list is empty");
         refused(Workload::Put, "--rate 0", "must lie between");
     }
 }

@@ -55,6 +55,8 @@ pub enum Op<'a> {
         end: &'a [u8],
         /// The maximum number of keys to return.
         limit: u64,
+        /// Whether an empty result is correct: all instances of a service may have withdrawn.
+        may_be_empty: bool,
         /// Whether the read is serializable, answered without contacting other members.
         serializable: bool,
     },
@@ -232,6 +234,7 @@ impl Generator {
             key: &self.key,
             end: &self.end,
             limit: self.range_keys,
+            may_be_empty: self.workload == Workload::Registry,
             serializable: self.serializable,
         }
     }
@@ -270,11 +273,10 @@ impl Values {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::parse_line;
-    use crate::options::FLAGS;
+    use crate::values::parse_line;
 
     fn generator(workload: Workload, text: &str) -> Generator {
-        let options = Options::from_args(workload, &parse_line(FLAGS, text).unwrap()).unwrap();
+        let options = Options::from_args(workload, &parse_line(text).unwrap()).unwrap();
         Generator::new(&options, Phase::Load, 0)
     }
 

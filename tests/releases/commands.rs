@@ -104,19 +104,26 @@ fn add_quoinctl(programs: &Programs, names: &mut Lines) {
     }
 }
 
-/// Returns the first word of each line that is indented by two spaces.
-fn listed(help: &str) -> impl Iterator<Item = &str> {
+/// Returns the commands in a help text, whose lines are indented by two spaces.
+fn listed_commands(help: &str) -> impl Iterator<Item = &str> {
     let lines = help.lines().filter_map(|line| line.strip_prefix("  "));
     let words = lines.filter_map(|line| line.split(' ').next());
-    words.filter(|word| !word.is_empty())
+    words.filter(|word| !word.is_empty() && !word.starts_with('-') && *word != "help")
+}
+
+/// Returns the long flags with which the lines of a help text begin.
+fn listed_flags(help: &str) -> impl Iterator<Item = &str> {
+    let lines = help.lines().map(str::split_whitespace);
+    let words = lines.filter_map(|mut words| words.find(|word| *word != "-h,"));
+    words.filter(|word| word.starts_with("--"))
 }
 
 fn names(programs: &Programs) -> Lines {
     let mut names = Lines::new();
     add_quoinctl(programs, &mut names);
-    for command in listed(&succeed(programs.command("quoin-bench").arg("--help"))) {
+    for command in listed_commands(&succeed(programs.command("quoin-bench").arg("--help"))) {
         let help = succeed(programs.command("quoin-bench").args([command, "--help"]));
-        names.extend(listed(&help).map(|flag| format!("quoin-bench {command} {flag}")));
+        names.extend(listed_flags(&help).map(|flag| format!("quoin-bench {command} {flag}")));
     }
     names
 }

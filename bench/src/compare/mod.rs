@@ -44,11 +44,11 @@ mod setup;
 mod tools;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use crate::args::{Flags, Parsed, flag, switch};
+use crate::values::{directory, fraction, items, number};
 use disk::{Disk, SyncCounter};
 use programs::Programs;
 use result::ResultRow;
@@ -57,86 +57,82 @@ use setup::{Setup, Sizes};
 pub use rows::bar_of;
 
 /// The flags of `compare`.
-pub const FLAGS: &Flags = &[&[
-    flag("rounds", "N", "rounds [5]"),
-    flag("seconds", "N", "time per measurement [5]"),
-    flag(
-        "rows",
-        "LIST",
-        "rows or experiments, by name, separated by commas; an unknown name lists all [the short \
-         rows]",
-    ),
-    flag(
-        "release",
-        "PROGRAM",
-        "compare with this quoin instead of other servers, with a bar of 0.9; tools/compare also \
-         accepts a commit, and builds it",
-    ),
-    flag("restart-keys", "N", "keys of the row 'restart' [5m]"),
-    flag(
-        "many",
-        "N",
-        "number of watches of the row 'idle-watches' and of leases of the row 'leases' [1m]",
-    ),
-    flag(
-        "stalled-events",
-        "N",
-        "row 'stalled-watches': events written [2m]",
-    ),
-    flag(
-        "expiring",
-        "N",
-        "row 'expiry': leases that expire together [100k]",
-    ),
-    flag(
-        "kubernetes-rate",
-        "N",
-        "row 'kubernetes': changes of objects per second [70 % of what etcd sustains, which takes 7 \
-         minutes to find; with --release, 2000]",
-    ),
-    flag(
-        "clients",
-        "LIST",
-        "client counts of etcd's own tool [50,100,200,400,1000]",
-    ),
-    flag(
-        "programs",
-        "PATH",
-        "directory of the other servers' programs [build/bin]",
-    ),
-    flag(
-        "data",
-        "PATH",
-        "directory for the servers' data [build/compare-data]",
-    ),
-    flag(
-        "json",
-        "FILE",
-        "write each row as a JSON object on a line of its own",
-    ),
-    switch("bars", "exit with 1 if a row fails or misses its bar"),
-]];
+#[derive(Debug, clap::Args)]
+pub struct CompareArgs {
+    /// Rounds
+    #[arg(long, value_name = "N", default_value = "5", value_parser = number::<usize>(1, 1000))]
+    rounds: usize,
+    /// Time per measurement
+    #[arg(long, value_name = "N", default_value = "5", value_parser = number::<u64>(1, 3600))]
+    seconds: u64,
+    /// Rows or experiments, by name, separated by commas; an unknown name lists all [default: the
+    /// short rows]
+    #[arg(long, value_name = "LIST")]
+    rows: Option<String>,
+    /// Compares with this quoin instead of other servers, with a bar of 0.9; tools/compare also
+    /// accepts a commit, and builds it
+    #[arg(long, value_name = "PROGRAM")]
+    release: Option<PathBuf>,
+    /// Keys of the row 'restart'
+    #[arg(long, value_name = "N", default_value = "5m")]
+    #[arg(value_parser = number::<u64>(1000, 1 << 40))]
+    restart_keys: u64,
+    /// Number of watches of the row 'idle-watches' and of leases of the row 'leases'
+    #[arg(long, value_name = "N", default_value = "1m")]
+    #[arg(value_parser = number::<u64>(1000, 1 << 24))]
+    many: u64,
+    /// Row 'stalled-watches': events written
+    #[arg(long, value_name = "N", default_value = "2m")]
+    #[arg(value_parser = number::<u64>(1000, 1 << 40))]
+    stalled_events: u64,
+    /// Row 'expiry': leases that expire together
+    #[arg(long, value_name = "N", default_value = "100k")]
+    #[arg(value_parser = number::<u64>(100, 1 << 24))]
+    expiring: u64,
+    /// Row 'kubernetes': changes of objects per second [default: 70 % of what etcd sustains, which
+    /// takes 7 minutes to find; with --release, 2000]
+    #[arg(long, value_name = "N", value_parser = fraction(1.0, 1e6))]
+    kubernetes_rate: Option<f64>,
+    /// Client counts of etcd's own tool
+    #[arg(long, value_name = "LIST", default_value = "50,100,200,400,1000", value_parser = number::<usize>(1, 10_000))]
+    #[arg(value_delimiter = ',')]
+    clients: Vec<usize>,
+    /// Directory of the other servers' programs
+    #[arg(long, value_name = "PATH", default_value = "build/bin", value_parser = directory)]
+    programs: PathBuf,
+    /// Directory for the servers' data
+    #[arg(long, value_name = "PATH", default_value = "build/compare-data")]
+    #[arg(value_parser = directory)]
+    data: PathBuf,
+    /// Writes each row as a JSON object on a line of its own
+    #[arg(long, value_name = "FILE")]
+    json: Option<String>,
+    /// Exits with 1 if a row fails or misses its bar
+    #[arg(long)]
+    bars: bool,
+}
 
 /// With fewer rounds, the result is not conclusive.
 const MIN_ROUNDS: usize = 5;
 
 /// Runs the comparison; returns false if `--bars` is given and a row fails or misses its bar.
-pub fn main(parsed: &Parsed) -> Result<bool, String> {
-    let rounds = parsed.number("rounds", 5, 1, 1000)? as usize;
-    if parsed.has("bars") && rounds < MIN_ROUNDS {
+pub fn main(args: &CompareArgs) -> Result<bool, String> {
+    let rounds = args.rounds;
+    if args.bars && rounds < MIN_ROUNDS {
         return Err(format!(
             "--rounds {rounds}: --bars needs at least {MIN_ROUNDS} rounds, because bars are held \
              against the median"
         ));
     }
-    let names = parsed
-        .text("rows")
-        .map(|list| list.split(',').collect::<Vec<_>>());
-    let (rows, setup) = match parsed.text("release") {
-        None => (rows::select(names.as_deref())?, setup(parsed, rounds)?),
+    let names: Option<Vec<&str>> = args.rows.as_deref().map(|list| items(list).collect());
+    if names.as_ref().is_some_and(Vec::is_empty) {
+        return Err("--rows: the list is empty".into());
+    }
+    let (rows, setup) = match &args.release {
+        None => (rows::select(names.as_deref())?, setup(args)?),
         Some(program) => (
             release::select(names.as_deref())?,
-            setup(parsed, rounds)?.with_release(Path::new(program))?,
+            setup(args)?.with_release(program)?,
         ),
     };
     print_programs(&setup);
@@ -163,51 +159,40 @@ pub fn main(parsed: &Parsed) -> Result<bool, String> {
         .collect();
     println!("\n{}", result::table(&results));
     samples.print_disk_writes(syncs);
-    if let Some(file) = parsed.text("json") {
+    if let Some(file) = &args.json {
         let lines: String = results
             .iter()
             .map(|row| format!("{}\n", row.to_json()))
             .collect();
         fs::write(file, lines).map_err(|error| format!("--json {file}: {error}"))?;
     }
-    Ok(!parsed.has("bars") || results.iter().all(ResultRow::meets_bar))
+    Ok(!args.bars || results.iter().all(ResultRow::meets_bar))
 }
 
-fn setup(parsed: &Parsed, rounds: usize) -> Result<Setup, String> {
-    let data = PathBuf::from(parsed.text("data").unwrap_or("build/compare-data"));
+fn setup(args: &CompareArgs) -> Result<Setup, String> {
+    let data = args.data.clone();
     fs::create_dir_all(&data).map_err(|error| format!("--data {}: {error}", data.display()))?;
     Ok(Setup {
-        programs: Programs::find(Path::new(parsed.text("programs").unwrap_or("build/bin"))),
+        programs: Programs::find(&args.programs),
         disk: Disk::under(&data),
         data,
-        rounds,
-        span: Duration::from_secs(parsed.number("seconds", 5, 1, 3600)?),
-        client_counts: counts(parsed.text("clients").unwrap_or("50,100,200,400,1000"))?,
+        rounds: args.rounds,
+        span: Duration::from_secs(args.seconds),
+        client_counts: args.clients.clone(),
         sizes: Sizes {
-            restart_keys: parsed.number("restart-keys", 5_000_000, 1000, 1 << 40)?,
-            many: parsed.number("many", 1_000_000, 1000, 1 << 24)?,
-            stalled_events: parsed.number("stalled-events", 2_000_000, 1000, 1 << 40)?,
-            expiring: parsed.number("expiring", 100_000, 100, 1 << 24)?,
+            restart_keys: args.restart_keys,
+            many: args.many,
+            stalled_events: args.stalled_events,
+            expiring: args.expiring,
         },
-        kubernetes_rate: match parsed.fraction("kubernetes-rate", 1.0, 1e6)? {
+        kubernetes_rate: match args.kubernetes_rate {
             Some(rate) => OnceLock::from(rate),
-            None if parsed.has("release") => OnceLock::from(release::KUBERNETES_RATE),
+            None if args.release.is_some() => OnceLock::from(release::KUBERNETES_RATE),
             None => OnceLock::new(),
         },
         peak_memory: Arc::default(),
         release: None,
     })
-}
-
-fn counts(list: &str) -> Result<Vec<usize>, String> {
-    list.split(',')
-        .map(|text| match text.parse() {
-            Ok(count @ 1..=10_000) => Ok(count),
-            _ => Err(format!(
-                "--clients {text}: not a number between 1 and 10000"
-            )),
-        })
-        .collect()
 }
 
 /// Prints the participants.
@@ -233,23 +218,6 @@ fn print_programs(setup: &Setup) {
             }
             Some(file) => println!("{name:<22} {}", file.display()),
             None => println!("{name:<22} MISSING"),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_flags_read_are_the_flags_known() {
-        let source = include_str!("mod.rs");
-        for read in ["text(\"", "number(\"", "fraction(\"", "has(\""] {
-            for rest in source.split(read).skip(1) {
-                let name = rest.split('"').next().unwrap_or_default();
-                assert!(
-                    super::FLAGS[0].iter().any(|flag| flag.name == name),
-                    "--{name}"
-                );
-            }
         }
     }
 }

@@ -273,7 +273,8 @@ struct TaskClient {
 impl TaskClient {
     fn new(client: &Client) -> TaskClient {
         TaskClient {
-            kv: client.kv_client(),
+            // As in etcd's Go client, a response may have any size.
+            kv: client.kv_client().max_decoding_message_size(usize::MAX),
             leases: client.lease_client(),
             renewals: None,
         }
@@ -310,6 +311,8 @@ enum Call {
     Grant(i64, i64),
     KeepAlive(i64),
     Get(Vec<u8>, GetOptions),
+    /// A read that may find nothing.
+    List(Vec<u8>, GetOptions),
     Txn(Txn),
 }
 
@@ -329,11 +332,15 @@ impl Call {
                 key,
                 end,
                 limit,
+                may_be_empty,
                 serializable,
             } => {
                 let limit = i64::try_from(limit).unwrap_or(i64::MAX);
                 let options = read(serializable).with_range(end).with_limit(limit);
-                Call::Get(key.to_vec(), options)
+                match may_be_empty {
+                    true => Call::List(key.to_vec(), options),
+                    false => Call::Get(key.to_vec(), options),
+                }
             }
             Op::Txn { key, value } => Call::Txn(
                 Txn::new()
@@ -365,6 +372,9 @@ impl Call {
                 if response.kvs().is_empty() {
                     return Err("key not found".into());
                 }
+            }
+            Call::List(key, options) => {
+                kv.get(key, Some(options)).await.map_err(failure)?;
             }
             Call::Txn(txn) => {
                 let response = kv.txn(txn).await.map_err(failure)?;

@@ -19,6 +19,8 @@ use crate::workload::Op;
 pub struct NativeCodec {
     decoder: FrameDecoder,
     in_flight_max: usize,
+    /// Whether a read may find nothing; this is the same for all reads of a load.
+    may_be_empty: bool,
 }
 
 impl Default for NativeCodec {
@@ -26,6 +28,7 @@ impl Default for NativeCodec {
         NativeCodec {
             decoder: FrameDecoder::replies(usize::MAX),
             in_flight_max: usize::MAX,
+            may_be_empty: false,
         }
     }
 }
@@ -93,8 +96,10 @@ impl Codec for NativeCodec {
                 key,
                 end,
                 limit,
+                may_be_empty,
                 serializable,
             } => {
+                self.may_be_empty = *may_be_empty;
                 let range = RangeRequest {
                     limit: i64::try_from(*limit).unwrap_or(i64::MAX),
                     serializable: *serializable,
@@ -139,7 +144,9 @@ impl Codec for NativeCodec {
                 }
                 Reply::Refused(refusal) => Err(refusal.message.to_string().into()),
                 Reply::GoingAway { .. } => continue,
-                Reply::Range { kvs, .. } if kvs.is_empty() => Err("key not found".into()),
+                Reply::Range { kvs, .. } if kvs.is_empty() && !self.may_be_empty => {
+                    Err("key not found".into())
+                }
                 Reply::LeaseKeepAlive(kept) if kept.ttl <= 0 => {
                     Err("the lease does not exist".into())
                 }
@@ -180,6 +187,7 @@ mod tests {
                 key: b"a",
                 end: b"b",
                 limit: 7,
+                may_be_empty: false,
                 serializable: false,
             },
             Op::Txn {

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::share;
-use crate::args::parse_line;
-use crate::options::{FLAGS, Options, Workload};
+use crate::options::{Options, Workload};
 use crate::report::Outcome;
 use crate::run::run;
+use crate::values::parse_line;
 
 /// The server's behaviour on the n-th request.
 type Script = fn(u64) -> Behavior;
@@ -63,10 +63,7 @@ fn serve_connection(mut socket: TcpStream, script: Script, count: &AtomicU64) {
 
 fn load(server: SocketAddr, flags: &str) -> Result<Outcome, String> {
     let flags = format!("--target redis --endpoints {server} --warmup 0 --quiet {flags}");
-    run(&Options::from_args(
-        Workload::Put,
-        &parse_line(FLAGS, &flags)?,
-    )?)
+    run(&Options::from_args(Workload::Put, &parse_line(&flags)?)?)
 }
 
 #[test]
@@ -178,7 +175,7 @@ fn nobody_there_is_an_error_with_the_address() {
 fn a_server_of_another_kind_is_an_error() {
     let server = serve(|_| Behavior::Respond);
     let flags = format!("--endpoints {server} --total 1 --quiet --timeout 300ms");
-    let options = Options::from_args(Workload::Put, &parse_line(FLAGS, &flags).unwrap()).unwrap();
+    let options = Options::from_args(Workload::Put, &parse_line(&flags).unwrap()).unwrap();
     // Each side waits until the time limit ends the run: the server for the rest of a request, and
     // the client for the server's preamble.
     let error = run(&options).err().unwrap();

@@ -34,6 +34,9 @@ const EVENT_LEASE_NS: u64 = EVENT_TTL as u64 * 1_000_000_000 / 2;
 pub const NODE_LEASES: &str = "/registry/leases/kube-node-lease/";
 const EVENTS: &str = "/registry/events/";
 
+const NO_OBJECT: &str =
+    "every object is deleted or being changed; give more --objects, or a lower --rate";
+
 /// The lease of new events.
 #[derive(Debug, Clone, Copy, Default)]
 struct EventLease {
@@ -117,7 +120,7 @@ impl Cluster {
     async fn update(&self, client: &mut Client, start: u64) -> Result<(), Failure> {
         let (object, key, value) = {
             let mut objects = self.objects.borrow_mut();
-            let object = objects.take().ok_or("no object is left to change")?;
+            let object = objects.take().ok_or(NO_OBJECT)?;
             (object, objects.key(object.number), objects.value(start))
         };
         let revision = self.put_if(client, key, object.revision, value).await?;
@@ -129,7 +132,7 @@ impl Cluster {
     async fn delete(&self, client: &mut Client) -> Result<(), Failure> {
         let (object, key) = {
             let mut objects = self.objects.borrow_mut();
-            let object = objects.take().ok_or("no object is left to delete")?;
+            let object = objects.take().ok_or(NO_OBJECT)?;
             (object, objects.key(object.number))
         };
         let unchanged = Compare::mod_revision(key.clone(), CompareOp::Equal, object.revision);
@@ -199,7 +202,8 @@ impl Cluster {
 
     async fn renew_node(&self, client: &mut Client, start: u64) -> Result<(), Failure> {
         let next = self.nodes.borrow_mut().pop_front();
-        let (node, revision) = next.ok_or("all nodes are renewing their leases")?;
+        let (node, revision) =
+            next.ok_or("all nodes are renewing their leases; give more --nodes")?;
         self.write_node(client, node, revision, start).await
     }
 

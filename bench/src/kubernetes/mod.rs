@@ -40,7 +40,7 @@ pub use run::{create, load};
 #[cfg(not(feature = "etcd"))]
 pub use without_grpc::{Cluster, create, load};
 
-pub use options::{FLAGS, KubernetesPlan};
+pub use options::{KubernetesArgs, KubernetesPlan};
 
 /// Runs a plan.
 pub fn run(plan: &KubernetesPlan) -> Result<Outcome, String> {

@@ -5,29 +5,40 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::args::{Flag, Flags, Parsed, flag};
-use crate::dialer::TLS_FLAGS;
-use crate::options::{ENDPOINTS, Options, RUN_FLAGS, Target};
+use crate::options::{Options, RunArgs, Target};
 use crate::run::nanos;
+use crate::values::{duration, fraction, number, positive_duration};
 
-/// The flags of `kubernetes`.
-pub const FLAGS: &Flags = &[OWN_FLAGS, TLS_FLAGS, RUN_FLAGS];
-
-const OWN_FLAGS: &[Flag] = &[
-    ENDPOINTS,
-    flag("objects", "N", "objects that exist at the beginning [30k]"),
-    flag("nodes", "N", "nodes; each renews its lease every 10 s [1k]"),
-    flag(
-        "watches",
-        "N",
-        "kinds of resources, each with a watch [100]",
-    ),
-    flag("rate", "N", "changes of objects per second [500]"),
-    flag("duration", "TIME", "measured time [60s]"),
-    flag("warmup", "TIME", "time before the measurement [5s]"),
-    flag("compact", "TIME", "interval between compactions [5s]"),
-    flag("connections", "N", "connections to the server [8]"),
-];
+/// The flags of `kubernetes`; [`KubernetesPlan::new`] has their defaults.
+#[derive(Debug, clap::Args)]
+pub struct KubernetesArgs {
+    /// Objects that exist at the beginning [default: 30k]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, 1 << 24))]
+    objects: Option<u64>,
+    /// Nodes; each renews its lease every 10 s [default: 1k]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, 1 << 20))]
+    nodes: Option<u64>,
+    /// Kinds of resources, each with a watch [default: 100]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, 1000))]
+    watches: Option<u64>,
+    /// Changes of objects per second [default: 500]
+    #[arg(long, value_name = "N", value_parser = fraction(1.0, 1e6))]
+    rate: Option<f64>,
+    /// Length of the measured part [default: 60s]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
+    duration: Option<Duration>,
+    /// Load before the measured part [default: 5s]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    warmup: Option<Duration>,
+    /// Interval between compactions [default: 5s]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    compact: Option<Duration>,
+    /// Connections to the server [default: 8]
+    #[arg(long, value_name = "N", value_parser = number::<usize>(1, 1000))]
+    connections: Option<usize>,
+    #[command(flatten)]
+    run: RunArgs,
+}
 
 /// A load like that of a kube-apiserver and its controllers.
 #[derive(Debug, Clone)]
@@ -69,23 +80,23 @@ impl KubernetesPlan {
     }
 
     /// Returns the plan for the command line.
-    pub fn from_args(parsed: &Parsed) -> Result<KubernetesPlan, String> {
-        let options = Options::plain_from_args(parsed)?;
+    pub fn from_args(args: &KubernetesArgs) -> Result<KubernetesPlan, String> {
+        let options = Options::of_run(Target::Etcd, &args.run)?;
         let plain = KubernetesPlan::new(options.endpoints[0]);
-        let compact_interval = parsed.duration("compact", plain.compact_interval)?;
+        let compact_interval = args.compact.unwrap_or(plain.compact_interval);
         if compact_interval < Duration::from_millis(100) {
             return Err("--compact: the interval must be at least 100ms".into());
         }
         Ok(KubernetesPlan {
             options,
-            objects: parsed.number("objects", plain.objects, 1, 1 << 24)?,
-            nodes: parsed.number("nodes", plain.nodes, 1, 1 << 20)?,
-            watches: parsed.number("watches", plain.watches, 1, 1000)?,
-            rate: parsed.fraction("rate", 1.0, 1e6)?.unwrap_or(plain.rate),
-            duration: parsed.duration("duration", plain.duration)?,
-            warmup: parsed.duration("warmup", plain.warmup)?,
+            objects: args.objects.unwrap_or(plain.objects),
+            nodes: args.nodes.unwrap_or(plain.nodes),
+            watches: args.watches.unwrap_or(plain.watches),
+            rate: args.rate.unwrap_or(plain.rate),
+            duration: args.duration.unwrap_or(plain.duration),
+            warmup: args.warmup.unwrap_or(plain.warmup),
             compact_interval,
-            connections: parsed.number("connections", 8, 1, 1000)? as usize,
+            connections: args.connections.unwrap_or(plain.connections),
         })
     }
 
@@ -122,11 +133,11 @@ impl KubernetesPlan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::parse_line;
+    use crate::values::parse_line;
 
     #[test]
     fn flags_are_read_and_checked() {
-        let plan = |text| KubernetesPlan::from_args(&parse_line(FLAGS, text)?);
+        let plan = |text| KubernetesPlan::from_args(&parse_line(text)?);
         let plain = plan("--objects 50 --rate 70").unwrap();
         assert_eq!((plain.objects, plain.rate), (50, 70.0));
         assert!(plan("--watches 0").is_err());

@@ -34,9 +34,8 @@ impl LoadedStore {
             _ => lmdb(dir.path(), options)?,
         };
         let started = Instant::now();
-        let keys: Vec<u64> = (0..options.keys).collect();
-        for batch in keys.chunks(options.batch) {
-            store.put(batch, 0)?;
+        for batch in options.batches() {
+            store.put(&batch, 0)?;
         }
         println!(
             "{name:>6}: {} keys of 24 bytes, values of {VALUE_LEN}, {} puts a commit, no sync at \
@@ -111,7 +110,7 @@ fn run_batches(
     mut operation: impl FnMut(&[u64]) -> Result<(), BoxError>,
 ) -> Result<f64, BoxError> {
     let mut random = Rng::new(seed);
-    let mut batch = Vec::with_capacity(o.batch);
+    let mut batch = Vec::new();
     let started = Instant::now();
     let mut left = total;
     while left > 0 {

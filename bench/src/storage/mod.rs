@@ -14,19 +14,19 @@ mod overwrite;
 
 mod store;
 
-use crate::args::Parsed;
 use crate::spread::spread;
 
 pub use loaded::{LoadedStore, Throughput};
-pub use options::{FLAGS, Options};
+pub use options::{Options, StorageArgs};
 pub use overwrite::{measure_space, overwrite};
 pub use store::{BarOf, BoxError};
 
 /// Measures both stores, or one, in turn; returns `false` if a requested bar is missed.
-pub fn compare(args: &Parsed, bar_of: BarOf) -> Result<bool, BoxError> {
-    let options = Options::from_args(args)?;
+pub fn compare(args: &StorageArgs, bar_of: BarOf) -> Result<bool, BoxError> {
+    let options = Options::from_args(args);
     let names = options
         .only
+        .as_deref()
         .map_or(vec!["quoin", "lmdb"], |name| vec![name]);
     let mut stores = Vec::new();
     for name in names {
@@ -49,7 +49,7 @@ pub fn compare(args: &Parsed, bar_of: BarOf) -> Result<bool, BoxError> {
     };
     let puts = meets_bar(put, ours, theirs, |found| found.puts, bar_of(put));
     let gets = meets_bar(get, ours, theirs, |found| found.gets, bar_of(get));
-    Ok(!args.has("bars") || (puts && gets))
+    Ok(!args.bars || (puts && gets))
 }
 
 /// Prints the medians of both sides, and the median and the spread of the rounds' ratios; returns

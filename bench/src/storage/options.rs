@@ -1,34 +1,46 @@
 //! The options of the storage commands.
 
-use crate::args::{Flags, Parsed, flag, switch};
+use crate::values::{directory, number};
 use std::path::{Path, PathBuf};
 
 use super::store::BoxError;
 
-/// The flags of both commands.
-pub const FLAGS: &Flags = &[&[
-    flag("keys", "N", "keys in the store [100k]"),
-    flag(
-        "puts",
-        "N",
-        "puts in each measured window [800k; 500k from a million keys on]",
-    ),
-    flag("gets", "N", "gets in each measured window [500k]"),
-    flag("rounds", "N", "rounds, in which the sides take turns [5]"),
-    flag("batch", "N", "puts in one commit [1000]"),
-    flag(
-        "dir",
-        "PATH",
-        "where the files go [a new directory under the working directory]",
-    ),
-    flag(
-        "checkpoint-mib",
-        "N",
-        "new pages after which a checkpoint is due [64]",
-    ),
-    flag("only", "SIDE", "quoin or lmdb alone, for a profile"),
-    switch("bars", "exit with 1 if a bar is missed"),
-]];
+const COUNT_MAX: u64 = u32::MAX as u64;
+
+/// The flags of `storage`; [`Options::default`] has their defaults.
+#[derive(Debug, clap::Args)]
+pub struct StorageArgs {
+    /// Measures the disk space under steady overwriting instead of the speed
+    #[arg(value_name = "overwrite", value_parser = ["overwrite"], hide_possible_values = true)]
+    pub overwrite: Option<String>,
+    /// Keys in the store [default: 100k]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, COUNT_MAX))]
+    keys: Option<u64>,
+    /// Puts in each measured window [default: 800k; 500k from a million keys on]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, COUNT_MAX))]
+    puts: Option<u64>,
+    /// Gets in each measured window [default: 500k]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, COUNT_MAX))]
+    gets: Option<u64>,
+    /// Rounds, in which the sides take turns [default: 5]
+    #[arg(long, value_name = "N", value_parser = number::<usize>(1, COUNT_MAX))]
+    rounds: Option<usize>,
+    /// Puts in one commit [default: 1000]
+    #[arg(long, value_name = "N", value_parser = number::<usize>(1, COUNT_MAX))]
+    batch: Option<usize>,
+    /// Where the files go [default: a new directory under the working directory]
+    #[arg(long, value_name = "PATH", value_parser = directory)]
+    dir: Option<PathBuf>,
+    /// New pages after which a checkpoint is due [default: 64]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, COUNT_MAX))]
+    checkpoint_mib: Option<u64>,
+    /// Measures one side alone, for a profile
+    #[arg(long, value_name = "SIDE", value_parser = ["quoin", "lmdb"])]
+    only: Option<String>,
+    /// Exits with 1 if a bar is missed
+    #[arg(long)]
+    pub bars: bool,
+}
 
 /// The options of the command line.
 #[derive(Debug, Clone)]
@@ -47,7 +59,7 @@ pub struct Options {
     /// The size of new pages after which a checkpoint is due.
     pub checkpoint_bytes: u64,
     /// The only store to measure, if not both.
-    pub only: Option<&'static str>,
+    pub only: Option<String>,
 }
 
 /// Enough puts for at least three checkpoints within the measurement; with few keys, several puts
@@ -85,31 +97,34 @@ impl Options {
         }
     }
 
-    /// Parses the options of the command line.
-    pub fn from_args(parsed: &Parsed) -> Result<Options, String> {
+    /// Returns the options of the command line.
+    pub fn from_args(args: &StorageArgs) -> Options {
         let defaults = Options::default();
-        let number = |name, default| parsed.number(name, default, 1, u32::MAX.into());
-        let only = parsed.choice(
-            "only",
-            &[("quoin", Some("quoin")), ("lmdb", Some("lmdb"))],
-            None,
-        )?;
-        let keys = number("keys", defaults.keys)?;
-        Ok(Options {
+        let keys = args.keys.unwrap_or(defaults.keys);
+        Options {
             keys,
-            puts: number("puts", default_puts(keys))?,
-            gets: number("gets", defaults.gets)?,
-            rounds: number("rounds", defaults.rounds as u64)? as usize,
-            batch: number("batch", defaults.batch as u64)? as usize,
-            dir: parsed.text("dir").map(PathBuf::from),
-            checkpoint_bytes: number("checkpoint-mib", defaults.checkpoint_bytes >> 20)? << 20,
-            only,
-        })
+            puts: args.puts.unwrap_or(default_puts(keys)),
+            gets: args.gets.unwrap_or(defaults.gets),
+            rounds: args.rounds.unwrap_or(defaults.rounds),
+            batch: args.batch.unwrap_or(defaults.batch),
+            dir: args.dir.clone(),
+            checkpoint_bytes: args
+                .checkpoint_mib
+                .map_or(defaults.checkpoint_bytes, |mib| mib << 20),
+            only: args.only.clone(),
+        }
+    }
+
+    /// Returns the numbers of all keys, a batch at a time.
+    pub fn batches(&self) -> impl Iterator<Item = Vec<u64>> {
+        let firsts = (0..self.keys).step_by(self.batch);
+        firsts.map(|first| (first..self.keys.min(first + self.batch as u64)).collect())
     }
 
     /// Creates the directory of a store.
     pub fn dir(&self) -> Result<tempfile::TempDir, BoxError> {
         let parent = self.dir.as_deref().unwrap_or(Path::new("."));
-        Ok(tempfile::tempdir_in(parent)?)
+        let created = tempfile::tempdir_in(parent);
+        Ok(created.map_err(|error| format!("--dir {}: {error}", parent.display()))?)
     }
 }

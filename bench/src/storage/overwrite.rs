@@ -2,9 +2,8 @@
 //! keys.
 
 use super::engine::Engine;
-use super::options::Options;
+use super::options::{Options, StorageArgs};
 use super::store::{BarOf, BoxError, VALUE_LEN};
-use crate::args::Parsed;
 use crate::keys::Rng;
 use quoin_storage::mvcc::compact;
 use std::time::Instant;
@@ -14,15 +13,15 @@ const SIZE_CHECK_COMMITS: u64 = 8;
 
 /// Overwrites random keys, and prints how large the file gets; returns `false` if the bar was
 /// requested and is missed.
-pub fn overwrite(args: &Parsed, bar_of: BarOf) -> Result<bool, BoxError> {
-    let (most, live) = measure_space(&Options::from_args(args)?)?;
+pub fn overwrite(args: &StorageArgs, bar_of: BarOf) -> Result<bool, BoxError> {
+    let (most, live) = measure_space(&Options::from_args(args))?;
     let (worst, bar) = (most as f64 / live as f64, 1.0 / bar_of("overwrite"));
     let met = worst <= bar;
     println!(
         "worst {worst:.2}, bar {bar}: {}",
         if met { "met" } else { "missed" }
     );
-    Ok(met || !args.has("bars"))
+    Ok(met || !args.bars)
 }
 
 /// Overwrites random keys, with a compaction to the newest revision every few commits. Returns the
@@ -30,16 +29,15 @@ pub fn overwrite(args: &Parsed, bar_of: BarOf) -> Result<bool, BoxError> {
 pub fn measure_space(options: &Options) -> Result<(u64, u64), BoxError> {
     let dir = options.dir()?;
     let mut engine = Engine::open(dir.path(), options.checkpoint_bytes)?;
-    let keys: Vec<u64> = (0..options.keys).collect();
-    for batch in keys.chunks(options.batch) {
-        engine.commit(batch, 0, 0)?;
+    for batch in options.batches() {
+        engine.commit(&batch, 0, 0)?;
     }
     // A key, a value, and the overhead of an event: what the quota counts.
     let live = options.keys * (24 + VALUE_LEN as u64 + quoin_storage::mvcc::EVENT_COST);
     let plain = options.keys * (24 + VALUE_LEN as u64);
     let mut random = Rng::new(7);
     let mut worst = 0;
-    let mut batch = Vec::with_capacity(options.batch);
+    let mut batch = Vec::new();
     println!("live bytes: {:.1} MiB", live as f64 / (1 << 20) as f64);
     println!("    puts   puts/s  blocks MiB (most)  of live  of keys+values  all sizes in MiB");
     let mut commits = 0;

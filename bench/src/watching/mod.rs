@@ -34,7 +34,7 @@ use crate::workload::Phase;
 
 pub use event_checker::{EventChecker, KeyVersion, Layout};
 pub use native::{Connection, ReplyHandler};
-pub use options::{REGISTRY_FLAGS, WATCH_FLAGS, WatchLoad, WatchPlan};
+pub use options::{RegistryArgs, WatchArgs, WatchLoad, WatchPlan};
 pub use watcher::{StopCondition, Watcher};
 
 /// Opens the watches of a plan.
@@ -173,7 +173,9 @@ fn write_all(
         let unmeasured = StatsCollector::new(1_000_000_000);
         run::phase(&quiet, writers, Phase::Keys, all, &unmeasured, origin)?;
         if let Some((failure, _)) = unmeasured.totals().errors.iter().next() {
-            return Err(format!("the last entries could not be written: {failure}"));
+            return Err(format!(
+                "the last entries could not be written: {failure} (if leases have expired, give a longer --ttl)"
+            ));
         }
     }
     store::key_versions(writes, &plan.layout())

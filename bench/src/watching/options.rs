@@ -6,10 +6,9 @@
 use std::time::Duration;
 
 use super::event_checker::Layout;
-use crate::args::{Flag, Flags, Parsed, flag};
-use crate::dialer::TLS_FLAGS;
 use crate::keys::min_key_size;
-use crate::options::{Leases, Options, RUN_FLAGS, SERVER_FLAGS, Stop, Workload};
+use crate::options::{Leases, Options, ServerArgs, Stop, Workload};
+use crate::values::{duration, fraction, number, positive_duration};
 use crate::workload::TIMESTAMP_BYTES;
 
 /// The kind of load.
@@ -56,96 +55,84 @@ impl WatchPlan {
 }
 
 /// The flags of `watch` and `watch-latency`.
-pub const WATCH_FLAGS: &Flags = &[
-    SERVER_FLAGS,
-    FLAGS_OF_WATCH,
-    VALUE_FLAGS,
-    TLS_FLAGS,
-    RUN_FLAGS,
-];
+#[derive(Debug, clap::Args)]
+pub struct WatchArgs {
+    /// Connections that watch [default: 100; watch-latency 10]
+    #[arg(long, value_name = "N", value_parser = number::<usize>(1, 60_000))]
+    connections: Option<usize>,
+    /// Watches on each of them
+    #[arg(long, value_name = "N", default_value = "100", value_parser = number::<u64>(1, 1 << 20))]
+    watches: u64,
+    /// Keys to watch, one for each watch, in turn [default: 1; watch-latency as many as watches]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, 1 << 24))]
+    keys: Option<u64>,
+    /// Connections that write [default: 1; watch-latency 10]
+    #[arg(long, value_name = "N", value_parser = number::<usize>(1, 60_000))]
+    writers: Option<usize>,
+    /// Writes in flight on each of them [default: 1; watch-latency 32]
+    #[arg(long, value_name = "N", value_parser = number::<usize>(1, 65_536))]
+    in_flight: Option<usize>,
+    /// Writes per second, in an open loop [default: a closed loop; watch-latency 10k]
+    #[arg(long, value_name = "N", value_parser = fraction(0.001, 1e9))]
+    rate: Option<f64>,
+    /// watch: stops after N writes, once all of their events have arrived [default: 1000]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1, 1 << 40))]
+    total: Option<u64>,
+    /// watch-latency: length of the measured part [default: 10s]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
+    duration: Option<Duration>,
+    /// watch-latency: load before the measured part [default: 1s]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    warmup: Option<Duration>,
+    /// Length of a value, at least 8
+    #[arg(long, value_name = "BYTES", default_value = "256")]
+    #[arg(value_parser = number::<usize>(TIMESTAMP_BYTES as u64, 1 << 30))]
+    value_size: usize,
+    #[command(flatten)]
+    server: ServerArgs,
+}
 
-const FLAGS_OF_WATCH: &[Flag] = &[
-    flag(
-        "connections",
-        "N",
-        "connections that watch [100; watch-latency 10]",
-    ),
-    flag("watches", "N", "watches on each of them [100]"),
-    flag(
-        "keys",
-        "N",
-        "keys to watch, one for each watch, in turn [1; watch-latency as many as watches]",
-    ),
-    flag(
-        "writers",
-        "N",
-        "connections that write [1; watch-latency 10]",
-    ),
-    flag(
-        "in-flight",
-        "N",
-        "writes in flight on each of them [1; watch-latency 32]",
-    ),
-    flag(
-        "rate",
-        "N",
-        "writes per second, in an open loop [a closed loop; watch-latency 10k]",
-    ),
-    flag(
-        "total",
-        "N",
-        "watch: stop after N writes, once all of their events have arrived [1000]",
-    ),
-    flag(
-        "duration",
-        "TIME",
-        "watch-latency: length of the measured part [10s]",
-    ),
-    flag(
-        "warmup",
-        "TIME",
-        "watch-latency: load before the measured part [1s]",
-    ),
-];
-
-pub const REGISTRY_FLAGS: &Flags = &[
-    SERVER_FLAGS,
-    FLAGS_OF_REGISTRY,
-    VALUE_FLAGS,
-    TLS_FLAGS,
-    RUN_FLAGS,
-];
-
-const FLAGS_OF_REGISTRY: &[Flag] = &[
-    flag("services", "N", "services; each is watched [100]"),
-    flag(
-        "instances",
-        "N",
-        "instances of each service, every one with an entry and a lease [20]",
-    ),
-    flag("connections", "N", "connections that watch [10]"),
-    flag("watches", "N", "watches of a service on each of them [100]"),
-    flag(
-        "writers",
-        "N",
-        "connections of the instances and of the clients that list services [50]",
-    ),
-    flag("in-flight", "N", "requests in flight on each of them [8]"),
-    flag(
-        "rate",
-        "N",
-        "requests per second, in an open loop [a closed loop]",
-    ),
-    flag("ttl", "SECONDS", "time to live of the leases [600]"),
-    flag("duration", "TIME", "length of the measured part [10s]"),
-    flag("warmup", "TIME", "load before the measured part [1s]"),
-];
-
-const VALUE_FLAGS: &[Flag] = &[flag(
-    "value-size",
-    "BYTES",
-    "length of a value, at least 8 [256]",
-)];
+/// The flags of `registry`.
+#[derive(Debug, clap::Args)]
+pub struct RegistryArgs {
+    /// Services; each is watched
+    #[arg(long, value_name = "N", default_value = "100", value_parser = number::<u64>(1, 1 << 20))]
+    services: u64,
+    /// Instances of each service, every one with an entry and a lease
+    #[arg(long, value_name = "N", default_value = "20", value_parser = number::<u64>(1, 1 << 12))]
+    instances: u64,
+    /// Connections that watch
+    #[arg(long, value_name = "N", default_value = "10", value_parser = number::<usize>(1, 60_000))]
+    connections: usize,
+    /// Watches of a service on each of them
+    #[arg(long, value_name = "N", default_value = "100", value_parser = number::<u64>(1, 1 << 20))]
+    watches: u64,
+    /// Connections of the instances and of the clients that list services
+    #[arg(long, value_name = "N", default_value = "50", value_parser = number::<usize>(1, 60_000))]
+    writers: usize,
+    /// Requests in flight on each of them
+    #[arg(long, value_name = "N", default_value = "8", value_parser = number::<usize>(1, 65_536))]
+    in_flight: usize,
+    /// Requests per second, in an open loop [default: a closed loop]
+    #[arg(long, value_name = "N", value_parser = fraction(0.001, 1e9))]
+    rate: Option<f64>,
+    /// Time to live of the leases
+    #[arg(long, value_name = "SECONDS", default_value = "600")]
+    #[arg(value_parser = number::<i64>(1, 9_000_000_000))]
+    ttl: i64,
+    /// Length of the measured part
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = positive_duration)]
+    duration: Duration,
+    /// Load before the measured part
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = duration)]
+    warmup: Duration,
+    /// Length of a value, at least 8
+    #[arg(long, value_name = "BYTES", default_value = "256")]
+    #[arg(value_parser = number::<usize>(TIMESTAMP_BYTES as u64, 1 << 30))]
+    value_size: usize,
+    #[command(flatten)]
+    server: ServerArgs,
+}
 
 /// Returns the name of a plan's load.
 pub fn name(writes: &Options) -> &'static str {
@@ -157,68 +144,61 @@ pub fn name(writes: &Options) -> &'static str {
 }
 
 impl WatchPlan {
-    /// Returns a plan with the defaults of a kind and the given flags.
-    pub fn from_args(kind: WatchLoad, parsed: &Parsed) -> Result<WatchPlan, String> {
-        let number = |name: &str, default: u64, most: u64| parsed.number(name, default, 1, most);
-        let [connections, watches, writers, in_flight] = match kind {
-            WatchLoad::FanOut => [100, 100, 1, 1],
-            WatchLoad::Latency => [10, 100, 10, 32],
-            WatchLoad::Registry => [10, 100, 50, 8],
-        };
-        let connections = number("connections", connections, 60_000)? as usize;
-        let watches = number("watches", watches, 1 << 20)?;
-        let (keys, keys_per_watch) = match kind {
-            WatchLoad::FanOut => (number("keys", 1, 1 << 24)?, 1),
-            WatchLoad::Latency => (number("keys", connections as u64 * watches, 1 << 24)?, 1),
-            WatchLoad::Registry => {
-                let services = number("services", 100, 1 << 20)?;
-                let instances = number("instances", 20, 1 << 12)?;
-                (services * instances, instances)
-            }
-        };
-        let writers = number("writers", writers, 60_000)? as usize;
-        let stop = match kind {
-            WatchLoad::FanOut => Stop::Total(number("total", 1000, 1 << 40)?),
-            _ => Stop::After(parsed.duration("duration", Duration::from_secs(10))?),
-        };
-        let rate = parsed.fraction("rate", 0.001, 1e9)?;
+    /// Returns the plan of `watch`.
+    pub fn fan_out(args: &WatchArgs) -> Result<WatchPlan, String> {
+        if args.duration.is_some() || args.warmup.is_some() {
+            return Err(
+                "--duration and --warmup belong to 'watch-latency'; 'watch' has --total".into(),
+            );
+        }
         let writes = Options {
-            in_flight: number("in-flight", in_flight, 65_536)? as usize,
-            rate: match kind {
-                WatchLoad::Latency => rate.or(Some(10_000.0)),
-                _ => rate,
-            },
-            value_size: parsed.number("value-size", 256, TIMESTAMP_BYTES as u64, 1 << 30)? as usize,
-            stop,
-            ..Options::plain_from_args(parsed)?
+            in_flight: args.in_flight.unwrap_or(1),
+            rate: args.rate,
+            value_size: args.value_size,
+            stop: Stop::Total(args.total.unwrap_or(1000)),
+            ..Options::of_server(&args.server)?
         };
-        if writes.timeout.is_zero() || writes.stop == Stop::After(Duration::ZERO) {
-            return Err("--timeout and --duration must be longer than 0".into());
+        let watches = (args.connections.unwrap_or(100), args.watches);
+        let keys = (args.writers.unwrap_or(1), args.keys.unwrap_or(1), 1);
+        Ok(WatchPlan::new(WatchLoad::FanOut, writes, watches, keys))
+    }
+
+    /// Returns the plan of `watch-latency`.
+    pub fn latency(args: &WatchArgs) -> Result<WatchPlan, String> {
+        if args.total.is_some() {
+            return Err("--total belongs to 'watch'; 'watch-latency' has --duration".into());
         }
-        let warmup = match kind {
-            WatchLoad::FanOut if parsed.has("warmup") => {
-                return Err("--warmup belongs to 'watch-latency'".into());
-            }
-            WatchLoad::FanOut => Duration::ZERO,
-            _ => parsed.duration("warmup", Duration::from_secs(1))?,
+        let writes = Options {
+            in_flight: args.in_flight.unwrap_or(32),
+            rate: args.rate.or(Some(10_000.0)),
+            value_size: args.value_size,
+            stop: Stop::After(args.duration.unwrap_or(Duration::from_secs(10))),
+            warmup: args.warmup.unwrap_or(Duration::from_secs(1)),
+            ..Options::of_server(&args.server)?
         };
-        let wrong = match kind {
-            WatchLoad::FanOut => "duration",
-            _ => "total",
-        };
-        if parsed.has(wrong) {
-            return Err(format!(
-                "--{wrong}: this command has no such flag; 'watch' has --total, 'watch-latency' has --duration"
-            ));
-        }
-        let mut plan = WatchPlan::new(
-            kind,
-            writes,
-            (connections, watches),
-            (writers, keys, keys_per_watch),
+        let connections = args.connections.unwrap_or(10);
+        let keys = args.keys.unwrap_or(connections as u64 * args.watches);
+        let (watches, keys) = (
+            (connections, args.watches),
+            (args.writers.unwrap_or(10), keys, 1),
         );
-        plan.writes.warmup = warmup;
-        plan.writes.leases.ttl = parsed.number("ttl", 600, 1, 9_000_000_000)? as i64;
+        Ok(WatchPlan::new(WatchLoad::Latency, writes, watches, keys))
+    }
+
+    /// Returns the plan of `registry`.
+    pub fn registry(args: &RegistryArgs) -> Result<WatchPlan, String> {
+        let writes = Options {
+            in_flight: args.in_flight,
+            rate: args.rate,
+            value_size: args.value_size,
+            stop: Stop::After(args.duration),
+            warmup: args.warmup,
+            ..Options::of_server(&args.server)?
+        };
+        let watches = (args.connections, args.watches);
+        let keys = (args.writers, args.services * args.instances, args.instances);
+        let mut plan = WatchPlan::new(WatchLoad::Registry, writes, watches, keys);
+        plan.writes.leases.ttl = args.ttl;
         Ok(plan)
     }
 
@@ -261,14 +241,14 @@ impl WatchPlan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::parse_line;
+    use crate::values::parse_line;
 
     fn plan(kind: WatchLoad, text: &str) -> Result<WatchPlan, String> {
-        let flags = match kind {
-            WatchLoad::Registry => REGISTRY_FLAGS,
-            _ => WATCH_FLAGS,
-        };
-        WatchPlan::from_args(kind, &parse_line(flags, text)?)
+        match kind {
+            WatchLoad::FanOut => WatchPlan::fan_out(&parse_line(text)?),
+            WatchLoad::Latency => WatchPlan::latency(&parse_line(text)?),
+            WatchLoad::Registry => WatchPlan::registry(&parse_line(text)?),
+        }
     }
 
     #[test]
@@ -305,8 +285,8 @@ mod tests {
     #[test]
     fn contradictions_are_refused() {
         let refused = |kind, text: &str| plan(kind, text).unwrap_err();
-        assert!(refused(WatchLoad::FanOut, "--duration 3s").contains("no such flag"));
-        assert!(refused(WatchLoad::Latency, "--total 3").contains("no such flag"));
+        assert!(refused(WatchLoad::FanOut, "--duration 3s").contains("has --total"));
+        assert!(refused(WatchLoad::Latency, "--total 3").contains("has --duration"));
         assert!(refused(WatchLoad::FanOut, "--value-size 7").contains("between 8"));
         assert!(refused(WatchLoad::Latency, "--duration 0").contains("longer than 0"));
         assert!(refused(WatchLoad::FanOut, "--target redis").contains("quoin, etcd"));

@@ -1,0 +1,161 @@
+//! The command line.
+
+#![forbid(unsafe_code)]
+
+use std::sync::LazyLock;
+
+use clap::{Parser, Subcommand};
+
+use crate::compare::CompareArgs;
+use crate::expiry::ExpiryArgs;
+use crate::floor::FloorArgs;
+use crate::kubernetes::KubernetesArgs;
+use crate::options::LoadArgs;
+use crate::storage::StorageArgs;
+use crate::watching::{RegistryArgs, WatchArgs};
+
+/// The commit that the program was built from. `QUOIN_GIT_SHA` names it for sources without git.
+const COMMIT: &str = match option_env!("QUOIN_GIT_SHA") {
+    Some(commit) => commit,
+    None => git_version::git_version!(
+        args = ["--always", "--abbrev=9", "--exclude=*"],
+        fallback = "not provided"
+    ),
+};
+
+static VERSION: LazyLock<String> =
+    LazyLock::new(|| format!("{}\nGit SHA: {COMMIT}", env!("CARGO_PKG_VERSION")));
+
+/// Loads quoin, etcd or Redis, and measures throughput and latency
+#[derive(Debug, Parser)]
+#[command(name = "quoin-bench", version = VERSION.as_str())]
+#[command(after_help = "The loads leave the keys that they write in the store.")]
+struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Writes single keys
+    Put(LoadArgs),
+    /// Reads single keys
+    Get(LoadArgs),
+    /// Reads intervals of keys
+    Range(LoadArgs),
+    /// Runs transactions of a condition, a write and a read
+    Txn(LoadArgs),
+    /// Reads and writes single keys
+    Mixed(LoadArgs),
+    /// Renews leases
+    Keepalive(LoadArgs),
+    /// Sends events of one key to many watches, and checks every event
+    Watch(WatchArgs),
+    /// Measures the time from a write to its event on each watch, at a fixed rate of writes
+    WatchLatency(WatchArgs),
+    /// Lets many leases expire within a second while other keys are written
+    LeaseChurn(ExpiryArgs),
+    /// Simulates a registry of services: instances with leases, and clients that list and watch them
+    Registry(RegistryArgs),
+    /// Makes the calls of a kube-apiserver and its controllers, over gRPC; the store must be empty
+    Kubernetes(KubernetesArgs),
+    /// Measures this machine's limits: synced write, loopback round trip
+    Floor(FloorArgs),
+    /// Measures the storage engine alone and LMDB; 'storage overwrite' measures its disk space
+    Storage(StorageArgs),
+    /// Compares quoin with other servers; tools/compare builds them and runs this command
+    #[command(hide = true)]
+    Compare(CompareArgs),
+}
+
+/// Parses the arguments that follow the name of the program. Help and the version are errors, too.
+pub fn parse(args: &[String]) -> Result<Command, clap::Error> {
+    let is_help = |arg: &String| arg == "--help" || arg == "-h";
+    let mut line = vec!["quoin-bench".to_owned()];
+    match args {
+        // A request for help succeeds, whatever else is on the line.
+        [help, rest @ ..] if help == "help" => {
+            let command = rest.first().filter(|name| Command::has_subcommand(name));
+            line.extend(command.cloned().into_iter().chain(["--help".into()]));
+        }
+        [command, rest @ ..] if rest.iter().any(is_help) => {
+            line.extend([command.clone(), "--help".into()]);
+        }
+        _ => args.iter().for_each(|arg| push(&mut line, arg)),
+    }
+    Ok(Cli::try_parse_from(line)?.command)
+}
+
+/// Appends an argument. Flags have two dashes, so a word with one dash is the value of the flag
+/// before it; clap accepts such a value only after `=`.
+fn push(line: &mut Vec<String>, arg: &str) {
+    let has_one_dash = arg.starts_with('-') && !arg.starts_with("--");
+    match &mut line[..] {
+        [_, _, .., flag] if has_one_dash && flag.starts_with("--") && !flag.contains('=') => {
+            *flag = format!("{flag}={arg}");
+        }
+        _ => line.push(arg.to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::CommandFactory as _;
+
+    fn error(line: &str) -> Option<clap::Error> {
+        let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
+        parse(&args).err()
+    }
+
+    #[test]
+    fn every_command_has_valid_defaults() {
+        Cli::command().debug_assert();
+        for command in Cli::command().get_subcommands() {
+            assert!(error(command.get_name()).is_none(), "{command}");
+        }
+    }
+
+    #[test]
+    fn the_forms_that_releases_accept_stay_accepted() {
+        for line in [
+            "put --keys 10K --total=1_000 --warmup .5 --rate 1e3 --json -a --html=--b",
+            "get --consistency serializable --no-preload",
+            "storage overwrite --keys 1m --only lmdb --dir=",
+            "compare --clients 400,1000 --rows a,b --bars",
+        ] {
+            assert!(error(line).is_none(), "{line}");
+        }
+        for line in [
+            "-h",
+            "help",
+            "help x",
+            "help put",
+            "put --x -h",
+            "put --json -h",
+            "-V x",
+        ] {
+            assert_eq!(error(line).map(|it| it.exit_code()), Some(0), "{line}");
+        }
+    }
+
+    #[test]
+    fn errors_say_what_to_do() {
+        for (line, advice) in [
+            ("", "Usage: quoin-bench"),
+            ("putt", "'put'"),
+            ("put --kyes 5", "'--keys'"),
+            ("put --keys", "a value is required"),
+            ("put --json --quiet", "a value is required"),
+            ("put --quiet=yes", "unexpected value 'yes'"),
+            ("put --keys 1 --keys 2", "multiple times"),
+            ("put --duration -1s", "not a time span"),
+            ("put keys", "unexpected argument 'keys'"),
+            ("kubernetes --duration 0", "longer than 0"),
+        ] {
+            let error = error(line).expect(line);
+            assert!(error.to_string().contains(advice), "{line}: {error}");
+            assert_eq!(error.exit_code(), 2, "{line}");
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Runs the loads of quoin-bench with small and odd sizes: each one succeeds, or says what is wrong.
+
+use crate::programs::Programs;
+use std::net::SocketAddr;
+
+const SHORT: &str = "--warmup 0 --duration 1s";
+const FEW: &str = "--warmup 0 --connections 3 --threads 3 --total 7";
+
+/// Runs a load; returns its exit code and all its output.
+fn run(server: SocketAddr, line: &str) -> (Option<i32>, String) {
+    let mut command = Programs::today().command("quoin-bench");
+    command.args(line.split(' '));
+    command.args(["--quiet", "--timeout", "60s", "--endpoints"]);
+    let output = command.arg(format!("{server}, {server} ")).output();
+    let output = output.expect("it starts");
+    let text = [output.stdout, output.stderr].concat();
+    (output.status.code(), String::from_utf8(text).expect("text"))
+}
+
+/// Returns the protocols that quoin-bench supports; it is built with the features of the tests.
+fn targets() -> &'static [&'static str] {
+    match cfg!(feature = "etcd-client") {
+        true => &["quoin", "etcd"],
+        false => &["quoin"],
+    }
+}
+
+#[test]
+fn small_loads_succeed() {
+    let server = crate::server::start();
+    for line in [
+        format!("registry --services 5 --instances 3 {SHORT}"),
+        format!("registry --services 1 --instances 1 --connections 1 --watches 1 {SHORT}"),
+        "watch --connections 3 --watches 5 --keys 7 --writers 9 --total 1".to_owned(),
+        format!("put --keys 1 --key-size 1 --value-size 0 {FEW}"),
+        format!("get --keys 2 --distribution zipfian {FEW}"),
+        format!("range --keys 1 --range-keys 4g {FEW}"),
+        format!("range --keys 5 --value-size 1m {FEW}"),
+        format!("txn --keys 1 {FEW}"),
+        format!("mixed --keys 2 --rw-ratio 0 {FEW}"),
+        format!("keepalive --leases 1 {FEW}"),
+    ] {
+        for target in targets() {
+            let (code, text) = run(server.address, &format!("{line} --target {target}"));
+            // On a busy machine, a load with a duration may end before its first event.
+            let is_late = line.contains(SHORT) && text.contains("nothing was measured");
+            assert!(code == Some(0) || is_late, "{line} on {target}: {text}");
+        }
+    }
+}
+
+#[test]
+fn loads_that_cannot_succeed_say_why() {
+    let server = crate::server::start();
+    for (line, reason) in [
+        (
+            "put --rate 0.001 --warmup 1ms --duration 1ms",
+            "higher --rate",
+        ),
+        (
+            "watch --connections 1 --watches 1 --keys 100k --total 1",
+            "more --watches",
+        ),
+        (
+            "get --no-preload --key-size 9 --warmup 0 --total 1",
+            "key not found",
+        ),
+        (
+            "range --no-preload --key-size 9 --keys 1 --warmup 0 --total 1",
+            "key not found",
+        ),
+        (
+            "put --value-size 2m --warmup 0 --total 1",
+            "request is too large",
+        ),
+    ] {
+        for target in targets() {
+            let (code, text) = run(server.address, &format!("{line} --target {target}"));
+            assert!(
+                code == Some(1) && text.contains(reason),
+                "{line} on {target}: {text}"
+            );
+        }
+    }
+}
