@@ -2,7 +2,9 @@
 
 use super::json::schema::{GATEWAY_CALLS, GatewayCall, UNSUPPORTED_CALLS};
 use super::json::{put_json, quoted, to_protobuf};
-use super::member::{CLUSTER_VERSION, ETCD_VERSION, MemberStatus, STORAGE_VERSION};
+use super::member::{
+    CLUSTER_MINOR_VERSION, CLUSTER_VERSION, ETCD_VERSION, MemberStatus, STORAGE_VERSION,
+};
 use super::message::too_long;
 use super::status::{Code, Status};
 use std::fmt::Write as _;
@@ -303,7 +305,7 @@ pub fn metrics(member_metrics: &MemberMetrics, product: &str) -> String {
         (
             "etcd_cluster_version",
             "The version of the cluster.",
-            format!("{{cluster_version=\"{CLUSTER_VERSION}\"}}"),
+            format!("{{cluster_version=\"{CLUSTER_MINOR_VERSION}\"}}"),
         ),
         (
             "quoin_build_info",
@@ -363,12 +365,12 @@ fn put_store_metrics(text: &mut String, member_metrics: &MemberMetrics) {
         (
             "etcd_mvcc_db_total_size_in_bytes",
             "The bytes of the store on disk and of its pages that are only in memory.",
-            member_status.total_bytes as i64,
+            member_status.size() as i64,
         ),
         (
             "etcd_mvcc_db_total_size_in_use_in_bytes",
             "The bytes of the store that count against the quota.",
-            member_status.live_bytes as i64,
+            member_status.size_in_use() as i64,
         ),
         (
             "etcd_debugging_mvcc_current_revision",

@@ -1,7 +1,7 @@
 //! Responds to calls that depend only on the state of the member.
 
 use super::cluster::{Member, encode_members};
-use super::member::{self, CLUSTER_VERSION, MemberStatus, STORAGE_VERSION};
+use super::member::{self, CLUSTER_MINOR_VERSION, CLUSTER_VERSION, MemberStatus, STORAGE_VERSION};
 use super::method::Method;
 use super::pb::{self, Fields, put_bytes, put_u64};
 use super::request::{DecodeError, numbers};
@@ -103,8 +103,7 @@ pub fn encode_downgrade(message: &[u8], header: &Header, out: &mut Vec<u8>) -> R
         ));
     }
     put_response(out, Some(header), |out| {
-        let (minor, _) = CLUSTER_VERSION.rsplit_once('.').unwrap_or_default();
-        put_bytes(out, 2, minor.as_bytes());
+        put_bytes(out, 2, CLUSTER_MINOR_VERSION.as_bytes());
     });
     Ok(())
 }

@@ -13,6 +13,12 @@ pub const ETCD_VERSION: &str = "3.7.3";
 /// The release of etcd whose API all members serve, whatever their cluster version.
 pub const CLUSTER_VERSION: &str = "3.7.0";
 
+/// [`CLUSTER_VERSION`] without the patch number, as etcd writes it in metrics and for `Downgrade`.
+pub const CLUSTER_MINOR_VERSION: &str = "3.7";
+
+/// The size of the two meta pages, which even an empty store uses.
+const EMPTY_STORE_BYTES: u64 = 8192;
+
 /// The storage schema version that a cluster of release [`CLUSTER_VERSION`] reports.
 pub const STORAGE_VERSION: &str = "3.7.0";
 
@@ -50,6 +56,19 @@ pub struct MemberStatus {
     pub cluster_version: u8,
 }
 
+impl MemberStatus {
+    /// Returns the size of the store as it is reported: at least [`Self::size_in_use`].
+    pub fn size(&self) -> u64 {
+        self.total_bytes.max(self.size_in_use())
+    }
+
+    /// Returns the size in use as it is reported. As in etcd, it is never 0: JSON would omit the
+    /// field, and scripts divide by it.
+    pub fn size_in_use(&self) -> u64 {
+        self.live_bytes.max(EMPTY_STORE_BYTES)
+    }
+}
+
 /// Responds to `Status`; alarms are formatted as etcd prints them.
 pub fn encode_status(
     header: &Header,
@@ -59,7 +78,7 @@ pub fn encode_status(
 ) {
     put_response(out, Some(header), |out| {
         put_bytes(out, 2, ETCD_VERSION.as_bytes());
-        put_u64(out, 3, member_status.total_bytes);
+        put_u64(out, 3, member_status.size());
         put_u64(out, 4, member_status.leader);
         put_u64(out, 5, member_status.commit_index);
         put_u64(out, 6, header.raft_term);
@@ -80,7 +99,7 @@ pub fn encode_status(
             let alarm = format!("memberID:{} alarm:{kind}", alarm.member_id);
             put_bytes(out, 8, alarm.as_bytes());
         }
-        put_u64(out, 9, member_status.live_bytes);
+        put_u64(out, 9, member_status.size_in_use());
         put_bool(out, 10, member_status.is_learner);
         put_bytes(out, 11, STORAGE_VERSION.as_bytes());
         // Negative numbers are encoded as 2^64 plus the number.
@@ -171,8 +190,8 @@ mod tests {
         let auth = written(|out| encode_auth_status(&HEADER, out));
         assert_eq!(auth, [SHORT_HEADER_BYTES, &[24, 1]].concat());
         let member_status = MemberStatus {
-            total_bytes: 100,
-            live_bytes: 50,
+            total_bytes: 100 << 7,
+            live_bytes: 80 << 7,
             leader: 2,
             commit_index: 10,
             applied_index: 9,
@@ -181,7 +200,8 @@ mod tests {
         let status = written(|out| encode_status(&HEADER, &member_status, &[], out));
         let expected = [
             SHORT_HEADER_BYTES,
-            b"\x12\x053.7.3\x18\x64\x20\x02\x28\x0a\x30\x04\x38\x09\x48\x32\x5a\x053.7.0\x6a\x00",
+            b"\x12\x053.7.3\x18\x80\x64\x20\x02\x28\x0a\x30\x04\x38\x09",
+            b"\x48\x80\x50\x5a\x053.7.0\x6a\x00",
         ];
         assert_eq!(status, expected.concat());
         let alarm = Alarm {

@@ -5,6 +5,19 @@ use super::text_format::{counter, family, histogram, total};
 use crate::etcd::{Code, Method};
 use std::fmt::Write as _;
 
+/// The codes that have a sample before they occur: success, and those that etcd's alerts and
+/// dashboard count as failures. Prometheus sees no increase in a series that begins above 0.
+const ALWAYS_LISTED: [Code; 8] = [
+    Code::Ok,
+    Code::Unknown,
+    Code::DeadlineExceeded,
+    Code::ResourceExhausted,
+    Code::FailedPrecondition,
+    Code::Internal,
+    Code::Unavailable,
+    Code::DataLoss,
+];
+
 /// Appends the gRPC calls, under the names of gRPC's own Prometheus library.
 pub fn put_calls(text: &mut String, metrics: &Metrics) {
     counter(
@@ -71,9 +84,7 @@ fn put_outcomes(text: &mut String, metrics: &Metrics, methods: &[LabelledMethod<
             let handled = total(metrics, |worker| {
                 &worker.calls(*method).handled[code as usize]
             });
-            // Codes that have not occurred are omitted, except OK, because a rate needs a first
-            // sample.
-            if handled > 0 || code == Code::Ok {
+            if handled > 0 || ALWAYS_LISTED.contains(&code) {
                 let code = code_name(code);
                 let _ = writeln!(text, "{name}{{grpc_code=\"{code}\",{labels}}} {handled}");
             }
