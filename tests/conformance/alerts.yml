@@ -6,6 +6,10 @@ tests:
   # The data of one member differs. Every member reports the alarm, but none is said to be damaged.
   - interval: 1m
     input_series:
+      - series: quoin_build_info{job="quoin", instance="a"}
+        values: 1x20
+      - series: quoin_build_info{job="quoin", instance="b"}
+        values: 1x20
       - series: etcd_debugging_server_alarms{job="quoin", instance="a", alarm_type="CORRUPT"}
         values: 1x20
       - series: etcd_debugging_server_alarms{job="quoin", instance="b", alarm_type="CORRUPT"}
@@ -36,6 +40,8 @@ tests:
   # The disk of one member is full, and the others go on. Another one was full for a moment.
   - interval: 1m
     input_series:
+      - series: quoin_build_info{job="quoin", instance="a"}
+        values: 1x20
       - series: quoin_disk_full{job="quoin", instance="a"}
         values: 0 0 1x20
       - series: quoin_disk_full{job="quoin", instance="b"}
@@ -52,6 +58,12 @@ tests:
   # The first server has no quota, the second uses half of its own, and the third nearly all.
   - interval: 1m
     input_series:
+      - series: quoin_build_info{job="quoin", instance="a"}
+        values: 1x20
+      - series: quoin_build_info{job="quoin", instance="b"}
+        values: 1x20
+      - series: quoin_build_info{job="quoin", instance="c"}
+        values: 1x20
       - series: etcd_mvcc_db_total_size_in_use_in_bytes{job="quoin", instance="a"}
         values: 5000x20
       - series: etcd_server_quota_backend_bytes{job="quoin", instance="a"}
@@ -83,4 +95,33 @@ tests:
         eval_time: 15m
         exp_samples:
           - labels: 'ALERTS{alertname="QuoinCertificateExpires", alertstate="firing", file="soon", instance="a", job="quoin", severity="warning"}'
+            value: 1
+
+  # Two jobs have lost their leader and a member, but only the first is quoin. A third one has the
+  # name "quoin", and has never answered.
+  - interval: 1m
+    input_series:
+      - series: quoin_build_info{job="kube-etcd", instance="a"}
+        values: 1x20
+      - series: etcd_server_has_leader{job="kube-etcd", instance="a"}
+        values: 0x20
+      - series: quoin_build_info{job="kube-etcd", instance="b"}
+        values: 1 1 stale
+      - series: up{job="kube-etcd", instance="b"}
+        values: 1 1 0x20
+      - series: etcd_server_has_leader{job="etcd", instance="a"}
+        values: 0x20
+      - series: up{job="etcd", instance="b"}
+        values: 1 1 0x20
+      - series: up{job="quoin", instance="c"}
+        values: 0x20
+    promql_expr_test:
+      - expr: count by (alertname, job, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - labels: '{alertname="QuoinNoLeader", job="kube-etcd", instance="a"}'
+            value: 1
+          - labels: '{alertname="QuoinDown", job="kube-etcd", instance="b"}'
+            value: 1
+          - labels: '{alertname="QuoinDown", job="quoin", instance="c"}'
             value: 1

@@ -69,7 +69,9 @@ spec:
     matchLabels: {app: quoin}
   template:
     metadata:
-      labels: {app: quoin}
+      # A Prometheus that follows the annotations usually copies the labels, and so gets a job that
+      # etcd's alerts select.
+      labels: {app: quoin, job: quoin-etcd}
       annotations:
         prometheus.io/scrape: "true"
         prometheus.io/port: "2381"

@@ -3,7 +3,8 @@ rule_files:
   - rules.yml
 
 scrape_configs:
-  - job_name: quoin
+  # etcd's alerts and dashboard select the jobs that have "etcd" in their name.
+  - job_name: quoin-etcd
     static_configs:
       # For a cluster, list all members.
       - targets: ["localhost:2379"]

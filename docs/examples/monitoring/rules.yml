@@ -1,10 +1,13 @@
-# Alerts for quoin. Name this file under rule_files in Prometheus' configuration, and give the server
-# the job "quoin". etcd's alerts work as well, apart from the one on fragmentation.
+# Alerts for quoin. Name this file under rule_files in Prometheus' configuration.
+#
+# They work with any name of the job. Metrics that etcd has, too, count only for targets that also
+# have quoin_build_info.
 groups:
   - name: quoin
     rules:
       - alert: QuoinDown
-        expr: up{job="quoin"} == 0
+        # A target that is down has no metrics: it counts by its job, or for a day after its last answer.
+        expr: up{job=~"quoin|quoin-etcd"} == 0 or (up == 0 and on (job, instance) last_over_time(quoin_build_info[1d]))
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -12,21 +15,21 @@ groups:
           description: "Read the last lines of the server's log. After exit code 2, find the reason before you start it again."
 
       - alert: QuoinNoLeader
-        expr: etcd_server_has_leader{job="quoin"} == 0
+        expr: etcd_server_has_leader == 0 and on (job, instance) quoin_build_info
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader and accepts no writes"
 
       - alert: QuoinMemberUnreachable
-        expr: etcd_network_active_peers{job="quoin"} == 0
+        expr: etcd_network_active_peers == 0 and on (job, instance) quoin_build_info
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no connection to member {{ $labels.Remote }}"
 
       - alert: QuoinNeedsSnapshot
-        expr: quoin_needs_snapshot{job="quoin"} == 1
+        expr: quoin_needs_snapshot == 1
         for: 15m # longer than a transfer of your store takes
         labels: {severity: critical}
         annotations:
@@ -34,14 +37,14 @@ groups:
           description: "The cluster has one member less until it arrives; the member's log says what is wrong. See: quoin explain 'A member needs a snapshot'."
 
       - alert: QuoinLeaderChanges
-        expr: increase(etcd_server_leader_changes_seen_total{job="quoin"}[15m]) > 4
+        expr: increase(etcd_server_leader_changes_seen_total[15m]) > 4 and on (job, instance) quoin_build_info
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has seen {{ $value | humanize }} changes of the leader in 15 minutes"
           description: "Each one delays writes. Look for slow disks, busy cores, and a slow network between the members."
 
       - alert: QuoinDamaged
-        expr: quoin_scrub_damaged_total{job="quoin"} > 0
+        expr: quoin_scrub_damaged_total > 0
         labels: {severity: critical}
         annotations:
           summary: "The data of {{ $labels.instance }} is damaged"
@@ -49,21 +52,21 @@ groups:
 
       # Every member reports an alarm, whichever member it is about.
       - alert: QuoinDataDiffers
-        expr: etcd_debugging_server_alarms{job="quoin", alarm_type="CORRUPT"} > 0
+        expr: etcd_debugging_server_alarms{alarm_type="CORRUPT"} > 0 and on (job, instance) quoin_build_info
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses writes, because the data of a member differs"
           description: "'quoinctl alarm list' names the member, or member 0 if it is unknown which member is wrong. See: quoin explain 'The data of a member differs'."
 
       - alert: QuoinNoSpace
-        expr: etcd_debugging_server_alarms{job="quoin", alarm_type="NOSPACE"} > 0
+        expr: etcd_debugging_server_alarms{alarm_type="NOSPACE"} > 0 and on (job, instance) quoin_build_info
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses writes, because a member has reached its quota or has a full disk"
           description: "'quoinctl alarm list' names the member. Free space there, or delete keys and compact the history. Then run 'quoinctl alarm disarm'."
 
       - alert: QuoinDiskFull
-        expr: quoin_disk_full{job="quoin"} == 1
+        expr: quoin_disk_full == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -71,21 +74,21 @@ groups:
           description: "Free space there. The other members of a cluster go on, but this one needs a snapshot, and space for it, if it is behind for too long. See: quoin explain 'The disk is full'."
 
       - alert: QuoinNearlyFull
-        expr: etcd_mvcc_db_total_size_in_use_in_bytes{job="quoin"} > 0.8 * etcd_server_quota_backend_bytes{job="quoin"} and etcd_server_quota_backend_bytes{job="quoin"} > 0
+        expr: etcd_mvcc_db_total_size_in_use_in_bytes > 0.8 * etcd_server_quota_backend_bytes and etcd_server_quota_backend_bytes > 0 and on (job, instance) quoin_build_info
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanize1024 }}B, more than 80 % of its quota"
 
       - alert: QuoinSlowDisk
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="quoin"}[5m]))) > 0.1
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.1 and on (job, instance) quoin_build_info
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} to confirm a write"
 
       - alert: QuoinSlowWrites
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(quoin_write_answer_seconds_bucket{job="quoin"}[5m]))) > 0.5
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(quoin_write_answer_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -93,7 +96,7 @@ groups:
           description: "Compare the time of the disk, the processor time of the server's threads, and the delays of its event loops."
 
       - alert: QuoinStalls
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(quoin_loop_late_seconds_bucket{job="quoin"}[5m]))) > 0.05
+        expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(quoin_loop_late_seconds_bucket[5m]))) > 0.05
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -101,7 +104,7 @@ groups:
           description: "Its event loops are {{ $value | humanizeDuration }} late. Give it cores of its own, with --cores and a cpuset."
 
       - alert: QuoinFewFiles
-        expr: process_open_fds{job="quoin"} > 0.8 * process_max_fds{job="quoin"}
+        expr: process_open_fds > 0.8 * process_max_fds and on (job, instance) quoin_build_info
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -109,7 +112,7 @@ groups:
           description: "Each connection needs one. Raise LimitNOFILE."
 
       - alert: QuoinCertificateExpires
-        expr: quoin_certificate_expiry_timestamp_seconds{job="quoin"} - time() < 14 * 86400
+        expr: quoin_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m
         labels: {severity: warning}
         annotations:

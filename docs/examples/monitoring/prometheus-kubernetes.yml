@@ -1,0 +1,18 @@
+# The part of Prometheus' configuration that concerns the pods of ../kubernetes/quoin.yaml.
+rule_files:
+  - rules.yml
+
+scrape_configs:
+  # etcd's alerts and dashboard select the jobs that have "etcd" in their name.
+  - job_name: quoin-etcd
+    kubernetes_sd_configs: [{role: pod}]
+    relabel_configs:
+      - source_labels: [__meta_kubernetes_pod_label_app, __meta_kubernetes_pod_container_port_name]
+        regex: quoin;metrics
+        action: keep
+      # etcd's alerts count the members that differ in "instance" only, so there is no label "pod".
+      - source_labels: [__meta_kubernetes_namespace, __meta_kubernetes_pod_name]
+        separator: /
+        target_label: instance
+      - source_labels: [__meta_kubernetes_namespace]
+        target_label: namespace
