@@ -32,6 +32,8 @@ need_clients() {
         go_client || echo "the comparison with etcd's answers through its own client, and its packages in use (could not be built)"
         go_program etcdctl v3.7.3 go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdctl/v3 ||
             echo "etcdctl 3.7.3 (could not be built)"
+        go_program etcdutl v3.7.3 go.etcd.io/etcd/etcdutl/v3 go.etcd.io/etcd/etcdutl/v3 ||
+            echo "etcdutl 3.7.3 (could not be built)"
         go_program etcd v3.7.3 go.etcd.io/etcd/server/v3 go.etcd.io/etcd/server/v3 ||
             echo "the comparison with a running etcd (it could not be built)"
     fi

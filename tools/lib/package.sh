@@ -125,6 +125,7 @@ build_image() {
     # The names under which kubeadm and scripts for etcd's image call the programs.
     ln -s quoin "$work/root/usr/bin/etcd"
     ln -s quoinctl "$work/root/usr/bin/etcdctl"
+    ln -s quoinctl "$work/root/usr/bin/etcdutl"
     chmod 1777 "$work/root/tmp"
     chmod 700 "$work/root/var/lib/quoin"
     third_party_licences >"$work/root/THIRD-PARTY-LICENCES"
