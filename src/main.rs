@@ -13,9 +13,6 @@ const COMMIT: &str = match option_env!("QUOIN_GIT_SHA") {
     ),
 };
 
-/// The size limit of a configuration file. A larger file was probably named by mistake.
-const CONFIG_BYTES_MAX: u64 = 1 << 20;
-
 /// The allocator is jemalloc. Values are often freed by another thread than the one that allocated
 /// them, and glibc's allocator then needs much more memory (docs/decisions/allocator.md).
 #[global_allocator]
@@ -23,10 +20,6 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     abort_after_panics();
-    // A variable that is not valid text cannot be a flag, so it is skipped.
-    let variables: Vec<(String, String)> = std::env::vars_os()
-        .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)))
-        .collect();
     let mut args = Vec::new();
     for arg in std::env::args_os().skip(1) {
         match arg.into_string() {
@@ -37,7 +30,9 @@ fn main() -> ExitCode {
             }
         }
     }
-    let config = match config::parse(args, &variables, read_file) {
+    let command = config::decode_variables(std::env::vars_os())
+        .and_then(|variables| config::parse(args, &variables, config::read_file));
+    let config = match command {
         Ok(Command::Serve(config)) => config,
         Ok(Command::Version) => {
             print!("{}", version::text(COMMIT));
@@ -86,15 +81,4 @@ fn abort_after_panics() {
         report(panic);
         std::process::abort();
     }));
-}
-
-fn read_file(path: &str) -> std::io::Result<String> {
-    use std::io::Read as _;
-    let mut text = String::new();
-    let file = std::fs::File::open(path)?;
-    file.take(CONFIG_BYTES_MAX + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > CONFIG_BYTES_MAX {
-        return Err(std::io::Error::other("the file is longer than 1 MiB"));
-    }
-    Ok(text)
 }

@@ -38,12 +38,25 @@ impl fmt::Display for Url {
 
 impl Url {
     /// Returns the port of a TCP address.
-    #[cfg(test)]
     pub fn port(&self) -> Option<u16> {
         match self.address {
             Address::Tcp { port, .. } => Some(port),
             Address::Unix(_) => None,
         }
+    }
+
+    /// Returns whether both URLs name the same socket, provided that their hosts have the same
+    /// address. As in etcd, `localhost` equals no other host: it is the default, and the other
+    /// members cannot reach it.
+    pub fn may_equal(&self, other: &Url) -> bool {
+        let is_local = |host: &str| host.eq_ignore_ascii_case("localhost");
+        let have_same_place = match (&self.address, &other.address) {
+            (Address::Tcp { host: a, .. }, Address::Tcp { host: b, .. }) => {
+                self.port() == other.port() && is_local(a) == is_local(b)
+            }
+            (a, b) => a == b,
+        };
+        have_same_place && self.secure == other.secure
     }
 
     /// Returns the URL of a port on this machine.
@@ -63,10 +76,14 @@ const UNIX_PATH_BYTES_MAX: usize = 107;
 
 /// Parses a URL. An error is the end of a sentence that begins with the URL.
 pub fn parse(value: &str) -> Result<Url, &'static str> {
-    let Some((scheme, rest)) = value.split_once("://") else {
-        return Err("is not a URL such as http://127.0.0.1:2379");
+    let (scheme, rest) = value.split_once(':').unwrap_or(("", ""));
+    let scheme = scheme.to_ascii_lowercase();
+    let rest = match rest.strip_prefix("//") {
+        Some(rest) => rest,
+        None if scheme.starts_with("unix") && rest.starts_with('/') => rest,
+        None => return Err("is not a URL such as http://127.0.0.1:2379"),
     };
-    let secure = match scheme {
+    let secure = match &*scheme {
         "http" => false,
         "https" => true,
         "unix" | "unixs" => {
@@ -81,10 +98,14 @@ pub fn parse(value: &str) -> Result<Url, &'static str> {
         _ => return Err("must begin with http://, https://, unix:// or unixs://"),
     };
     let rest = rest.strip_suffix('/').unwrap_or(rest);
-    let Some((host, port)) = rest.rsplit_once(':') else {
+    let Some((host, port)) = rest.rsplit_once(':').filter(|_| !rest.ends_with(']')) else {
         return Err("does not contain a port");
     };
-    if host.is_empty() || rest.contains('/') || (host.contains(':') && !host.starts_with('[')) {
+    // As in etcd, this is no wildcard: it is what an unset variable leaves of http://$HOST:2379.
+    if host.is_empty() {
+        return Err("has no host; to listen on all addresses, write 0.0.0.0");
+    }
+    if rest.contains('/') || (host.contains(':') && !host.starts_with('[')) {
         return Err("does not have the form scheme://host:port");
     }
     match port.parse() {

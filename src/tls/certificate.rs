@@ -30,6 +30,8 @@ pub fn is_valid_for(der: &CertificateDer<'_>, host: &str) -> bool {
 /// Converts the host of a URL.
 pub fn server_name(host: &str) -> Result<ServerName<'static>, Error> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
+    // Certificates name IPv6 addresses without their zone.
+    let host = host.split_once('%').map_or(host, |(address, _)| address);
     let name = ServerName::try_from(host.to_owned());
     name.map_err(|_| Error::General(format!("'{host}' is no host that a certificate can name")))
 }

@@ -10,6 +10,9 @@ use super::value::FlagValue;
 use crate::limits;
 use std::time::Duration;
 
+/// etcd's default for `--initial-cluster`, which sample files repeat.
+const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
+
 /// Stores the value of a flag.
 pub type Setter = fn(&mut ConfigBuilder, FlagValue<'_>) -> Result<(), FlagError>;
 
@@ -101,6 +104,26 @@ impl ConfigBuilder {
         let millis = interval.max(min).as_millis();
         self.config.watch_progress_ms = u64::try_from(millis).unwrap_or(u64::MAX);
         Ok(())
+    }
+
+    pub fn set_slow_call(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
+        let text = value.default;
+        self.config.slow_call_ns = match value.nanos()? {
+            // As in etcd, 0 selects the default.
+            0 => FlagValue { text, ..value }.nanos()?,
+            nanos => nanos,
+        };
+        Ok(())
+    }
+
+    /// Ignores the default of `--initial-cluster` if a discovery is configured, as etcd does in
+    /// configuration files.
+    pub fn prefer_discovery_to_default_cluster(&mut self) {
+        let has_discovery =
+            !self.discovery_dns.domain.is_empty() || !self.discovery_service.endpoints.is_empty();
+        if has_discovery && self.initial_cluster == DEFAULT_CLUSTER {
+            self.initial_cluster.clear();
+        }
     }
 
     pub fn set_feature_gates(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
@@ -203,8 +226,10 @@ impl ConfigBuilder {
         if config.advertise_client.is_empty() {
             config.advertise_client.clone_from(&config.listen_client);
         }
-        if !self.initial_cluster.is_empty() {
-            let members = parse_members(&self.initial_cluster)?;
+        // As in etcd, the default stands for this member alone, whatever its name is.
+        let is_default = self.initial_cluster == DEFAULT_CLUSTER && config.name != "default";
+        if !self.initial_cluster.is_empty() && !is_default {
+            let members = parse_members(&self.initial_cluster, &config.name)?;
             config.cluster_refusal = check_own_entry(&members, &config).err();
             check_members(&members, &config)?;
             config.cluster = members;
@@ -226,7 +251,7 @@ impl Config {
     /// Stores the members that were found, in the form of `--initial-cluster`. This member advertises
     /// the URLs at which the others have found it, because its id is computed from them.
     pub fn set_found_members(&mut self, members: &str) -> Result<(), FlagError> {
-        let members = parse_members(members)?;
+        let members = parse_members(members, &self.name)?;
         if let Some(own) = members.iter().find(|member| member.name == self.name) {
             self.advertise_peer.clone_from(&own.peer_urls);
         }
@@ -273,7 +298,7 @@ fn check_ranges(config: &Config) -> Result<(), FlagError> {
         return refuse(format!("--fronts must be at most {}", limits::FRONTS_MAX));
     }
     if config.heartbeat_ms == 0
-        || config.election_ms < 5 * config.heartbeat_ms
+        || config.election_ms < config.heartbeat_ms.saturating_mul(5)
         || config.election_ms > limits::ELECTION_MS_CEILING
     {
         return refuse(format!(
@@ -287,14 +312,16 @@ fn check_ranges(config: &Config) -> Result<(), FlagError> {
     Ok(())
 }
 
-fn parse_members(cluster: &str) -> Result<Vec<ClusterMember>, FlagError> {
+fn parse_members(cluster: &str, own_name: &str) -> Result<Vec<ClusterMember>, FlagError> {
     let mut members: Vec<ClusterMember> = Vec::new();
-    for part in cluster.split(',') {
+    for part in cluster.split(',').filter(|part| !part.trim().is_empty()) {
         let Some((name, url)) = part.split_once('=') else {
             return Err(FlagError(format!(
                 "--initial-cluster: '{part}' does not have the form NAME=URL"
             )));
         };
+        // A list that spans several lines of a configuration file has spaces after its commas.
+        let name = if name == own_name { name } else { name.trim() };
         let mut peer_urls = url::parse_urls("initial-cluster", url)?;
         match members.iter_mut().find(|member| member.name == name) {
             Some(member) => member.peer_urls.append(&mut peer_urls),
@@ -322,12 +349,10 @@ fn check_own_entry(members: &[ClusterMember], config: &Config) -> Result<(), Fla
             config.name
         )));
     };
-    if in_order(&own.peer_urls) != in_order(&config.advertise_peer) {
-        return Err(FlagError(
-            "--initial-cluster and --initial-advertise-peer-urls name different URLs for this \
-             member"
-                .to_owned(),
-        ));
+    // Whether two hosts are the same is decided when the server starts, because it needs the DNS.
+    let (listed, advertised) = (&own.peer_urls, &config.advertise_peer);
+    if !url::all_match(listed, advertised, Url::may_equal) {
+        return Err(FlagError::different_own_urls(listed, advertised));
     }
     Ok(())
 }

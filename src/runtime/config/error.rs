@@ -1,11 +1,25 @@
 //! Errors in the flags, and remarks about them for the log.
 
+use crate::etcd::url::Url;
 use crate::runtime::observability::logger::Level;
 use std::fmt;
 
 /// An invalid configuration; the text says how to correct it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FlagError(pub String);
+
+impl FlagError {
+    /// Creates the error for a member whose entry in `--initial-cluster` has other URLs than it
+    /// advertises.
+    pub fn different_own_urls(listed: &[Url], advertised: &[Url]) -> FlagError {
+        let [listed, advertised] = [listed, advertised]
+            .map(|urls| Vec::from_iter(urls.iter().map(ToString::to_string)).join(","));
+        FlagError(format!(
+            "--initial-cluster and --initial-advertise-peer-urls name different URLs for this \
+             member: {listed} and {advertised}"
+        ))
+    }
+}
 
 impl fmt::Display for FlagError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

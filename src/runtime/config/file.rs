@@ -3,7 +3,8 @@
 use super::error::FlagError;
 use super::flags::{self, FLAGS, Flag, GivenFlag, ValueType};
 use super::spelling::nearest;
-use yaml_rust2::{Yaml, YamlLoader};
+use super::value::ITEM_END;
+use super::yaml::{Document, Entry, Node};
 
 /// Keys of earlier etcd releases, which the current release ignores. They must not be treated as
 /// spelling mistakes, and neither must keys that begin with [`EXPERIMENTAL_PREFIX`].
@@ -27,6 +28,8 @@ const EXPERIMENTAL_PREFIX: &str = "experimental-";
 pub struct Contents {
     pub flags: Vec<GivenFlag>,
     pub unknown_keys: Vec<String>,
+    /// Warnings about values that the author may have meant differently.
+    pub ambiguities: Vec<String>,
 }
 
 /// The sections in which etcd groups some flags, each with the prefix of those flags' names.
@@ -37,55 +40,63 @@ const SECTIONS: &[(&str, &str)] = &[
     ("discovery-config", "discovery-"),
 ];
 
+/// The lists whose items may contain commas.
+const LISTS_OF_NAMES: &[&str] = &[
+    "client-cert-allowed-cn",
+    "peer-cert-allowed-cn",
+    "log-outputs",
+];
+
 /// Parses the text of a file.
 pub fn read(text: &str) -> Result<Contents, FlagError> {
-    let refuse = |why: &str| FlagError(format!("--config-file: {why}"));
-    let documents = YamlLoader::load_from_str(text)
-        .map_err(|error| refuse(&format!("it is neither YAML nor JSON: {error}")))?;
-    let mut contents = Contents::default();
-    match documents.as_slice() {
-        [] | [Yaml::Null] => Ok(contents),
-        [Yaml::Hash(keys)] => {
-            for (key, value) in keys {
-                let key = key
-                    .as_str()
-                    .ok_or_else(|| refuse("a key is not a string"))?;
-                // As in etcd, case does not matter.
-                let name = key.to_ascii_lowercase();
-                match SECTIONS.iter().find(|(section, _)| *section == name) {
-                    Some((section, prefix)) => contents.read_section(section, prefix, value)?,
-                    None => match flags::find(&name).filter(|flag| is_key(flag)) {
-                        Some(flag) => contents.read_value(key, flag, value)?,
-                        None => contents.handle_unknown_key(key, "", &name)?,
-                    },
-                }
-            }
-            Ok(contents)
-        }
-        [_] => Err(refuse("it must contain keys and values")),
-        _ => Err(refuse("it contains more than one document")),
-    }
+    let contents = Document::parse(text).and_then(|document| {
+        let mut reader = Reader {
+            document: &document,
+            contents: Contents::default(),
+        };
+        reader.read_root()?;
+        Ok(reader.contents)
+    });
+    contents.map_err(|why| FlagError(format!("--config-file: {why}")))
 }
 
-impl Contents {
-    fn read_section(&mut self, section: &str, prefix: &str, value: &Yaml) -> Result<(), FlagError> {
-        let entries = match value {
-            Yaml::Null => return Ok(()),
-            Yaml::Hash(entries) => entries,
-            _ => {
-                return Err(FlagError(format!(
-                    "--config-file: '{section}' must contain keys and values"
-                )));
-            }
+/// Collects the contents of a document.
+struct Reader<'d> {
+    document: &'d Document,
+    contents: Contents,
+}
+
+impl Reader<'_> {
+    fn read_root(&mut self) -> Result<(), String> {
+        let entries = match self.document.root() {
+            None => return Ok(()),
+            Some(Node::Mapping(children)) => self.document.entries(children)?,
+            Some(_) => return Err("it must contain keys and values, such as 'name: a'".to_owned()),
         };
-        for (key, value) in entries {
-            let Some(key) = key.as_str() else {
-                return Err(FlagError(format!(
-                    "--config-file: a key in '{section}' is not a string"
-                )));
-            };
-            let name = key.to_ascii_lowercase();
-            let flag = match &*name {
+        for entry in &entries {
+            // As in etcd, case does not matter.
+            let name = entry.key.to_ascii_lowercase();
+            match SECTIONS.iter().find(|(section, _)| *section == name) {
+                Some((section, prefix)) => self.read_section(section, prefix, entry)?,
+                None => match flags::find(&name).filter(|flag| is_key(flag)) {
+                    Some(flag) => self.read_value(entry.key, flag, entry)?,
+                    None => self.handle_unknown_key(entry.key, "", entry)?,
+                },
+            }
+        }
+        Ok(())
+    }
+
+    fn read_section(&mut self, section: &str, prefix: &str, of: &Entry<'_>) -> Result<(), String> {
+        self.warn_if_replaced(section, of);
+        let entries = match of.value {
+            Node::Mapping(children) => self.document.entries(children)?,
+            value if value.is_null() => return Ok(()),
+            _ => return Err(format!("'{section}' must contain keys and values")),
+        };
+        for entry in &entries {
+            let displayed_name = format!("{section}.{}", entry.key);
+            let flag = match &*entry.key.to_ascii_lowercase() {
                 // etcd uses other names for these flags in the file than on the command line.
                 "allowed-cn" if prefix.is_empty() => "client-cert-allowed-cn".to_owned(),
                 "allowed-cn" => format!("{prefix}cert-allowed-cn"),
@@ -95,48 +106,60 @@ impl Contents {
                 "allowed-hostname" | "allowed-hostnames" => "peer-cert-allowed-hostname".to_owned(),
                 "crl-file" if prefix.is_empty() => "client-crl-file".to_owned(),
                 // etcd groups the settings for TLS at the discovery service once more.
-                "secure" if prefix == "discovery-" => {
-                    self.read_section(&format!("{section}.{key}"), prefix, value)?;
+                "secure" if section == "discovery-config" => {
+                    self.read_section(&displayed_name, prefix, entry)?;
                     continue;
                 }
                 // The addresses of clients are never compared with their certificates.
                 "skip-client-san-verification" if prefix.is_empty() => continue,
                 other => format!("{prefix}{other}"),
             };
-            let displayed_name = format!("{section}.{key}");
             match flags::find(&flag).filter(|flag| is_key(flag)) {
-                Some(flag) => self.read_value(&displayed_name, flag, value)?,
-                None => self.handle_unknown_key(&displayed_name, prefix, &name)?,
+                Some(flag) => self.read_value(&displayed_name, flag, entry)?,
+                None => self.handle_unknown_key(&displayed_name, prefix, entry)?,
             }
         }
         Ok(())
     }
 
+    fn warn_if_replaced(&mut self, displayed_name: &str, entry: &Entry<'_>) {
+        if let Some(replaced) = entry.replaced_line {
+            self.contents.ambiguities.push(format!(
+                "'{displayed_name}' has several values in the configuration file; as in etcd, the \
+                 one in line {} replaces the one in line {replaced}",
+                entry.line
+            ));
+        }
+    }
+
     /// Refuses an unknown key that resembles the name of a setting, because it is probably a
     /// spelling mistake, and the server would start without the intended setting. Records other
-    /// unknown keys. `prefix` is that of the section.
+    /// unknown keys, unless they only define an anchor. `prefix` is that of the section.
     fn handle_unknown_key(
         &mut self,
         displayed_name: &str,
         prefix: &str,
-        name: &str,
-    ) -> Result<(), FlagError> {
+        entry: &Entry<'_>,
+    ) -> Result<(), String> {
+        let name = entry.key.to_ascii_lowercase();
+        // Invisible characters must be visible in the message.
+        let displayed_name = displayed_name.escape_default();
         let sections = SECTIONS.iter().map(|(section, _)| *section);
-        let flags = FLAGS.iter().filter(|flag| is_key(flag));
+        let is_template = entry.is_aliased && matches!(entry.value, Node::Mapping(_));
+        let flags = FLAGS.iter().filter(|flag| is_key(flag) && !is_template);
         let keys = flags.filter_map(|flag| flag.name.strip_prefix(prefix));
-        match nearest(name, sections.chain(keys)) {
+        match nearest(&name, sections.chain(keys)) {
             Some(near)
-                if !OBSOLETE_KEYS.contains(&name) && !name.starts_with(EXPERIMENTAL_PREFIX) =>
+                if !OBSOLETE_KEYS.contains(&&*name) && !name.starts_with(EXPERIMENTAL_PREFIX) =>
             {
-                Err(FlagError(format!(
-                    "--config-file: unknown key '{displayed_name}'; did you mean {near}?"
-                )))
+                return Err(format!(
+                    "unknown key '{displayed_name}'; did you mean {near}?"
+                ));
             }
-            _ => {
-                self.unknown_keys.push(displayed_name.to_owned());
-                Ok(())
-            }
+            _ if entry.is_aliased => {}
+            _ => self.contents.unknown_keys.push(displayed_name.to_string()),
         }
+        Ok(())
     }
 
     /// Processes one value; `displayed_name` is its name in the file.
@@ -144,35 +167,72 @@ impl Contents {
         &mut self,
         displayed_name: &str,
         flag: &'static Flag,
-        value: &Yaml,
-    ) -> Result<(), FlagError> {
-        if *value == Yaml::Null {
+        entry: &Entry<'_>,
+    ) -> Result<(), String> {
+        self.warn_if_replaced(displayed_name, entry);
+        if entry.value.is_null() {
             return Ok(());
         }
-        let text = match flag.value_type {
-            ValueType::Text => text(value),
-            ValueType::List => list(value),
-            ValueType::Number => number(value).map(|number| number.to_string()),
-            ValueType::Duration => duration(value),
-            ValueType::Bool => boolean(value).map(|boolean| boolean.to_string()),
+        let scalar = entry.value.scalar();
+        let string = || scalar?.string();
+        let integer = || Some(scalar?.integer()?.to_string());
+        let (text, expected) = match flag.value_type {
+            ValueType::Text => (
+                string(),
+                "a string: put quotes around a number or a boolean",
+            ),
+            ValueType::List => (
+                self.list(flag, entry.value)?,
+                "a list of strings, such as [a, b]",
+            ),
+            ValueType::Number => (integer(), "a whole number, without quotes"),
+            ValueType::Duration => (
+                (integer().map(|nanos| nanos + "ns")).or(string().filter(|text| !text.is_empty())),
+                "a whole number of nanoseconds, or a string such as 5s",
+            ),
+            ValueType::Bool => (
+                scalar.and_then(|scalar| Some(scalar.boolean()?.to_string())),
+                "true or false, without quotes",
+            ),
         };
+        let line = entry.line;
         let text = text.ok_or_else(|| {
-            FlagError(format!(
-                "--config-file: the value of '{displayed_name}' must be {}",
-                match flag.value_type {
-                    ValueType::Text => "a string: put quotes around a number or a boolean",
-                    ValueType::List => "a list of strings, such as [a, b]",
-                    ValueType::Number => "a whole number, without quotes",
-                    ValueType::Duration => "a whole number of nanoseconds, or a string such as 5s",
-                    ValueType::Bool => "true or false, without quotes",
-                }
-            ))
+            format!("the value of '{displayed_name}' must be {expected} (line {line})")
         })?;
+        let octal = scalar.filter(|_| flag.value_type != ValueType::Text);
+        if let Some(number) = octal.and_then(|scalar| scalar.octal()) {
+            self.contents.ambiguities.push(format!(
+                "'{displayed_name}' in line {line} of the configuration file is {number}: as in \
+                 etcd, a number with a leading 0 is octal"
+            ));
+        }
         // An empty list counts as unset.
         if flag.value_type != ValueType::List || !text.is_empty() {
-            self.flags.push((flag, text));
+            self.contents.flags.push((flag, text));
         }
         Ok(())
+    }
+
+    /// Returns a list as the value of a flag; `None` if it is not a list of strings.
+    fn list(&self, flag: &Flag, value: &Node) -> Result<Option<String>, String> {
+        let Node::List(children) = value else {
+            return Ok(None);
+        };
+        let mut items = Vec::new();
+        for child in children {
+            let scalar = self.document.visit(*child)?.scalar();
+            match scalar.and_then(|scalar| scalar.string()) {
+                Some(item) => items.push(item),
+                None => return Ok(None),
+            }
+        }
+        let has_commas = items.iter().any(|item| item.contains(','));
+        Ok(Some(
+            match has_commas && LISTS_OF_NAMES.contains(&flag.name) {
+                true => items.join(ITEM_END) + ITEM_END,
+                false => items.join(","),
+            },
+        ))
     }
 }
 
@@ -180,48 +240,6 @@ impl Contents {
 /// names the file.
 fn is_key(flag: &Flag) -> bool {
     flag.is_setting() && flag.name != "config-file"
-}
-
-fn text(value: &Yaml) -> Option<String> {
-    value.as_str().map(str::to_owned)
-}
-
-fn list(value: &Yaml) -> Option<String> {
-    let items: Option<Vec<&str>> = value.as_vec()?.iter().map(Yaml::as_str).collect();
-    Some(items?.join(","))
-}
-
-/// As in etcd, an integer may be written with a decimal point or an exponent.
-fn number(value: &Yaml) -> Option<i64> {
-    match value {
-        Yaml::Integer(number) => Some(*number),
-        Yaml::Real(_) => {
-            let number = value.as_f64()?;
-            let fits = number.fract() == 0.0 && number.abs() < i64::MAX as f64;
-            fits.then_some(number as i64)
-        }
-        _ => None,
-    }
-}
-
-fn duration(value: &Yaml) -> Option<String> {
-    match value {
-        Yaml::String(text) if !text.is_empty() => Some(text.clone()),
-        _ => number(value).map(|number| format!("{number}ns")),
-    }
-}
-
-/// YAML 1.1, which etcd reads, has more words for booleans than YAML 1.2.
-fn boolean(value: &Yaml) -> Option<bool> {
-    match value {
-        Yaml::Boolean(boolean) => Some(*boolean),
-        Yaml::String(word) => match &*word.to_ascii_lowercase() {
-            "y" | "yes" | "on" => Some(true),
-            "n" | "no" | "off" => Some(false),
-            _ => None,
-        },
-        _ => None,
-    }
 }
 
 #[cfg(test)]
@@ -311,7 +329,14 @@ no-such-key: 1
             ("name: [", "neither YAML nor JSON"),
             ("a: 1\n---\nb: 1", "more than one document"),
             ("client-transport-security: 3", "must contain keys"),
-            ("3: 3", "not a string"),
+            ("[a]: 3", "not a string"),
+            ("<<: 5", "'<<' in line 1 must be followed by a mapping"),
+            ("a: &a [1]\n<<: *a", "'<<' in line 2 must be followed"),
+            ("<<: *missing", "unknown anchor"),
+            ("&a {<<: *a}", "merges its own mapping"),
+            ("name: a\n\u{feff}data-dir: b", "'\\u{feff}data-dir'"),
+            ("data-dir\u{a0}: b", "'data-dir\\u{a0}'"),
+            ("name: a\n\tdata-dir: b", "tab"),
         ] {
             let refused = read(text).unwrap_err();
             assert!(refused.0.contains(why), "{text}: {refused}");
@@ -425,6 +450,67 @@ no-such-key: 1
         for key in keys {
             let contents = read(&format!("{key}: 1")).unwrap();
             assert_eq!(contents.unknown_keys, [key]);
+        }
+    }
+
+    #[test]
+    fn aliases_are_expanded_only_where_they_are_used_and_within_a_budget() {
+        let mut text = "m0: &m0 {name: a}\n".to_owned();
+        for level in 1..40 {
+            let sources = vec![format!("*m{}", level - 1); 9].join(", ");
+            text += &format!("m{level}: &m{level} {{<<: [{sources}]}}\n");
+        }
+        assert!(read(&text).unwrap().flags.is_empty());
+        assert_eq!(read(&format!("{text}<<: *m3")).unwrap().flags[0].1, "a");
+        let long = format!("x: &x {}\n", "x".repeat(100_000));
+        let long = format!("{long}cipher-suites: [{}]", vec!["*x"; 100_000].join(", "));
+        for bomb in [format!("{text}<<: *m39"), long] {
+            let refused = read(&bomb).unwrap_err();
+            assert!(refused.0.contains("expand to more than"), "{refused}");
+        }
+        let deep = read(&format!("x:\n  {}a", "- ".repeat(200_000)));
+        assert_eq!(deep.unwrap().unknown_keys, ["x"]);
+        assert!(read("discovery-config: &a {secure: *a}").is_ok());
+    }
+
+    #[test]
+    fn ambiguous_values_cause_a_warning_and_templates_none() {
+        for (text, warning) in [
+            ("max-txn-ops: 010", Some("is 8: as in etcd")),
+            (
+                "name: a\nname: b",
+                Some("line 2 replaces the one in line 1"),
+            ),
+            ("name: a\n<<: {name: b}", Some("line 2 replaces")),
+            ("max-txn-ops: 007", None),
+            ("names: &a {name: a}\n<<: [*a, {name: b}]\nname: c", None),
+        ] {
+            let contents = read(text).unwrap();
+            assert!(contents.unknown_keys.is_empty(), "{text}");
+            match (&contents.ambiguities[..], warning) {
+                ([], None) => {}
+                ([found], Some(warning)) if found.contains(warning) => {}
+                (found, _) => panic!("{text}: {found:?}"),
+            }
+        }
+        let misspelled = "client_transport_security: &a {}\npeer-transport-security: *a";
+        assert!(read(misspelled).unwrap_err().0.contains("did you mean"));
+    }
+
+    /// etcd refuses these, but releases of quoin accept them.
+    #[test]
+    fn what_is_a_string_only_in_yaml_1_2_is_a_string() {
+        for name in ["yes", "N", "off", "1_000", "0b1", "0X1F", "-0x1"] {
+            assert_eq!(read(&format!("name: {name}")).unwrap().flags[0].1, name);
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn no_text_causes_a_panic(
+            text in r#"(name: |<<: |[-:?,#|>'"\[\]{}\\\n\r\t é]|&a |\*a |!!int |---|1){0,40}"#
+        ) {
+            let _ = read(&text);
         }
     }
 

@@ -21,13 +21,15 @@ mod syntax;
 mod tls;
 mod url;
 mod value;
+mod yaml;
 
 pub use error::{FlagError, FlagNotice};
 pub use help::help;
-pub use parse::{Command, parse};
+pub use parse::{Command, decode_variables, parse};
 pub use settings::{ClusterMember, Config, Discovery, DiscoveryService, DnsService};
 pub use tls::{CertificateSettings, Side, TlsSettings};
-pub use url::{Address, Url};
+pub use url::{Address, Url, all_match};
+pub use yaml::read_file;
 
 #[cfg(test)]
 mod tests;

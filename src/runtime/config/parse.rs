@@ -7,6 +7,7 @@ use super::file;
 use super::flags::{self, FLAGS, Flag, GivenFlag, Support, ValueType};
 use super::settings::Config;
 use super::value::{FlagValue, boolean};
+use std::ffi::OsString;
 
 /// The prefix of flags in the environment.
 const PREFIX: &str = "ETCD_";
@@ -17,6 +18,25 @@ const OTHER_VARIABLES: &[&str] = &["ETCD_UNSUPPORTED_ARCH", "ETCD_VERSION"];
 /// Returns the name of a flag's variable.
 pub fn variable_name(flag: &str) -> String {
     format!("{PREFIX}{}", flag.to_ascii_uppercase().replace('-', "_"))
+}
+
+/// Returns the variables that are text. Refuses the variable of a flag if it is not, because the
+/// server would start without the setting.
+pub fn decode_variables(
+    variables: impl IntoIterator<Item = (OsString, OsString)>,
+) -> Result<Vec<(String, String)>, FlagError> {
+    let mut decoded = Vec::new();
+    for (key, value) in variables {
+        let key = key.to_string_lossy().into_owned();
+        match value.into_string() {
+            Ok(value) => decoded.push((key, value)),
+            Err(value) if FLAGS.iter().any(|flag| variable_name(flag.name) == key) => {
+                return Err(FlagError(format!("{key}: {value:?} is not UTF-8")));
+            }
+            Err(_) => {}
+        }
+    }
+    Ok(decoded)
 }
 
 /// The action that the command line requests.
@@ -88,7 +108,12 @@ fn set_from_file(builder: &mut ConfigBuilder, path: &str, text: &str) -> Result<
             "the unknown key '{key}' in the configuration file is ignored"
         )));
     }
-    set_flags(builder, &contents.flags)
+    for ambiguity in contents.ambiguities {
+        builder.add_notice(FlagNotice::warn(ambiguity));
+    }
+    set_flags(builder, &contents.flags)?;
+    builder.prefer_discovery_to_default_cluster();
+    Ok(())
 }
 
 /// Sets the flags that are in the environment and not on the command line.
@@ -137,6 +162,14 @@ fn read_args(args: impl IntoIterator<Item = String>) -> Result<Args, FlagError> 
         return Ok(Args::Prints(Command::Explain(title.join(" "))));
     }
     while let Some(arg) = args.next() {
+        // `--` ends the flags, and there are no other arguments.
+        if arg == "--" {
+            return args.next().map_or(Ok(Args::Flags(flags)), |arg| {
+                Err(FlagError(format!(
+                    "'{arg}' is not a flag, because it follows '--'"
+                )))
+            });
+        }
         let Some(flag) = arg.strip_prefix("--").or_else(|| arg.strip_prefix('-')) else {
             return Err(not_a_flag(&arg, flags.last()));
         };
@@ -145,6 +178,7 @@ fn read_args(args: impl IntoIterator<Item = String>) -> Result<Args, FlagError> 
             None => (flag, None),
         };
         match name {
+            "version" if inline.as_deref().and_then(boolean) == Some(false) => continue,
             "version" => return Ok(Args::Prints(Command::Version)),
             "help" | "h" => return Ok(Args::Prints(Command::Help)),
             _ => {}

@@ -43,9 +43,11 @@ pub fn format(value: FlagValue<'_>) -> Result<Format, FlagError> {
 
 /// Parses a list of origins: `scheme://host`, perhaps with a port, or `*`.
 pub fn origins(value: FlagValue<'_>) -> Result<Vec<String>, FlagError> {
-    let parts = value.text.split(',').map(str::trim);
     let mut origins = Vec::new();
-    for part in parts.filter(|part| !part.is_empty()) {
+    for mut part in value.words() {
+        // Browsers send the scheme in lower case.
+        let scheme = part.find("://").unwrap_or(0);
+        part[..scheme].make_ascii_lowercase();
         let host = part
             .strip_prefix("http://")
             .or_else(|| part.strip_prefix("https://"));
@@ -53,18 +55,14 @@ pub fn origins(value: FlagValue<'_>) -> Result<Vec<String>, FlagError> {
         if part != "*" && !is_valid {
             return Err(value.error("a list of origins such as https://example.org:8443, or *"));
         }
-        origins.push(part.to_owned());
+        origins.push(part);
     }
     Ok(origins)
 }
 
 /// Parses a list of host names; `None` if all are allowed.
 pub fn hosts(value: FlagValue<'_>) -> Option<Vec<String>> {
-    let names = value.text.split(',').map(str::trim);
-    let names: Vec<String> = names
-        .filter(|name| !name.is_empty())
-        .map(str::to_owned)
-        .collect();
+    let names = value.words();
     (!names.is_empty() && !names.iter().any(|name| name == "*")).then_some(names)
 }
 
@@ -72,7 +70,7 @@ pub fn hosts(value: FlagValue<'_>) -> Option<Vec<String>> {
 /// on to the journal.
 pub fn log_outputs(value: FlagValue<'_>) -> Result<Vec<LogOutput>, FlagError> {
     let mut outputs = Vec::new();
-    for part in value.text.split(',').map(str::trim) {
+    for part in value.items() {
         let output = match part {
             "default" | "stderr" | "systemd/journal" => LogOutput::Stderr,
             "stdout" => LogOutput::Stdout,

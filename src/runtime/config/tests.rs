@@ -243,6 +243,39 @@ fn each_section_for_certificates_concerns_only_its_own_side() {
 }
 
 #[test]
+fn an_item_of_a_list_in_a_file_may_contain_commas() {
+    let text = "peer-transport-security: {cert-file: a, key-file: b, trusted-ca-file: c, \
+                allowed-cn: ['Example, Inc.', b]}\nlog-outputs: ['a,b']\ncipher-suites: ['c,d']";
+    let parsed = parse(["--config-file=f".to_owned()], &[], |_| Ok(text.to_owned()));
+    let Ok(Command::Serve(config)) = parsed else {
+        panic!("{parsed:?}");
+    };
+    assert_eq!(config.tls.peers.allowed_names, ["Example, Inc.", "b"]);
+    assert_eq!(config.log_outputs, [LogOutput::File("a,b".into())]);
+    assert_eq!(config.tls.cipher_suites, ["c", "d"]);
+}
+
+#[test]
+fn the_variable_of_a_flag_must_be_text() {
+    use std::os::unix::ffi::OsStringExt as _;
+    let decode = |key: &str| {
+        let value = std::ffi::OsString::from_vec(b"/srv/\xfc".to_vec());
+        super::decode_variables([(key.into(), value)])
+    };
+    assert_eq!(decode("HOME"), Ok(Vec::new()));
+    assert!(decode("ETCD_DATA_DIR").unwrap_err().0.contains("not UTF-8"));
+}
+
+#[test]
+fn defaults_that_are_written_out_mean_what_they_mean_to_etcd() {
+    let slow_calls = config(&["--warning-unary-request-duration=0"]).slow_call_ns;
+    assert_eq!(slow_calls, 300_000_000);
+    let text = "initial-cluster: default=http://localhost:2380\ndiscovery-srv: example.com";
+    let parsed = parse(["--config-file=f".to_owned()], &[], |_| Ok(text.to_owned()));
+    assert!(matches!(parsed, Ok(Command::Serve(config)) if config.discovery.is_some()));
+}
+
+#[test]
 fn the_form_of_the_log_is_etcds_unless_asked_otherwise() {
     let config = |args: &[&str]| {
         let config = config(args);

@@ -4,8 +4,23 @@ use super::error::FlagError;
 use crate::etcd::url::parse;
 pub use crate::etcd::url::{Address, Url};
 
-/// Parses a comma-separated list of URLs.
+/// Parses a comma-separated list of URLs. As in etcd, a repeated URL counts once.
 pub fn parse_urls(name: &str, value: &str) -> Result<Vec<Url>, FlagError> {
-    let read = |url| parse(url).map_err(|why| FlagError(format!("--{name}: '{url}' {why}")));
-    value.split(',').map(str::trim).map(read).collect()
+    let mut urls = Vec::new();
+    for text in value.split(',').map(str::trim) {
+        let url = parse(text).map_err(|why| FlagError(format!("--{name}: '{text}' {why}")))?;
+        // Each URL with port 0 gets a port of its own.
+        if url.port() == Some(0) || !urls.contains(&url) {
+            urls.push(url);
+        }
+    }
+    Ok(urls)
+}
+
+/// Returns whether each URL of either list matches one of the other list.
+pub fn all_match(a: &[Url], b: &[Url], matches: impl Fn(&Url, &Url) -> bool) -> bool {
+    let covers = |a: &[Url], b: &[Url]| {
+        (a.iter()).all(|url| b.contains(url) || b.iter().any(|other| matches(url, other)))
+    };
+    covers(a, b) && covers(b, a)
 }

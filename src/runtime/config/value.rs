@@ -6,6 +6,10 @@ use super::url::{self, Url};
 use crate::runtime::go_duration;
 use std::time::Duration;
 
+/// Ends each item of a list from a configuration file, if the items contain commas. No argument and
+/// no variable can contain this character.
+pub const ITEM_END: &str = "\0";
+
 /// The value of a flag as the operator gave it.
 #[derive(Debug, Clone, Copy)]
 pub struct FlagValue<'v> {
@@ -16,7 +20,7 @@ pub struct FlagValue<'v> {
     pub default: &'static str,
 }
 
-impl FlagValue<'_> {
+impl<'v> FlagValue<'v> {
     /// Returns the default if the value is empty: for most flags of etcd, the two mean the same.
     pub fn or_default(self) -> Self {
         match self.text {
@@ -65,10 +69,18 @@ impl FlagValue<'_> {
         }
     }
 
-    /// Returns a list of words, separated by commas.
+    /// Returns the items of a list, without the spaces around them.
+    pub fn items(self) -> impl Iterator<Item = &'v str> {
+        let items = match self.text.strip_suffix(ITEM_END) {
+            Some(items) => items.split(ITEM_END),
+            None => self.text.split(","),
+        };
+        items.map(str::trim)
+    }
+
+    /// Returns the items of a list that are not empty.
     pub fn words(self) -> Vec<String> {
-        let words = self.text.split(',').map(str::trim);
-        words
+        self.items()
             .filter(|word| !word.is_empty())
             .map(str::to_owned)
             .collect()

@@ -1,14 +1,14 @@
 //! Listening sockets, which are opened at startup.
 //!
 //! The executor's own `bind` silently lets several processes share a port. These sockets are opened
-//! by the standard library instead, which fails if another server has the port.
+//! directly instead, which fails if another server has the port.
 
 use crate::runtime::config::{Address, Config, Url};
 use crate::runtime::network::tls::acceptor::TlsAcceptor;
 use crate::runtime::start_error::StartError;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -92,6 +92,8 @@ pub fn open(
         true => (ListenerKind::AllProtocols, &[][..]),
         false => (ListenerKind::GrpcAndNative, &config.listen_http[..]),
     };
+    let (metrics, peers) = (&config.listen_metrics, &config.listen_peer);
+    let all = [&config.listen_client, http, metrics, peers].concat();
     let mut listeners = Vec::new();
     for (listener_kind, urls) in [
         (clients, &config.listen_client[..]),
@@ -110,10 +112,7 @@ pub fn open(
                 acceptor: Arc::clone(acceptor.expect("the flags were checked for a certificate")),
                 allows_plain: has_twin,
             });
-            let socket = open_listener(url, config.reuse_port)?;
-            // A Unix socket has no IP address, so its URL is shown instead.
-            let address = socket.local_addr();
-            let address = address.map_or_else(|_| url.to_string(), |address| address.to_string());
+            let (socket, address) = open_listener(url, &all, config.reuse_port)?;
             listeners.push(Listener {
                 socket,
                 listener_kind,
@@ -136,31 +135,39 @@ pub struct PeerListener {
 
 /// Opens the sockets for the other members.
 pub fn open_for_peers(urls: &[Url], reuse_port: bool) -> Result<Vec<PeerListener>, StartError> {
-    let urls = urls.iter();
-    urls.map(|url| {
-        Ok(PeerListener {
-            socket: open_listener(url, reuse_port)?,
-            secure: url.secure,
-        })
-    })
-    .collect()
+    let open = |url: &Url| {
+        let (socket, _) = open_listener(url, urls, reuse_port)?;
+        let secure = url.secure;
+        Ok(PeerListener { socket, secure })
+    };
+    urls.iter().map(open).collect()
 }
 
-fn open_listener(url: &Url, reuse_port: bool) -> Result<TcpListener, StartError> {
-    let open = || -> io::Result<TcpListener> {
-        let listener = match &url.address {
+/// Opens the socket of one of `all` the URLs; also returns its address for the log.
+fn open_listener(
+    url: &Url,
+    all: &[Url],
+    reuse_port: bool,
+) -> Result<(TcpListener, String), StartError> {
+    let open = || -> io::Result<(TcpListener, String)> {
+        let (listener, shown) = match &url.address {
             Address::Tcp { host, port } => {
-                let listener = bind(addresses(host, *port)?[0], reuse_port)?;
+                let mut address = addresses(host, *port)?[0];
+                let listener = match address.ip().is_unspecified() {
+                    true => bind_wildcard(address, all, reuse_port)?,
+                    false => bind(address, false, reuse_port)?,
+                };
                 // Accepted sockets inherit this setting. A watch may be silent forever; only
                 // keepalive distinguishes a vanished client from one that has nothing to receive.
                 SockRef::from(&listener).set_tcp_keepalive(&KEEP_ALIVE)?;
-                listener
+                address.set_port(listener.local_addr()?.port());
+                (listener, address.to_string())
             }
-            Address::Unix(path) => bind_unix(path)?,
+            Address::Unix(path) => (bind_unix(path)?, url.to_string()),
         };
         // The standard library allows fewer waiting clients. Listening again changes only that.
         SockRef::from(&listener).listen(BACKLOG)?;
-        Ok(listener)
+        Ok((listener, shown))
     };
     open().map_err(|error| StartError::Listen {
         url: url.to_string(),
@@ -172,10 +179,17 @@ fn open_listener(url: &Url, reuse_port: bool) -> Result<TcpListener, StartError>
 /// address if the host has one, as in etcd.
 pub fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    let mut addresses: Vec<SocketAddr> = match (host, port).to_socket_addrs() {
+    // In a URL, the `%` before the zone of an IPv6 address is written as `%25`.
+    let host = match host.split_once("%25") {
+        Some((address, zone)) if !zone.is_empty() => format!("{address}%{zone}"),
+        _ => host.to_owned(),
+    };
+    let mut addresses: Vec<SocketAddr> = match (&*host, port).to_socket_addrs() {
         // A container that was built from nothing may have no /etc/hosts.
-        Err(_) if host == "localhost" => vec![(Ipv4Addr::LOCALHOST, port).into()],
-        addresses => addresses?.collect(),
+        Err(_) if host.eq_ignore_ascii_case("localhost") => {
+            vec![(Ipv4Addr::LOCALHOST, port).into()]
+        }
+        addresses => addresses?.map(unmapped).collect(),
     };
     if addresses.is_empty() {
         let error = "the host has no address";
@@ -185,19 +199,54 @@ pub fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     Ok(addresses)
 }
 
+/// Turns an IPv4-mapped address, such as `::ffff:10.0.0.1`, into the IPv4 address.
+pub fn unmapped(mut address: SocketAddr) -> SocketAddr {
+    address.set_ip(address.ip().to_canonical());
+    address
+}
+
+/// Binds `0.0.0.0` or `[::]`. As in etcd, either stands for all addresses of both families, unless
+/// one of `all` the URLs needs the port in the other family.
+fn bind_wildcard(wildcard: SocketAddr, all: &[Url], reuse_port: bool) -> io::Result<TcpListener> {
+    let port = wildcard.port();
+    let is_in_other_family = |url: &Url| match &url.address {
+        Address::Tcp { host, .. } if port != 0 && url.port() == Some(port) => {
+            addresses(host, port).is_ok_and(|found| found[0].is_ipv6() != wildcard.is_ipv6())
+        }
+        _ => false,
+    };
+    if all.iter().any(is_in_other_family) {
+        return bind(wildcard, true, reuse_port);
+    }
+    let error = match bind((Ipv6Addr::UNSPECIFIED, port).into(), false, reuse_port) {
+        Ok(listener) => return Ok(listener),
+        Err(error) => error,
+    };
+    let is_in_use = error.kind() == io::ErrorKind::AddrInUse;
+    if is_in_use && wildcard.is_ipv6() {
+        return Err(error);
+    }
+    // The machine has no IPv6, or another program has the port there.
+    let ipv4 = (Ipv4Addr::UNSPECIFIED, port).into();
+    let listener = match is_in_use {
+        true => try_bind(ipv4, false, reuse_port)?,
+        false => bind(ipv4, false, reuse_port)?,
+    };
+    if is_in_use || wildcard.is_ipv6() {
+        crate::log_warn!("{wildcard} serves only IPv4, because IPv6 is not available: {error}");
+    }
+    Ok(listener)
+}
+
 /// How long a port may stay in use by a server that has already ended.
 const BIND_RETRY_TIME: Duration = Duration::from_secs(3);
 
 /// Binds an address. Retries for a while if the address is in use: after a server was killed, the
 /// kernel closes the sockets held by its io_uring rings only after the process has been reaped.
-fn bind(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
+fn bind(address: SocketAddr, only_v6: bool, reuse_port: bool) -> io::Result<TcpListener> {
     let begin = Instant::now();
     loop {
-        let bound = match reuse_port {
-            true => bind_shared(address),
-            false => TcpListener::bind(address),
-        };
-        match bound {
+        match try_bind(address, only_v6, reuse_port) {
             Err(error)
                 if error.kind() == io::ErrorKind::AddrInUse
                     && begin.elapsed() < BIND_RETRY_TIME =>
@@ -226,12 +275,18 @@ fn bind_unix(path: &str) -> io::Result<TcpListener> {
     Ok(OwnedFd::from(UnixListener::bind(path)?).into())
 }
 
-/// Binds a port that other processes may bind as well.
-fn bind_shared(address: SocketAddr) -> io::Result<TcpListener> {
+/// Binds an address. With `only_v6`, `[::]` excludes IPv4; with `reuse_port`, other processes may
+/// bind the port as well.
+fn try_bind(address: SocketAddr, only_v6: bool, reuse_port: bool) -> io::Result<TcpListener> {
     let domain = Domain::for_address(address);
     let socket = Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?;
     socket.set_reuse_address(true)?;
-    socket.set_reuse_port(true)?;
+    if reuse_port {
+        socket.set_reuse_port(true)?;
+    }
+    if address.is_ipv6() {
+        socket.set_only_v6(only_v6)?;
+    }
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())

@@ -14,7 +14,7 @@ use crate::limits;
 use crate::node::peer::cluster_version::MEMBER_CHANGES;
 use crate::node::peer::frame::Hello;
 use crate::node::peer::member_frame::{Lane, Opening, Purpose, Welcome};
-use crate::runtime::network::listen::PeerListener;
+use crate::runtime::network::listen::{self, PeerListener};
 use crate::runtime::os;
 use crate::sync::lock;
 use socket2::SockRef;
@@ -53,6 +53,7 @@ impl IncomingPeers {
                 continue;
             };
             let (socket, address) = (TcpStream::from(socket), address.as_socket());
+            let address = address.map(listen::unmapped);
             if Arc::strong_count(&open) > CONNECTIONS_MAX {
                 continue;
             }

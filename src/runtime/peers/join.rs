@@ -1,7 +1,9 @@
 //! The first step of a server that joins a running cluster: it finds out which member it is.
 
+use super::addresses::have_same_address;
 use super::connection::{check_versions, greet, read_opening};
 use super::failure::PeerFailure;
+use super::local::parse_urls;
 use crate::etcd::Member;
 use crate::node::cluster::changes::may_claim;
 use crate::node::messages::ClusterId;
@@ -53,10 +55,7 @@ pub fn find_own_member(
                     continue;
                 }
             };
-            match members
-                .iter()
-                .find(|member| member.peer_urls.iter().any(|url| own.contains(url)))
-            {
+            match member_at(&members, &config.advertise_peer) {
                 Some(member) if may_claim(member, 0) => {
                     return Ok(JoinedCluster {
                         cluster,
@@ -91,6 +90,20 @@ pub fn find_own_member(
             _ => thread::sleep(Duration::from_millis(50)),
         }
     }
+}
+
+/// Returns the member that has one of these URLs; otherwise the only one with the same address.
+fn member_at<'m>(members: &'m [Member], urls: &[Url]) -> Option<&'m Member> {
+    let has_url = |member: &Member, is_same: fn(&Url, &Url) -> bool| {
+        let known = parse_urls(&member.peer_urls);
+        (known.iter()).any(|known| urls.iter().any(|url| is_same(known, url)))
+    };
+    let exact = members.iter().find(|member| has_url(member, Url::eq));
+    exact.or_else(|| {
+        let is_same = |a: &Url, b: &Url| have_same_address(a, b) == Ok(true);
+        let mut found = members.iter().filter(|member| has_url(member, is_same));
+        found.next().filter(|_| found.next().is_none())
+    })
 }
 
 fn ask(urls: &[Url], tls: Option<&TlsContext>) -> Result<(ClusterId, Vec<Member>), PeerFailure> {

@@ -10,6 +10,7 @@
 //! opens a connection, and `incoming` accepts one; `outgoing` and `receive` carry the messages.
 //! `fetch` receives a snapshot, `transfer` sends one, and `join` is the first step of a new member.
 
+mod addresses;
 mod connection;
 mod directories;
 mod failure;
@@ -29,6 +30,7 @@ mod strangers;
 mod stream;
 mod transfer;
 
+pub use addresses::have_same_address;
 pub use directories::Directories;
 pub use fetch::MissingStore;
 pub use join::find_own_member;

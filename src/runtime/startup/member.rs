@@ -4,7 +4,7 @@
 use crate::etcd::Member;
 use crate::node::cluster::book::Book;
 use crate::node::peer::cluster_version::SUPPORTED;
-use crate::runtime::config::{ClusterMember, Config, Url};
+use crate::runtime::config::{ClusterMember, Config, FlagError, Url, all_match};
 use crate::runtime::data_dir::book_file::BookFile;
 use crate::runtime::data_dir::{DataDir, Identity, ids};
 use crate::runtime::network::listen::{self, PeerListener};
@@ -14,6 +14,11 @@ use crate::runtime::{discovery, peers};
 use quoin_storage::disk::Disk;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long the first start waits for the member's own name to appear in the DNS, as in etcd. In
+/// Kubernetes, the name of a pod appears only after the pod has started.
+const RESOLVE_PATIENCE: Duration = Duration::from_secs(30);
 
 /// A member and what it knows about its cluster.
 pub struct OpenedMember {
@@ -33,6 +38,7 @@ pub fn open(
     tls: Option<&TlsContext>,
 ) -> Result<OpenedMember, StartError> {
     let stored = dir.identity(&**disk)?;
+    let config = &with_listed_urls(config, stored.as_ref())?;
     let stored_book = stored
         .map(|identity| BookFile::read(disk, identity.log_id))
         .transpose()?;
@@ -88,8 +94,61 @@ pub fn open(
     })
 }
 
+/// Returns the settings in which this member advertises its URLs as `--initial-cluster` spells them,
+/// because the others compute its id from that spelling.
+fn with_listed_urls(config: &Config, stored: Option<&Identity>) -> Result<Config, StartError> {
+    let mut config = config.clone();
+    let own = config.cluster.iter().find(|own| own.name == config.name);
+    let Some(listed) = own.map(|own| own.peer_urls.clone()) else {
+        return Ok(config);
+    };
+    let advertised = &config.advertise_peer;
+    let checked = match stored {
+        None => check_same_addresses(&listed, advertised, RESOLVE_PATIENCE),
+        // A member with data starts in any case, so it does not wait.
+        Some(_) => check_same_addresses(&listed, advertised, Duration::ZERO),
+    };
+    match (checked, stored) {
+        (Err(refusal), None) => return Err(StartError::Flags(refusal.to_string())),
+        (Err(refusal), Some(_)) => config.cluster_refusal = Some(refusal),
+        (Ok(()), Some(stored)) if stored.member_id != founding_id(&config, &listed) => {}
+        (Ok(()), _) => config.advertise_peer = listed,
+    }
+    Ok(config)
+}
+
+fn check_same_addresses(
+    listed: &[Url],
+    advertised: &[Url],
+    patience: Duration,
+) -> Result<(), FlagError> {
+    let (started, mut has_logged) = (Instant::now(), false);
+    let is_same = |a: &Url, b: &Url| peers::have_same_address(a, b) == Ok(true);
+    while !all_match(listed, advertised, is_same) {
+        let different = FlagError::different_own_urls(listed, advertised);
+        let mut pairs = (listed.iter()).flat_map(|a| advertised.iter().map(move |b| (a, b)));
+        match pairs.find_map(|(a, b)| peers::have_same_address(a, b).err()) {
+            // The name may have appeared since the comparison.
+            None if all_match(listed, advertised, is_same) => break,
+            None => return Err(different),
+            Some(why) if started.elapsed() >= patience => {
+                return Err(FlagError(format!("{different}; {why}")));
+            }
+            Some(why) if !has_logged => {
+                crate::log_warn!("{why}; the server tries again for {patience:?}");
+                has_logged = true;
+            }
+            Some(_) => std::thread::sleep(Duration::from_millis(250)),
+        }
+    }
+    Ok(())
+}
+
+/// Returns URLs as the list of members shows them: sorted, as in etcd.
 fn texts(urls: &[Url]) -> Vec<String> {
-    urls.iter().map(ToString::to_string).collect()
+    let mut texts: Vec<String> = urls.iter().map(ToString::to_string).collect();
+    texts.sort_unstable();
+    texts
 }
 
 /// Enters the settings of this run in the member's own entry.
