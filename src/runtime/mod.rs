@@ -20,6 +20,8 @@ pub mod config;
 #[cfg(feature = "server")]
 mod discovery;
 #[cfg(feature = "server")]
+mod memory;
+#[cfg(feature = "server")]
 mod network;
 #[cfg(feature = "server")]
 mod notify;

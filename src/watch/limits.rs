@@ -13,6 +13,8 @@ pub struct Budget {
     pub total: usize,
     /// The part reserved for each client.
     pub reserved: usize,
+    /// The number of clients for which a part is reserved.
+    pub clients: usize,
     /// A client may use more than `reserved`, up to 1/`share` of what is free and not reserved.
     pub share: usize,
 }
@@ -20,7 +22,7 @@ pub struct Budget {
 impl Budget {
     /// Returns whether a client that uses `own` of the `used` total may add `more`.
     pub fn allows(&self, used: usize, own: usize, more: usize) -> bool {
-        let reserved_total = self.reserved * limits::CONNECTIONS_PER_FRONT;
+        let reserved_total = self.reserved * self.clients;
         let free = self.total.saturating_sub(reserved_total + used);
         used.saturating_add(more) <= self.total
             && own.saturating_add(more) <= self.reserved.max(free / self.share)
@@ -38,26 +40,39 @@ pub struct WatchLimits {
     pub streams: Budget,
 }
 
-impl Default for WatchLimits {
-    /// Returns the limits of a server.
-    fn default() -> WatchLimits {
+impl WatchLimits {
+    /// Returns the limits of a front with these budgets.
+    pub fn new(memory: &limits::FrontMemory) -> WatchLimits {
+        let budget = |total, reserved, share| Budget {
+            total: memory.scale(total),
+            reserved,
+            clients: memory.connections,
+            share,
+        };
         WatchLimits {
-            watches: Budget {
-                total: limits::WATCHES_PER_FRONT,
-                reserved: limits::WATCHES_RESERVED,
-                share: limits::WATCHES_SHARE,
-            },
-            key_bytes: Budget {
-                total: limits::WATCH_KEY_BYTES_PER_FRONT,
-                reserved: limits::WATCH_KEY_BYTES_RESERVED,
-                share: limits::WATCHES_SHARE,
-            },
-            streams: Budget {
-                total: limits::WATCH_STREAMS_PER_FRONT,
-                reserved: limits::WATCH_STREAMS_RESERVED,
-                share: limits::WATCH_STREAMS_SHARE,
-            },
+            watches: budget(
+                limits::WATCHES_PER_FRONT,
+                limits::WATCHES_RESERVED,
+                limits::WATCHES_SHARE,
+            ),
+            key_bytes: budget(
+                limits::WATCH_KEY_BYTES_PER_FRONT,
+                limits::WATCH_KEY_BYTES_RESERVED,
+                limits::WATCHES_SHARE,
+            ),
+            streams: budget(
+                limits::WATCH_STREAMS_PER_FRONT,
+                limits::WATCH_STREAMS_RESERVED,
+                limits::WATCH_STREAMS_SHARE,
+            ),
         }
+    }
+}
+
+impl Default for WatchLimits {
+    /// Returns the limits of a server with plenty of memory.
+    fn default() -> WatchLimits {
+        WatchLimits::new(&limits::FrontMemory::default())
     }
 }
 
@@ -135,6 +150,7 @@ mod tests {
         let budget = Budget {
             total: 800 + 2 * limits::CONNECTIONS_PER_FRONT,
             reserved: 2,
+            clients: limits::CONNECTIONS_PER_FRONT,
             share: 2,
         };
         // Many clients in turn take as much as they can.

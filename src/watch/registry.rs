@@ -262,6 +262,11 @@ impl<O: Copy> Watches<O> {
             + self.groups.memory()
     }
 
+    /// Replaces the limits for further watches and streams.
+    pub fn set_limits(&mut self, limits: WatchLimits) {
+        self.config.limits = limits;
+    }
+
     /// Opens a stream. All streams of a client share its limits: `same_client` is another stream of
     /// the same client, if there is one.
     pub fn open(

@@ -16,6 +16,8 @@ mod pace;
 
 mod patience;
 
+mod small_container;
+
 mod turns;
 
 mod unread_lists;
@@ -39,7 +41,7 @@ pub const GOAWAY: u8 = 7;
 
 /// Waits until no other test attacks a server. The others then wait until the returned value is
 /// dropped, because an attack may need a gigabyte of memory and nearly all files of this process.
-fn take_turn() -> MutexGuard<'static, ()> {
+pub fn take_turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -122,7 +124,7 @@ impl Drop for SetOnDrop<'_> {
 }
 
 /// Returns the result of `act`, and the most memory that the server used during this call, in KiB.
-fn with_peak_memory<T>(server: &Server, act: impl FnOnce() -> T) -> (T, u64) {
+pub fn with_peak_memory<T>(server: &Server, act: impl FnOnce() -> T) -> (T, u64) {
     let (memory, done, most_kib) = (server.memory(), AtomicBool::new(false), AtomicU64::new(0));
     let result = thread::scope(|scope| {
         scope.spawn(|| {

@@ -11,6 +11,8 @@ mod abuse;
 
 mod clients;
 
+mod container;
+
 #[cfg(feature = "etcd-client")]
 mod crate_client;
 
@@ -30,7 +32,13 @@ mod http1;
 
 mod http2;
 
+mod load;
+
 mod metrics;
+
+mod monitoring;
+
+mod reports;
 
 mod kills;
 

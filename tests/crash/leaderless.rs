@@ -5,7 +5,10 @@ use crate::raw::{
     HEALTH, KEEP_ALIVE, OK_STATUS, PUT, RANGE, WATCH, call, connect, field, finished, framed, get,
     grpc_status, open, put, request, run,
 };
+use crate::server::open_tcp;
 use h2::Reason;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 /// Three election timeouts.
@@ -51,6 +54,74 @@ fn without_a_leader_a_member_is_healthy_and_ends_the_streams_that_require_one() 
     });
 }
 
+/// Begins a call through the gateway, with this value of `Grpc-Metadata-hasleader`.
+fn post(address: SocketAddr, path: &str, has_leader: &str, body: &str) -> TcpStream {
+    let mut stream = open_tcp(address);
+    let request = format!(
+        "POST /v3/{path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\
+         Grpc-Metadata-hasleader: {has_leader}\r\nGrpc-Metadata-client-api-version: 3.5\r\n\
+         Content-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    stream.write_all(request.as_bytes()).expect("it is read");
+    stream
+}
+
+/// Checks the status of a response, and that its last line is `line`.
+fn assert_ends(mut stream: TcpStream, status: u16, line: &str) {
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("it ends");
+    assert!(
+        response.starts_with(&format!("HTTP/1.1 {status}")),
+        "{response}"
+    );
+    let last = response.lines().rfind(|line| line.starts_with('{'));
+    assert!(last.is_some_and(|last| last.contains(line)), "{response}");
+}
+
+/// The responses are those of etcd 3.7.3.
+#[test]
+fn calls_through_the_gateway_can_require_a_leader() {
+    const CREATE: &str = r#"{"create_request":{"key":"YQ=="}}"#;
+    const NAME: &str = r#"{"name":"Yg=="}"#;
+    const RANGE: &str = r#"{"key":"YQ==","serializable":true}"#;
+    const NO_LEADER: &str = r#"{"error":{"code":14,"message":"etcdserver: no leader"}}"#;
+    let mut cluster = Cluster::start(3);
+    let address = cluster.members[0].as_ref().expect("it runs").address;
+    cluster.put(0, "a", "value");
+    let observe = post(address, "election/observe", "true", NAME);
+    let [watch, mut other] = ["true", "false"].map(|value| post(address, "watch", value, CREATE));
+    for stream in [&watch, &other] {
+        stream.peek(&mut [0]).expect("the watch is created");
+    }
+
+    (1..3).for_each(|at| cluster.kill(at));
+    assert_ends(watch, 200, NO_LEADER);
+    assert_ends(observe, 503, NO_LEADER);
+    for (path, body) in [
+        ("watch", CREATE),
+        ("lease/keepalive", r#"{"ID":1}"#),
+        ("election/observe", NAME),
+        ("maintenance/snapshot", "{}"),
+    ] {
+        assert_ends(post(address, path, "true", body), 503, NO_LEADER);
+    }
+    for (path, body) in [("kv/range", RANGE), ("maintenance/status", "{}")] {
+        assert_ends(
+            post(address, path, "true", body),
+            503,
+            "etcdserver: no leader",
+        );
+    }
+    assert_ends(post(address, "kv/range", "True", RANGE), 200, "kvs");
+    let metrics = cluster.metrics(0).expect("it runs");
+    assert!(metrics.contains(r#"client_api_version="3.5""#), "{metrics}");
+
+    other.set_nonblocking(true).expect("a socket");
+    let read = other.read_to_end(&mut Vec::new());
+    assert!(read.is_err(), "a watch that requires no leader stays open");
+}
+
 /// After a change of the leader, a member may repeat a lost write, but only if its client still
 /// waits. So it has to notice at once that a client has cancelled a call.
 #[test]
@@ -78,6 +149,7 @@ fn a_write_ends_when_its_client_cancels_it() {
                 lines.any(|line| {
                     line.starts_with("grpc_server_handled_total")
                         && line.contains(code)
+                        && !line.ends_with(" 0")
                         && line.contains("grpc_method=\"Put\"")
                 })
             };

@@ -27,7 +27,8 @@ impl FrontConnection<'_> {
 
     /// Accepts only HTTP/1.1 on a new connection.
     pub fn require_http1(&mut self) {
-        self.client.connection.use_http(HttpVersion::One);
+        let memory = &self.client.shared.budgets.limits;
+        self.client.connection.use_http(HttpVersion::One, memory);
     }
 
     /// Returns whether the runtime should read from the socket now.
@@ -35,6 +36,29 @@ impl FrontConnection<'_> {
         let connection = &*self.client.connection;
         let is_open = connection.phase != Phase::Closing;
         !connection.input_ended && !(is_open && (connection.held || connection.is_full()))
+    }
+
+    /// Returns how many more bytes of partial input the connection may take. If that is less than
+    /// `needed`, the result is 0, and the connection is reported as changed when it may continue.
+    pub fn input_room(&mut self, needed: usize) -> usize {
+        let is_discarded = self.client.connection.phase == Phase::Closing;
+        match is_discarded || self.router.admission.stopping {
+            true => usize::MAX,
+            false => self.client.input_room(needed),
+        }
+    }
+
+    /// Returns whether the front accepts a request of `bytes` now. If not, the connection is reported
+    /// as changed when it may try again.
+    #[inline]
+    pub fn has_room_for(&mut self, bytes: usize) -> bool {
+        let congestion = self.router.congestion(&self.client.shared.budgets);
+        self.client.has_room_for(bytes, congestion)
+    }
+
+    /// Returns the sizes of the front's budgets.
+    pub fn memory(&self) -> limits::FrontMemory {
+        self.client.shared.budgets.limits
     }
 
     /// Returns the bytes to send.
@@ -59,7 +83,7 @@ impl FrontConnection<'_> {
     /// Takes the bytes that an HTTP client has sent so far.
     pub fn take_preamble(&mut self) -> Vec<u8> {
         let preamble = std::mem::take(&mut self.client.connection.input);
-        self.client.shared.budgets.input_bytes -= preamble.len();
+        self.client.drop_input(preamble.len());
         preamble
     }
 }
@@ -108,8 +132,9 @@ impl FrontConnection<'_> {
         let Some(calls) = &mut self.client.connection.calls else {
             return false;
         };
-        let all = &mut self.client.shared.budgets.calls;
-        let fits = limits::CALLS.budget(*all, calls.open) > 0;
+        let budgets = &mut self.client.shared.budgets;
+        let all = &mut budgets.calls;
+        let fits = budgets.limits.calls.budget(*all, calls.open) > 0;
         calls.open += usize::from(fits);
         *all += usize::from(fits);
         fits
@@ -123,21 +148,16 @@ impl FrontConnection<'_> {
         }
     }
 
-    /// Counts `grown` more and `shrunk` fewer bytes of partially received messages, which the
-    /// runtime keeps. If the growth exceeds the budget, it is not counted, and the result is
-    /// `false`.
-    pub fn charge_input(&mut self, grown: usize, shrunk: usize) -> bool {
-        let Some(calls) = &mut self.client.connection.calls else {
-            return false;
-        };
-        let all = &mut self.client.shared.budgets.input_bytes;
-        calls.input_bytes -= shrunk;
-        *all -= shrunk;
-        if grown > limits::INPUT_BYTES.budget(*all, calls.input_bytes) {
+    /// Counts `now` bytes of a partially received message, which the runtime keeps, instead of
+    /// `before`. If the message has to be refused, none of its bytes are counted any more, and the
+    /// result is `false`.
+    pub fn charge_input(&mut self, now: usize, before: usize) -> bool {
+        if now < before {
+            self.client.release_input(before - now);
+        } else if now > before && !self.client.charge_input(now - before) {
+            self.client.drop_input(before);
             return false;
         }
-        calls.input_bytes += grown;
-        *all += grown;
         true
     }
 

@@ -8,8 +8,9 @@
 //! of its write.
 //!
 //! The front enforces all limits on clients. If a connection exceeds its own limits, the front
-//! stops reading from it until its responses have been sent (back-pressure). If a request exceeds
-//! the connection's share of the front's budgets ([`limits::SharedBudget`]), it is refused.
+//! stops reading from it until its responses have been sent (back-pressure). If it exceeds its share
+//! of the front's budgets ([`limits::SharedBudget`]), it waits (`connections::flow`,
+//! `deferred_reads`); a request is refused only if waiting would not help.
 //!
 //! The `router` decodes each request, admits it, and calls the part that serves it. Each part has
 //! a folder of its own and owns its state; the state of other parts is passed to its functions.
@@ -18,6 +19,7 @@
 mod config;
 mod connections;
 mod counts;
+mod deferred_reads;
 mod fair_queue;
 mod front_connection;
 mod ids;
@@ -95,7 +97,15 @@ impl Front {
     /// Lowers the limit on connections to `most`, which follows from the number of file descriptors
     /// that the process may open.
     pub fn limit_connections(&mut self, most: usize) {
-        self.connections_max = most.min(limits::CONNECTIONS_PER_FRONT);
+        self.connections_max = most.min(self.clients.shared.budgets.limits.connections);
+    }
+
+    /// Sets the sizes of the budgets, including those for watches. Call this before the first
+    /// connection.
+    pub fn limit_memory(&mut self, memory: limits::FrontMemory) {
+        self.clients.shared.budgets.limits = memory;
+        self.connections_max = memory.connections;
+        (self.router.watches.registry).set_limits(WatchLimits::new(&memory));
     }
 
     /// Registers a new connection; `peer` is the client's address, or `None` for a Unix socket. At
@@ -211,6 +221,9 @@ impl Front {
     pub fn end_turn(&mut self, now_ns: u64, output: &mut FrontOutput) {
         self.clients.shared.now_ns = now_ns;
         (self.router).serve_held_reads(&mut self.clients, &self.reader);
+        (self.router).serve_deferred_reads(&mut self.clients, &self.reader);
+        let congestion = self.router.congestion(&self.clients.shared.budgets);
+        self.clients.continue_waiting(congestion);
         self.router.deliver_events(&mut self.clients, &self.reader);
         output.delivered_since_ns = self.router.watches.take_delivered_since();
         self.clients.take_changed(&mut output.changed);
@@ -221,7 +234,11 @@ impl Front {
 
     /// Returns whether there is work for another turn.
     pub fn has_work(&self) -> bool {
-        self.clients.shared.has_work() || self.router.has_work()
+        let (shared, router) = (&self.clients.shared, &self.router);
+        shared.has_work()
+            || router.has_work()
+            || router.deferred.has_work(&shared.budgets)
+            || shared.can_continue_waiting(|| router.congestion(&shared.budgets))
     }
 
     /// Returns whether, after [`FrontInput::Stop`], no request and no response is pending any more.
@@ -251,8 +268,9 @@ impl Front {
         (router.leader_transfers).notify(clients, router.member.raft.leader);
         // A client that reads nothing only costs memory. While there is enough memory, such a
         // client stays connected if it has watches, as in etcd.
-        let unsent_bytes = clients.shared.budgets.output_bytes;
-        let patient = unsent_bytes < limits::WATCH_STALLED_BYTES_PER_FRONT;
+        let budgets = &clients.shared.budgets;
+        let patient =
+            budgets.output_bytes < budgets.limits.scale(limits::WATCH_STALLED_BYTES_PER_FRONT);
         let is_leaderless = router.member.is_leaderless(now_ns);
         let mut unwatched_bytes = 0;
         clients.for_each(|client| {
@@ -261,6 +279,7 @@ impl Front {
             if is_leaderless && calls.is_some_and(|calls| calls.requires_leader) {
                 client.mark_changed();
             }
+            client.check_permit();
             // A long response may have waited for memory that other clients have freed since.
             router.reads.streams.queue(client);
             let watches = patient && !client.connection.streams.is_empty();
@@ -286,6 +305,7 @@ impl Front {
         router.locks.stop(clients, revisions);
         let mut pending = router.pending.requests();
         clients.for_each(|client| {
+            client.end_waiting();
             if client.connection.phase == Phase::Serving {
                 let mut unanswered = pending.remove(&client.id).unwrap_or_default();
                 unanswered.extend(client.connection.response_streams.calls());

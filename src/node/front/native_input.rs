@@ -40,10 +40,12 @@ impl FrontConnection<'_> {
             SniffedProtocol::Http1 | SniffedProtocol::Http2 => {
                 // The HTTP codec needs all bytes of the connection, from the first one on.
                 self.keep(&bytes[taken..]);
-                self.client.connection.use_http(match sniffed {
+                let version = match sniffed {
                     SniffedProtocol::Http1 => HttpVersion::One,
                     _ => HttpVersion::Two,
-                });
+                };
+                let memory = &self.client.shared.budgets.limits;
+                self.client.connection.use_http(version, memory);
                 self.client.mark_changed();
                 self.router.member.close_if_behind(&mut self.client);
                 return;
@@ -80,7 +82,7 @@ impl FrontConnection<'_> {
             return;
         }
         let preamble = std::mem::take(&mut client.connection.input);
-        client.shared.budgets.input_bytes -= preamble.len();
+        client.drop_input(preamble.len());
         client.connection.phase = Phase::Serving;
         self.receive_frames(&bytes[wire::CLIENT_PREAMBLE_BYTES - before..]);
     }
@@ -121,7 +123,7 @@ impl FrontConnection<'_> {
 
     fn keep(&mut self, bytes: &[u8]) {
         self.client.connection.input.extend_from_slice(bytes);
-        self.client.shared.budgets.input_bytes += bytes.len();
+        self.client.count_input(bytes.len());
     }
 
     /// Keeps bytes that cannot be used yet.
@@ -137,34 +139,32 @@ impl FrontConnection<'_> {
         }
         // Input that is `held` at a limit is kept even beyond this budget. It is small, because the
         // socket is not read any more.
-        let used = shared.budgets.input_bytes;
-        let budget = limits::INPUT_BYTES.budget(used, connection.input.len());
-        if bytes.len() > budget && !connection.held {
+        if connection.held {
+            self.keep(bytes);
+        } else if self.client.charge_input(bytes.len()) {
+            self.client.connection.input.extend_from_slice(bytes);
+        } else {
             self.client.refuse(0, api::Error::TooManyRequests);
             self.router.end_input(&mut self.client);
-            return;
         }
-        self.keep(bytes);
     }
 
     /// Processes the input that the connection has kept.
     fn serve_kept(&mut self) {
         let mut input = std::mem::take(&mut self.client.connection.input);
         let used = self.serve_frames(&input);
-        let Client {
-            connection, shared, ..
-        } = &mut self.client;
-        if connection.phase != Phase::Serving || used == input.len() {
-            shared.budgets.input_bytes -= input.len();
-            shared.recycle(input);
+        let client = &mut self.client;
+        if client.connection.phase != Phase::Serving || used == input.len() {
+            client.release_input(input.len());
+            client.shared.recycle(input);
             return;
         }
         if used > 0 {
             input.drain(..used);
-            shared.budgets.input_bytes -= used;
-            connection.since_ns = shared.now_ns;
+            client.release_input(used);
+            client.connection.since_ns = client.shared.now_ns;
         }
-        connection.input = input;
+        client.connection.input = input;
     }
 
     /// Continues a connection that stopped at a limit.
@@ -202,6 +202,10 @@ impl FrontConnection<'_> {
                 warmed = used + self.prefetch_keys(&bytes[used..], &mut turn);
             }
             match decoder.decode(&bytes[used..]) {
+                Ok(Decoded::Frame { frame, .. }) if !self.has_room_for(frame.body.len()) => {
+                    self.client.connection.held = true;
+                    break;
+                }
                 Ok(Decoded::Frame { frame, consumed }) => {
                     used += consumed;
                     let features = &mut self.client.connection.features;

@@ -3,11 +3,14 @@
 #![forbid(unsafe_code)]
 
 use super::config::FrontConfig;
+use super::connections::budget::Budgets;
 use super::connections::clients::{Client, Clients, Notice};
 use super::connections::connection::Connection;
+use super::connections::flow::Congestion;
 use super::connections::lingering::LingeringConnections;
 use super::connections::respond;
 use super::counts::FrontCounts;
+use super::deferred_reads::{DeferredReads, ReadCall};
 use super::ids::ConnectionId;
 use super::locks::workflow::LockEvent;
 use super::locks::{LockContext, Locks};
@@ -40,6 +43,7 @@ pub struct Router {
     pub pending: Pending,
     pub leases: LeaseCalls,
     pub reads: Reads,
+    pub deferred: DeferredReads,
     pub writes: Writes,
     pub watches: FrontWatches,
     event_buffers: EventBuffers,
@@ -58,6 +62,7 @@ impl Router {
             pending: Pending::new(&config, now_ns),
             leases: LeaseCalls::new(config.front),
             reads: Reads::default(),
+            deferred: DeferredReads::default(),
             writes: Writes::new(&config),
             watches: FrontWatches::new(&config),
             event_buffers: EventBuffers::default(),
@@ -77,6 +82,26 @@ impl Router {
             || self.locks.has_work()
             || self.watches.has_work()
             || self.reads.streams.has_work()
+    }
+
+    /// Returns which limits on unanswered requests the front has reached. Deferred reads do not
+    /// count, because they wait for clients and not for the replica.
+    #[inline]
+    pub fn congestion(&self, budgets: &Budgets) -> Congestion {
+        let memory = &budgets.limits;
+        let bytes = budgets.request_bytes.saturating_sub(self.deferred.bytes());
+        let requests = self.pending.len().saturating_sub(self.deferred.len());
+        let fronts = memory.fronts * self.member.count();
+        // A front that stops refuses all requests at once.
+        let serves = !self.admission.stopping;
+        Congestion {
+            bytes: serves
+                && (bytes * fronts >= limits::CLUSTER_WINDOW_BYTES
+                    || bytes >= memory.scale_late(limits::CLUSTER_WINDOW_BYTES)),
+            requests: serves
+                && (requests * fronts >= limits::CLUSTER_WINDOW_REQUESTS
+                    || requests >= memory.scale(limits::FRONT_WINDOW_REQUESTS)),
+        }
     }
 
     // ---- requests
@@ -224,14 +249,16 @@ impl Router {
                 }
                 self.counts.reads += 1;
                 if pending.local_reads || range.serializable {
-                    return (self.reads).range(client, (number, call.streamed), range, turn);
+                    let call = ReadCall::new(info, call.streamed, client.shared.now_ns);
+                    return self.read(client, call, request, turn);
                 }
                 self.hold_read(client, info, call)
             }
             Request::Txn(txn) if apply::is_read_only(txn) => {
                 self.counts.reads += 1;
                 if pending.local_reads || apply::is_serializable(txn) {
-                    return self.reads.txn(client, number, txn, turn);
+                    let call = ReadCall::new(info, call.streamed, client.shared.now_ns);
+                    return self.read(client, call, request, turn);
                 }
                 self.hold_read(client, info, call)
             }
@@ -258,6 +285,19 @@ impl Router {
                 (self.writes).propose(client, pending, (info, request), turn)
             }
         }
+    }
+
+    /// Serves a range or a read-only transaction, now or when there is memory for its response.
+    #[inline]
+    fn read(
+        &mut self,
+        client: &mut Client<'_>,
+        call: ReadCall,
+        request: &Request<'_>,
+        turn: &mut TurnContext<'_>,
+    ) -> Result<(), api::Error> {
+        let parts = (&mut self.reads, &mut self.pending);
+        self.deferred.serve(client, parts, (call, request), turn)
     }
 
     /// Lets a read wait for the next barrier.
@@ -339,7 +379,8 @@ impl Router {
 
     /// Stops accepting requests of a connection.
     pub fn end_input(&mut self, client: &mut Client<'_>) {
-        client.shared.budgets.input_bytes -= client.connection.input.len();
+        client.drop_input(client.connection.input.len());
+        client.end_waiting();
         self.watches.close_all(client.connection);
         client.connection.close(client.shared.now_ns);
     }
@@ -445,16 +486,22 @@ impl Router {
                         Ok(())
                     }
                     HeldKind::Keys(kind) => match wire::decode_request(kind, &held.body) {
-                        Ok(Request::Range(range)) => {
-                            (self.reads).range(client, (number, held.streamed), &range, turn)
+                        Ok(request) => {
+                            let call = ReadCall::after_barrier(&waiter, held.streamed);
+                            self.read(client, call, &request, turn)
                         }
-                        Ok(Request::Txn(txn)) => self.reads.txn(client, number, &txn, turn),
-                        _ => Err(api::Error::NoLeader),
+                        Err(_) => Err(api::Error::NoLeader),
                     },
                 };
                 client.finish(number, served);
             });
         }
+    }
+
+    /// Serves the deferred reads for whose responses there is memory.
+    pub fn serve_deferred_reads(&mut self, clients: &mut Clients, reader: &Reader) {
+        let parts = (&mut self.reads, &mut self.pending);
+        (self.deferred).retry(clients, parts, reader, self.admission.stopping);
     }
 
     /// Answers the reads that clients have cancelled while they waited for a barrier.

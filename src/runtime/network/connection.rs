@@ -152,7 +152,10 @@ pass_on! {
     close_calls(count: usize) -> ();
     has_responses() -> bool;
     take_responses() -> CallResponses;
-    charge_input(grown: usize, shrunk: usize) -> bool;
+    charge_input(now: usize, before: usize) -> bool;
+    input_room(needed: usize) -> usize;
+    has_room_for(bytes: usize) -> bool;
+    memory() -> limits::FrontMemory;
     set_partial_since(since_ns: Option<u64>) -> ();
 }
 

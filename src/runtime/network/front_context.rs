@@ -10,6 +10,7 @@ use crate::node::replica::Replica;
 use crate::runtime::async_io::Mutex;
 use crate::runtime::async_io::task::store_waker;
 use crate::runtime::clock::Clock;
+use crate::runtime::memory;
 use crate::runtime::network::access::HttpAccess;
 use crate::runtime::network::client_log::ClientAddress;
 use crate::runtime::network::connection_tasks::ConnectionTasks;
@@ -88,13 +89,15 @@ impl FrontContext {
     /// Creates the context of the front `id`, which has no connections yet.
     pub fn new(
         id: FrontId,
-        front: Front,
+        mut front: Front,
         clock: Clock,
         access: Arc<HttpAccess>,
         (metrics, counters): (Arc<Metrics>, Arc<WorkerMetrics>),
         log_limit: Rc<LogLimit>,
         replica: Option<Rc<RefCell<Replica>>>,
     ) -> FrontContext {
+        // Each worker has a front, except that of the replica if there are several.
+        front.limit_memory(memory::plan(metrics.workers.len() - 1).front);
         FrontContext {
             id,
             front: RefCell::new(front),
@@ -183,8 +186,8 @@ impl FrontContext {
             self.log_refusal(
                 ClientAddress(peer),
                 format_args!(
-                    "the worker that would serve it has {per_front} connections, which is the \
-                     maximum",
+                    "the worker that would serve it has {} connections, which is the maximum",
+                    front.counts().connections
                 ),
             );
             return None;

@@ -10,6 +10,7 @@ mod health;
 mod json_chunks;
 mod json_lines;
 mod json_text;
+mod metadata;
 mod router;
 
 use crate::limits;
@@ -39,7 +40,7 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport) {
     let (mut ended, mut sent_all) = (false, false);
     poll_fn(|cx| {
         conn.handle.register_task(cx);
-        io.begin_turn(conn.handle.now_ns());
+        io.begin_turn(conn.handle.now_ns(), conn.handle.input_room(1));
         conn.begin_turn();
         if conn.handle.context.is_stopping() && !shutting_down {
             shutting_down = true;

@@ -4,10 +4,12 @@
 //! Reading order: `connection` is the task, and runs a turn whenever it is woken. `receiving` reads
 //! calls and passes them to the front, and `sending` passes the responses to the codec. `stream`
 //! parses and writes the headers and messages of one call, and `decompression` decompresses long ones.
+//! `large_messages` limits how many messages arrive at a time.
 
 mod call;
 mod connection;
 mod decompression;
+mod large_messages;
 mod ready;
 mod receiving;
 mod send_queue;

@@ -89,13 +89,14 @@ impl HttpSocket {
         io
     }
 
-    /// Allows the codec to read the socket again.
-    pub fn begin_turn(&self, now_ns: u64) {
+    /// Allows the codec to read the socket again, `room` bytes at most. If that is 0, the caller
+    /// arranges for the task to be woken.
+    pub fn begin_turn(&self, now_ns: u64, room: usize) {
         let state = &mut *self.0.borrow_mut();
-        state.would_block = false;
+        state.would_block = room == 0;
         state.unfinished = false;
         state.now_ns = now_ns;
-        state.bytes_left = limits::READ_BYTES_PER_TURN;
+        state.bytes_left = room.min(limits::READ_BYTES_PER_TURN);
         state.frames_left = limits::FRAMES_PER_TURN;
     }
 

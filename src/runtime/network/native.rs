@@ -1,5 +1,6 @@
 //! The native protocol: moves bytes between a connection and the front, which parses them.
 
+use crate::limits;
 use crate::node::front::{HttpVersion, SocketAction};
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::transport::Transport;
@@ -43,11 +44,17 @@ impl NativeConnection<'_> {
                 }
                 SocketAction::CloseWrite | SocketAction::Open => {}
             }
-            if !can_read {
+            let room = if can_read {
+                self.handle.input_room(1)
+            } else {
+                0
+            };
+            if room == 0 {
                 return Poll::Pending;
             }
             let mut scratch = context.scratch.borrow_mut();
-            match self.transport.poll_read(cx, &mut scratch) {
+            let scratch = &mut scratch[..room.min(limits::READ_BYTES_PER_TURN)];
+            match self.transport.poll_read(cx, scratch) {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Err(_)) => return Poll::Ready(None),
                 Poll::Ready(Ok(0)) => self.handle.with_front(|front| front.input_ended()),

@@ -115,7 +115,10 @@ impl Transport {
 
 /// Returns the address of a TCP socket; `None` for a Unix socket.
 fn tcp_address(address: io::Result<SockAddr>) -> Option<SocketAddr> {
-    address.ok()?.as_socket()
+    let mut address = address.ok()?.as_socket()?;
+    // A socket for both families reports an IPv4 address as an IPv6 address.
+    address.set_ip(address.ip().to_canonical());
+    Some(address)
 }
 
 /// Whether the client is on this machine.

@@ -10,6 +10,7 @@ use crate::node::replica::ReplicaConfig;
 use crate::propose::MemberRun;
 use crate::runtime::config::Config;
 use crate::runtime::data_dir::ids;
+use crate::runtime::memory;
 use crate::runtime::peers::{Directories, LocalMember, PeerSettings};
 use crate::runtime::start_error::StartError;
 use crate::runtime::tls::TlsContext;
@@ -55,6 +56,8 @@ pub fn replica(
     fronts: usize,
 ) -> ReplicaConfig {
     let (identity, book) = (&member.identity, member.book.get());
+    let plan = memory::plan(fronts);
+    memory::log_plan(&plan);
     let fronts = u16::try_from(fronts).unwrap_or(u16::MAX);
     let run = MemberRun {
         member: identity.member_id,
@@ -65,6 +68,9 @@ pub fn replica(
     settings.change_rules = config.change_rules;
     settings.core.election_ticks = config.election_ticks();
     settings.checkpoint.entries = config.snapshot_count.unwrap_or(u64::MAX);
+    settings.checkpoint.unflushed_bytes = plan.unflushed_bytes_checkpoint;
+    settings.checkpoint.unflushed_bytes_pause = plan.unflushed_bytes_pause;
+    settings.core.tail_bytes = plan.front.scale_late(settings.core.tail_bytes);
     settings.log_bytes_kept = config.catch_up_log_bytes;
     settings.tick_ns = config.heartbeat_ms * 1_000_000;
     settings.auto_compaction = config.auto_compaction;

@@ -40,6 +40,7 @@ pub fn short_turn() -> WatchTurnLimits {
 pub fn budget(total: usize) -> Budget {
     Budget {
         total,
+        clients: crate::limits::CONNECTIONS_PER_FRONT,
         reserved: total,
         share: 1,
     }

@@ -7,6 +7,7 @@
 //	conformance ENDPOINT apiserver       what kube-apiserver does with its storage
 //	conformance ENDPOINT survive SEED    writes, and keeps a journal, while the server is killed
 //	conformance ENDPOINTS steady         writes to a cluster whose members stop and start
+//	conformance ENDPOINT load            makes many large calls at once
 //	conformance ENDPOINT kubeadm         adds, promotes and removes members while it writes
 package main
 
@@ -29,7 +30,7 @@ func number(text string) int {
 
 func main() {
 	if len(os.Args) < 3 {
-		fmt.Fprintln(os.Stderr, "usage: conformance ENDPOINT script | alike QUOIN SEED | packages | apiserver | survive SEED | steady | kubeadm")
+		fmt.Fprintln(os.Stderr, "usage: conformance ENDPOINT script | alike QUOIN SEED | packages | apiserver | survive SEED | steady | load | kubeadm")
 		os.Exit(2)
 	}
 	endpoint := os.Args[1]
@@ -52,6 +53,8 @@ func main() {
 		survive(endpoint, int64(number(os.Args[3])))
 	case "steady":
 		steady(endpoint)
+	case "load":
+		load(endpoint)
 	case "kubeadm":
 		kubeadm(endpoint)
 	}

@@ -1,7 +1,7 @@
 //! How much of the front's budgets its connections use together.
 //!
 //! The budget for responses covers what clients have not read yet, and the expected responses to
-//! writes in flight. A read is refused if its response does not fit. A write that returns key-value
+//! writes in flight. A read waits if its response does not fit. A write that returns key-value
 //! pairs is refused before it is proposed if they would not fit. Other responses may use up the
 //! space before the write is applied; the client then gets an error which says that the write has
 //! taken place. Large responses cannot use the whole budget: a part is kept for clients that read
@@ -14,6 +14,8 @@ use crate::limits;
 /// The resources that the connections of a front use together; see [`limits::SharedBudget`].
 #[derive(Debug, Default)]
 pub struct Budgets {
+    /// The sizes of the budgets.
+    pub limits: limits::FrontMemory,
     /// Bytes of unanswered requests.
     pub request_bytes: usize,
     /// Bytes of calls that last as long as their clients choose.
@@ -65,7 +67,7 @@ impl Budgets {
 
     /// Returns the free part of the budget for responses.
     pub fn free_output_bytes(&self) -> usize {
-        limits::OUTPUT_BYTES_PER_FRONT.saturating_sub(self.used_output_bytes())
+        (self.limits.output_bytes.total).saturating_sub(self.used_output_bytes())
     }
 
     /// Returns the unread bytes that count against the limits on the output of all watches. Other
@@ -77,21 +79,21 @@ impl Budgets {
 
     /// Returns whether no watch may write more.
     pub fn is_full_for_watches(&self) -> bool {
-        self.watch_bytes() >= limits::WATCH_OUTPUT_PER_FRONT
-            || self.free_output_bytes() < limits::WATCH_OUTPUT_LEFT
+        self.watch_bytes() >= self.limits.scale(limits::WATCH_OUTPUT_PER_FRONT)
+            || self.free_output_bytes() < self.limits.scale(limits::WATCH_OUTPUT_LEFT)
     }
 
     /// Returns how many more bytes of responses a connection may receive. `unsent_bytes` is what
     /// its client has not read yet, including responses that are still being built.
     pub fn response_bytes(&self, unsent_bytes: usize) -> usize {
-        limits::OUTPUT_BYTES.budget(self.used_output_bytes(), unsent_bytes)
+        (self.limits.output_bytes).budget(self.used_output_bytes(), unsent_bytes)
     }
 
     /// Returns how many bytes may be reserved for the response to a write that is about to be
     /// proposed. Bytes reserved for other writes are not available. `held` is what the client has
     /// not read yet, plus what is reserved for its other writes.
     pub fn write_response_bytes(&self, held: usize) -> usize {
-        limits::OUTPUT_BYTES.budget(self.used_output_bytes() + self.reserved_bytes, held)
+        (self.limits.output_bytes).budget(self.used_output_bytes() + self.reserved_bytes, held)
     }
 }
 

@@ -8,6 +8,7 @@ use super::budget::Budgets;
 use super::client_table::ClientTable;
 use super::connection::{Connection, Phase};
 use super::respond;
+use super::waiting::WaitingConnections;
 use crate::api;
 use crate::apply::Failure;
 use crate::etcd::Status;
@@ -51,6 +52,7 @@ pub struct Shared {
     /// The header of responses; its revision is the newest one seen.
     pub header: api::Header,
     pub budgets: Budgets,
+    pub waiting: WaitingConnections,
     /// The size limit of a request's message.
     pub message_bytes_max: usize,
     /// Connections that the runtime should check.
@@ -89,6 +91,7 @@ impl Clients {
                     raft_term: 0,
                 },
                 budgets: Budgets::default(),
+                waiting: WaitingConnections::default(),
                 message_bytes_max: config.message_bytes_max(),
                 changed: Vec::new(),
                 resumable: Vec::new(),
@@ -257,7 +260,8 @@ impl Shared {
     pub fn release(&mut self, mut connection: Connection) {
         let calls = connection.calls.take().unwrap_or_default();
         self.budgets.output_bytes -= connection.output.len() + calls.taken;
-        self.budgets.input_bytes -= connection.input.len() + calls.input_bytes;
+        self.budgets.input_bytes -= connection.flow.input_bytes;
+        self.waiting.remove(&connection.flow);
         self.budgets.calls -= calls.open;
         self.recycle(connection.output);
         self.recycle(connection.input);
@@ -434,11 +438,12 @@ impl Client<'_> {
     /// Charges the budgets for the bytes that a call holds until its client ends it. Returns an
     /// error if they do not fit.
     pub fn charge_long_call(&mut self, bytes: usize) -> Result<(), api::Error> {
+        let limit = self.shared.budgets.limits.long_call_bytes;
         let (all, own) = (
             &mut self.shared.budgets.long_call_bytes,
             &mut self.connection.long_call_bytes,
         );
-        if bytes > limits::LONG_CALL_BYTES.budget(*all, *own) {
+        if bytes > limit.budget(*all, *own) {
             return Err(api::Error::TooManyRequests);
         }
         *all += bytes;

@@ -3,6 +3,7 @@
 
 use super::call_response::CallResponse;
 use super::client_table::ClientKey;
+use super::waiting::FlowState;
 use crate::limits;
 use crate::node::front::ids::LockWorkflowId;
 use crate::node::front::response_streams::task::ConnectionStreams;
@@ -64,8 +65,8 @@ pub struct HttpCalls {
     pub stalled_watch_bytes: usize,
     /// When the oldest partially received message began.
     pub partial_since_ns: Option<u64>,
-    /// Bytes of partially received messages.
-    pub input_bytes: usize,
+    /// See [`limits::STREAMED_BYTES_PER_CONNECTION`].
+    pub unsent_bytes_max: usize,
     /// Calls that have begun to arrive and have not ended.
     pub open: usize,
     /// Whether there may be streams that have to end when the cluster has no leader.
@@ -93,6 +94,7 @@ pub struct Connection {
     pub features: Option<Features>,
     /// Received and unprocessed bytes: the beginning of a frame, or whole frames while `held`.
     pub input: Vec<u8>,
+    pub flow: FlowState,
     /// When the phase, or the frame in `input`, began.
     pub since_ns: u64,
     /// Whether processing stopped at a limit; `input` may then contain whole frames.
@@ -138,6 +140,7 @@ impl Connection {
             phase: Phase::Preamble,
             features: None,
             input: Vec::new(),
+            flow: FlowState::default(),
             since_ns: now_ns,
             held: false,
             resumable: false,
@@ -171,16 +174,18 @@ impl Connection {
     }
 
     fn exceeds_limits(&self, beyond: usize) -> bool {
-        self.in_flight >= limits::REQUESTS_PER_CONNECTION
+        self.flow.waits_for_replica
+            || self.in_flight >= limits::REQUESTS_PER_CONNECTION
             || self.in_flight_bytes >= limits::REQUEST_BYTES_PER_CONNECTION
             || self.unsent_bytes() >= self.unsent_bytes_max() + beyond
             || self.phase == Phase::Serving
                 && self.response_streams.len() >= limits::BUFFERED_RESPONSES_PER_CONNECTION
     }
 
-    fn unsent_bytes_max(&self) -> usize {
-        match self.calls {
-            Some(_) => limits::STREAMED_BYTES_PER_CONNECTION,
+    /// Returns the bytes of unread responses at which no further request is served.
+    pub fn unsent_bytes_max(&self) -> usize {
+        match &self.calls {
+            Some(calls) => calls.unsent_bytes_max,
             None => limits::OUTPUT_BYTES_PER_CONNECTION,
         }
     }
@@ -209,7 +214,7 @@ impl Connection {
             .calls
             .as_ref()
             .map_or(0, |calls| calls.stalled_watch_bytes);
-        left >= limits::WATCH_WAITING_PER_CONNECTION
+        left >= self.unsent_bytes_max() / 2
             || self.watch_backlog() >= limits::WATCH_OUTPUT_PER_CONNECTION
     }
 
@@ -278,8 +283,11 @@ impl Connection {
     }
 
     /// Switches the connection to HTTP, which the runtime handles.
-    pub fn use_http(&mut self, version: HttpVersion) {
-        self.calls = Some(Box::default());
+    pub fn use_http(&mut self, version: HttpVersion, memory: &limits::FrontMemory) {
+        self.calls = Some(Box::new(HttpCalls {
+            unsent_bytes_max: memory.scale(limits::STREAMED_BYTES_PER_CONNECTION),
+            ..HttpCalls::default()
+        }));
         self.phase = Phase::Http(version);
     }
 
@@ -309,9 +317,12 @@ impl Connection {
     /// Returns the time limit that the client has exceeded, if any. With `patient`, the client may
     /// leave responses unread.
     pub fn overdue(&self, now_ns: u64, patient: bool) -> Option<&'static str> {
-        if self.abandoned {
+        // While the connection waits, the server receives neither the rest of a message nor the
+        // window updates of HTTP/2.
+        if self.abandoned || self.flow.is_waiting() {
             return None;
         }
+        let continued_ns = self.flow.continued_ns;
         let waited =
             |since: u64, limit_ms: u64| now_ns.saturating_sub(since) > limit_ms * 1_000_000;
         if self.unsent_bytes() > 0 {
@@ -322,7 +333,7 @@ impl Connection {
             Phase::Preamble => waited(self.since_ns, limits::PREAMBLE_DEADLINE_MS)
                 .then_some("its first bytes, which identify the protocol, did not arrive in time"),
             Phase::Serving if !self.input.is_empty() && !self.held => {
-                waited(self.since_ns, limits::FRAME_DEADLINE_MS)
+                waited(self.since_ns.max(continued_ns), limits::FRAME_DEADLINE_MS)
                     .then_some("the rest of a frame did not arrive in time")
             }
             Phase::Closing if self.in_flight == 0 => waited(
@@ -332,7 +343,7 @@ impl Connection {
             .then_some("it did not close the connection in time"),
             Phase::Http(_) => {
                 let since = self.calls.as_ref()?.partial_since_ns?;
-                waited(since, limits::FRAME_DEADLINE_MS)
+                waited(since.max(continued_ns), limits::FRAME_DEADLINE_MS)
                     .then_some("the rest of a message did not arrive in time")
             }
             Phase::Serving | Phase::Closing => None,

@@ -5,5 +5,7 @@ pub mod call_response;
 pub mod client_table;
 pub mod clients;
 pub mod connection;
+pub mod flow;
 pub mod lingering;
 pub mod respond;
+pub mod waiting;

@@ -61,7 +61,12 @@ impl Locks {
         bytes: usize,
     ) {
         let own = client.connection.lock_workflows.len();
-        let calls = limits::LOCK_CALLS.budget(self.workflows.len(), own);
+        let calls = client
+            .shared
+            .budgets
+            .limits
+            .calls
+            .budget(self.workflows.len(), own);
         if calls == 0 || client.charge_long_call(bytes).is_err() {
             let status = election_status(api::Error::TooManyRequests);
             return client.close_call(stream, Some(status));

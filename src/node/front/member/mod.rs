@@ -63,6 +63,11 @@ impl MemberState {
         self.roster.members.len() > 1
     }
 
+    /// Returns the number of members of the cluster.
+    pub fn count(&self) -> usize {
+        self.roster.members.len().max(1)
+    }
+
     fn is_learner(&self) -> bool {
         let own = self.roster.member(self.config.member_id);
         own.is_some_and(|own| own.is_learner)

@@ -146,7 +146,7 @@ impl ResponseStreams {
         let streams = &client.connection.response_streams;
         let next = streams.working.front();
         let can_continue =
-            next.is_some_and(|next| next.work.uses_lease_list() || !must_wait(client));
+            next.is_some_and(|next| next.work.uses_lease_list() || !must_wait(client, &next.work));
         if !streams.queued && can_continue {
             client.connection.response_streams.queued = true;
             self.clients.push_back(client.id);
@@ -191,7 +191,7 @@ impl ResponseStreams {
         mut response_stream: ResponseStream,
         reader: &Reader,
     ) -> usize {
-        if must_wait(client) && !response_stream.work.uses_lease_list() {
+        if must_wait(client, &response_stream.work) && !response_stream.work.uses_lease_list() {
             // The response continues when some output has been sent, or memory is free again.
             let streams = &mut client.connection.response_streams;
             streams.push_working(response_stream);
@@ -286,7 +286,7 @@ fn step(
     work: &mut StreamTask,
     reader: &Reader,
 ) -> Result<SliceResult, Failure> {
-    if must_wait(client) {
+    if must_wait(client, work) {
         // Other responses wait in this case. This one is refused, because it uses the list of
         // leases, for which other clients wait.
         return Err(api::Error::TooManyRequests.into());
@@ -305,12 +305,13 @@ fn step(
     sliced
 }
 
-/// Returns whether a client has to read some of its responses before its long responses continue.
-/// If it does not read, its connection is closed.
-fn must_wait(client: &Client<'_>) -> bool {
-    let unsent_bytes = client.connection.unsent_bytes();
-    client.connection.calls.is_some()
-        && unsent_bytes > 0
-        && (unsent_bytes >= limits::STREAM_PAUSE_BYTES
+/// Returns whether a long response has to wait until its client, or others, have read more. Clients
+/// that do not read are disconnected. A response that holds memory does not wait for other clients,
+/// because their responses might wait for that memory.
+fn must_wait(client: &Client<'_>, work: &StreamTask) -> bool {
+    let (connection, unsent_bytes) = (&*client.connection, client.connection.unsent_bytes());
+    connection.calls.is_some()
+        && (unsent_bytes > 0 || work.buffered() == 0)
+        && (unsent_bytes >= connection.unsent_bytes_max() / 2
             || client.response_budget() < limits::CHUNK_BYTES)
 }

@@ -238,14 +238,20 @@ fn requests_that_the_replica_has_not_received_count_after_their_clients_have_giv
                 client.take_out(&vec![b'k'; MIB], b"", id);
             }
             client.send(bench);
-            while !bench.front.clients.shared.resumable.is_empty() {
-                bench.front.begin_turn(bench.now_ns);
-            }
         }
-        bench.later(REQUEST_LIMIT_MS + 100);
-        let responses = clients.iter_mut().flat_map(|client| bench.kinds(client));
+        // Some requests wait until earlier ones have timed out.
+        let mut responses = Vec::new();
+        for _ in 0..10 {
+            (0..100).for_each(|_| bench.turn());
+            bench.later(REQUEST_LIMIT_MS + 100);
+            responses.extend(clients.iter_mut().flat_map(|client| bench.kinds(client)));
+        }
+        assert_eq!(responses.len(), 60);
         let refused = is(Error::TooManyRequests);
-        responses.filter(|answer| *answer == refused).count()
+        responses
+            .iter()
+            .filter(|answer| **answer == refused)
+            .count()
     };
     let waves: Vec<_> = (0..14).map(|_| wave(&mut bench, &mut clients)).collect();
     assert_eq!(waves[0], 0, "60 MiB are taken");

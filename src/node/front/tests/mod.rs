@@ -4,7 +4,9 @@
 mod budget;
 mod calls;
 mod deadlines;
+mod flow;
 mod giving_up;
+mod kinds;
 mod locks;
 mod members;
 mod native_input;

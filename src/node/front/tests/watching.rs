@@ -158,6 +158,7 @@ fn a_refused_watch_says_why_and_leaves_the_stream_usable() {
 #[test]
 fn a_front_takes_on_so_many_watches_and_bytes_of_their_keys() {
     let budget = |total| crate::watch::Budget {
+        clients: limits::CONNECTIONS_PER_FRONT,
         total,
         reserved: total,
         share: 1,

@@ -251,10 +251,10 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         let budget = output_budget(&client);
         let budgets = &client.shared.budgets;
         let (watch_bytes, starved) = (budgets.watch_bytes(), budgets.is_full_for_watches());
+        let half = budgets.limits.scale(limits::WATCH_OUTPUT_PER_FRONT) / 2;
         let connection = client.connection;
         // A client with unread output leaves half of the budget to those that have read theirs.
-        let waits =
-            connection.unsent_bytes() > 0 && watch_bytes >= limits::WATCH_OUTPUT_PER_FRONT / 2;
+        let waits = connection.unsent_bytes() > 0 && watch_bytes >= half;
         *self.starved |= starved;
         connection.watch_blocked |= budget == 0 || waits;
         let stream = connection.streams.get(&owner.stream);

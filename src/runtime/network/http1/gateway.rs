@@ -5,6 +5,7 @@ use super::connection::Http1Connection;
 use super::json_chunks::JsonChunks;
 use super::json_lines::JsonLines;
 use super::json_text::{UnsentText, convert_text};
+use super::metadata::Metadata;
 use crate::etcd::http as pages;
 use crate::etcd::json::schema::GatewayCall;
 use crate::etcd::timeout::{self, NO_DEADLINE_NS};
@@ -16,6 +17,7 @@ use hyper::body::Incoming;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::task::Poll;
 
 /// Answers a call.
 pub async fn respond(
@@ -28,13 +30,15 @@ pub async fn respond(
         Ok(deadline_ns) => deadline_ns,
         Err(status) => return error_response(&status),
     };
-    if !path.1.is_stream() && !path.1.server_streaming() {
-        return match call(conn, path, deadline_ns, body).await {
+    let metadata = Metadata::read(head);
+    let is_stream = path.1.is_stream() || path.1.server_streaming();
+    if !is_stream {
+        return match call(conn, path, (deadline_ns, metadata), body).await {
             Ok(content) => call_response(content),
             Err(status) => error_response(&status),
         };
     }
-    let mut json_lines = JsonLines::new(conn, path, body, deadline_ns);
+    let mut json_lines = JsonLines::new(conn, path, body, (deadline_ns, metadata));
     match poll_fn(|cx| json_lines.poll_first(cx)).await {
         Ok(()) => call_response(Content::Lines(json_lines)),
         Err(status) => {
@@ -60,7 +64,7 @@ fn deadline(conn: &Http1Connection, head: &Parts) -> Result<u64, Status> {
 async fn call(
     conn: &Rc<Http1Connection>,
     path: &'static GatewayCall,
-    deadline_ns: u64,
+    (deadline_ns, metadata): (u64, Metadata),
     body: Incoming,
 ) -> Result<Content, Status> {
     let mut text = receive(conn, body).await?;
@@ -69,12 +73,20 @@ async fn call(
     let bytes = std::mem::take(&mut text.bytes);
     let message =
         convert_text(bytes.len(), move || pages::message(path, &bytes, bytes_max)).await?;
+    metadata.check_leader(&conn.handle)?;
+    // While the message waits, the text counts in its place. The front wakes the task.
+    poll_fn(|_| {
+        match conn.is_past_deadline(deadline_ns) || conn.handle.has_room_for(message.len()) {
+            true => Poll::Ready(()),
+            false => Poll::Pending,
+        }
+    })
+    .await;
     drop(text);
     let counters = conn.handle.context.counters.calls(*method);
     counters.started.add(1);
     counters.received.add(1);
-    // As in etcd, calls through the gateway have no client version.
-    conn.handle.context.counters.clients[0][0].add(1);
+    conn.handle.context.counters.clients[metadata.version][0].add(1);
     let began_ns = conn.handle.now_ns();
     let response = conn.call(*method, &message, deadline_ns).await;
     let code = response

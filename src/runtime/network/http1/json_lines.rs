@@ -3,6 +3,7 @@
 
 use super::connection::{Http1Connection, UnsentBytes};
 use super::json_text::{UnsentText, convert_text};
+use super::metadata::Metadata;
 use crate::etcd::http as pages;
 use crate::etcd::json::Splitter;
 use crate::etcd::json::schema::GatewayCall;
@@ -26,6 +27,8 @@ pub struct JsonLines {
     /// The number by which the front identifies the stream.
     number: u64,
     deadline_ns: u64,
+    /// Whether the stream ends when the cluster has had no leader for a while.
+    requires_leader: bool,
     /// The request body, until it ends.
     body: Option<Incoming>,
     text: Splitter,
@@ -42,7 +45,7 @@ pub struct JsonLines {
     conversion: Option<Conversion>,
     /// The rest of the current line.
     line: UnsentText,
-    /// The error in the request body, if there is one.
+    /// The error in the request, if there is one.
     failed: Option<Status>,
     over: bool,
     began_ns: u64,
@@ -54,17 +57,20 @@ impl JsonLines {
         conn: &Rc<Http1Connection>,
         path: &'static GatewayCall,
         body: Incoming,
-        deadline_ns: u64,
+        (deadline_ns, metadata): (u64, Metadata),
     ) -> JsonLines {
         let counters = &conn.handle.context.counters;
         counters.calls(path.1).started.add(1);
-        // As in etcd, calls through the gateway have no client version.
-        counters.clients[0][1].add(1);
+        counters.clients[metadata.version][1].add(1);
+        if metadata.requires_leader {
+            conn.handle.require_leader();
+        }
         JsonLines {
             conn: Rc::clone(conn),
             path,
             number: conn.add_call(),
             deadline_ns,
+            requires_leader: metadata.requires_leader,
             body: Some(body),
             text: Splitter::default(),
             kept: 0,
@@ -74,7 +80,7 @@ impl JsonLines {
             ready_for_chunk: false,
             conversion: None,
             line: UnsentText::default(),
-            failed: None,
+            failed: metadata.check_leader(&conn.handle).err(),
             over: false,
             began_ns: conn.handle.now_ns(),
         }
@@ -115,6 +121,9 @@ impl JsonLines {
         }
         if conn.is_past_deadline(self.deadline_ns) {
             return self.refuse(timeout::deadline_exceeded());
+        }
+        if self.requires_leader && conn.handle.take_leader_loss() {
+            return self.refuse(crate::api::Error::NoLeader.into());
         }
         if self.conversion.is_some() {
             return self.poll_conversion(cx);
@@ -204,6 +213,7 @@ impl JsonLines {
     fn read(&mut self, cx: &mut Context<'_>) -> Result<(), Status> {
         loop {
             while self.conn.handle.can_accept_call()
+                && self.conn.handle.has_room_for(self.text.len())
                 && let Some(text) = self.text.next_message()
             {
                 self.call(&text)?;

@@ -7,6 +7,7 @@
 
 use super::call::{Call, count_end};
 use super::decompression::Decompressions;
+use super::large_messages::LargeMessages;
 use super::ready::ReadyStreams;
 use super::send_queue::SendQueue;
 use super::stream::{self, Outgoing};
@@ -82,6 +83,7 @@ pub(super) struct Http2Connection {
     pub queue: SendQueue,
     /// Calls with a partially received message; may also contain calls without one.
     pub partial_calls: BTreeSet<usize>,
+    pub large_messages: LargeMessages,
     /// The compressed messages that another thread decompresses.
     pub decompressions: Decompressions,
     /// Streams whose only message has arrived without the end of the stream, each with the time until
@@ -125,14 +127,15 @@ impl Http2Connection {
         let message_bytes_max = handle.message_bytes_max();
         let repeats_writes = handle.repeats_writes();
         let io = HttpSocket::new_http2(transport, handle.take_preamble());
+        let large_messages = LargeMessages::new(&handle.memory());
         let mut builder = Builder::new();
         builder
             .max_concurrent_streams(handle.context.access.streams_max)
             .max_pending_accept_reset_streams(limits::CANCELLED_CALLS_PER_CONNECTION)
             .max_header_list_size(limits::HEADER_BYTES_MAX)
             .initial_window_size(limits::STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(limits::CONNECTION_WINDOW_BYTES)
-            .data_frame_budget(limits::SMALL_FRAMES_BUDGET)
+            .initial_connection_window_size(large_messages.connection_window)
+            .data_frame_budget(handle.memory().scale_late(limits::SMALL_FRAMES_BUDGET))
             .max_send_buffer_size(limits::STREAM_SEND_BYTES);
         let codec = Codec::Handshaking(builder.handshake(io.clone()));
         let caller = Some(Rc::clone(&handle.context.grpc_callers));
@@ -146,6 +149,7 @@ impl Http2Connection {
             put_off: Vec::new(),
             queue: SendQueue::default(),
             partial_calls: BTreeSet::new(),
+            large_messages,
             decompressions: Decompressions::default(),
             unended: VecDeque::new(),
             queued_bytes: 0,
@@ -170,7 +174,8 @@ impl Http2Connection {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.handle.register_task(cx);
         let now_ns = self.handle.now_ns();
-        self.io.begin_turn(now_ns);
+        let room = self.handle.input_room(1);
+        self.io.begin_turn(now_ns, room);
         let waits = self.handle.context.tasks.waits_for_turn(self.handle.id);
         if waits {
             self.io.read_later();
@@ -196,6 +201,9 @@ impl Http2Connection {
                 false
             }
         };
+        if !self.large_messages.is_idle() {
+            self.control_flow(cx, now_ns, room > 0);
+        }
         if self.io.is_unfinished() {
             self.handle.continue_in_turn();
         }
@@ -217,6 +225,22 @@ impl Http2Connection {
             Poll::Pending => {}
         }
         self.poll_closed()
+    }
+
+    /// Admits waiting messages, and adjusts the flow-control windows.
+    #[cold]
+    fn control_flow(&mut self, cx: &Context<'_>, now_ns: u64, is_reading: bool) {
+        let is_reading = is_reading && self.handle.can_accept_call();
+        if let Some(at_ns) = self.large_messages.check_stall(now_ns, is_reading) {
+            self.add_deadline(at_ns);
+        }
+        (self.large_messages).admit_waiting(&mut self.calls, &mut self.partial_calls, now_ns);
+        self.large_messages.check_windows(&mut self.calls);
+        if let Codec::Open(codec) = &mut self.codec
+            && (self.large_messages).adjust_windows(codec, self.partial_calls.len())
+        {
+            cx.waker().wake_by_ref();
+        }
     }
 
     /// Ends the task if the front has closed the connection.
@@ -362,8 +386,10 @@ impl Http2Connection {
 
     /// Stops reading the messages of a call.
     fn stop_receiving(&mut self, key: usize) {
-        if let Some(incoming) = self.calls[key].incoming.take() {
-            self.handle.charge_input(0, incoming.buffer.len());
+        if let Some(mut incoming) = self.calls[key].incoming.take() {
+            let withheld = incoming.withheld;
+            (self.large_messages).end_message(&mut incoming, withheld, false);
+            self.handle.charge_input(0, incoming.charged);
         }
     }
 

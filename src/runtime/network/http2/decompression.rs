@@ -1,5 +1,6 @@
 //! Decompresses the long messages of a connection on another thread, one after the other.
 
+use crate::api;
 use crate::etcd::{Status, gzip};
 use crate::limits;
 use crate::runtime::async_io::task::{Task, run_blocking, spawn_cancellable};
@@ -23,7 +24,8 @@ pub struct Decompressions {
 struct Running {
     /// The number of its call.
     number: u64,
-    compressed_bytes: usize,
+    /// The bytes that count against the front's budget for input.
+    charged: usize,
     /// The result, as soon as there is one.
     result: Rc<Cell<Option<Decompressed>>>,
     /// Waits for the result. If the connection closes before the other thread begins, the message
@@ -43,8 +45,8 @@ impl Decompressions {
         self.waiting.push_back((number, compressed));
     }
 
-    /// Returns the next result: the number of the call, the length of the compressed message, and the
-    /// message, of at most `bytes_max` bytes. If there is no result yet, the connection's task will
+    /// Returns the next result: the number of the call, the bytes that count against the budget for
+    /// input, and the message, of at most `bytes_max` bytes. If there is no result yet, the connection's task will
     /// be woken.
     ///
     /// A message is not decompressed before the previous result is taken. So a connection never has
@@ -56,12 +58,23 @@ impl Decompressions {
     ) -> Option<(u64, usize, Decompressed)> {
         if let Some(running) = &self.running {
             let result = running.result.take()?;
-            let next = (running.number, running.compressed_bytes, result);
+            if !handle.has_room_for(result.as_ref().map_or(0, Vec::len)) {
+                running.result.set(Some(result));
+                return None;
+            }
+            let next = (running.number, running.charged, result);
             self.running = None;
             return Some(next);
         }
+        if self.waiting.is_empty() || handle.input_room(bytes_max) == 0 {
+            return None;
+        }
         let (number, compressed) = self.waiting.pop_front()?;
-        let compressed_bytes = compressed.len();
+        if !handle.charge_input(bytes_max, 0) {
+            let refused = Err(api::Error::TooManyRequests.into());
+            return Some((number, compressed.len(), refused));
+        }
+        let charged = compressed.len() + bytes_max;
         let result = Rc::new(Cell::new(None));
         let (context, id) = (Rc::clone(&handle.context), handle.id);
         let decompressed = Rc::clone(&result);
@@ -72,7 +85,7 @@ impl Decompressions {
         });
         self.running = Some(Running {
             number,
-            compressed_bytes,
+            charged,
             result,
             _task: task,
         });

@@ -2,7 +2,7 @@
 
 use super::call::{Call, count_end, find_call};
 use super::connection::{Codec, Http2Connection};
-use super::stream::{self, CallHeaders, HeaderRejection, Incoming, NextMessage};
+use super::stream::{self, Admission, CallHeaders, HeaderRejection, Incoming, NextMessage};
 use crate::api;
 use crate::etcd::gzip;
 use crate::etcd::timeout::{self, NO_DEADLINE_NS};
@@ -135,7 +135,7 @@ impl Http2Connection {
 
     /// Returns the next complete message of a call. If there is none, the call waits for it or ends.
     fn next_message(&mut self, key: usize, cost: &mut usize) -> Option<Bytes> {
-        let (received, fits) = self.poll_message(key)?;
+        let received = self.poll_message(key)?;
         let call = &mut self.calls[key];
         match received {
             NextMessage::Complete(message) => return Some(message),
@@ -154,7 +154,8 @@ impl Http2Connection {
                     }
                 }
             }
-            NextMessage::Incomplete if fits => {
+            NextMessage::Postponed => self.put_off(key),
+            NextMessage::Incomplete => {
                 let is_partial = (call.incoming.as_ref()).is_some_and(|i| !i.buffer.is_empty());
                 // A stream may be silent between messages, but a call with a single message is
                 // incomplete until that message arrives.
@@ -162,7 +163,6 @@ impl Http2Connection {
                     self.partial_calls.insert(key);
                 }
             }
-            NextMessage::Incomplete => self.end(key, Err(api::Error::TooManyRequests.into())),
             NextMessage::Reset => self.remove_call(key),
             NextMessage::Invalid(status) => self.end(key, Err(status)),
             NextMessage::Truncated => {
@@ -186,10 +186,10 @@ impl Http2Connection {
         None
     }
 
-    /// Reads from the stream of a call. The received part of an incomplete message is kept and
-    /// counts against the front's budget for input. If it exceeds the budget, it is dropped, and
-    /// the returned flag is false.
-    fn poll_message(&mut self, key: usize) -> Option<(NextMessage, bool)> {
+    /// Reads from the stream of a call. What is kept of a message counts against the front's budget
+    /// for input.
+    fn poll_message(&mut self, key: usize) -> Option<NextMessage> {
+        let decompressed_bytes_max = self.decompressed_bytes_max();
         let Call {
             incoming,
             is_decompressing,
@@ -200,7 +200,7 @@ impl Http2Connection {
             return None;
         }
         let incoming = incoming.as_mut()?;
-        let kept = incoming.buffer.len();
+        let withheld = incoming.withheld;
         let mut cx = Context::from_waker(Waker::noop());
         let mut received = incoming.poll(&mut cx, self.message_bytes_max);
         if let NextMessage::Incomplete = received {
@@ -208,19 +208,39 @@ impl Http2Connection {
             let mut cx = Context::from_waker(self.ready.waker(stream_waker, key));
             received = incoming.poll(&mut cx, self.message_bytes_max);
         }
-        let keeps = match received {
-            NextMessage::Incomplete => incoming.buffer.len(),
-            _ => 0,
-        };
+        let (mut keeps, mut has_room) = (0, true);
+        match &received {
+            NextMessage::Incomplete => keeps = incoming.buffer.len(),
+            NextMessage::Complete(message) => {
+                has_room = self.handle.has_room_for(message.len());
+                keeps = if has_room { 0 } else { message.len() };
+            }
+            NextMessage::Compressed(message) => {
+                has_room = self.handle.has_room_for(decompressed_bytes_max);
+                let is_inline = has_room && message.len() <= limits::GZIP_BYTES_INLINE;
+                keeps = if is_inline { 0 } else { message.len() };
+            }
+            _ => {}
+        }
+        match received {
+            NextMessage::Incomplete => self
+                .large_messages
+                .continue_message(key, incoming, withheld),
+            _ => self.large_messages.end_message(incoming, withheld, true),
+        }
+        let kept = std::mem::replace(&mut incoming.charged, keeps);
         if kept == 0 && keeps > 0 {
             incoming.since_ns = self.handle.now_ns();
         }
-        let fits = self.handle.charge_input(keeps, kept);
-        if keeps == 0 || !fits {
-            // The front no longer counts these bytes.
-            incoming.buffer = Vec::new();
+        if keeps != kept && !self.handle.charge_input(keeps, kept) {
+            incoming.charged = 0;
+            return Some(NextMessage::Invalid(api::Error::TooManyRequests.into()));
         }
-        Some((received, fits))
+        if !has_room {
+            incoming.postponed = Some(Box::new(received));
+            return Some(NextMessage::Postponed);
+        }
+        Some(received)
     }
 
     /// The longest message that a compressed one may expand to.
@@ -231,10 +251,11 @@ impl Http2Connection {
     /// Passes a compressed message to another thread, which decompresses it. Until then, the
     /// message counts against the front's budget for input.
     fn decompress_later(&mut self, key: usize, compressed: &[u8]) {
-        if !self.handle.charge_input(compressed.len(), 0) {
-            return self.end(key, Err(api::Error::TooManyRequests.into()));
-        }
         let call = &mut self.calls[key];
+        if let Some(incoming) = &mut call.incoming {
+            // These bytes stay counted even if the call ends first.
+            incoming.charged = 0;
+        }
         call.is_decompressing = true;
         // The copy keeps no larger buffer alive.
         self.decompressions.add(call.number, compressed.to_vec());
@@ -247,8 +268,8 @@ impl Http2Connection {
             && self.handle.can_accept_call()
             && let Some(next) = self.decompressions.take_next(&self.handle, bytes_max)
         {
-            let (number, compressed_bytes, message) = next;
-            self.handle.charge_input(0, compressed_bytes);
+            let (number, charged, message) = next;
+            self.handle.charge_input(0, charged);
             // The call may have ended in the meantime.
             let found = find_call(&mut self.calls, number);
             let Some((key, call)) = found.filter(|(_, call)| call.incoming.is_some()) else {
@@ -417,7 +438,11 @@ impl Http2Connection {
                 return false;
             };
             let waits = !incoming.buffer.is_empty() || !call.method.is_stream();
-            let waits = waits && !call.is_decompressing;
+            // The time of a message that the server makes wait is not the client's.
+            let is_delayed = call.is_decompressing
+                || incoming.postponed.is_some()
+                || matches!(incoming.admission, Admission::Waiting(_));
+            let waits = waits && !is_delayed;
             if waits {
                 let since_ns = oldest.map_or(incoming.since_ns, |at| at.min(incoming.since_ns));
                 oldest = Some(since_ns);

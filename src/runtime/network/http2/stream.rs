@@ -165,6 +165,27 @@ pub struct Incoming {
     pub buffer: Vec<u8>,
     /// When the incomplete message began.
     pub since_ns: u64,
+    /// The length of the incomplete message with its prefix, as far as it is known.
+    pub total: usize,
+    /// Whether the client may send the rest of the incomplete message.
+    pub admission: Admission,
+    /// Received bytes for which the stream's flow-control window has not been opened again.
+    pub withheld: usize,
+    /// A complete message that waits until the front has room for it.
+    pub postponed: Option<Box<NextMessage>>,
+    /// The bytes that count against the front's budget for input.
+    pub charged: usize,
+}
+
+/// The state of a stream's incomplete message; see `large_messages`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Admission {
+    /// There is no such message, or it is small.
+    Unneeded,
+    /// The message waits, with this ticket.
+    Waiting(u64),
+    /// The client may send the message, which has this many bytes.
+    Admitted(usize),
 }
 
 /// The result of reading a call's messages.
@@ -172,6 +193,8 @@ pub enum NextMessage {
     Complete(Bytes),
     /// A complete, compressed message.
     Compressed(Bytes),
+    /// A message is complete, but the front has no room for it yet.
+    Postponed,
     /// More data is to come.
     Incomplete,
     /// The client has sent its last message.
@@ -193,13 +216,39 @@ impl Incoming {
             gzip,
             buffer: Vec::new(),
             since_ns: now_ns,
+            total: 0,
+            admission: Admission::Unneeded,
+            withheld: 0,
+            postponed: None,
+            charged: 0,
         }
+    }
+
+    /// Allows the client to send as much again as has arrived.
+    pub fn open_window(&mut self) {
+        if self.withheld > 0 {
+            let bytes = std::mem::take(&mut self.withheld);
+            // This fails only if the stream has been reset.
+            let _ = self.body.flow_control().release_capacity(bytes);
+        }
+    }
+
+    /// Returns the initial window of streams that the client has acknowledged.
+    pub fn initial_window(&mut self) -> isize {
+        let flow_control = self.body.flow_control();
+        flow_control.available_capacity() + flow_control.used_capacity() as isize
+    }
+
+    /// Makes the codec check whether it has to send a window update.
+    pub fn check_window(&mut self) {
+        let _ = self.body.flow_control().release_capacity(0);
     }
 
     /// Whether another complete message has already arrived.
     pub fn has_another(&mut self, bytes_max: usize) -> bool {
         let mut cx = Context::from_waker(Waker::noop());
         let next = self.poll(&mut cx, bytes_max);
+        self.open_window();
         matches!(next, NextMessage::Complete(_) | NextMessage::Compressed(_))
     }
 
@@ -209,17 +258,18 @@ impl Incoming {
         (!has_more(&mut body)).then_some(body)
     }
 
-    /// Reads the next message.
+    /// Reads the next message. The client can send more only after [`Incoming::open_window`].
     pub fn poll(&mut self, cx: &mut Context<'_>, bytes_max: usize) -> NextMessage {
+        if let Some(message) = self.postponed.take() {
+            return *message;
+        }
         loop {
             let chunk = match std::mem::take(&mut self.rest) {
                 rest if !rest.is_empty() => rest,
                 _ => match self.body.poll_data(cx) {
                     Poll::Pending => return NextMessage::Incomplete,
                     Poll::Ready(Some(Ok(chunk))) => {
-                        // Allows the client to send as much again. Data that is kept counts against
-                        // the budget.
-                        let _ = self.body.flow_control().release_capacity(chunk.len());
+                        self.withheld += chunk.len();
                         chunk
                     }
                     Poll::Ready(Some(Err(_))) => return NextMessage::Reset,
@@ -263,8 +313,12 @@ impl Incoming {
                         true => NextMessage::Compressed(whole),
                     };
                 }
-                Ok(Parsed::NeedMore { .. }) if kept => {}
-                Ok(Parsed::NeedMore { .. }) => self.buffer.extend_from_slice(&chunk),
+                Ok(Parsed::NeedMore { total }) => {
+                    self.total = total;
+                    if !kept {
+                        self.buffer.extend_from_slice(&chunk);
+                    }
+                }
                 Err(status) => return NextMessage::Invalid(status),
             }
         }

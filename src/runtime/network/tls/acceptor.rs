@@ -3,6 +3,7 @@
 
 use crate::limits;
 use crate::runtime::async_io::oneshot;
+use crate::runtime::memory;
 use crate::runtime::start_error::StartError;
 use crate::runtime::threads::spawn::start_thread;
 use crate::runtime::tls::{Admission, Alpn, Closer, Credentials, TlsContext};
@@ -81,7 +82,7 @@ impl TlsAcceptor {
             closer: Arc::clone(closer),
         });
         let (next, unfinished) = &mut *lock(&self.unfinished);
-        if unfinished.len() >= limits::HANDSHAKES_MAX
+        if unfinished.len() >= memory::plan(1).front.scale_late(limits::HANDSHAKES_MAX)
             && let Some((_, oldest)) = unfinished.pop_first()
         {
             oldest.close();

@@ -1,0 +1,212 @@
+//! Limits on the connections of a front, and the budgets that they share.
+
+use super::shared::SharedBudget;
+use super::{KIB, MIB};
+
+/// The number of connections that are accepted before existing ones are served. Further ones wait
+/// in the kernel's backlog, so that thousands of new clients do not delay existing ones.
+pub const ACCEPTS_PER_TURN: usize = 8;
+
+/// How long the TLS handshake of a client may take, from the moment at which it is accepted.
+pub const HANDSHAKE_MS: u64 = 5_000;
+/// The bytes that a client may send in its handshake, which are mostly its certificates.
+pub const HANDSHAKE_BYTES_MAX: usize = 32 * KIB;
+/// Unfinished handshakes of all clients; one more ends the oldest.
+pub const HANDSHAKES_MAX: usize = 2_048;
+
+/// File descriptors reserved for the server itself: the log opens segments, and the server reads
+/// its memory statistics from files, however many clients are connected.
+pub const DESCRIPTORS_RESERVED: u64 = 64;
+/// Connections of one front, or fewer if the limit on open files is low. To accept one more, the
+/// front closes a connection of the client address that has the most.
+pub const CONNECTIONS_PER_FRONT: usize = 16_384;
+/// When a front has to close a connection, it compares this many, and closes the one that has been
+/// idle for the longest time.
+pub const CONNECTIONS_COMPARED: usize = 64;
+/// Unanswered requests of one connection; at this limit the front stops reading from it.
+pub const REQUESTS_PER_CONNECTION: usize = 4_096;
+/// Unanswered requests of a front; further requests are refused.
+pub const REQUESTS: SharedBudget = CALLS;
+/// A front counts calls by prefix while an operator asks for the counts. It counts this many
+/// prefixes separately, and the calls for all others together.
+pub const COUNTED_PREFIXES: usize = 1_024;
+/// The longest prefix for which a front counts calls; longer ones are cut off.
+pub const COUNTED_PREFIX_BYTES: usize = 256;
+/// How long the fronts continue to count calls by prefix after an operator has last read the
+/// result.
+pub const COUNT_PREFIXES_MS: u64 = 120_000;
+/// Calls to transfer the leadership that wait in one front for the new leader; further ones are
+/// refused.
+pub const LEADER_TRANSFERS: usize = 64;
+/// Bytes of unanswered requests, each held for [`request_limit_ns`](super::request_limit_ns) at most. Further requests are
+/// refused.
+pub const REQUEST_BYTES: SharedBudget = SharedBudget {
+    total: 256 * MIB,
+    kept: 160 * MIB,
+    reserved: 4 * KIB,
+    connections: CONNECTIONS_PER_FRONT,
+}
+.checked();
+/// Bytes of calls that last as long as their clients choose: locks, elections, and calls whose
+/// responses are sent in pieces. Further calls are refused.
+pub const LONG_CALL_BYTES: SharedBudget = SharedBudget {
+    total: 160 * MIB,
+    kept: 80 * MIB,
+    reserved: 4 * KIB,
+    connections: CONNECTIONS_PER_FRONT,
+}
+.checked();
+/// Bytes of unanswered requests of one connection; at this limit the front stops reading from it.
+pub const REQUEST_BYTES_PER_CONNECTION: usize = 16 * MIB;
+/// Concurrent streams of one HTTP/2 connection; further streams wait.
+pub const STREAMS_PER_CONNECTION: u32 = 4_096;
+/// Calls that the client of an HTTP/2 connection may cancel before the server has accepted them.
+/// With more, the connection is closed. The limit is this high because many calls arrive together
+/// with their cancellation after a pause of the server.
+pub const CANCELLED_CALLS_PER_CONNECTION: usize = 1_024;
+/// How long the server waits for the end of an HTTP/2 stream whose only message has arrived. After
+/// that, it resets the stream once the call is answered.
+pub const STREAM_END_MS: u64 = 1_000;
+/// Streams of a closed HTTP/2 connection that are freed before other connections get their turn.
+pub const CALLS_FREED_PER_TURN: usize = 256;
+/// Largest size of one request's HTTP/2 headers.
+pub const HEADER_BYTES_MAX: u32 = 16 * KIB as u32;
+/// Unparsed request bytes buffered for one HTTP/1.1 connection, and so the largest request head.
+pub const HTTP_BUFFER_BYTES: usize = 32 * KIB;
+/// JSON up to this size is converted by the worker itself; larger JSON by a helper thread.
+pub const JSON_BYTES_INLINE: usize = 64 * KIB;
+/// A compressed gRPC message up to this size is decompressed by the worker itself; a longer one by
+/// a helper thread. The slowest messages take about a microsecond for each compressed byte.
+pub const GZIP_BYTES_INLINE: usize = KIB;
+/// Compressed bytes that count as one more request in [`TURN_COST`] if the worker decompresses
+/// them.
+pub const GZIP_BYTES_PER_COST: usize = 8;
+/// Compressed messages of one connection that wait for the helper thread; at this limit no more
+/// messages are read from the connection.
+pub const COMPRESSED_MESSAGES_WAITING: usize = 4;
+/// Flow-control window of one HTTP/2 stream: what a client may send before the server has read it.
+pub const STREAM_WINDOW_BYTES: u32 = MIB as u32;
+/// Flow-control window of a whole HTTP/2 connection.
+pub const CONNECTION_WINDOW_BYTES: u32 = 4 * MIB as u32;
+/// Memory, in bytes, that received small DATA frames of one HTTP/2 connection may take in addition
+/// to their data. If they take more, the connection is closed; see `data_frame_budget` of [`h2`].
+pub const SMALL_FRAMES_BUDGET: usize = 16 * MIB;
+/// Bytes that one HTTP/2 stream hands to the codec at a time.
+pub const STREAM_SEND_BYTES: usize = 256 * KIB;
+/// Bytes waiting for one HTTP/2 connection's socket; at this limit no more responses are passed to
+/// the codec.
+pub const SOCKET_OUTPUT_BYTES: usize = 256 * KIB;
+/// Like [`SOCKET_OUTPUT_BYTES`], for responses larger than a frame: while this many bytes wait for
+/// the socket, large responses stay with their streams, so that small responses and events are not
+/// queued after them.
+pub const SOCKET_LARGE_BYTES: usize = 128 * KIB;
+/// A range response longer than this is sent in pieces of about this size if the protocol allows
+/// it.
+pub const CHUNK_BYTES: usize = 128 * KIB;
+/// Tree entries that one slice of a long response reads.
+pub const SLICE_ENTRIES: usize = 1_024;
+/// Bytes of keys and values that one slice of a long response reads.
+pub const SLICE_BYTES: usize = MIB;
+/// Slices of long responses that a front processes in one turn, not counting those that begin
+/// because a client has read the previous piece.
+pub const STREAM_SLICES_PER_TURN: usize = 2;
+/// Responses of one native connection that are built in slices in separate buffers. At this limit
+/// no more of its requests are served until one is complete.
+pub const BUFFERED_RESPONSES_PER_CONNECTION: usize = 4;
+/// Bytes read from one connection in one turn.
+pub const READ_BYTES_PER_TURN: usize = 64 * KIB;
+/// HTTP/2 frames read from one connection in one turn; a frame that starts a call counts as two.
+pub const FRAMES_PER_TURN: usize = 256;
+/// An HTTP/2 connection that has more work than fits in a turn waits in a queue. This many
+/// connections of the queue continue in each turn.
+pub const BUSY_CONNECTIONS_PER_TURN: usize = 4;
+/// While a call is open, its message is kept for logging if it has at most this many bytes. Of a
+/// longer message, only a short description is kept.
+pub const LOGGED_MESSAGE_BYTES: usize = 512;
+/// Open calls of etcd's API, streams included, from their first frame on. Further calls are
+/// refused, because each call costs a few hundred bytes even when idle.
+pub const CALLS: SharedBudget = SharedBudget {
+    total: 262_144,
+    kept: 196_608,
+    reserved: 8,
+    connections: CONNECTIONS_PER_FRONT,
+}
+.checked();
+/// Bytes of unread responses of one connection; at this limit no more of its requests are served
+/// until the client reads.
+pub const OUTPUT_BYTES_PER_CONNECTION: usize = MIB;
+/// Bytes of unread responses of one HTTP/2 connection. The limit is larger than
+/// [`OUTPUT_BYTES_PER_CONNECTION`], because one stalled stream must not hold up the others. At
+/// half of it, long responses wait until the client reads, and so do all watches if these bytes are
+/// events.
+pub const STREAMED_BYTES_PER_CONNECTION: usize = 64 * MIB;
+/// Unsent bytes that the kernel buffers for one socket. Data for a slow client thus waits in the
+/// server, where it is counted.
+pub const SOCKET_UNSENT_BYTES: u32 = 8 * KIB as u32;
+/// Bytes of unread responses of one front, including responses still being built. A request whose
+/// response does not fit is refused; if it is a write that has already been applied, the client
+/// gets an error instead of the response.
+pub const OUTPUT_BYTES_PER_FRONT: usize = 512 * MIB;
+/// The part of [`OUTPUT_BYTES_PER_FRONT`] that large responses cannot use: it is kept for clients
+/// that read what they are sent.
+pub const OUTPUT_BYTES_KEPT: usize = 192 * MIB;
+/// Unread response bytes that each connection may have, whatever the others have. If the front has
+/// no budget left, it closes a connection that has this many unread bytes and sends another
+/// request.
+pub const OUTPUT_BYTES_RESERVED: usize = 8 * KIB;
+/// How connections share [`OUTPUT_BYTES_PER_FRONT`].
+pub const OUTPUT_BYTES: SharedBudget = SharedBudget {
+    total: OUTPUT_BYTES_PER_FRONT,
+    kept: OUTPUT_BYTES_KEPT,
+    reserved: OUTPUT_BYTES_RESERVED,
+    connections: CONNECTIONS_PER_FRONT,
+}
+.checked();
+/// The largest single response; a larger range must be read in pages.
+pub const RESPONSE_BYTES_MAX: usize = 256 * MIB;
+/// The approximate size of a page, if a native client reads a range in pages.
+pub const RANGE_PAGE_BYTES: usize = MIB;
+/// The largest response to a transaction: it is encoded in one go.
+pub const TXN_RESPONSE_BYTES_MAX: usize = 32 * MIB;
+/// Memory for one range that is not sorted by key: a few words per pair, and the values if they are
+/// the sort key. A range that needs more is refused.
+pub const SORTED_BYTES_MAX: usize = RESPONSE_BYTES_MAX;
+/// Time limit from connecting to a complete preamble.
+pub const PREAMBLE_DEADLINE_MS: u64 = 5_000;
+/// Time limit from the first byte of a frame to its last.
+pub const FRAME_DEADLINE_MS: u64 = 30_000;
+/// A client that reads nothing for this long while responses wait is disconnected.
+pub const STALLED_READER_DEADLINE_MS: u64 = 30_000;
+/// How often the server checks whether a client whose socket accepts no more data is still reading.
+pub const SLOW_READER_CHECK_MS: u64 = 5_000;
+/// How long the server, after closing a connection, waits for the client to close it too.
+pub const CLOSE_DEADLINE_MS: u64 = 2_000;
+/// Bytes of partially received frames and messages. A connection that has used its share waits; see
+/// [`OVERDRAFT_BYTES`](super::OVERDRAFT_BYTES).
+pub const INPUT_BYTES: SharedBudget = SharedBudget {
+    total: 256 * MIB,
+    kept: 112 * MIB,
+    reserved: 4 * KIB,
+    connections: CONNECTIONS_PER_FRONT,
+}
+.checked();
+/// Work done for one connection before others get their turn, in requests; every 4 KiB of request
+/// or 256 bytes of response count as one more. In each turn, a front also does this much work for
+/// reads that have waited for a barrier, for all connections together.
+pub const TURN_COST: usize = 256;
+/// Log lines that a front writes in one turn; further ones are dropped.
+pub const NOTICES_PER_TURN: usize = 16;
+/// Log lines about clients and slow requests that a worker writes in one second.
+pub const NOTICES_PER_SECOND: u32 = 20;
+/// The shortest time between two log lines of a front about damaged data.
+pub const DAMAGE_NOTICE_MS: u64 = 1_000;
+/// How often deadlines are checked.
+pub const DEADLINE_SCAN_MS: u64 = 250;
+/// The minimum time between two scans of an HTTP/2 connection for expired calls is this time
+/// multiplied by the number of its open calls. The deadlines of a client with many calls are
+/// therefore less precise.
+pub const DEADLINE_SCAN_NS_PER_CALL: u64 = 16_000;
+/// The number of buffers that a front keeps for reuse.
+pub const POOLED_BUFFERS: usize = 128;
+/// The capacity of the largest buffer that a front keeps for reuse.
+pub const POOLED_BUFFER_BYTES: usize = 64 * KIB;

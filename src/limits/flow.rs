@@ -1,0 +1,47 @@
+//! Limits by which a front slows clients down instead of refusing their requests.
+
+use super::connections::{CALLS, REQUEST_BYTES, STALLED_READER_DEADLINE_MS};
+use super::replication::{COMMAND_BYTES_IN_FLIGHT, COMMANDS_IN_FLIGHT};
+use super::{KIB, MIB};
+
+/// Bytes of unanswered requests of all fronts of all members. At its part of this, a front lets
+/// further requests wait. Each front may exceed its part by one request, so this is well below the
+/// size at which the leader refuses writes.
+pub const CLUSTER_WINDOW_BYTES: usize = COMMAND_BYTES_IN_FLIGHT / 2;
+/// Like [`CLUSTER_WINDOW_BYTES`], in requests.
+pub const CLUSTER_WINDOW_REQUESTS: usize = COMMANDS_IN_FLIGHT / 2;
+/// Unanswered requests of one front at which further ones wait.
+pub const FRONT_WINDOW_REQUESTS: usize = CALLS.total - CALLS.kept;
+/// Waiting connections that a front lets continue in one turn, for each reason to wait.
+pub const WAITERS_PER_TURN: usize = 8;
+
+/// Bytes of partially received messages that connections hold beyond their shares. Without them,
+/// all connections could wait in the middle of a message. Beyond this, calls in the middle of a
+/// message are refused, and connections in the middle of a frame are closed.
+pub const OVERDRAFT_BYTES: usize = 64 * MIB;
+/// Connections that may read beyond their shares at the same time.
+pub const OVERDRAFT_PERMITS: usize = 2;
+/// After this time, a connection passes its permit on when it has completed a message.
+pub const OVERDRAFT_PERMIT_MS: u64 = 1_000;
+/// If no connection with a permit completes a message for this long, waiting would not help, and
+/// what exceeds a share is refused.
+pub const OVERDRAFT_STALL_MS: u64 = 5_000;
+/// Partial input of a connection that needs no overdraft: the HTTP/2 codec passes on whole frames,
+/// so one frame may exceed the reserved part.
+pub const INPUT_SLACK_BYTES: usize = 20 * KIB;
+
+/// Bytes of the messages that one HTTP/2 connection receives at a time; further messages wait with
+/// their flow-control windows closed. The windows of all its streams together are about as large.
+pub const LARGE_MESSAGES_BYTES: usize = 16 * MIB;
+/// The smallest flow-control window of an HTTP/2 stream. A message of this size never waits.
+pub const STREAM_WINDOW_BYTES_MIN: usize = 4 * KIB;
+/// If a client sends nothing of the messages that it may send for this long, twice as many may be
+/// received.
+pub const LARGE_MESSAGES_STALL_MS: u64 = 1_000;
+
+/// How long a read waits for memory for its response; then it is refused. By this time, clients that
+/// held the memory without reading have been disconnected.
+pub const DEFERRED_READ_MS: u64 = STALLED_READER_DEADLINE_MS + 2_000;
+
+// Requests wait before the front would refuse them.
+const _: () = assert!(2 * CLUSTER_WINDOW_BYTES <= REQUEST_BYTES.total - REQUEST_BYTES.kept);

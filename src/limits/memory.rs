@@ -1,0 +1,118 @@
+//! Fits the budgets into the memory that a server may use.
+//!
+//! Only budgets that slow clients down, or refuse a request before it enters the log, depend on the
+//! memory. The result of a logged command never does.
+
+use super::MIB;
+use super::connections::{
+    CALLS, CONNECTIONS_PER_FRONT, INPUT_BYTES, LONG_CALL_BYTES, OUTPUT_BYTES,
+};
+use super::requests::FRONTS_MAX;
+use super::shared::SharedBudget;
+use super::storage::{UNFLUSHED_BYTES_CHECKPOINT, UNFLUSHED_BYTES_PAUSE};
+
+/// The memory that a front with the largest budgets takes when they are all used.
+pub const FRONT_MEMORY_BYTES: u64 = 3 << 30;
+/// The same for the replica, with its log entries and unflushed pages. It gets a quarter of the
+/// memory at most.
+pub const REPLICA_MEMORY_BYTES: u64 = 512 << 20;
+/// The memory for each front, unless the operator chooses their number.
+pub const FRONT_MEMORY_BYTES_DEFAULT_MIN: u64 = 1 << 30;
+
+/// Budgets are lowered in steps of one part in this many.
+const PARTS: usize = 256;
+/// With fewer parts, the largest request or its value would not fit.
+const PARTS_MIN: usize = PARTS / 16;
+
+/// The budgets of a server.
+#[derive(Debug, Clone, Copy)]
+pub struct MemoryPlan {
+    /// The budgets of each front.
+    pub front: FrontMemory,
+    /// See [`UNFLUSHED_BYTES_CHECKPOINT`].
+    pub unflushed_bytes_checkpoint: u64,
+    /// See [`UNFLUSHED_BYTES_PAUSE`].
+    pub unflushed_bytes_pause: u64,
+    /// Whether even the smallest budgets are too large for the memory.
+    pub is_too_small: bool,
+}
+
+impl MemoryPlan {
+    /// Divides `bytes` of memory between the replica and `fronts` fronts.
+    pub fn new(bytes: u64, fronts: usize) -> MemoryPlan {
+        let fronts = fronts.max(1);
+        let replica_bytes = (bytes / 4).min(REPLICA_MEMORY_BYTES);
+        let front_bytes = ((bytes - replica_bytes) / fronts as u64).min(FRONT_MEMORY_BYTES);
+        let parts = (front_bytes * PARTS as u64 / FRONT_MEMORY_BYTES) as usize;
+        // The purge alone may fill 48 MiB.
+        let pause = (replica_bytes / 2).clamp(56 * MIB as u64, UNFLUSHED_BYTES_PAUSE);
+        MemoryPlan {
+            front: FrontMemory::new(parts.max(PARTS_MIN), fronts),
+            unflushed_bytes_checkpoint: pause * UNFLUSHED_BYTES_CHECKPOINT / UNFLUSHED_BYTES_PAUSE,
+            unflushed_bytes_pause: pause,
+            is_too_small: parts < PARTS_MIN,
+        }
+    }
+
+    /// Returns the most fronts that a server with `bytes` of memory starts by default.
+    pub fn fronts_max(bytes: u64) -> u16 {
+        (bytes / FRONT_MEMORY_BYTES_DEFAULT_MIN).clamp(1, FRONTS_MAX.into()) as u16
+    }
+}
+
+/// The budgets of one front. By default, they are the largest ones, for a single front.
+#[derive(Debug, Clone, Copy)]
+pub struct FrontMemory {
+    parts: usize,
+    /// The number of fronts of the server.
+    pub fronts: usize,
+    /// See [`CONNECTIONS_PER_FRONT`].
+    pub connections: usize,
+    /// See [`CALLS`].
+    pub calls: SharedBudget,
+    /// See [`LONG_CALL_BYTES`].
+    pub long_call_bytes: SharedBudget,
+    /// See [`INPUT_BYTES`].
+    pub input_bytes: SharedBudget,
+    /// See [`OUTPUT_BYTES`].
+    pub output_bytes: SharedBudget,
+}
+
+impl Default for FrontMemory {
+    fn default() -> FrontMemory {
+        FrontMemory::new(PARTS, 1)
+    }
+}
+
+impl FrontMemory {
+    fn new(parts: usize, fronts: usize) -> FrontMemory {
+        // There are fewer connections, so each keeps its reserved part.
+        let connections = CONNECTIONS_PER_FRONT / PARTS * parts;
+        let scale = |budget: SharedBudget| SharedBudget {
+            total: budget.total / PARTS * parts,
+            kept: budget.kept / PARTS * parts,
+            reserved: budget.reserved,
+            connections,
+        };
+        FrontMemory {
+            parts,
+            fronts,
+            connections,
+            calls: scale(CALLS),
+            long_call_bytes: scale(LONG_CALL_BYTES),
+            input_bytes: scale(INPUT_BYTES),
+            output_bytes: scale(OUTPUT_BYTES),
+        }
+    }
+
+    /// Lowers a limit in proportion to the memory.
+    pub fn scale(&self, largest: usize) -> usize {
+        largest / PARTS * self.parts
+    }
+
+    /// Like [`FrontMemory::scale`], for a small limit that throughput depends on: it is lowered only
+    /// if the front has less than a quarter of [`FRONT_MEMORY_BYTES`].
+    pub fn scale_late(&self, largest: usize) -> usize {
+        largest.min(4 * self.scale(largest))
+    }
+}

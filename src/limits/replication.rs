@@ -1,0 +1,117 @@
+//! Limits on members, log entries, and the queues between cores.
+
+use super::requests::FRONTS_MAX;
+use super::time::LEADERLESS_ELECTION_TIMEOUTS;
+use super::{KIB, MIB};
+
+/// The maximum number of members of a cluster. More members would make writes slower, because every
+/// write waits for a majority, and nine already survive the loss of four.
+pub const MEMBERS_MAX: usize = 9;
+
+/// Bytes of old entries that are read from the log at a time, for followers that are far behind.
+pub const CATCH_UP_BYTES: usize = 8 * MIB;
+
+/// Members compare their histories in parts of this many changes, and other state in parts of this
+/// many entries.
+pub const HISTORY_PART_EVENTS: usize = 256;
+/// To compare its data with others, a member hashes at most one part in this time. This takes a few
+/// percent of a core at most.
+pub const HISTORY_PART_MS: u64 = 10;
+/// If a member has not sent the hash of a part after this time, it is asked again.
+pub const HISTORY_RETRY_MS: u64 = 500;
+/// If a member has not sent the hash of a part after this time, it is left out of the comparison.
+pub const HISTORY_PATIENCE_MS: u64 = 5_000;
+
+/// The number of messages to another member that may wait to be sent. Further messages are dropped.
+/// Consensus repeats its messages, but the clients of dropped writes receive an error. When a
+/// member finds a new leader, it forwards all waiting writes at once: a message for each batch.
+pub const PEER_QUEUE_MESSAGES: usize = 1 << 16;
+/// The same limit as [`PEER_QUEUE_MESSAGES`], in bytes.
+pub const PEER_QUEUE_BYTES: usize = 64 * MIB;
+/// A connection for heartbeats is given up if sending makes no progress for this time.
+pub const PEER_STALL_MS: u64 = 2_000;
+/// The same for entries, which may fill the buffers of a slow network.
+pub const PEER_DATA_STALL_MS: u64 = 5_000;
+/// The same for a snapshot, whose receiver also waits for its disk.
+pub const SNAPSHOT_STALL_MS: u64 = 30_000;
+/// Snapshots that one member sends at a time.
+pub const SNAPSHOT_TRANSFERS: usize = 2;
+
+/// Default of `--catch-up-log-bytes`: if there are several voters, the log keeps this many bytes of
+/// entries for members that are behind. See docs/decisions/old-entries.md.
+pub const LOG_BYTES_KEPT: usize = 256 * MIB;
+/// The files with these entries may be this many times as large as the entries, because each write
+/// takes at least one block of a file.
+pub const LOG_FILES_FACTOR: u64 = 4;
+/// The same while a member receives a snapshot, and then catches up: it needs every entry since the
+/// snapshot began, or yet another snapshot.
+pub const LOG_FILES_FACTOR_SNAPSHOT: u64 = 64;
+/// How long after the end of a snapshot that factor applies.
+pub const SNAPSHOT_CATCH_UP_MS: u64 = 30 * 60 * 1_000;
+/// Requests to change the members that may wait on one member.
+pub const MEMBER_CALLS: usize = 64;
+/// After this many election timeouts without a leader, a member that seems to be cut off sends its
+/// gRPC clients away. It is more than [`LEADERLESS_ELECTION_TIMEOUTS`], so they learn the reason first.
+pub const CUT_OFF_ELECTION_TIMEOUTS: u64 = LEADERLESS_ELECTION_TIMEOUTS + 1;
+/// It does so for this long after it has refused a write.
+pub const CUT_OFF_MS: u64 = 60_000;
+
+/// The longest body of a command: what fits in one write to the log, beside all headers. The body may
+/// be longer than the gRPC request that it comes from: each small operation of a transaction takes
+/// more bytes in the log. Only the member that proposes a command checks this limit, so members with
+/// a lower one apply the command, too.
+pub const COMMAND_BYTES_MAX: usize = 16 * MIB - 325;
+/// Commands in one log entry. Entries are kept short because a turn applies whole entries.
+pub const BATCH_COMMANDS_MAX: usize = 256;
+/// Size at which a front starts another log entry. A longer command is an entry of its own.
+pub const BATCH_BYTES_MAX: usize = 64 * KIB;
+/// A part of a backlog has at least this many commands, unless it reaches [`TURN_BYTES`]. Each
+/// transaction of the tree copies the upper pages, which would cost too much for fewer commands.
+pub const TURN_COMMANDS_MIN: usize = 48;
+/// Bytes of entries applied in one turn; the last entry may exceed the limit.
+pub const TURN_BYTES: usize = 4 * MIB;
+/// Commands applied in one transaction of the tree; the entry that reaches this number is still
+/// applied completely.
+pub const APPLY_COMMANDS_MAX: usize = 16_384;
+/// Bytes of entries after which the applier starts another transaction of the tree.
+pub const APPLY_BYTES_MAX: usize = 8 * MIB;
+/// Keys that commands delete in one turn, or other work that takes as long, such as copying long
+/// values. The rest continues in the next turn.
+pub const APPLY_STEPS_PER_TURN: u64 = 4_096;
+/// Keys that one command may delete while the disk is full. In this state each command is tried in
+/// one go before it enters the log, to see whether its changes fit on the disk. A command that
+/// deletes more keys is refused; the client can split it.
+pub const TRIAL_STEPS: u64 = 16 * APPLY_STEPS_PER_TURN;
+/// Bytes of pairs in write responses on their way from the replica to one front. If a response does
+/// not fit, the client gets an error instead, although the write has been applied.
+pub const RESPONSE_BYTES_IN_TRANSIT: usize = 320 * MIB;
+/// The part of [`RESPONSE_BYTES_IN_TRANSIT`] that responses larger than [`RESPONSE_BYTES_SMALL`] cannot
+/// use.
+pub const RESPONSE_BYTES_KEPT: usize = 32 * MIB;
+/// The largest response that may use [`RESPONSE_BYTES_KEPT`].
+pub const RESPONSE_BYTES_SMALL: usize = 64 * KIB;
+/// A front reports to the replica how many response bytes it has received, each time they reach
+/// this amount.
+pub const RESPONSE_BYTES_REPORTED: usize = MIB;
+/// Messages in a queue between two cores. At this limit senders hold back further messages, except
+/// replies.
+pub const QUEUE_MESSAGES: usize = 4_096;
+/// Bytes of writes queued for the replica, besides those in flight. At this limit the fronts hold
+/// back further writes.
+pub const QUEUE_BYTES: usize = 64 * MIB;
+/// Writes that the replica has accepted and not yet applied; further writes are refused.
+pub const COMMANDS_IN_FLIGHT: usize = 1 << 20;
+/// Like [`COMMANDS_IN_FLIGHT`], in bytes.
+pub const COMMAND_BYTES_IN_FLIGHT: usize = 64 * MIB;
+/// Read barriers that wait for the quorum; further reads that need one are refused.
+pub const READ_BARRIERS: usize = 1 << 16;
+/// Replies in a queue between two cores: each command in flight, and each other request, may need a
+/// message of its own for the reply.
+pub const QUEUE_REPLIES: usize = 2 * COMMANDS_IN_FLIGHT;
+/// Appends that are not yet durable. At this limit the replica collects writes for the next
+/// append.
+pub const LOG_QUEUE_REQUESTS: usize = 1_024;
+/// Messages queued for the main thread: a few from each worker.
+pub const QUEUE_EVENTS: usize = 4 * FRONTS_MAX as usize;
+/// Lines of the server's log that wait to be written; further lines are dropped.
+pub const LINES_WAITING: usize = 1_024;

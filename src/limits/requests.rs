@@ -1,0 +1,75 @@
+//! Limits on requests, leases, locks and elections.
+
+use super::connections::CALLS;
+use super::shared::SharedBudget;
+use super::{KIB, MIB};
+
+/// Default of `--max-request-bytes`: the largest request body, as in etcd.
+pub const REQUEST_BYTES_DEFAULT: usize = 1536 * KIB;
+/// The largest value that `--max-request-bytes` accepts. A write is also limited by
+/// [`COMMAND_BYTES_MAX`](super::COMMAND_BYTES_MAX), which is slightly less.
+pub const REQUEST_BYTES_CEILING: usize = 16 * MIB;
+/// Allowance for the parts of a request other than keys and values.
+pub const REQUEST_OVERHEAD_BYTES: usize = 512 * KIB;
+/// The largest stream message through the JSON gateway, and the largest compressed message. The
+/// limit does not depend on `--max-request-bytes`, because such a message is decoded in one go.
+pub const WHOLE_MESSAGE_BYTES_MAX: usize = REQUEST_BYTES_DEFAULT + REQUEST_OVERHEAD_BYTES;
+/// Default of `--max-txn-ops`. The limit applies separately to the compares of a transaction and to
+/// the operations of each branch.
+pub const TXN_OPS_DEFAULT: usize = 128;
+/// Limit on all compares and operations of a transaction together, including both branches and
+/// nested transactions. The limit is three times `--max-txn-ops` if that is more.
+pub const TXN_OPS_TOTAL: usize = 4_096;
+/// Returns how long a request may wait, as in etcd; the default is 7 s. After that, the client
+/// receives a timeout, and the outcome is unknown.
+pub const fn request_limit_ns(election_ns: u64) -> u64 {
+    5_000_000_000 + 2 * election_ns
+}
+
+/// The maximum number of fronts of a server.
+pub const FRONTS_MAX: u16 = 128;
+
+/// The remaining time of a lease is written to the Raft log at intervals of half its TTL, but of at
+/// least this many and at most [`LEASE_STEP_MAX_S`] seconds. A restart therefore extends a lease by
+/// little more than one interval. Leases with a TTL up to this minimum start again with their full
+/// TTL.
+pub const LEASE_STEP_MIN_S: i64 = 60;
+/// The longest interval, in seconds, at which the remaining time of a lease is written to the Raft
+/// log.
+pub const LEASE_STEP_MAX_S: i64 = 300;
+/// If the replica's loop was stalled for this long, renewals may be waiting in sockets, so no lease
+/// expires for [`LEASE_HOLD_MS`].
+pub const LEASE_STALL_MS: u64 = 250;
+/// No lease expires for this long after a stall.
+pub const LEASE_HOLD_MS: u64 = 500;
+/// For this long after [`LEASE_HOLD_MS`] has passed, further stalls are ignored: a loop that stalls
+/// again and again must not keep leases alive.
+pub const LEASE_HOLD_PAUSE_MS: u64 = 2_000;
+/// Lease timers checked in one turn.
+pub const LEASE_TIMERS_PER_TURN: usize = 4_096;
+/// Leases that expire together. The next ones expire when these are deleted.
+pub const LEASES_EXPIRING_MAX: usize = 64;
+/// Keys of the leases that expire together; a single lease may exceed the limit. Up to this number,
+/// keys are deleted without a check for disk space: the applier pauses while less than
+/// [`RESERVE_KEPT`](super::RESERVE_KEPT) of the reserve is left.
+pub const LEASE_KEYS_PER_GROUP: u64 = 1_024;
+/// If there is no space to delete the keys of an expired lease, the leader tries again after this
+/// time.
+pub const EXPIRY_RETRY_MS: u64 = 10_000;
+/// Leases whose remaining time is written to the Raft log in one turn.
+pub const LEASE_WRITES_PER_TURN: usize = 512;
+/// If a message to another member contains this many replies to lease requests, further ones are
+/// sent in another message.
+pub const LEASE_REPLIES_PER_MESSAGE: usize = 65_536;
+
+/// Open calls of the lock and election services, including those whose client has left and whose
+/// key is not yet deleted. Further calls are refused.
+pub const LOCK_CALLS: SharedBudget = CALLS;
+/// Steps of lock and election calls that a front runs in one turn. The connections share them
+/// evenly.
+pub const LOCK_STEPS_PER_TURN: usize = 128;
+/// Bytes of keys that a front caches for one lock or election, sorted by age; beyond this it keeps
+/// only the oldest keys.
+pub const KEYS_BY_AGE_BYTES: usize = 4 * MIB;
+/// How long a front caches the keys of a lock or election after their last use.
+pub const KEYS_BY_AGE_MS: u64 = 10_000;

@@ -1,0 +1,242 @@
+//! Makes connections wait while the front is short of a resource. The runtime does not read from a
+//! connection that waits, so TCP slows its client down.
+//!
+//! - While many requests are unanswered, a connection with a further one waits for the replica.
+//! - A connection that has used its share of the budget for partial input waits for memory. All
+//!   connections could be in the middle of a message, so a few at a time get a *permit* to read
+//!   beyond their shares. What they read is an *overdraft*, which leaves the shares of the others as
+//!   they are. If the holders of the permits complete no message, the front stops making connections
+//!   wait, and refuses what exceeds a share.
+//!
+//! Connections continue in the order in which they began to wait. Requests that fit in a
+//! connection's reserved part never wait.
+#![forbid(unsafe_code)]
+
+use super::clients::{Client, Clients, Shared};
+use crate::limits;
+use crate::node::front::ids::ConnectionId;
+
+const MS: u64 = 1_000_000;
+
+/// Which limits on unanswered requests a front has reached.
+#[derive(Debug, Clone, Copy)]
+pub struct Congestion {
+    pub bytes: bool,
+    pub requests: bool,
+}
+
+impl Congestion {
+    pub fn is_any(self) -> bool {
+        self.bytes || self.requests
+    }
+}
+
+impl Shared {
+    /// Returns whether the connections with permits have completed no message for too long.
+    fn is_input_stalled(&self) -> bool {
+        let idle_ns = self.now_ns.saturating_sub(self.waiting.progress_ns);
+        self.waiting.permits == limits::OVERDRAFT_PERMITS
+            && idle_ns > limits::OVERDRAFT_STALL_MS * MS
+    }
+
+    /// Returns the limit on all overdrafts. Each permit suffices for the longest JSON text.
+    fn overdraft_max(&self) -> usize {
+        let bytes = self.budgets.limits.scale_late(limits::OVERDRAFT_BYTES);
+        bytes.max(limits::OVERDRAFT_PERMITS * 2 * self.message_bytes_max)
+    }
+
+    /// Returns whether [`Clients::continue_waiting`] has something to do.
+    pub fn can_continue_waiting(&self, congestion: impl FnOnce() -> Congestion) -> bool {
+        let waiting = &self.waiting;
+        !waiting.for_replica.is_empty() && !congestion().is_any()
+            || !waiting.for_memory.is_empty()
+                && (waiting.permits < limits::OVERDRAFT_PERMITS || self.is_input_stalled())
+    }
+}
+
+impl Client<'_> {
+    /// Returns whether the front accepts a request of `bytes` now. If not, the connection waits.
+    #[inline]
+    pub fn has_room_for(&mut self, bytes: usize, congestion: Congestion) -> bool {
+        let connection = &mut *self.connection;
+        let waits = congestion.bytes
+            && connection.in_flight_bytes + bytes > limits::REQUEST_BYTES.reserved
+            || congestion.requests && connection.in_flight >= limits::REQUESTS.reserved;
+        if waits && !std::mem::replace(&mut connection.flow.waits_for_replica, true) {
+            self.shared.waiting.for_replica.push_back(self.id);
+        }
+        !waits
+    }
+
+    /// Returns how many more bytes of partial input fit in the connection's share.
+    fn input_share(&self) -> usize {
+        let (budgets, flow) = (&self.shared.budgets, &self.connection.flow);
+        let used = budgets.input_bytes - self.shared.waiting.overdraft;
+        (budgets.limits.input_bytes).budget(used, flow.input_bytes)
+    }
+
+    /// Returns how many more bytes of partial input the connection may take. If that is less than
+    /// `needed`, the result is 0, and the connection waits.
+    pub fn input_room(&mut self, needed: usize) -> usize {
+        if self.connection.flow.is_waiting() {
+            return 0;
+        }
+        let share = self.input_share();
+        if self.connection.flow.permit_since_ns.is_some() || self.shared.is_input_stalled() {
+            return usize::MAX;
+        }
+        if share >= needed {
+            return share;
+        }
+        let waiting = &mut self.shared.waiting;
+        if waiting.permits < limits::OVERDRAFT_PERMITS && waiting.for_memory.is_empty() {
+            self.take_permit();
+            return usize::MAX;
+        }
+        waiting.last_ticket += 1;
+        waiting.for_memory.insert(waiting.last_ticket, self.id);
+        self.connection.flow.memory_ticket = Some(waiting.last_ticket);
+        0
+    }
+
+    /// Counts more partial input; returns `false` and counts nothing if it has to be refused.
+    pub fn charge_input(&mut self, bytes: usize) -> bool {
+        if bytes > self.input_share() {
+            let (flow, shared) = (&mut self.connection.flow, &mut *self.shared);
+            let has_permit = flow.permit_since_ns.is_some();
+            if !has_permit && shared.is_input_stalled() {
+                return false;
+            }
+            if flow.input_bytes + bytes > limits::INPUT_SLACK_BYTES {
+                if shared.waiting.overdraft + bytes > shared.overdraft_max() {
+                    return false;
+                }
+                shared.waiting.overdraft += bytes;
+                flow.overdraft += bytes;
+            }
+        }
+        self.count_input(bytes);
+        true
+    }
+
+    /// Counts more partial input, even beyond the budget.
+    pub fn count_input(&mut self, bytes: usize) {
+        self.connection.flow.input_bytes += bytes;
+        self.shared.budgets.input_bytes += bytes;
+    }
+
+    /// Records that partial input was dropped. This repays the overdraft first.
+    pub fn drop_input(&mut self, bytes: usize) {
+        let flow = &mut self.connection.flow;
+        let repaid = bytes.min(flow.overdraft);
+        flow.input_bytes -= bytes;
+        flow.overdraft -= repaid;
+        self.shared.budgets.input_bytes -= bytes;
+        self.shared.waiting.overdraft -= repaid;
+    }
+
+    /// Records that a partial message was completed or cancelled.
+    pub fn release_input(&mut self, bytes: usize) {
+        self.drop_input(bytes);
+        if self.connection.flow.input_bytes == 0 {
+            self.end_wait_for_memory();
+        }
+        let (flow, shared) = (&self.connection.flow, &mut *self.shared);
+        if let Some(since_ns) = flow.permit_since_ns {
+            shared.waiting.progress_ns = shared.now_ns;
+            // The next holder of the permit needs room for its own overdraft.
+            let is_due = shared.now_ns.saturating_sub(since_ns) >= limits::OVERDRAFT_PERMIT_MS * MS
+                && shared.waiting.overdraft < shared.overdraft_max() / 2;
+            if flow.overdraft == 0 || is_due {
+                self.return_permit();
+            }
+        }
+    }
+
+    /// Takes the permit from a connection that does not use it.
+    pub fn check_permit(&mut self) {
+        let flow = &self.connection.flow;
+        let Some(since_ns) = flow.permit_since_ns else {
+            return;
+        };
+        let held_ns = self.shared.now_ns.saturating_sub(since_ns);
+        if flow.overdraft == 0
+            && held_ns >= limits::OVERDRAFT_PERMIT_MS * MS
+            && self.input_share() > 0
+        {
+            self.return_permit();
+        }
+    }
+
+    fn take_permit(&mut self) {
+        self.connection.flow.permit_since_ns = Some(self.shared.now_ns);
+        self.shared.waiting.permits += 1;
+        self.shared.waiting.progress_ns = self.shared.now_ns;
+    }
+
+    fn return_permit(&mut self) {
+        self.connection.flow.permit_since_ns = None;
+        self.shared.waiting.permits -= 1;
+    }
+
+    fn end_wait_for_memory(&mut self) {
+        if let Some(ticket) = self.connection.flow.memory_ticket.take() {
+            self.shared.waiting.for_memory.remove(&ticket);
+            self.continue_reading();
+        }
+    }
+
+    fn continue_reading(&mut self) {
+        self.connection.flow.continued_ns = self.shared.now_ns;
+        self.try_resume(false);
+        self.mark_changed();
+    }
+
+    /// Lets the connection continue, whatever it waits for.
+    pub fn end_waiting(&mut self) {
+        self.end_wait_for_memory();
+        if std::mem::take(&mut self.connection.flow.waits_for_replica) {
+            self.continue_reading();
+        }
+    }
+}
+
+impl Clients {
+    /// Lets the connections continue that have waited longest, as far as there is room for them.
+    pub fn continue_waiting(&mut self, congestion: Congestion) {
+        if congestion.is_any() {
+            // The holders of the permits may be waiting for the replica.
+            self.shared.waiting.progress_ns = self.shared.now_ns;
+        }
+        for _ in 0..limits::WAITERS_PER_TURN {
+            let for_replica = !congestion.is_any() && self.continue_next_for_replica().is_some();
+            if self.continue_next_for_memory().is_none() && !for_replica {
+                break;
+            }
+        }
+    }
+
+    fn continue_next_for_replica(&mut self) -> Option<ConnectionId> {
+        let id = self.shared.waiting.for_replica.pop_front()?;
+        if let Some(mut client) = self.get(id) {
+            client.connection.flow.waits_for_replica = false;
+            client.continue_reading();
+        }
+        Some(id)
+    }
+
+    fn continue_next_for_memory(&mut self) -> Option<ConnectionId> {
+        let id = *self.shared.waiting.for_memory.first_key_value()?.1;
+        let mut client = self.get(id)?;
+        // With less room, the connection might only add to the partial messages.
+        let has_room = client.input_share() >= client.shared.message_bytes_max;
+        if !has_room && !client.shared.is_input_stalled() {
+            if client.shared.waiting.permits == limits::OVERDRAFT_PERMITS {
+                return None;
+            }
+            client.take_permit();
+        }
+        client.end_wait_for_memory();
+        Some(id)
+    }
+}

@@ -1,0 +1,208 @@
+//! Reads that wait until there is memory for their responses.
+//!
+//! The size of a response is known only when it is read. A read whose response does not fit is tried
+//! again when its client may receive twice as much. It then sees a newer root, which contains every
+//! write that the read had to see.
+#![forbid(unsafe_code)]
+
+use super::connections::budget::Budgets;
+use super::connections::clients::{Client, Clients};
+use super::fair_queue::FairQueue;
+use super::ids::ConnectionId;
+use super::requests::pending::{Pending, RequestInfo, Waiter, encode_body};
+use super::requests::reads::Reads;
+use super::turn::TurnContext;
+use crate::api::{self, Request};
+use crate::limits;
+use crate::propose::waiters::WaiterId;
+use crate::wire::{self, Kind};
+use quoin_storage::tree::Reader;
+
+const MS: u64 = 1_000_000;
+
+/// The call of a read.
+#[derive(Debug, Clone, Copy)]
+pub struct ReadCall {
+    /// The client's number for the request.
+    number: u64,
+    /// Whether the response is a stream of messages.
+    streamed: bool,
+    since_ns: u64,
+    /// How long the client waits, in milliseconds; 0 if that is unknown.
+    timeout_ms: u16,
+}
+
+impl ReadCall {
+    /// Describes a read that has just arrived.
+    pub fn new(info: &RequestInfo<'_>, streamed: bool, now_ns: u64) -> ReadCall {
+        ReadCall {
+            number: info.number,
+            streamed,
+            since_ns: now_ns,
+            timeout_ms: info.timeout_ms,
+        }
+    }
+
+    /// Describes a read that has waited for a barrier.
+    pub fn after_barrier(waiter: &Waiter, streamed: bool) -> ReadCall {
+        ReadCall {
+            number: waiter.request,
+            streamed,
+            since_ns: waiter.since_ns,
+            timeout_ms: 0,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct DeferredRead {
+    call: ReadCall,
+    connection: ConnectionId,
+    waiter: WaiterId,
+    kind: Kind,
+    body: Vec<u8>,
+    /// The budget for its response with which the read is tried again.
+    budget_needed: usize,
+}
+
+/// The reads that wait; see the module.
+#[derive(Debug, Default)]
+pub struct DeferredReads {
+    queue: FairQueue<DeferredRead>,
+    count: usize,
+    bytes: usize,
+    /// The free memory for responses when a turn last found no read to serve.
+    free_when_blocked: Option<usize>,
+}
+
+impl DeferredReads {
+    pub fn len(&self) -> usize {
+        self.count
+    }
+
+    /// Returns the bytes of the requests.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn has_work(&self, budgets: &Budgets) -> bool {
+        let has_changed = |free| budgets.free_output_bytes() > free;
+        self.count > 0 && self.free_when_blocked.is_none_or(has_changed)
+    }
+
+    /// Serves a range or a read-only transaction, or defers it.
+    #[inline]
+    pub fn serve(
+        &mut self,
+        client: &mut Client<'_>,
+        (reads, pending): (&mut Reads, &mut Pending),
+        (call, request): (ReadCall, &Request<'_>),
+        turn: &mut TurnContext<'_>,
+    ) -> Result<(), api::Error> {
+        let before = client.connection.output.len();
+        let served = match request {
+            Request::Range(range) => reads.range(client, (call.number, call.streamed), range, turn),
+            Request::Txn(txn) => reads.txn(client, call.number, txn, turn),
+            _ => Err(api::Error::Unimplemented),
+        };
+        match served {
+            // A response that has begun cannot begin again.
+            Err(api::Error::TooManyRequests) if client.connection.output.len() == before => {
+                self.defer(client, pending, call, request)
+            }
+            served => served,
+        }
+    }
+
+    #[cold]
+    fn defer(
+        &mut self,
+        client: &mut Client<'_>,
+        pending: &mut Pending,
+        call: ReadCall,
+        request: &Request<'_>,
+    ) -> Result<(), api::Error> {
+        let (budget, memory) = (client.response_budget(), client.shared.budgets.limits);
+        // A front that serves other clients never has all of its memory free.
+        let budget_max = memory.output_bytes.budget(0, 0) / 8 * 7;
+        let is_full = self.count >= memory.calls.total
+            || self.bytes >= memory.scale(limits::CLUSTER_WINDOW_BYTES);
+        if budget >= budget_max || is_full {
+            return Err(api::Error::TooManyRequests);
+        }
+        let mut body = Vec::new();
+        let kind = encode_body(request, &mut body)?;
+        let info = RequestInfo {
+            number: call.number,
+            bytes: body.len(),
+            timeout_ms: call.timeout_ms,
+            body: None,
+        };
+        let deadline_ns = match call.timeout_ms {
+            0 => u64::MAX,
+            timeout_ms => call.since_ns + u64::from(timeout_ms) * MS,
+        };
+        let waiter = pending.add(client, Waiter::new(client, &info), deadline_ns)?;
+        self.count += 1;
+        self.bytes += body.len();
+        let read = DeferredRead {
+            call,
+            connection: client.id,
+            waiter,
+            kind,
+            body,
+            budget_needed: (2 * budget).clamp(limits::CHUNK_BYTES, budget_max),
+        };
+        self.queue.push(client.id, read);
+        Ok(())
+    }
+
+    /// Serves the reads for whose responses there is memory, within the limits of a turn. Refuses
+    /// those that have waited for too long, and all others if the server `is_stopping`.
+    pub fn retry(
+        &mut self,
+        clients: &mut Clients,
+        (reads, pending): (&mut Reads, &mut Pending),
+        reader: &Reader,
+        is_stopping: bool,
+    ) {
+        if self.count == 0 {
+            return;
+        }
+        let (turn, mut is_blocked) = (&mut TurnContext::new(reader), true);
+        for _ in 0..self.count {
+            let next = (turn.cost < limits::TURN_COST).then(|| self.queue.pop());
+            let Some(read) = next.flatten() else {
+                break;
+            };
+            turn.cost += 1;
+            let waited_ns = clients.shared.now_ns.saturating_sub(read.call.since_ns);
+            let may_wait = !is_stopping && waited_ns < limits::DEFERRED_READ_MS * MS;
+            let lacks_memory = clients.get(read.connection).is_some_and(|client| {
+                client.response_budget() < read.budget_needed
+                    || client.connection.unsent_bytes() >= client.connection.unsent_bytes_max()
+            });
+            if lacks_memory && may_wait {
+                self.queue.push(read.connection, read);
+                continue;
+            }
+            is_blocked = false;
+            self.count -= 1;
+            self.bytes -= read.body.len();
+            let Some((_, mut client)) = pending.complete(clients, read.waiter) else {
+                continue;
+            };
+            client.count_answer(read.call.number, |client| {
+                let served = match wire::decode_request(read.kind, &read.body) {
+                    Ok(request) if !lacks_memory => {
+                        self.serve(client, (reads, pending), (read.call, &request), turn)
+                    }
+                    _ if is_stopping => Err(api::Error::Stopped),
+                    _ => Err(api::Error::TooManyRequests),
+                };
+                client.finish(read.call.number, served);
+            });
+        }
+        self.free_when_blocked = is_blocked.then(|| clients.shared.budgets.free_output_bytes());
+    }
+}

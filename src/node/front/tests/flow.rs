@@ -1,0 +1,138 @@
+//! Clients that wait while the front is short of memory, or the replica is busy.
+
+use super::*;
+use crate::limits::{KIB, MIB, MemoryPlan};
+
+/// Returns the front of a server with 512 MiB.
+fn small_bench() -> Bench {
+    let mut bench = Bench::new();
+    let memory = MemoryPlan::new(512 << 20, 1).front;
+    bench.front.limit_memory(memory);
+    bench
+}
+
+/// Returns clients that each have a large put to send.
+fn large_puts(bench: &mut Bench, count: usize) -> Vec<Client> {
+    let value = vec![b'v'; MIB];
+    let mut clients: Vec<_> = (0..count).map(|_| bench.connect()).collect();
+    for client in &mut clients {
+        let put = Request::Put(PutRequest::new(b"key", &value));
+        client.raw.request(&put, 1).unwrap();
+    }
+    clients
+}
+
+/// Passes in the client's next bytes as the runtime does, except the last `left` ones.
+fn read_socket(bench: &mut Bench, client: &mut Client, left: usize) {
+    let mut connection = bench.front.connection(client.id).unwrap();
+    if connection.can_read() {
+        let bytes = client.raw.to_send();
+        let count = connection.input_room(1).min(64 * KIB);
+        let count = count.min(bytes.len().saturating_sub(left));
+        connection.received(&bytes[..count], bench.now_ns);
+        client.raw.sent(count);
+    }
+}
+
+#[test]
+fn large_requests_that_arrive_interleaved_are_all_served_in_bounded_memory() {
+    let mut bench = small_bench();
+    let mut clients = large_puts(&mut bench, 150);
+    let mut served = 0;
+    for round in 0..5_000 {
+        for client in &mut clients {
+            read_socket(&mut bench, client, 0);
+            for (_, response) in client.take(&mut bench) {
+                assert_eq!(response, "put");
+                served += 1;
+            }
+        }
+        bench.turn();
+        let budgets = &bench.front.clients.shared.budgets;
+        assert!(budgets.input_bytes < 40 * MIB, "{budgets:?}");
+        assert!(budgets.request_bytes < 18 * MIB, "{budgets:?}");
+        // The replica is slower than the clients.
+        if round % 300 == 0 {
+            let batches = bench.batches();
+            bench.answer(&batches);
+        }
+    }
+    assert_eq!(served, clients.len());
+    let shared = &bench.front.clients.shared;
+    let left = (shared.waiting.permits, shared.waiting.overdraft);
+    assert_eq!((left, shared.budgets.input_bytes), ((0, 0), 0));
+}
+
+#[test]
+fn nobody_waits_for_ever_behind_requests_that_are_never_completed() {
+    let mut bench = small_bench();
+    let mut clients = large_puts(&mut bench, 100);
+    let mut refusals = |bench: &mut Bench| {
+        for _ in 0..40 {
+            (clients.iter_mut()).for_each(|client| read_socket(bench, client, 1));
+            bench.turn();
+        }
+        let responses = clients.iter_mut().flat_map(|client| client.take(bench));
+        let responses: Vec<_> = responses.map(|(_, response)| response).collect();
+        assert!(responses.iter().all(|text| text.contains("too many")));
+        responses.len()
+    };
+    assert_eq!(refusals(&mut bench), 0);
+    let mut other = bench.connect();
+    other.get(b"key", 1);
+    read_socket(&mut bench, &mut other, 0);
+    assert_eq!(other.take(&mut bench).len(), 1, "small ones do not wait");
+    bench.later(limits::OVERDRAFT_STALL_MS + 1);
+    assert!(refusals(&mut bench) > 50);
+    assert!(bench.front.clients.shared.waiting.for_memory.is_empty());
+}
+
+#[test]
+fn small_requests_wait_if_too_many_are_unanswered() {
+    let mut bench = small_bench();
+    let mut clients: Vec<_> = (0..12).map(|_| bench.connect()).collect();
+    for client in &mut clients {
+        (1..=4_000).for_each(|id| client.put(b"key", id));
+    }
+    let mut served = 0;
+    for _ in 0..20 {
+        for _ in 0..40 {
+            (clients.iter_mut()).for_each(|client| read_socket(&mut bench, client, 0));
+            bench.turn();
+        }
+        assert!(bench.front.waiting().0 < 9_000);
+        let batches = bench.batches();
+        bench.answer(&batches);
+        for (_, response) in clients.iter_mut().flat_map(|c| c.take(&mut bench)) {
+            assert_eq!(response, "put");
+            served += 1;
+        }
+    }
+    assert_eq!(served, 48_000);
+}
+
+#[test]
+fn a_read_waits_for_memory_for_its_response_but_not_for_ever() {
+    let mut bench = small_bench();
+    bench.publish(b"key", &vec![b'v'; MIB]);
+    let mut client = bench.connect();
+    let mut get = |bench: &mut Bench, wait_ms, is_freed| {
+        bench.front.clients.shared.budgets.output_bytes += 55 * MIB;
+        client.get(b"key", 1);
+        client.send(bench);
+        assert_eq!(client.take(bench), []);
+        (0..3).for_each(|_| bench.turn());
+        while bench.front.take_message().is_some() {}
+        assert!(!bench.front.has_work(), "waiting takes no processor time");
+        bench.later(wait_ms);
+        if is_freed {
+            bench.front.clients.shared.budgets.output_bytes -= 55 * MIB;
+            assert!(bench.front.has_work());
+        }
+        bench.turn();
+        client.take(bench).remove(0).1
+    };
+    assert!(get(&mut bench, 20_000, true).starts_with("range [vvv"));
+    let refused = get(&mut bench, limits::DEFERRED_READ_MS, false);
+    assert_eq!(refused, "Some(TooManyRequests)");
+}

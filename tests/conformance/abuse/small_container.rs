@@ -1,0 +1,49 @@
+//! Tests misbehaving clients against a server with 512 MiB: it stays within that limit, and serves a
+//! neighbour.
+
+use super::{take_turn, with_peak_memory};
+use crate::container;
+use crate::misbehaving::{Misbehaviour, calls, crowds, neighbour, requests, unread, watches};
+
+/// Runs each client against a server of its own.
+fn stays_within_the_limit(clients: impl IntoIterator<Item = Misbehaviour>) {
+    let _turn = take_turn();
+    let mut failures = Vec::new();
+    for client in clients {
+        let Some((server, _dir)) = container::start(client.flags) else {
+            return;
+        };
+        let address = server.address;
+        (client.prepare)(address).expect(client.name);
+        let (served, most_kib) = with_peak_memory(&server, || {
+            neighbour::beside(address, None, |puts| client.run(address, puts))
+        });
+        let error = served.err();
+        let result = format!("{}: {} MiB, {error:?}", client.name, most_kib >> 10);
+        println!("{result}");
+        if error.is_some() || most_kib >= container::MEMORY_KIB {
+            failures.push(result);
+        }
+    }
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn clients_that_fill_the_largest_budgets() {
+    stays_within_the_limit([crowds::SILENT_STREAMS, unread::RESPONSES_TO_WRITES[0]]);
+}
+
+#[test]
+#[ignore = "takes some minutes"]
+fn all_clients() {
+    let lists = [
+        calls::ALL,
+        crowds::ALL,
+        watches::ALL,
+        &unread::RESPONSES_TO_READS,
+        &unread::RESPONSES_TO_WRITES,
+        &[unread::LISTS],
+        &requests::all(),
+    ];
+    stays_within_the_limit(lists.concat());
+}

@@ -1,0 +1,49 @@
+//! Tests ordinary load that exceeds the server's budgets: etcd's Go client is slowed down, and no call
+//! fails (`tests/conformance/go/load.go`).
+
+use crate::abuse::{take_turn, with_peak_memory};
+use crate::programs::{ClientProcess, number, program};
+use crate::server::Server;
+use crate::{container, start_with};
+
+/// Runs loads of the form "KIND CLIENTS CALLS BYTES"; the server must stay below `memory_kib`.
+fn run(server: &Server, memory_kib: u64, loads: &[&str]) {
+    let Some(client) = program("conformance") else {
+        return;
+    };
+    let mut client = ClientProcess::start(&client, &[&server.address.to_string(), "load"]);
+    for load in loads {
+        let (result, most_kib) = with_peak_memory(server, || client.command(load));
+        println!("{load}: {} MiB, {}", most_kib >> 10, result.trim());
+        assert_eq!(number(&result, "failed"), 0, "{load}: {result}");
+        assert!(most_kib < memory_kib, "{load}: {} MiB", most_kib >> 10);
+    }
+    client.end();
+}
+
+/// On a busy machine, the disk may need longer for the accepted writes than requests wait by default.
+const PATIENT: [&str; 2] = ["--election-timeout", "30000"];
+
+#[test]
+fn many_large_puts_at_once_all_succeed() {
+    let _turn = take_turn();
+    let loads = ["put 1 400 1048576", "put 12 16 1048576"];
+    run(&start_with(&PATIENT), 1 << 20, &loads);
+}
+
+#[test]
+fn a_small_container_serves_large_calls_of_every_kind_within_its_memory() {
+    let _turn = take_turn();
+    let Some((server, _dir)) = container::start(&PATIENT) else {
+        return;
+    };
+    let loads = [
+        "put 1 1500 131072",
+        "put 100 2 1048576",
+        "json 1 120 1048576",
+        "gzip 40 4 1048576",
+        "get 60 8 1048576",
+        "list 60 8 1048576",
+    ];
+    run(&server, container::MEMORY_KIB, &loads);
+}
