@@ -60,14 +60,19 @@ pub fn unreceived(socket: &impl AsFd) -> io::Result<i32> {
     Ok(bytes)
 }
 
-/// Raises a soft limit to its hard limit and returns the new value; `u64::MAX` means no limit.
-fn raise_limit(which: libc::__rlimit_resource_t) -> io::Result<u64> {
+fn read_limit(which: libc::__rlimit_resource_t) -> io::Result<libc::rlimit> {
     let mut limit = libc::rlimit {
         rlim_cur: 0,
         rlim_max: 0,
     };
     // SAFETY: the kernel writes the result to `limit`, which has the right type.
     check(unsafe { libc::getrlimit(which, &mut limit) })?;
+    Ok(limit)
+}
+
+/// Raises a soft limit to its hard limit and returns the new value; `u64::MAX` means no limit.
+fn raise_limit(which: libc::__rlimit_resource_t) -> io::Result<u64> {
+    let mut limit = read_limit(which)?;
     if limit.rlim_cur < limit.rlim_max {
         let raised = libc::rlimit {
             rlim_cur: limit.rlim_max,
@@ -91,6 +96,24 @@ pub fn open_files_limit() -> io::Result<u64> {
     raise_limit(libc::RLIMIT_NOFILE)
 }
 
+/// Returns the limit of the address space in bytes, if there is one.
+pub fn address_space_limit() -> Option<u64> {
+    let bytes = read_limit(libc::RLIMIT_AS).ok()?.rlim_cur;
+    (bytes != libc::RLIM_INFINITY).then_some(bytes)
+}
+
+/// If the address space is limited, makes all threads share one heap of the C library. It would
+/// reserve 64 MiB of addresses for each thread, although only the TLS library uses it much.
+pub fn save_address_space() {
+    if address_space_limit().is_some() {
+        #[cfg(target_env = "gnu")]
+        // SAFETY: plain integers; the call takes the allocator's lock.
+        unsafe {
+            libc::mallopt(libc::M_ARENA_MAX, 1);
+        }
+    }
+}
+
 /// Returns how many files are open.
 pub fn open_files() -> io::Result<u64> {
     // Since Linux 6.2, the size of this directory is the number of its files; before, it was 0.
@@ -108,10 +131,13 @@ pub fn open_files() -> io::Result<u64> {
     }
 }
 
+/// The number of cores that a thread can be restricted to.
+pub const CORES_MAX: usize = CpuSet::MAX_CPU;
+
 /// Returns the cores that this process may use, in ascending order.
 pub fn allowed_cores() -> io::Result<Vec<usize>> {
     let set = sched_getaffinity(None)?;
-    let cores = 0..CpuSet::MAX_CPU;
+    let cores = 0..CORES_MAX;
     Ok(cores.filter(|core| set.is_set(*core)).collect())
 }
 

@@ -4,13 +4,18 @@
 
 use crate::limits::{DESCRIPTORS_RESERVED, MIB};
 use crate::runtime::async_io::IoBackend;
+use crate::runtime::async_io::executor::{ExecutorSettings, IdleExecutor};
 use crate::runtime::data_dir::DataDir;
 use crate::runtime::os;
 use crate::runtime::start_error::{KERNEL_OLDEST, StartError};
-use quoin_storage::disk::{Ring, RingRefused};
+use quoin_storage::disk::{Feature, Ring, RingRefused};
+use quoin_storage::tree::TreeOptions;
+use std::io;
 
-/// The memory that an executor locks.
-const LOCKED_BYTES_PER_EXECUTOR: u64 = 512 * 1024;
+/// The memory that an executor locks on kernels that count its rings, too.
+const LOCKED_BYTES_PER_EXECUTOR: u64 = MIB as u64;
+/// With less than this for each executor, io_uring is not even tried.
+const LOCKED_BYTES_PER_EXECUTOR_MIN: u64 = 512 * 1024;
 /// The files that any server has open when it begins to serve, with some to spare for a long log
 /// and a few connections.
 const FILES: u64 = 48;
@@ -19,30 +24,51 @@ const FILES_PER_EXECUTOR: u64 = 4;
 /// The files of a listening address.
 const FILES_PER_ADDRESS: u64 = 2;
 
-/// Returns how the server is to access its sockets and its log: as the operator chose, or through
-/// io_uring if this process may use it with the given number of executors. With io_uring, also
-/// returns the ring for the log.
-pub fn choose_io_backend(
-    chosen: Option<IoBackend>,
-    executors: usize,
-) -> Result<(IoBackend, Option<Ring>), StartError> {
-    if chosen == Some(IoBackend::Epoll) {
-        crate::log_info!("the server uses epoll instead of io_uring, as --io-backend says");
-        return Ok((IoBackend::Epoll, None));
-    }
-    match check_io_uring(executors) {
-        Ok(ring) => Ok((IoBackend::IoUring, Some(ring))),
-        Err(error) if chosen.is_some() => Err(error),
-        Err(error) => {
-            crate::log_warn!("the server uses epoll instead of io_uring, because {error}");
-            Ok((IoBackend::Epoll, None))
-        }
-    }
+/// How a server accesses its sockets and its log.
+pub struct Io {
+    pub backend: IoBackend,
+    /// The executors of the workers.
+    pub executors: Vec<IdleExecutor>,
+    /// The ring for the log, with io_uring.
+    pub ring: Option<Ring>,
 }
 
-/// Checks that this process can use io_uring with the given number of executors; returns the ring
-/// with which it has tried that.
-fn check_io_uring(executors: usize) -> Result<Ring, StartError> {
+/// Creates the executors: with the backend that the operator chose, or with io_uring if all of them
+/// can have it. Only creating them shows that, because other processes of the same user count
+/// against the limit of locked memory.
+pub fn open_io(
+    chosen: Option<IoBackend>,
+    executors: &[ExecutorSettings],
+) -> Result<Io, StartError> {
+    if chosen == Some(IoBackend::Epoll) {
+        crate::log_info!("the server uses epoll instead of io_uring, as --io-backend says");
+    } else {
+        match open_io_uring(executors) {
+            Err(error) if chosen.is_none() => {
+                crate::log_warn!("the server uses epoll instead of io_uring, because {error}");
+            }
+            opened => return opened,
+        }
+    }
+    create_executors(IoBackend::Epoll, executors, None).map_err(StartError::system(
+        "the executor of a worker cannot be started",
+    ))
+}
+
+fn create_executors(
+    backend: IoBackend,
+    settings: &[ExecutorSettings],
+    ring: Option<Ring>,
+) -> io::Result<Io> {
+    let executors = settings.iter().map(|it| IdleExecutor::new(backend, *it));
+    Ok(Io {
+        backend,
+        executors: executors.collect::<io::Result<_>>()?,
+        ring,
+    })
+}
+
+fn open_io_uring(executors: &[ExecutorSettings]) -> Result<Io, StartError> {
     let system = rustix::system::uname();
     let release = system.release().to_string_lossy();
     // If the release cannot be parsed, the attempt decides.
@@ -51,18 +77,20 @@ fn check_io_uring(executors: usize) -> Result<Ring, StartError> {
     }
     let ring =
         Ring::new().map_err(|RingRefused { call, error }| StartError::NoIoUring { call, error })?;
-    // glommio reads the layout of the cores from /sys, and panics if it cannot. A plain chroot has
-    // no /sys.
-    std::fs::metadata("/sys/devices/system/cpu/online")
-        .map_err(StartError::system("the cores cannot be read from /sys"))?;
     let limit = os::locked_memory_limit().map_err(StartError::system(
         "the limit of locked memory cannot be read",
     ))?;
-    let needed = executors as u64 * LOCKED_BYTES_PER_EXECUTOR;
-    if limit < needed {
+    let needed = executors.len() as u64 * LOCKED_BYTES_PER_EXECUTOR;
+    if limit < executors.len() as u64 * LOCKED_BYTES_PER_EXECUTOR_MIN {
         return Err(StartError::LockedMemory { limit, needed });
     }
-    Ok(ring)
+    create_executors(IoBackend::IoUring, executors, Some(ring)).map_err(|error| {
+        let call = "creating the executor of a worker";
+        match error.kind() == io::ErrorKind::OutOfMemory && limit < needed {
+            true => StartError::LockedMemory { limit, needed },
+            false => StartError::NoIoUring { call, error },
+        }
+    })
 }
 
 /// Checks that enough files may be open for the given numbers of executors and listening addresses.
@@ -119,6 +147,34 @@ pub fn warn_if_nearly_full(free: u64) {
             free / MIB as u64
         );
     }
+}
+
+/// Warns if the process has so few addresses for the tree file that it may be full before the quota
+/// is reached.
+pub fn warn_if_tree_is_limited(size_limit: u64, quota_bytes: Option<u64>) {
+    let needed = quota_bytes.map_or(u64::MAX, |quota| quota.saturating_mul(2));
+    if size_limit < needed.min(TreeOptions::default().address_space_bytes) {
+        crate::log_warn!(
+            "the tree file can grow to only {} MiB, because the process has too little address \
+             space; shortly before that, the server refuses writes as on a full disk (quoin explain \
+             'The address space is too small')",
+            size_limit / MIB as u64
+        );
+    }
+}
+
+/// Logs what the server does instead of using a feature.
+pub fn log_missing_feature(feature: Feature) {
+    let what = match feature {
+        Feature::DirectIo => "has no direct I/O (O_DIRECT), so the log goes through the page cache",
+        Feature::DurableWrite => "refuses RWF_DSYNC, so fdatasync follows each write of the log",
+        Feature::Allocate => "has no fallocate, so the server reserves space by writing it",
+        Feature::Punch => "cannot punch holes, so the tree file reuses freed space but keeps it",
+        Feature::Overwrite => "needs new space for every write, so the server leaves some free",
+        Feature::Writeback => "has no sync_file_range, so checkpoints may delay writes",
+        Feature::FreeSpace => "does not report its free space (statvfs)",
+    };
+    crate::log_info!("the file system {what} (quoin explain 'The file system lacks a feature')");
 }
 
 #[cfg(test)]

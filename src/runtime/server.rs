@@ -21,6 +21,8 @@ use std::time::{Duration, Instant};
 pub fn serve(config: &Config) -> Result<(), StartError> {
     let clock = Clock::start();
     os::ignore_file_size_signal();
+    os::save_address_space();
+    notify::limit_start();
     crate::log_info!("quoin {VERSION} starts as member '{}'", config.name);
     for notice in &config.notices {
         logger::log(
@@ -32,6 +34,7 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
     let OpenedServer {
         node,
         placement,
+        executors,
         core_claim: _claimed,
         listeners,
         directories: _locked,
@@ -43,7 +46,7 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
         .iter()
         .find(|member| member.id == node.front.member_id);
     let serves_at_once = node.front.has_no_store || own.is_some_and(|own| own.is_learner);
-    start::start(node, &placement, clock)?.serve(listeners, serves_at_once)
+    start::start(node, &placement, executors, clock)?.serve(listeners, serves_at_once)
 }
 
 impl RunningThreads {
@@ -141,6 +144,7 @@ impl RunningThreads {
     /// thread, whose cores the new process inherits. A service manager notices nothing.
     fn run_again(&self) -> Result<(), StartError> {
         crate::log_info!("the server starts again");
+        notify::clear_status();
         os::reset_stop_signals();
         let mut arrived = Vec::new();
         logger::flush();

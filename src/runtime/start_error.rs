@@ -4,15 +4,18 @@
 #![forbid(unsafe_code)]
 
 use crate::apply::Failure;
-use quoin_storage::disk::{DiskError, DiskErrorKind};
+use quoin_storage::disk::{DiskError, DiskErrorKind, is_unsupported};
 use quoin_storage::log::LogError;
 use quoin_storage::tree::TreeError;
 use std::fmt;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The oldest kernel on which the server uses io_uring.
 pub const KERNEL_OLDEST: (u32, u32) = (5, 15);
+
+/// The section for calls that have no fallback.
+const UNSUPPORTED: &str = "The file system lacks a feature";
 
 /// Why the server does not start.
 #[derive(Debug)]
@@ -36,6 +39,14 @@ pub enum StartError {
         error: io::Error,
     },
     Locked(PathBuf),
+    NoLocks {
+        path: PathBuf,
+        error: io::Error,
+    },
+    LogInOwnFile {
+        log: PathBuf,
+        name: String,
+    },
     NoMember(PathBuf),
     OtherCluster {
         path: PathBuf,
@@ -134,6 +145,8 @@ impl StartError {
                 "The data directory cannot be created"
             }
             StartError::DataDir { error, .. } => io_error_section(error),
+            StartError::NoLocks { .. } => UNSUPPORTED,
+            StartError::LogInOwnFile { .. } => "The data directory cannot be created",
             StartError::Locked(_) => "The data directory is in use",
             StartError::NoMember(_) => "The data directory holds no member",
             StartError::OtherCluster { .. } => "The data belongs to another cluster",
@@ -146,7 +159,9 @@ impl StartError {
             | StartError::Storage(_)
             | StartError::DamagedTree(_) => "The data is damaged",
             StartError::Full => "The disk is full",
+            StartError::Disk(error) if error.is_unsupported() => UNSUPPORTED,
             StartError::Disk(error) => match &error.kind {
+                DiskErrorKind::AddressSpace(_) => "The address space is too small",
                 DiskErrorKind::NoSpace => "The disk is full",
                 DiskErrorKind::FileLimit => "A file has reached its size limit",
                 DiskErrorKind::NoDirectIo => "The file system does not support direct I/O",
@@ -175,6 +190,7 @@ fn io_error_section(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => "The permissions of the data directory",
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "The disk is full",
+        _ if is_unsupported(error) => UNSUPPORTED,
         _ => "The disk fails",
     }
 }
@@ -212,13 +228,9 @@ impl fmt::Display for StartError {
                 "the data directory {} is in use by another process",
                 path.display()
             ),
-            StartError::NoMember(path) => write!(
-                f,
-                "--initial-cluster-state is 'existing', but the data directory {} is empty: check \
-                 whether its disk is mounted; to join a cluster, list its members with \
-                 --initial-cluster; to create a new one, omit the flag",
-                path.display()
-            ),
+            StartError::NoLocks { path, error } => write_no_locks(f, path, error),
+            StartError::LogInOwnFile { log, name } => write_log_in_own_file(f, log, name),
+            StartError::NoMember(path) => write_no_member(f, path),
             StartError::OtherCluster { path, what } => {
                 write!(f, "the data directory {} belongs to {what}", path.display())
             }
@@ -251,6 +263,34 @@ impl fmt::Display for StartError {
 }
 
 impl std::error::Error for StartError {}
+
+fn write_no_member(f: &mut fmt::Formatter<'_>, path: &Path) -> fmt::Result {
+    write!(
+        f,
+        "--initial-cluster-state is 'existing', but the data directory {} is empty: check whether \
+         its disk is mounted; to join a cluster, list its members with --initial-cluster; to create \
+         a new one, omit the flag",
+        path.display()
+    )
+}
+
+fn write_no_locks(f: &mut fmt::Formatter<'_>, path: &Path, error: &io::Error) -> fmt::Result {
+    write!(
+        f,
+        "the file system of {} or a sandbox does not support locks (flock: {error}), without which \
+         two servers could write to the same files",
+        path.display()
+    )
+}
+
+fn write_log_in_own_file(f: &mut fmt::Formatter<'_>, log: &Path, name: &str) -> fmt::Result {
+    write!(
+        f,
+        "--wal-dir is {}, but the server needs the name '{name}' in its data directory for itself: \
+         choose another name",
+        log.display()
+    )
+}
 
 fn write_no_io_uring(f: &mut fmt::Formatter<'_>, call: &str, error: &io::Error) -> fmt::Result {
     let hint = io_uring_hint(error);
@@ -330,6 +370,10 @@ mod tests {
             StartError::BadIdentity { path, what: what() },
             disk(DiskErrorKind::NoSpace),
             disk(DiskErrorKind::NoDirectIo),
+            disk(DiskErrorKind::AddressSpace(1)),
+            disk(DiskErrorKind::Io(io::Error::from_raw_os_error(
+                libc::ENOSYS,
+            ))),
             disk(DiskErrorKind::FileLimit),
             disk(DiskErrorKind::Poisoned),
             StartError::Storage(what()),

@@ -21,7 +21,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Returns the command for a server with this I/O backend, and without a seccomp filter.
-fn command_with(dir: &Path, backend: &str) -> Command {
+pub fn command_with(dir: &Path, backend: &str) -> Command {
     let mut command = unconfined_command(dir);
     command.args(["--io-backend", backend]);
     command
@@ -34,7 +34,7 @@ const IO_URING: [(c_long, &str); 3] = [
 ];
 
 /// Whether the server's metrics say that it uses io_uring.
-fn uses_io_uring(server: &Server) -> bool {
+pub fn uses_io_uring(server: &Server) -> bool {
     let text = metrics(server.address).expect("it answers");
     let value = text
         .lines()
@@ -115,11 +115,13 @@ fn a_server_that_must_use_io_uring_is_refused_without_it_with_the_way_out() {
 }
 
 #[test]
-fn a_file_system_without_direct_io_is_refused_with_the_way_out() {
+fn a_file_system_whose_cache_cannot_be_bypassed_is_refused_with_the_way_out() {
     let (_parent, dir) = folder();
     for errno in [libc::EINVAL, libc::EOPNOTSUPP] {
         let filter = forbid_flags(libc::SYS_openat, libc::O_DIRECT, errno);
-        let refusal = refused(under(&mut command(&dir), filter));
+        let mut command = command(&dir);
+        under(&mut command, forbid(&[libc::SYS_fadvise64], errno));
+        let refusal = refused(under(&mut command, filter));
         assert_refused(
             refusal,
             "O_DIRECT",
@@ -135,7 +137,7 @@ fn a_file_system_without_direct_io_is_refused_with_the_way_out() {
 }
 
 /// Makes the command run under a limit that it cannot raise.
-fn limited(command: &mut Command, what: libc::__rlimit_resource_t, most: u64) -> &mut Command {
+pub fn limited(command: &mut Command, what: libc::__rlimit_resource_t, most: u64) -> &mut Command {
     let limit = libc::rlimit {
         rlim_cur: most,
         rlim_max: most,

@@ -4,8 +4,11 @@ use libc::{c_int, c_long, sock_filter};
 
 /// Offset of the system call's number in `struct seccomp_data`.
 const NUMBER: u32 = 0;
-/// Offset of the lower half of the third argument in `struct seccomp_data`.
-const THIRD_ARGUMENT: u32 = 32;
+
+/// Returns the offset of the lower half of an argument in `struct seccomp_data`; the first is 0.
+fn argument(index: u32) -> u32 {
+    16 + 8 * index
+}
 
 const _: () = assert!(cfg!(target_endian = "little"), "the lower half comes first");
 
@@ -56,11 +59,51 @@ pub fn forbid_flags(call: c_long, flags: c_int, errno: c_int) -> Vec<sock_filter
     vec![
         load(NUMBER),
         is(call, 0, 3),
-        load(THIRD_ARGUMENT),
+        load(argument(2)),
         step(has, flags.cast_unsigned(), 0, 1),
         fail(errno),
         end(libc::SECCOMP_RET_ALLOW),
     ]
+}
+
+/// Returns a filter under which `call` fails with `errno` if the argument at `index` is `value`. With
+/// an `errno` of 0, the call does nothing and reports success.
+pub fn forbid_value(call: c_long, (index, value): (u32, c_int), errno: c_int) -> Vec<sock_filter> {
+    vec![
+        load(NUMBER),
+        is(call, 0, 3),
+        load(argument(index)),
+        is(value.into(), 0, 1),
+        fail(errno),
+        end(libc::SECCOMP_RET_ALLOW),
+    ]
+}
+
+/// Returns a filter under which any other call ends the process with SIGSYS.
+pub fn allow_only(calls: &[c_long]) -> Vec<sock_filter> {
+    let mut filter = vec![load(NUMBER)];
+    for call in calls {
+        filter.extend([is(*call, 0, 1), end(libc::SECCOMP_RET_ALLOW)]);
+    }
+    filter.push(end(libc::SECCOMP_RET_KILL_PROCESS));
+    filter
+}
+
+/// Applies a filter to the calling thread, and to all that it starts. Takes no lock or memory.
+pub fn enter(filter: &mut [sock_filter]) -> std::io::Result<()> {
+    let program = libc::sock_fprog {
+        len: filter.len() as u16,
+        filter: filter.as_mut_ptr(),
+    };
+    // SAFETY: plain system calls, and `program` lives until the second call has copied it.
+    let entered = unsafe {
+        libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0
+            && libc::prctl(libc::PR_SET_SECCOMP, libc::SECCOMP_MODE_FILTER, &program) == 0
+    };
+    match entered {
+        true => Ok(()),
+        false => Err(std::io::Error::last_os_error()),
+    }
 }
 
 /// The calls that Docker's default rules forbid a process without capabilities. Left out are calls

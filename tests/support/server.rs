@@ -9,11 +9,11 @@ pub mod ports;
 #[path = "seccomp.rs"]
 pub mod seccomp;
 
-use libc::{sock_filter, sock_fprog};
+use libc::sock_filter;
 use quoin::client::{BlockingClient, ClientOptions};
 use seccomp::{FORBIDDEN_IN_CONTAINERS, forbid};
 use std::fs;
-use std::io::{self, BufRead, BufReader, ErrorKind, Read as _};
+use std::io::{BufRead, BufReader, ErrorKind, Read as _};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -135,21 +135,7 @@ fn unconfined_command_of(program: &Path, dir: &Path) -> Command {
 
 /// Makes the command run under the filter.
 pub fn under(command: &mut Command, mut filter: Vec<sock_filter>) -> &mut Command {
-    let enter = move || {
-        let program = sock_fprog {
-            len: filter.len() as u16,
-            filter: filter.as_mut_ptr(),
-        };
-        // SAFETY: plain system calls, and `program` lives until the second call has copied it.
-        let entered = unsafe {
-            libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0
-                && libc::prctl(libc::PR_SET_SECCOMP, libc::SECCOMP_MODE_FILTER, &program) == 0
-        };
-        match entered {
-            true => Ok(()),
-            false => Err(io::Error::last_os_error()),
-        }
-    };
+    let enter = move || seccomp::enter(&mut filter);
     // SAFETY: between fork and exec, `enter` makes system calls and takes no lock or memory.
     unsafe { command.pre_exec(enter) }
 }

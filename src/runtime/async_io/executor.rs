@@ -1,13 +1,14 @@
-//! Starts executors: threads, each pinned to a core, that run tasks.
+//! Starts executors: threads that run tasks, each usually pinned to a core.
 
 use super::{BACKEND, IoBackend};
 use crate::runtime::os::{self, ThreadId};
-use glommio::{LocalExecutorBuilder, Placement};
+use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 use std::io;
+use std::pin::Pin;
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use tokio::runtime::{Builder, LocalOptions};
+use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 
 /// How many tasks an executor runs before it polls its sockets, if the server uses epoll. The limit
 /// is not a time because tokio counts tasks. A poll takes about as long as a short task.
@@ -26,11 +27,52 @@ const REGISTERED_BYTES: usize = 64 * 1024;
 #[derive(Debug, Clone, Copy)]
 pub struct ExecutorSettings {
     pub name: &'static str,
-    /// The core to which the executor is pinned.
-    pub core: usize,
+    /// The core to which the executor is pinned, if any.
+    pub core: Option<usize>,
     /// How long the executor runs ready tasks before it polls its sockets and the messages of other
     /// threads. The epoll executor counts the tasks instead.
     pub preempt: Duration,
+}
+
+/// Creates the first task of an executor, on its thread.
+type Main = Box<dyn FnOnce() -> Pin<Box<dyn Future<Output = ()>>> + Send>;
+
+/// An executor that has all its resources, and waits for its first task. If it is dropped, its
+/// thread ends.
+pub struct IdleExecutor {
+    executor: Executor,
+    main: mpsc::SyncSender<Main>,
+}
+
+impl IdleExecutor {
+    /// Starts a thread, and creates an executor on it.
+    pub fn new(backend: IoBackend, settings: ExecutorSettings) -> io::Result<IdleExecutor> {
+        let (report, created) = mpsc::sync_channel(1);
+        let (main, first_task) = mpsc::sync_channel::<Main>(1);
+        let thread = thread::Builder::new().name(settings.name.to_owned());
+        let thread = thread.spawn(move || {
+            // `new` waits for the report.
+            let runtime = match Runtime::new(backend, &settings) {
+                Ok(runtime) => runtime,
+                Err(error) => return report.send(Err(error)).map_err(io::Error::other),
+            };
+            let _ = report.send(Ok(os::current_thread()));
+            first_task.recv().map_or(Ok(()), |main| runtime.run(main))
+        })?;
+        let id = created.recv().map_err(io::Error::other)??;
+        let executor = Executor { thread, id };
+        Ok(IdleExecutor { executor, main })
+    }
+
+    /// Runs the future returned by `main`, and every task that it spawns.
+    pub fn run<F: Future<Output = ()> + 'static>(
+        self,
+        main: impl FnOnce() -> F + Send + 'static,
+    ) -> Executor {
+        // The thread waits for this message.
+        let _ = self.main.send(Box::new(move || Box::pin(main())));
+        self.executor
+    }
 }
 
 /// A running executor.
@@ -40,27 +82,6 @@ pub struct Executor {
 }
 
 impl Executor {
-    /// Starts a thread that runs the future returned by `main`, and every task that it spawns.
-    pub fn start<F: Future<Output = ()> + 'static>(
-        backend: IoBackend,
-        settings: ExecutorSettings,
-        main: impl FnOnce() -> F + Send + 'static,
-    ) -> io::Result<Executor> {
-        let all_cores = os::allowed_cores()?;
-        let (sender, id) = mpsc::sync_channel(1);
-        let thread = thread::Builder::new().name(settings.name.to_owned());
-        let thread = thread.spawn(move || {
-            // `start` waits for this message.
-            let _ = sender.send(os::current_thread());
-            match backend {
-                IoBackend::IoUring => run_on_io_uring(&settings, main),
-                IoBackend::Epoll => run_on_epoll(settings.core, all_cores, main),
-            }
-        })?;
-        let id = id.recv().map_err(io::Error::other)?;
-        Ok(Executor { thread, id })
-    }
-
     /// Returns the id of the thread, so that the caller can interrupt it if it sleeps although a
     /// task is ready to run.
     ///
@@ -83,31 +104,53 @@ impl Executor {
     }
 }
 
-/// Runs an executor on the calling thread, which it pins to a core.
-fn run_on_io_uring<F: Future<Output = ()> + 'static>(
-    settings: &ExecutorSettings,
-    main: impl FnOnce() -> F,
-) -> io::Result<()> {
-    let executor = LocalExecutorBuilder::new(Placement::Fixed(settings.core))
-        .io_memory(REGISTERED_BYTES)
-        .ring_depth(RING_DEPTH)
-        .preempt_timer(settings.preempt)
-        .make()
-        .map_err(|error| io::Error::other(error.to_string()))?;
-    executor.run(main());
-    Ok(())
+/// The executor of the calling thread.
+enum Runtime {
+    IoUring(LocalExecutor),
+    Epoll(LocalRuntime),
 }
 
-/// Runs an executor on the calling thread, which it pins to `core`. Its helper thread, which runs
-/// blocking work, may use `all_cores`.
-fn run_on_epoll<F: Future<Output = ()> + 'static>(
-    core: usize,
-    all_cores: Vec<usize>,
-    main: impl FnOnce() -> F,
-) -> io::Result<()> {
-    os::pin_thread(&[core])?;
-    BACKEND.set(IoBackend::Epoll);
-    let runtime = Builder::new_current_thread()
+impl Runtime {
+    /// Pins the calling thread first, so that the executor's memory is close to its core.
+    fn new(backend: IoBackend, settings: &ExecutorSettings) -> io::Result<Runtime> {
+        let all_cores = os::allowed_cores().unwrap_or_default();
+        if let Some(core) = settings.core
+            && let Err(error) = os::pin_thread(&[core])
+        {
+            let name = settings.name;
+            crate::log_warn!("the thread {name} cannot be pinned to core {core}: {error}");
+        }
+        BACKEND.set(backend);
+        match backend {
+            IoBackend::IoUring => new_glommio(settings).map(Runtime::IoUring),
+            IoBackend::Epoll => new_tokio(all_cores).map(Runtime::Epoll),
+        }
+    }
+
+    fn run(self, main: Main) -> io::Result<()> {
+        match self {
+            Runtime::IoUring(executor) => executor.run(main()),
+            // Run the future as a task, so that it takes turns with the others. If `block_on` ran
+            // the future itself, it would be polled less often.
+            Runtime::Epoll(runtime) => runtime.block_on(runtime.spawn_local(main()))?,
+        }
+        Ok(())
+    }
+}
+
+fn new_glommio(settings: &ExecutorSettings) -> io::Result<LocalExecutor> {
+    // To pin the thread itself, glommio would read the topology of the cores from /sys, and fail or
+    // panic if a container hides or renumbers it.
+    let builder = LocalExecutorBuilder::new(Placement::Unbound)
+        .io_memory(REGISTERED_BYTES)
+        .ring_depth(RING_DEPTH)
+        .preempt_timer(settings.preempt);
+    Ok(builder.make()?)
+}
+
+/// Creates an executor whose helper thread, which runs blocking work, may use `all_cores`.
+fn new_tokio(all_cores: Vec<usize>) -> io::Result<LocalRuntime> {
+    Builder::new_current_thread()
         .enable_io()
         .enable_time()
         .event_interval(TASKS_PER_POLL)
@@ -122,11 +165,7 @@ fn run_on_epoll<F: Future<Output = ()> + 'static>(
             // it all cores. If the kernel refuses, that delay is the only harm.
             let _ = os::pin_thread(&all_cores);
         })
-        .build_local(LocalOptions::default())?;
-    // Run the future as a task, so that it takes turns with the others. If `block_on` ran the
-    // future itself, it would be polled less often.
-    let main = runtime.spawn_local(main());
-    runtime.block_on(main).map_err(io::Error::other)
+        .build_local(LocalOptions::default())
 }
 
 /// Runs a future on a new executor, and returns its result.
@@ -138,12 +177,12 @@ where
     os::accept_interrupts().unwrap();
     let settings = ExecutorSettings {
         name: "test",
-        core: os::allowed_cores().unwrap()[0],
+        core: Some(os::allowed_cores().unwrap()[0]),
         preempt: Duration::from_millis(2),
     };
     let (sender, result) = mpsc::channel();
     let main = move || async move { sender.send(main().await).unwrap() };
-    let executor = Executor::start(backend, settings, main).unwrap();
+    let executor = IdleExecutor::new(backend, settings).unwrap().run(main);
     // `Executor::thread` explains the interrupts.
     let result = (0..10_000).find_map(|_| {
         os::interrupt(executor.thread());
@@ -154,7 +193,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use super::{Executor, ExecutorSettings, IoBackend};
+    use super::{ExecutorSettings, IdleExecutor, IoBackend};
     use crate::runtime::os;
     use std::sync::mpsc::{self, RecvTimeoutError};
     use std::time::Duration;
@@ -171,12 +210,14 @@ mod tests {
         while sleepers < 20 && preempt >= Duration::from_micros(1) {
             let settings = ExecutorSettings {
                 name: "test",
-                core: os::allowed_cores().unwrap()[0],
+                core: Some(os::allowed_cores().unwrap()[0]),
                 preempt,
             };
             let (sender, started) = mpsc::channel();
             let main = move || async move { sender.send(()).unwrap() };
-            let executor = Executor::start(IoBackend::IoUring, settings, main).unwrap();
+            let executor = IdleExecutor::new(IoBackend::IoUring, settings)
+                .unwrap()
+                .run(main);
             let waits = |ms| {
                 started.recv_timeout(Duration::from_millis(ms)) == Err(RecvTimeoutError::Timeout)
             };

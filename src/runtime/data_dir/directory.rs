@@ -1,14 +1,15 @@
 //! The data directory: creation, checks, and the lock.
 
 use crate::runtime::data_dir::identity::{IDENTITY, IDENTITY_BYTES, Identity};
+use crate::runtime::data_dir::paths;
 use crate::runtime::start_error::StartError;
-use quoin_storage::disk::{Disk, RealDisk};
+use quoin_storage::disk::{Disk, RealDisk, is_unsupported};
 use quoin_storage::log;
 use rustix::fs::{Access, AtFlags, Dir, FlockOperation, accessat, flock};
 use rustix::io::Errno;
-use std::fs::{DirBuilder, File};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// The name of the tree file.
@@ -17,6 +18,10 @@ pub const TREE: &str = "tree";
 const SPARE: &str = "tree.spare";
 /// The name of the file that lists the members of the cluster; see `docs/FORMAT.md`.
 pub const MEMBERS: &str = "members";
+/// The folder of the empty store with which a member waits for a snapshot. Each start removes it.
+pub const STAND_IN: &str = "waiting";
+/// The folder in which etcd keeps all its files.
+const ETCD_FOLDER: &str = "member";
 
 /// The purpose of a directory, which determines which files must not be in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,62 +45,90 @@ impl DataDir {
     /// Creates the directory if it does not exist, and locks it. A directory with another store's
     /// data is refused and left unchanged; other files do not matter.
     pub fn open(path: &Path) -> Result<DataDir, StartError> {
-        DataDir::create(path, Purpose::Data)
+        DataDir::create(path, Purpose::Data, false)
+    }
+
+    /// Like [`DataDir::open`], if the directory of the log may be inside, for example in
+    /// `member/wal`, as with etcd.
+    pub fn open_around_log(path: &Path) -> Result<DataDir, StartError> {
+        DataDir::create(path, Purpose::Data, true)
+    }
+
+    /// Opens the directories of a server. Either may be inside the other. The second result is `None`
+    /// if the log is in the data directory itself.
+    pub fn open_with_log(
+        path: &Path,
+        log: Option<&Path>,
+    ) -> Result<(DataDir, Option<DataDir>), StartError> {
+        let Some(log) = log else {
+            return Ok((DataDir::open(path)?, None));
+        };
+        let (data_place, log_place) = (paths::resolve(path), paths::resolve(log));
+        let inside = log_place.strip_prefix(&data_place).ok();
+        let name = inside.and_then(|inside| inside.iter().next()?.to_str());
+        if let Some(name) = name.filter(|name| is_reserved(name)) {
+            let (log, name) = (log.to_owned(), name.to_owned());
+            return Err(StartError::LogInOwnFile { log, name });
+        }
+        // The name may also be a symbolic link to the disk of the log.
+        let is_nested = log_place.starts_with(paths::resolve(&path.join(ETCD_FOLDER)))
+            || log_place == paths::resolve(&path.join(ETCD_FOLDER).join("wal"));
+        let dir = DataDir::create(path, Purpose::Data, is_nested)?;
+        if paths::is_same_directory(path, log) {
+            return Ok((dir, None));
+        }
+        let log_dir = DataDir::create(log, Purpose::Log, data_place.starts_with(log_place))?;
+        Ok((dir, Some(log_dir)))
     }
 
     /// Like [`DataDir::open`], for a directory that holds only the log.
     pub fn open_for_log(path: &Path) -> Result<DataDir, StartError> {
-        DataDir::create(path, Purpose::Log)
+        DataDir::create(path, Purpose::Log, false)
     }
 
     /// Locks an existing data directory for reading; creates and changes nothing. `None` if no
     /// server has written there.
     pub fn open_read_only(path: &Path) -> Result<Option<DataDir>, StartError> {
-        let (dir, is_new) = DataDir::lock(path, Purpose::Data)?;
+        let (dir, is_new) = DataDir::lock(path, Purpose::Data, false)?;
         Ok((!is_new).then_some(dir))
     }
 
     /// Like [`DataDir::open_read_only`], for a directory that holds only the log.
     pub fn open_log_read_only(path: &Path) -> Result<Option<DataDir>, StartError> {
-        let (dir, is_new) = DataDir::lock(path, Purpose::Log)?;
+        let (dir, is_new) = DataDir::lock(path, Purpose::Log, false)?;
         Ok((!is_new).then_some(dir))
     }
 
-    fn create(path: &Path, purpose: Purpose) -> Result<DataDir, StartError> {
+    /// For `is_outer`, see [`check_contents`].
+    fn create(path: &Path, purpose: Purpose, is_outer: bool) -> Result<DataDir, StartError> {
         let failed = |error| data_dir_error(path, error);
-        let created = match DirBuilder::new().mode(0o700).create(path) {
-            Ok(()) => true,
-            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => false,
-            Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                DirBuilder::new()
-                    .mode(0o700)
-                    .recursive(true)
-                    .create(path)
-                    .map_err(failed)?;
-                true
-            }
-            Err(e) => return Err(failed(e)),
-        };
-        if created {
-            sync_parent(path).map_err(failed)?;
-        }
-        let (dir, _) = DataDir::lock(path, purpose)?;
+        paths::create_all(path).map_err(failed)?;
+        let (dir, _) = DataDir::lock(path, purpose, is_outer)?;
         // The start itself might write nothing, but the server will create files later.
         let writable = Access::WRITE_OK | Access::EXEC_OK;
-        accessat(&dir.directory, ".", writable, AtFlags::EACCESS)
-            .map_err(|error| failed(error.into()))?;
-        Ok(dir)
+        match accessat(&dir.directory, ".", writable, AtFlags::EACCESS).map_err(io::Error::from) {
+            // Old container runtimes forbid this call.
+            Err(error) if !is_unsupported(&error) => Err(failed(error)),
+            _ => Ok(dir),
+        }
     }
 
     /// Locks a directory that fits the purpose; also returns whether quoin has no files in it.
-    fn lock(path: &Path, purpose: Purpose) -> Result<(DataDir, bool), StartError> {
+    fn lock(path: &Path, purpose: Purpose, is_outer: bool) -> Result<(DataDir, bool), StartError> {
         let failed = |error| data_dir_error(path, error);
         let directory = File::open(path).map_err(failed)?;
-        if !lock_exclusive(&directory).map_err(failed)? {
-            return Err(StartError::Locked(path.to_owned()));
+        let path_buf = || path.to_owned();
+        match lock_exclusive(&directory) {
+            Ok(true) => {}
+            Ok(false) => return Err(StartError::Locked(path_buf())),
+            Err(error) if is_unsupported(&error) => {
+                let path = path_buf();
+                return Err(StartError::NoLocks { path, error });
+            }
+            Err(error) => return Err(failed(error)),
         }
         let names = list_names(&directory).map_err(failed)?;
-        let is_new = check_contents(path, &names, purpose)?;
+        let is_new = check_contents(path, &names, purpose, is_outer)?;
         let dir = DataDir {
             path: path.to_owned(),
             directory,
@@ -153,14 +186,6 @@ impl DataDir {
     }
 }
 
-/// Makes the name of a new directory durable.
-fn sync_parent(path: &Path) -> io::Result<()> {
-    match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => File::open(parent)?.sync_all(),
-        _ => File::open(".")?.sync_all(),
-    }
-}
-
 fn data_dir_error(path: &Path, error: io::Error) -> StartError {
     StartError::DataDir {
         path: path.to_owned(),
@@ -178,20 +203,31 @@ fn list_names(directory: &File) -> io::Result<Vec<String>> {
 }
 
 /// Refuses a directory that holds another store's data; returns whether quoin has no files in it.
-/// Files that belong to no store are ignored, because quoin touches only its own.
-fn check_contents(path: &Path, names: &[String], purpose: Purpose) -> Result<bool, StartError> {
+/// Files that belong to no store are ignored, because quoin touches only its own. `is_outer` says
+/// that the server's other directory may be inside this one.
+fn check_contents(
+    path: &Path,
+    names: &[String],
+    purpose: Purpose,
+    is_outer: bool,
+) -> Result<bool, StartError> {
     let foreign = |what: String| {
         Err(StartError::Foreign {
             path: path.to_owned(),
             what,
         })
     };
-    if let Some(name) = names.iter().find(|name| is_etcd_file(name)) {
-        return foreign(format!("'{name}' is the data of an etcd member"));
-    }
     let own = names
         .iter()
         .find(|name| is_segment(name) || is_data_file(name));
+    let may_be_ours = is_outer || own.is_some();
+    let is_etcd_data = |name: &&String| match name.as_str() {
+        ETCD_FOLDER => !may_be_ours || has_etcd_files(&path.join(name)),
+        _ => is_etcd_log(&path.join(name)),
+    };
+    if let Some(name) = names.iter().find(is_etcd_data) {
+        return foreign(format!("'{name}' is the data of an etcd member"));
+    }
     match (purpose, own) {
         (_, None) => Ok(true),
         (Purpose::Data, Some(_)) if names.iter().any(|name| name == IDENTITY) => Ok(false),
@@ -210,9 +246,30 @@ fn check_contents(path: &Path, names: &[String], purpose: Purpose) -> Result<boo
     }
 }
 
-/// Whether etcd creates a file of this name in its data directory or its log directory.
-fn is_etcd_file(name: &str) -> bool {
-    name == "member" || name.ends_with(".wal")
+/// Whether this is a file of etcd's log.
+fn is_etcd_log(path: &Path) -> bool {
+    path.extension().is_some_and(|end| end == "wal") && !path.is_dir()
+}
+
+/// Whether etcd has written to this folder, which has the name [`ETCD_FOLDER`].
+fn has_etcd_files(folder: &Path) -> bool {
+    let files = |name| {
+        fs::read_dir(folder.join(name))
+            .into_iter()
+            .flatten()
+            .flatten()
+    };
+    files("wal").any(|file| is_etcd_log(&file.path())) || folder.join("snap/db").exists()
+}
+
+/// Whether the server creates, replaces or removes this name in its data directory.
+fn is_reserved(name: &str) -> bool {
+    let name = name.strip_suffix(".tmp").unwrap_or(name);
+    let others = ["cluster", "peers", "tree.new", "tree.part", "tree.install"];
+    is_data_file(name)
+        || is_segment(name)
+        || [MEMBERS, STAND_IN].contains(&name)
+        || others.contains(&name)
 }
 
 fn is_data_file(name: &str) -> bool {

@@ -3,14 +3,17 @@
 use crate::runtime::start_error::StartError;
 use rustix::rand::{GetRandomFlags, getrandom};
 use sha1::{Digest, Sha1};
-use std::io;
+use std::fs::File;
+use std::io::Read as _;
 
 /// Returns a random number from the kernel, different each time.
 pub fn random() -> Result<u64, StartError> {
     let mut bytes = [0; 8];
     // A few bytes are returned all at once.
     getrandom(&mut bytes, GetRandomFlags::empty())
-        .map_err(io::Error::from)
+        .map(drop)
+        // A sandbox may forbid the call.
+        .or_else(|_| File::open("/dev/urandom")?.read_exact(&mut bytes))
         .map_err(StartError::system("the kernel returns no random number"))?;
     Ok(u64::from_le_bytes(bytes))
 }

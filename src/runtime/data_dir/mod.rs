@@ -8,9 +8,11 @@ pub mod book_file;
 mod directory;
 mod identity;
 pub mod ids;
+mod paths;
 pub mod restore;
 #[cfg(feature = "server")]
 pub mod storage;
 
-pub use directory::{DataDir, MEMBERS, TREE};
+pub use directory::{DataDir, MEMBERS, STAND_IN, TREE};
 pub use identity::{IDENTITY, Identity};
+pub use paths::is_same_directory;

@@ -106,7 +106,7 @@ pub fn restore(
 ) -> Result<SnapshotHeader, RestoreError> {
     let mut reader = SnapshotReader::open(input)?;
     let new = !path.exists();
-    let dir = DataDir::open(path)?;
+    let dir = DataDir::open_around_log(path)?;
     let disk: Arc<dyn Disk> = Arc::new(dir.disk()?);
     let created = create_store(&dir, &disk, &mut reader, options);
     if created.is_err() && new {

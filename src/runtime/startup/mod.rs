@@ -11,6 +11,8 @@ use self::store::{Disks, Store};
 use crate::node::front::FrontConfig;
 use crate::node::replica::Replica;
 use crate::runtime::async_io::IoBackend;
+use crate::runtime::async_io::executor::IdleExecutor;
+use crate::runtime::cgroup::CgroupLimits;
 use crate::runtime::clock::Clock;
 use crate::runtime::config::Config;
 use crate::runtime::data_dir::{DataDir, IDENTITY, ids};
@@ -22,8 +24,8 @@ use crate::runtime::peers::PeerSettings;
 use crate::runtime::start_error::StartError;
 use crate::runtime::threads::placement::{self, Placement};
 use crate::runtime::tls::TlsContexts;
-use crate::runtime::{os, requirements};
-use quoin_storage::disk::{Disk, Ring};
+use crate::runtime::{memory, os, requirements};
+use quoin_storage::disk::{Disk, RealDisk, Ring};
 use quoin_storage::log::LogWriter;
 use quoin_storage::tree::TreeHandle;
 use std::os::unix::net::UnixDatagram;
@@ -35,6 +37,8 @@ pub struct OpenedServer {
     pub node: Node,
     /// The cores of the threads.
     pub placement: Placement,
+    /// The executors of the workers, in their order.
+    pub executors: Vec<IdleExecutor>,
     /// This server's claim to its first core; keep it, so that other servers begin with other cores.
     pub core_claim: Option<UnixDatagram>,
     /// The sockets for clients.
@@ -50,7 +54,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     {
         return Err(StartError::Flags(refusal.to_string()));
     }
-    let (placement, core_claim) = choose_placement(config)?;
+    let (placement, core_claim) = choose_placement(config, CgroupLimits::read().cores())?;
     let addresses = [
         &config.listen_client,
         &config.listen_http,
@@ -58,13 +62,8 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     ];
     let addresses = addresses.iter().map(|urls| urls.len()).sum();
     requirements::check_open_files(placement.workers.len(), addresses)?;
-    let (io_backend, ring) =
-        requirements::choose_io_backend(config.io_backend, placement.workers.len())?;
-    let dir = DataDir::open(&config.data_dir)?;
-    let log_dir = match &config.wal_dir {
-        Some(path) => Some(DataDir::open_for_log(path)?),
-        None => None,
-    };
+    let io = requirements::open_io(config.io_backend, &placement.executors())?;
+    let (dir, log_dir) = DataDir::open_with_log(&config.data_dir, config.wal_dir.as_deref())?;
     for dir in std::iter::once(&dir).chain(&log_dir) {
         requirements::warn_if_not_private(dir)?;
     }
@@ -76,43 +75,64 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         .map(|context| TlsAcceptor::start(context, &placement.cores_without_raft()).map(Arc::new));
     let acceptor = acceptor.transpose()?;
     let listeners = listen::open(config, acceptor.as_ref())?;
-    let disk: Arc<dyn Disk> = Arc::new(dir.disk()?);
-    requirements::warn_if_nearly_full(disk.free_bytes()?);
-    let log_disk = open_log_disk(log_dir.as_ref().unwrap_or(&dir), ring)?;
-    requirements::warn_if_nearly_full(log_disk.free_bytes()?);
+    let disk = open_disk(&dir)?;
+    let log_disk = log_dir.as_ref().map(open_disk).transpose()?;
     let disks = Disks {
-        data: disk,
-        log: log_disk,
+        log: for_log(log_disk.unwrap_or_else(|| disk.clone()), io.ring),
+        data: Arc::new(disk),
     };
-    let parts = (placement.fronts(), io_backend, tls);
+    let parts = (placement.fronts(), io.backend, tls);
     Ok(OpenedServer {
         node: Node::open(config, (&dir, &disks), clock, parts)?,
         placement,
+        executors: io.executors,
         core_claim,
         listeners,
         directories: std::iter::once(dir).chain(log_dir).collect(),
     })
 }
 
-/// Returns the files of the log's directory; with a ring, the log is written through it.
-fn open_log_disk(dir: &DataDir, ring: Option<Ring>) -> Result<Arc<dyn Disk>, StartError> {
-    let disk = dir.disk()?.on_wait(|segment| {
+fn open_disk(dir: &DataDir) -> Result<RealDisk, StartError> {
+    let disk = dir.disk()?.on_missing(requirements::log_missing_feature);
+    requirements::warn_if_nearly_full(disk.free_bytes()?);
+    Ok(disk)
+}
+
+/// Prepares a disk for the log; with a ring, the log is written through it.
+fn for_log(disk: RealDisk, ring: Option<Ring>) -> Arc<dyn Disk> {
+    let disk = disk.on_wait(|segment| {
         crate::log_warn!(
             "the server waits until the disk has completed a write of the previous process to \
              {segment} (quoin explain 'The start waits for a write')"
         );
     });
-    Ok(Arc::new(match ring {
+    Arc::new(match ring {
         Some(ring) => disk.with_ring(ring),
         None => disk,
-    }))
+    })
 }
 
 /// Assigns the threads to cores; also returns the claim to the first core. Restricts the calling
 /// thread, and all threads that it starts later, to the cores that the operator has chosen.
-fn choose_placement(config: &Config) -> Result<(Placement, Option<UnixDatagram>), StartError> {
-    let mut cores =
-        os::allowed_cores().map_err(StartError::system("the cores cannot be listed"))?;
+/// Otherwise `quota` counts: the number of cores whose time the control group allows.
+fn choose_placement(
+    config: &Config,
+    quota: Option<usize>,
+) -> Result<(Placement, Option<UnixDatagram>), StartError> {
+    let mut cores = match os::allowed_cores() {
+        Ok(cores) => cores,
+        Err(error) if config.cores.is_none() => {
+            crate::log_warn!(
+                "the cores cannot be listed (sched_getaffinity: {error}), so the server assumes one"
+            );
+            let placement = Placement {
+                background_cores: (0..os::CORES_MAX).collect(),
+                ..Placement::sharing(&[0], 1, config.fronts)
+            };
+            return Ok((placement, None));
+        }
+        Err(error) => return Err(StartError::system("the cores cannot be listed")(error)),
+    };
     let mut choices = cores.len();
     if let Some(asked) = &config.cores {
         if !asked.iter().all(|core| cores.contains(core)) {
@@ -125,9 +145,28 @@ fn choose_placement(config: &Config) -> Result<(Placement, Option<UnixDatagram>)
         cores.clone_from(asked);
         // The operator has chosen the first core, too.
         choices = 1;
+    } else if let Some(quota) = quota.filter(|quota| *quota < cores.len()) {
+        crate::log_info!(
+            "the control group allows the time of {quota} of {} cores, so the server starts the \
+             workers for that many, and does not pin them",
+            cores.len()
+        );
+        let place = |fronts| Placement::sharing(&cores, quota, fronts);
+        return Ok((within_memory(config, place), None));
     }
     let claim = placement::claim_first_core(&mut cores[..choices]);
-    Ok((Placement::new(&cores, config.fronts), claim))
+    let place = |fronts| Placement::new(&cores, fronts);
+    Ok((within_memory(config, place), claim))
+}
+
+/// Calls `place` with the operator's number of fronts. Without one, the placement gets no more fronts
+/// than there is memory for.
+fn within_memory(config: &Config, place: impl Fn(Option<u16>) -> Placement) -> Placement {
+    let (placement, fronts_max) = (place(config.fronts), memory::fronts_max());
+    match config.fronts.is_none() && placement.fronts() > usize::from(fronts_max) {
+        true => place(Some(fronts_max)),
+        false => placement,
+    }
 }
 
 /// The parts of a server, opened and not yet running.
@@ -197,7 +236,7 @@ mod tests {
             cores: Some(os::allowed_cores().unwrap()),
             ..Config::default()
         };
-        let [first, second] = [(); 2].map(|()| choose_placement(&config).unwrap());
+        let [first, second] = [(); 2].map(|()| choose_placement(&config, Some(1)).unwrap());
         assert_eq!(first.0, second.0);
     }
 
@@ -210,7 +249,7 @@ mod tests {
                 cores: Some(vec![core]),
                 ..Config::default()
             };
-            choose_placement(&config).unwrap();
+            choose_placement(&config, Some(1)).unwrap();
             std::thread::spawn(os::allowed_cores).join().unwrap()
         });
         assert_eq!(starter.join().unwrap().unwrap(), [core]);

@@ -11,18 +11,15 @@ use crate::node::cluster::install::{InstallError, Installation, MemberFiles, ins
 use crate::node::replica::TreeStateMachine;
 use crate::runtime::config::Config;
 use crate::runtime::data_dir::storage::Storage;
-use crate::runtime::data_dir::{DataDir, Identity, TREE, ids};
-use crate::runtime::os;
+use crate::runtime::data_dir::{DataDir, Identity, STAND_IN, TREE, ids};
 use crate::runtime::peers::MissingStore;
 use crate::runtime::start_error::StartError;
+use crate::runtime::{memory, os, requirements};
 use quoin_storage::disk::{Disk, RealDisk};
 use quoin_storage::log::{LogOptions, LogWriter};
 use quoin_storage::tree::{self, TreeHandle, TreeOptions};
 use std::sync::Arc;
 use std::time::Instant;
-
-/// The folder of the stand-in, in the data directory.
-const STAND_IN: &str = "waiting";
 
 /// The directories of the tree and of the log.
 pub struct Disks {
@@ -42,7 +39,8 @@ pub struct Store {
 
 fn tree_options() -> TreeOptions {
     TreeOptions {
-        unflushed_bytes_max: limits::UNFLUSHED_BYTES_MAX,
+        unflushed_bytes_max: memory::plan(1).unflushed_bytes_pause
+            + (limits::UNFLUSHED_BYTES_MAX - limits::UNFLUSHED_BYTES_PAUSE),
         reserve_file_bytes: limits::TREE_RESERVE_BYTES,
         ..TreeOptions::default()
     }
@@ -91,6 +89,7 @@ impl Store {
             }
             Err((error, _)) => return Err(error),
         };
+        requirements::warn_if_tree_is_limited(store.tree.size_limit(), config.quota_bytes);
         if must_force {
             store.force(member)?;
         } else if config.forces_new_cluster && book.members.len() > 1 {

@@ -6,7 +6,7 @@ use crate::node::replica::ReplicaCounts;
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::threads::messages::{CheckpointJob, WorkerInput};
 use crate::runtime::threads::queue::{Receiver, Sender};
-use crate::runtime::{observability::logger, os};
+use crate::runtime::{memory, observability::logger, os};
 use quoin_storage::tree::TreeHandle;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -45,7 +45,11 @@ impl CheckpointThread {
     fn write(&self, job: CheckpointJob, since_last: Duration) {
         let bytes = job.bytes();
         let started = Instant::now();
-        let mut pacing = Pacing::new(bytes, write_rate(bytes, since_last));
+        let mut pacing = Pacing::new(
+            bytes,
+            write_rate(bytes, since_last),
+            memory::plan(1).unflushed_bytes_pause,
+        );
         let mut pace = |written: u64| {
             self.tree.prepare_memory();
             let pause = pacing.pause(written, started.elapsed(), &self.metrics.replica());
@@ -92,17 +96,20 @@ struct Pacing {
     write_rate: u64,
     /// The smallest number of bytes of changed pages in memory since the checkpoint began.
     unflushed_before: u64,
+    /// The bytes of changed pages at which writes have to wait.
+    unflushed_max: u64,
     /// When the next write is due, from the start of the checkpoint.
     next_write: Duration,
 }
 
 impl Pacing {
-    fn new(bytes: u64, write_rate: u64) -> Pacing {
+    fn new(bytes: u64, write_rate: u64, unflushed_max: u64) -> Pacing {
         Pacing {
             bytes,
             written: 0,
             write_rate,
             unflushed_before: u64::MAX,
+            unflushed_max,
             next_write: Duration::ZERO,
         }
     }
@@ -127,7 +134,7 @@ impl Pacing {
     /// the memory for changed pages before the checkpoint ends, they have to wait. So the
     /// checkpoint should end before they have used half of the memory that was free when it began.
     fn is_behind(&self, unflushed: u64) -> bool {
-        let left = limits::UNFLUSHED_BYTES_PAUSE.saturating_sub(self.unflushed_before);
+        let left = self.unflushed_max.saturating_sub(self.unflushed_before);
         let used = unflushed - self.unflushed_before;
         u128::from(used) * 2 * u128::from(self.bytes) > u128::from(self.written) * u128::from(left)
     }
@@ -163,7 +170,7 @@ mod tests {
     /// between them in milliseconds. After each write, `unflushed(written)` returns the MiB of
     /// changed pages in memory, and whether writes wait.
     fn pauses(unflushed: impl Fn(u64) -> (u64, bool)) -> Vec<u128> {
-        let mut pacing = Pacing::new(64 << 20, 50 << 20);
+        let mut pacing = Pacing::new(64 << 20, 50 << 20, limits::UNFLUSHED_BYTES_PAUSE);
         let mut now = Duration::ZERO;
         let pauses = (1..=64).map(|written| {
             now += Duration::from_millis(1);
@@ -200,7 +207,7 @@ mod tests {
     #[test]
     fn returned_space_does_not_hide_that_a_checkpoint_is_behind() {
         // The checkpoint has only 4 MiB of pages to write, but the returned space counts as 32 MiB.
-        let mut pacing = Pacing::new(4 << 20, 50 << 20);
+        let mut pacing = Pacing::new(4 << 20, 50 << 20, limits::UNFLUSHED_BYTES_PAUSE);
         let pause = pacing.pause(32 << 20, Duration::ZERO, &replica((4, false)));
         assert!(!pause.is_zero());
         let pause = pacing.pause(1 << 16, pause, &replica((100, false)));

@@ -2,9 +2,11 @@
 
 use crate::limits;
 use crate::node::messages::FrontId;
+use crate::runtime::async_io::executor::ExecutorSettings;
 use std::io;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
 
 /// How many servers can claim the same core.
 const CLAIMS_PER_CORE: usize = 16;
@@ -37,7 +39,7 @@ pub fn claim_first_core(cores: &mut [usize]) -> Option<UnixDatagram> {
 /// One worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkerPlacement {
-    /// The core to which the worker is pinned.
+    /// The core of the worker. If workers are not pinned, it only tells their metrics apart.
     pub core: usize,
     /// The front that runs on it, if any.
     pub front: Option<FrontId>,
@@ -48,7 +50,9 @@ pub struct WorkerPlacement {
 pub struct Placement {
     /// The workers. The first one runs the replica, and the fronts are in the order of their numbers.
     pub workers: Vec<WorkerPlacement>,
-    /// The core to which the log thread is pinned.
+    /// Whether the workers and the log thread stay on their cores.
+    pub is_pinned: bool,
+    /// The core of the log thread.
     pub log_core: usize,
     /// The cores for the threads that write checkpoints, prepare the log's segments, and check the
     /// tree file.
@@ -60,7 +64,7 @@ impl Placement {
     /// background; then the fronts share theirs.
     pub fn cores_without_raft(&self) -> Vec<usize> {
         let mut cores = self.background_cores.clone();
-        if cores.len() > 1 {
+        if self.is_pinned && cores.len() > 1 {
             cores.retain(|core| *core != self.workers[0].core);
         }
         cores
@@ -109,9 +113,40 @@ impl Placement {
         }
         Placement {
             workers,
+            is_pinned: true,
             log_core,
             background_cores,
         }
+    }
+
+    /// Like [`Placement::new`], for a process that may use the time of only `quota` of the cores.
+    ///
+    /// It gets the workers of a machine with that many cores. No thread is pinned: the process shares
+    /// the cores with others, and only the kernel can find one that is idle.
+    pub fn sharing(cores: &[usize], quota: usize, fronts: Option<u16>) -> Placement {
+        let mut placement = Placement::new(&cores[..quota], fronts);
+        for (worker, core) in placement.workers.iter_mut().zip(cores.iter().cycle()) {
+            worker.core = *core;
+        }
+        Placement {
+            is_pinned: false,
+            background_cores: cores.to_vec(),
+            ..placement
+        }
+    }
+
+    /// Returns the settings of the workers' executors, in the order of the workers.
+    pub fn executors(&self) -> Vec<ExecutorSettings> {
+        let settings = |(at, worker): (usize, &WorkerPlacement)| ExecutorSettings {
+            name: match (at, worker.front) {
+                (0, Some(_)) => "quoin-worker",
+                (0, None) => "quoin-replica",
+                _ => "quoin-front",
+            },
+            core: self.is_pinned.then_some(worker.core),
+            preempt: Duration::from_micros(limits::PREEMPT_US),
+        };
+        self.workers.iter().enumerate().map(settings).collect()
     }
 
     /// The number of fronts.
@@ -154,6 +189,19 @@ mod tests {
             [4, 4, 4, 7, 8]
         );
         assert_eq!(log_core(5, Some(4)), 4);
+    }
+
+    #[test]
+    fn a_quota_gives_the_workers_of_a_smaller_machine_and_pins_none() {
+        let cores: Vec<usize> = (0..64).collect();
+        for (quota, workers) in [(1, 1), (2, 1), (3, 3), (8, 7)] {
+            let executors = Placement::sharing(&cores, quota, None).executors();
+            assert_eq!(executors.len(), workers, "{quota}");
+            assert!(executors.iter().all(|executor| executor.core.is_none()));
+        }
+        let workers = Placement::sharing(&cores, 1, Some(2)).workers;
+        let labels: Vec<usize> = workers.iter().map(|worker| worker.core).collect();
+        assert_eq!(labels, [0, 1, 2]);
     }
 
     #[test]

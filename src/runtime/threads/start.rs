@@ -2,9 +2,10 @@
 
 use crate::limits;
 use crate::node::front::FrontConfig;
-use crate::runtime::async_io::executor::{Executor, ExecutorSettings};
+use crate::runtime::async_io::executor::IdleExecutor;
 use crate::runtime::clock::Clock;
 use crate::runtime::data_dir::book_file::BookFile;
+use crate::runtime::notify;
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::os::{self, ThreadId};
 use crate::runtime::peers::{self, PeerSenders};
@@ -50,9 +51,11 @@ struct Receivers {
 /// A worker's inbox: both ends of its queue.
 type Inbox = (Sender<WorkerInput>, Receiver<WorkerInput>);
 
+/// Starts the threads; `executors` are those of the workers, in their order.
 pub fn start(
     node: Node,
     placement: &Placement,
+    executors: Vec<IdleExecutor>,
     clock: Clock,
 ) -> Result<RunningThreads, StartError> {
     let inboxes: Vec<Inbox> = placement.workers.iter().map(|_| create_inbox()).collect();
@@ -60,6 +63,7 @@ pub fn start(
     let (replica, _) = &inboxes[0];
     let cores = placement.workers.iter().map(|worker| worker.core);
     let metrics = Arc::new(Metrics::new(cores, node.metrics));
+    notify::follow_leader(&metrics);
     let book = Arc::clone(&node.peers.local.book);
     let peers = PeerSenders::default();
     let (senders, receivers) = create_queues(placement, &inboxes, peers.clone());
@@ -79,7 +83,7 @@ pub fn start(
     let mut running = Vec::new();
     let mut replica = Some(node.replica);
     let workers = placement.workers.iter().zip(&metrics.workers);
-    for ((worker, counters), (sender, inbox)) in workers.zip(inboxes) {
+    for (((worker, counters), (sender, inbox)), executor) in workers.zip(inboxes).zip(executors) {
         let parts = WorkerParts {
             front: worker.front.map(|front| FrontConfig {
                 front,
@@ -93,7 +97,7 @@ pub fn start(
             senders: senders.clone(),
             clock,
         };
-        let thread = start_worker(worker.core, parts)?;
+        let thread = start_worker(executor, parts)?;
         running.push(RunningWorker {
             inbox: sender,
             thread,
@@ -151,28 +155,15 @@ fn create_queues(
     (senders, receivers)
 }
 
-/// Starts a worker on a core: the executor that runs its event loop and the tasks of its connections.
-/// Returns the executor's thread.
-fn start_worker(core: usize, parts: WorkerParts) -> Result<ThreadId, StartError> {
+/// Starts a worker on the executor that runs its event loop and the tasks of its connections. Returns
+/// the executor's thread.
+fn start_worker(executor: IdleExecutor, parts: WorkerParts) -> Result<ThreadId, StartError> {
     let events = parts.senders.events.clone();
-    let io_backend = parts.metrics.0.settings.io_backend;
-    let name = match (&parts.front, &parts.replica) {
-        (Some(_), Some(_)) => "quoin-worker",
-        (Some(_), None) => "quoin-front",
-        (None, _) => "quoin-replica",
-    };
-    let settings = ExecutorSettings {
-        name,
-        core,
-        preempt: Duration::from_micros(limits::PREEMPT_US),
-    };
     let main = move || async move {
         os::prefer_short_slices(limits::WORKER_SLICE_NS);
         Worker::new(parts).run().await;
     };
-    let executor = Executor::start(io_backend, settings, main).map_err(StartError::system(
-        "the executor of a worker cannot be started",
-    ))?;
+    let executor = executor.run(main);
     let thread = executor.thread();
     // An executor runs for the life of the process: if it ends, it has failed.
     start_thread("quoin-join", &[], move || {
@@ -202,7 +193,8 @@ fn start_log(
         used,
         Arc::clone(metrics),
     );
-    start_thread("quoin-log", &[placement.log_core], move || {
+    let core = placement.is_pinned.then_some(placement.log_core);
+    start_thread("quoin-log", core.as_slice(), move || {
         os::prefer_short_slices(limits::SLICE_NS);
         thread.run();
     })?;
@@ -252,7 +244,7 @@ struct RunningWorker {
 }
 
 /// Sends a tick to all workers, for the life of the process. Interrupts those that have not received
-/// the last one, because their executor may sleep although they are ready; see [`Executor::thread`].
+/// the last one, because their executor may sleep although they are ready; see `Executor::thread`.
 fn send_ticks(workers: &mut [RunningWorker]) {
     loop {
         thread::sleep(Duration::from_millis(limits::TICK_MS));

@@ -25,9 +25,12 @@ pub trait Disk: Send + Sync + 'static {
     /// Opens a log segment for direct reads and durable direct writes.
     fn open_log(&self, name: &str) -> Result<Box<dyn LogFile>, DiskError>;
     /// Opens the page file, creating it empty if absent, and maps `address_space` bytes of
-    /// addresses. The map keeps its address while the file is open. The file must not grow beyond
-    /// `address_space`.
+    /// addresses. The map keeps its address while the file is open. It is smaller if the process
+    /// lacks the addresses, but covers the file. The file must not grow beyond its map.
     fn open_pages(&self, name: &str, address_space: u64) -> Result<Arc<dyn PageFile>, DiskError>;
+    /// Opens a file that only occupies space, creating it empty if absent. The file must not grow
+    /// beyond `bytes_max`.
+    fn open_spare(&self, name: &str, bytes_max: u64) -> Result<Arc<dyn SpareFile>, DiskError>;
     /// Reads a whole small file; returns `None` if it does not exist. Refuses files over `max`
     /// bytes.
     fn read_small(&self, name: &str, max: usize) -> Result<Option<Vec<u8>>, DiskError>;
@@ -42,7 +45,8 @@ pub trait Disk: Send + Sync + 'static {
     fn remove(&self, name: &str) -> Result<(), DiskError>;
     /// Makes creations, renames and removals durable.
     fn sync_dir(&self) -> Result<(), DiskError>;
-    /// Returns the bytes that are still available to this server on the file system.
+    /// Returns the bytes that are still available to this server on the file system; `u64::MAX` if
+    /// the file system does not report them.
     fn free_bytes(&self) -> Result<u64, DiskError>;
 }
 
@@ -84,7 +88,8 @@ pub trait PageFile: Send + Sync {
     /// Returns the size in bytes.
     fn len(&self) -> Result<u64, DiskError>;
     /// Allocates the blocks of the range, growing the file if needed, so that neither a write nor a
-    /// read through the map can fail later for lack of space.
+    /// read through the map can fail later for lack of space. A copy-on-write file system cannot
+    /// promise that: see [`SpareFile::wanted_back`].
     fn allocate(&self, offset: u64, len: u64) -> Result<(), DiskError>;
     /// Writes bytes at an offset. They are visible through the map on return, but durable only
     /// after `sync`. Offset and length are multiples of [`super::BLOCK_SIZE`].
@@ -104,10 +109,32 @@ pub trait PageFile: Send + Sync {
     fn sync(&self) -> Result<(), DiskError>;
     /// Returns the blocks of the range to the file system; the range then reads as zeros. If no
     /// block of the file system is free, this may fail for lack of space.
+    /// If the file system has no holes, nothing changes.
     fn punch(&self, offset: u64, len: u64) -> Result<(), DiskError>;
+    /// Returns `false` once [`PageFile::punch`] has found that the file system has no holes.
+    fn can_punch(&self) -> bool {
+        true
+    }
     /// Truncates the file to `len` bytes. No thread may read the map above `len` until the file has
     /// grown again.
     fn truncate(&self, len: u64) -> Result<(), DiskError>;
     /// Returns the total size of the blocks that the file occupies, in bytes.
     fn allocated_bytes(&self) -> Result<u64, DiskError>;
+}
+
+/// A file whose blocks are kept for other files; its bytes have no meaning.
+pub trait SpareFile: Send + Sync {
+    /// Returns how many bytes at the start of the file have blocks.
+    fn held(&self) -> Result<u64, DiskError>;
+    /// Allocates `len` more bytes after the first `held`. Both are multiples of
+    /// [`super::BLOCK_SIZE`].
+    fn grow(&self, held: u64, len: u64) -> Result<(), DiskError>;
+    /// Returns how many of its bytes the file should free now, a multiple of [`super::BLOCK_SIZE`]. A
+    /// copy-on-write file system needs free space even to overwrite blocks, so a write of the log
+    /// would fail if the file waited until the disk is full.
+    fn wanted_back(&self) -> Result<u64, DiskError> {
+        Ok(0)
+    }
+    /// Frees all but the first `len` bytes.
+    fn truncate(&self, len: u64) -> Result<(), DiskError>;
 }

@@ -22,8 +22,10 @@ pub struct DiskError {
 pub enum DiskErrorKind {
     /// The file system is full; nothing was changed.
     NoSpace,
-    /// The file system does not support direct I/O.
+    /// The file system supports neither direct I/O nor dropping a file from the page cache.
     NoDirectIo,
+    /// The process lacks this many bytes of addresses for the map of a file.
+    AddressSpace(u64),
     /// The file would exceed the size limit of the process or of the file system.
     FileLimit,
     /// Any other error of the operating system.
@@ -64,10 +66,33 @@ impl DiskError {
         DiskError::new(file, call, offset, kind)
     }
 
+    /// Returns whether the system does not offer the call, so that neither the disk nor the data is
+    /// at fault.
+    pub fn is_unsupported(&self) -> bool {
+        let DiskErrorKind::Io(error) = &self.kind else {
+            return false;
+        };
+        // For these calls, the same errors usually have to do with the name or its permissions.
+        let takes_name = ["open", "create", "rename", "remove"].contains(&self.call);
+        let is_about_name = matches!(error.raw_os_error(), Some(libc::EPERM | libc::EINVAL));
+        // `mmap` has an error of its own for a file system without maps.
+        let has_no_maps = self.call == "map" && error.raw_os_error() == Some(libc::ENODEV);
+        has_no_maps || is_unsupported(error) && !(takes_name && is_about_name)
+    }
+
     /// Returns whether the file does not exist.
     pub(crate) fn is_not_found(&self) -> bool {
         matches!(&self.kind, DiskErrorKind::Io(error) if error.kind() == io::ErrorKind::NotFound)
     }
+}
+
+/// Returns whether this is how a kernel, a file system or a sandbox answers a call or a flag that it
+/// does not offer.
+pub fn is_unsupported(error: &io::Error) -> bool {
+    matches!(
+        error.raw_os_error(),
+        Some(libc::ENOSYS | libc::EOPNOTSUPP | libc::EINVAL | libc::EPERM | libc::ENOLCK)
+    )
 }
 
 /// Refuses a call on a file if an earlier write or sync of the file has failed.
@@ -93,9 +118,20 @@ impl fmt::Display for DiskError {
             DiskErrorKind::FileLimit => f.write_str(
                 ": the file would exceed the limit of this process (ulimit -f) or of the file system",
             ),
-            DiskErrorKind::NoDirectIo => {
-                f.write_str(": the file system does not support direct I/O (O_DIRECT)")
-            }
+            DiskErrorKind::NoDirectIo => f.write_str(
+                ": the file system supports neither direct I/O (O_DIRECT) nor dropping cached data \
+                 (fadvise)",
+            ),
+            DiskErrorKind::AddressSpace(bytes) => write!(
+                f,
+                ": the process has too little address space for a map of {} MiB: raise the limit \
+                 with 'ulimit -v' or LimitAS, or use a kernel with more address bits",
+                bytes.div_ceil(1 << 20)
+            ),
+            DiskErrorKind::Io(e) if self.is_unsupported() => write!(
+                f,
+                ": the file system or a sandbox does not support this call: {e}"
+            ),
             DiskErrorKind::Io(e) => write!(f, ": {e}"),
             DiskErrorKind::Poisoned => f.write_str(": refused, an earlier write or sync failed"),
             DiskErrorKind::BadSize(len) => write!(f, ": unexpected size of {len} bytes"),

@@ -16,8 +16,8 @@ pub mod sim;
 mod tests;
 
 pub use aligned::{AlignedBuf, BLOCK_SIZE};
-pub use api::{Disk, LogFile, PageFile, at_once};
-pub use error::{DiskError, DiskErrorKind};
+pub use api::{Disk, LogFile, PageFile, SpareFile, at_once};
+pub use error::{DiskError, DiskErrorKind, is_unsupported};
 pub use mmap::MemoryMap;
-pub use real::RealDisk;
+pub use real::{Feature, RealDisk};
 pub use ring::{Ring, RingRefused};

@@ -2,19 +2,28 @@
 
 #![forbid(unsafe_code)]
 
+mod address_space;
+mod direct_file;
+mod file_system;
 mod log_file;
 mod page_file;
+mod spare_file;
 #[cfg(test)]
 mod tests;
 mod write;
 
+pub use file_system::Feature;
+
 use super::aligned::assert_block_aligned;
-use super::api::{Disk, LogFile, PageFile};
+use super::api::{Disk, LogFile, PageFile, SpareFile};
 use super::error::{DiskError, DiskErrorKind};
 use super::ring::Ring;
+use direct_file::DirectFile;
+use file_system::FileSystem;
 use log_file::{LogAccess, RealLogFile};
 use page_file::RealPageFile;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags};
+use spare_file::RealSpareFile;
 use std::fs::{DirBuilder, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::DirBuilderExt;
@@ -27,10 +36,12 @@ const TEMPORARY: &str = ".tmp";
 ///
 /// Files are opened relative to the open directory, not by path. So the server continues to use
 /// this directory even if it is moved, or if another directory takes its path.
+#[derive(Clone)]
 pub struct RealDisk {
     /// The directory's path when it was opened; for messages.
     path: PathBuf,
-    directory: File,
+    directory: Arc<File>,
+    file_system: Arc<FileSystem>,
     log_access: LogAccess,
 }
 
@@ -67,7 +78,8 @@ impl RealDisk {
         }
         Ok(RealDisk {
             path: path.to_owned(),
-            directory,
+            file_system: Arc::new(FileSystem::of(&directory)),
+            directory: Arc::new(directory),
             log_access: LogAccess::default(),
         })
     }
@@ -85,6 +97,13 @@ impl RealDisk {
         self
     }
 
+    /// Sets the function that is called once for each feature that turns out to be missing, for
+    /// this value and its clones. Call this before any file is used.
+    pub fn on_missing(self, report: fn(Feature)) -> RealDisk {
+        self.file_system.on_missing(report);
+        self
+    }
+
     /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.path
@@ -99,22 +118,22 @@ impl RealDisk {
         Ok(File::from(rustix::io::retry_on_intr(open)?))
     }
 
-    fn open_existing_file(&self, name: &str, flags: OFlags) -> Result<File, DiskError> {
-        self.open_at(name, OFlags::RDWR | flags)
-            .map_err(|e| open_error(name, flags, e))
+    /// Opens a file for reading and writing, with direct I/O if possible. Messages call it `name`.
+    fn open_direct(&self, name: &str, file: &str, flags: OFlags) -> Result<DirectFile, DiskError> {
+        let open = |more| self.open_at(file, OFlags::RDWR | flags | more);
+        DirectFile::open(name, &self.file_system, open)
     }
 
-    /// Creates a temporary file for `name`; truncates one left by an earlier attempt.
-    fn create_temporary(&self, name: &str, flags: OFlags) -> Result<(File, String), DiskError> {
-        assert!(
-            !name.ends_with(TEMPORARY),
-            "{name:?} names a temporary file"
-        );
-        let temporary = format!("{name}{TEMPORARY}");
-        let create = OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC;
-        match self.open_at(&temporary, create | flags) {
-            Ok(file) => Ok((file, temporary)),
-            Err(e) => Err(open_error(name, flags, e)),
+    /// Opens a file for reading and writing. If it is absent, creates it with a durable name.
+    fn open_or_create(&self, name: &str) -> Result<File, DiskError> {
+        let error = |call, e| DiskError::from_io(name, call, None, e);
+        match self.open_at(name, OFlags::RDWR | OFlags::CREATE | OFlags::EXCL) {
+            Ok(file) => self.sync_dir().map(|()| file),
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {
+                let opened = self.open_at(name, OFlags::RDWR);
+                opened.map_err(|e| error("open", e))
+            }
+            Err(e) => Err(error("create", e)),
         }
     }
 
@@ -150,8 +169,9 @@ impl Disk for RealDisk {
         pace: &mut dyn FnMut(u64) -> bool,
     ) -> Result<Box<dyn LogFile>, DiskError> {
         assert_block_aligned(0, len);
-        let created = self.create_temporary(name, OFlags::DIRECT);
-        let (file, temporary) = created.map_err(no_descriptor_as_no_space)?;
+        let temporary = temporary_name(name);
+        let created = self.open_direct(name, &temporary, OFlags::CREATE | OFlags::TRUNC);
+        let file = created.map_err(no_descriptor_as_no_space)?;
         let mut log = RealLogFile::new(name, file, self.log_access.clone());
         let filled = log.fill_with_zeros(len, pace);
         if let Err(e) = filled.and_then(|()| log.sync()) {
@@ -165,31 +185,24 @@ impl Disk for RealDisk {
     }
 
     fn open_log(&self, name: &str) -> Result<Box<dyn LogFile>, DiskError> {
-        let file = self.open_existing_file(name, OFlags::DIRECT)?;
+        let file = self.open_direct(name, name, OFlags::empty())?;
         let access = self.log_access.clone();
         Ok(Box::new(RealLogFile::new(name, file, access)))
     }
 
     fn open_pages(&self, name: &str, address_space: u64) -> Result<Arc<dyn PageFile>, DiskError> {
-        let error = |call, e| DiskError::from_io(name, call, None, e);
-        let create_new = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL;
-        let file = match self.open_at(name, create_new) {
-            Ok(file) => {
-                self.sync_dir()?;
-                file
-            }
-            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {
-                self.open_existing_file(name, OFlags::empty())?
-            }
-            Err(e) => return Err(error("create", e)),
-        };
-        let direct = self.open_existing_file(name, OFlags::DIRECT)?;
-        Ok(Arc::new(RealPageFile::new(
-            name,
-            file,
-            direct,
-            address_space,
-        )?))
+        let file = self.open_or_create(name)?;
+        let mapping = address_space::map(name, &file, address_space)?;
+        let direct = self.open_direct(name, name, OFlags::empty())?;
+        Ok(Arc::new(RealPageFile::new(name, file, direct, mapping)))
+    }
+
+    fn open_spare(&self, name: &str, _bytes_max: u64) -> Result<Arc<dyn SpareFile>, DiskError> {
+        Ok(Arc::new(RealSpareFile {
+            name: name.to_owned(),
+            file: self.open_or_create(name)?,
+            file_system: Arc::clone(&self.file_system),
+        }))
     }
 
     fn read_small(&self, name: &str, max: usize) -> Result<Option<Vec<u8>>, DiskError> {
@@ -210,7 +223,9 @@ impl Disk for RealDisk {
     }
 
     fn write_small(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
-        let (mut file, temporary) = self.create_temporary(name, OFlags::empty())?;
+        let temporary = temporary_name(name);
+        let created = self.open_at(&temporary, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC);
+        let mut file = created.map_err(|e| DiskError::from_io(name, "open", None, e))?;
         file.write_all(bytes)
             .map_err(|e| DiskError::from_io(name, "write", None, e))?;
         file.sync_all()
@@ -261,9 +276,8 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self) -> Result<u64, DiskError> {
-        let found = rustix::fs::fstatvfs(&self.directory)
-            .map_err(|e| directory_error(&self.path, "statvfs", e.into()))?;
-        Ok(found.f_bavail.saturating_mul(found.f_frsize))
+        let free = self.file_system.free_bytes(&self.directory);
+        free.map_err(|e| directory_error(&self.path, "statvfs", e))
     }
 }
 
@@ -275,15 +289,14 @@ fn assert_file_name(name: &str) {
     );
 }
 
-fn open_error(name: &str, flags: OFlags, error: io::Error) -> DiskError {
-    // A file system without direct I/O returns one of these two errors.
-    let direct = flags.contains(OFlags::DIRECT)
-        && matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP));
-    let mut error = DiskError::from_io(name, "open", None, error);
-    if direct {
-        error.kind = DiskErrorKind::NoDirectIo;
-    }
-    error
+/// Returns the name under which `name` is written. A file that an earlier attempt has left there is
+/// truncated.
+fn temporary_name(name: &str) -> String {
+    assert!(
+        !name.ends_with(TEMPORARY),
+        "{name:?} names a temporary file"
+    );
+    format!("{name}{TEMPORARY}")
 }
 
 /// Reports a lack of file descriptors as a lack of space. Each segment of the log needs a

@@ -16,7 +16,7 @@ pub use fault::Fault;
 pub use rng::Rng;
 
 use super::aligned::{AlignedBuf, BLOCK_SIZE, assert_block_aligned};
-use super::api::{Disk, LogFile, PageFile};
+use super::api::{Disk, LogFile, PageFile, SpareFile};
 use super::error::{DiskError, DiskErrorKind, check_poisoned};
 use super::mmap::{Mapping, MemoryMap};
 use fault::{cut, fault_error};
@@ -194,6 +194,10 @@ impl Disk for SimDisk {
             mapping,
             poisoned: AtomicBool::new(false),
         }))
+    }
+
+    fn open_spare(&self, name: &str, bytes_max: u64) -> Result<Arc<dyn SpareFile>, DiskError> {
+        Ok(Arc::new(SimSpareFile(self.open_pages(name, bytes_max)?)))
     }
 
     fn read_small(&self, name: &str, max: usize) -> Result<Option<Vec<u8>>, DiskError> {
@@ -454,5 +458,21 @@ impl PageFile for SimPageFile {
         let state = self.disk.state();
         state.power_check(&self.name, "stat")?;
         Ok(state.file(self.id).blocks.len() as u64 * BLOCK_SIZE as u64)
+    }
+}
+
+struct SimSpareFile(Arc<dyn PageFile>);
+
+impl SpareFile for SimSpareFile {
+    fn held(&self) -> Result<u64, DiskError> {
+        Ok(self.0.allocated_bytes()?.min(self.0.len()?))
+    }
+
+    fn grow(&self, held: u64, len: u64) -> Result<(), DiskError> {
+        self.0.allocate(held, len)
+    }
+
+    fn truncate(&self, len: u64) -> Result<(), DiskError> {
+        self.0.truncate(len)
     }
 }

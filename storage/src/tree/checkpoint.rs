@@ -182,7 +182,7 @@ pub struct CheckpointDone {
     pub(super) reserve_file: ReserveFile,
     pub(super) allocated: PageSet,
     /// The rest of each run in [`CheckpointPlan::punch`]: empty, unless the disk was too full to
-    /// return free pages.
+    /// return free pages, or the file system has no holes.
     pub(super) unpunched: Vec<PageRange>,
 }
 
@@ -284,9 +284,14 @@ impl CheckpointJob {
             return Ok(None);
         }
         let piece = rest.first(PUNCH_PAGES);
-        rest.start = piece.end;
         let (at, len) = (piece.start.offset(), piece.bytes());
-        match self.plan.reserve_file.punch(file, at, len) {
+        let punched = self.plan.reserve_file.punch(file, at, len);
+        if !file.can_punch() {
+            self.stage = Stage::Allocate;
+            return punched.map(|()| None);
+        }
+        rest.start = piece.end;
+        match punched {
             // The new pages may not need the space.
             Err(TreeError::NoSpace) => {
                 self.stage = Stage::Allocate;
@@ -300,7 +305,7 @@ impl CheckpointJob {
         match self.meta_pages {
             MetaPagesWritten::Both => self.plan.reserve_file.refill()?,
             MetaPagesWritten::First | MetaPagesWritten::Neither => {
-                self.plan.reserve_file.mark_exhausted()
+                self.plan.reserve_file.mark_exhausted()?
             }
         }
         Ok(CheckpointDone {

@@ -34,6 +34,11 @@ impl TreeHandle {
         Arc::clone(self.frames.file())
     }
 
+    /// Returns the length in bytes beyond which the file cannot grow in this process.
+    pub fn size_limit(&self) -> u64 {
+        self.frames.table().end().offset()
+    }
+
     /// Prepares some memory for the pages that the writer will change, unless enough is prepared.
     /// The first access to new memory can take milliseconds, above all in a virtual machine, so a
     /// thread other than the writer's should call this from time to time.
@@ -180,12 +185,15 @@ pub(super) fn open_shared(
 
 /// Returns the blocks of free pages to the file system if they may take much space. The file does
 /// not record which free pages have blocks. `used` are all other pages before `end`.
+///
+/// If the disk is full and the file system has no holes, free pages serve as the reserve instead.
+/// Returns those that are known to have blocks.
 fn return_free_space(
     file: &dyn PageFile,
     reserve_file: &mut ReserveFile,
     used: &PageSet,
     end: PageId,
-) -> Result<(), TreeError> {
+) -> Result<PageSet, TreeError> {
     let pages_min = if !reserve_file.is_complete() {
         // The missing space may be in any free page.
         1
@@ -193,7 +201,7 @@ fn return_free_space(
         // The last process ended before it had returned all that a compaction had freed.
         LONG_RUN
     } else {
-        return Ok(());
+        return Ok(PageSet::new());
     };
     let free = used.complement(end);
     for run in free.runs().filter(|run| run.len() >= pages_min) {
@@ -203,7 +211,36 @@ fn return_free_space(
             punched => punched?,
         }
     }
-    reserve_file.refill()
+    reserve_file.refill()?;
+    match file.can_punch() || reserve_file.is_complete() {
+        true => Ok(PageSet::new()),
+        false => allocate_free_pages(file, &free, 2 * reserve_file.bytes() / PAGE_SIZE as u64),
+    }
+}
+
+/// Makes sure that up to `pages_max` of the `free` pages have blocks, and returns those that have.
+fn allocate_free_pages(
+    file: &dyn PageFile,
+    free: &PageSet,
+    pages_max: u64,
+) -> Result<PageSet, TreeError> {
+    let mut backed = PageSet::new();
+    for mut run in free.runs() {
+        while !run.is_empty() && backed.len() < pages_max {
+            // In pieces, because a hole for which there is no space fails the whole call.
+            let piece = run.first(LONG_RUN);
+            run.start = piece.end;
+            match file
+                .allocate(piece.start.offset(), piece.bytes())
+                .map_err(TreeError::from)
+            {
+                Ok(()) => backed.insert_run(piece),
+                Err(TreeError::NoSpace) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(backed)
 }
 
 /// Opens the tree file, creating an empty one if there is none, at its newest durable state.
@@ -241,7 +278,7 @@ pub fn open(
     )?;
     let mut used = newest.live.clone();
     used.union(older_live);
-    return_free_space(&*file, &mut reserve_file, &used, end)?;
+    let backed = return_free_space(&*file, &mut reserve_file, &used, end)?;
     let oldest = older.map_or(&newest.meta, |older| &older.meta);
     let durable = DurableMeta {
         newest: newest.meta.generation,
@@ -249,7 +286,7 @@ pub fn open(
         next_slot: loaded.next_slot,
         safe_user_data: oldest.user_data.clone(),
     };
-    let allocator = PageAllocator::new(
+    let mut allocator = PageAllocator::new(
         newest.live,
         older_live,
         end,
@@ -258,6 +295,7 @@ pub fn open(
         options.unflushed_bytes_max / PAGE_SIZE as u64,
         newest.meta.generation,
     );
+    allocator.set_backed(&backed);
     let owner = FrameOwner::new(Arc::clone(&shared.frames));
     let publisher = Publisher::new(Arc::clone(&shared.readers));
     let writer = Writer::new(

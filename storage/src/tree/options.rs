@@ -6,7 +6,8 @@ use crate::page::PAGE_SIZE;
 /// Options for opening a tree file.
 #[derive(Debug, Clone)]
 pub struct TreeOptions {
-    /// Address space reserved for the file's map, in bytes; the file cannot grow beyond it.
+    /// Address space reserved for the file's map, in bytes; the file cannot grow beyond it. A
+    /// process that lacks the addresses reserves fewer: see [`super::TreeHandle::size_limit`].
     pub address_space_bytes: u64,
     /// When unflushed pages exceed this many bytes, a transaction writes its unpublished pages to
     /// the file. Well before that, the caller should start a checkpoint and slow down its writes.

@@ -205,6 +205,18 @@ impl Writer {
         self.reserve_incomplete
             || self.reserve_file.held() < self.held_before
             || self.editor.allocator.is_nearly_used()
+            || self.addresses_left() < self.reserve_file.bytes()
+    }
+
+    /// Returns the bytes of pages that can still be allocated, if the process has fewer addresses for
+    /// the file than the options ask for; otherwise `u64::MAX`. The part of so small a map that the
+    /// allocator leaves for deletes may be less than the reserve promises.
+    fn addresses_left(&self) -> u64 {
+        let limit = self.editor.owner.frames().table().end().offset();
+        match limit + PAGE_SIZE as u64 <= self.options.address_space_bytes {
+            true => self.editor.allocator.available() * PAGE_SIZE as u64,
+            false => u64::MAX,
+        }
     }
 
     /// Returns the bytes in reserve: what the spare file holds, and free pages that have blocks.
@@ -243,8 +255,8 @@ impl Writer {
         // The pages that are kept for growth may be returned at any checkpoint, so nothing may rely
         // on them.
         let kept = (self.growth_pages()).min(self.editor.allocator.free_backed_pages());
-        self.reserve()
-            .saturating_sub(used + kept * PAGE_SIZE as u64)
+        let left = (self.reserve()).saturating_sub(used + kept * PAGE_SIZE as u64);
+        left.min(self.addresses_left())
     }
 
     /// Returns the bytes that the reserve should hold beyond its usual size.
@@ -447,6 +459,9 @@ impl Writer {
     /// takes twice its size on disk, but never three times. The pages for the expected growth are
     /// kept in addition.
     fn runs_to_punch(&mut self, more: u64, written: u64) -> Vec<PageRange> {
+        if !self.page_file().can_punch() {
+            return self.editor.allocator.start_punch(0, 0, u64::MAX);
+        }
         let live = self.editor.allocator.live_pages();
         let used = self.editor.allocator.used_backed_pages() + more;
         let backed_max = (live / 4 * 7).saturating_sub(used).max(KEPT_FREE_MIN);

@@ -1,6 +1,6 @@
 //! Checks a whole data directory.
 
-use super::node::Node;
+use super::node::{Node, read_error};
 use super::show;
 use crate::error::CommandError;
 use quoin::apply;
@@ -39,7 +39,7 @@ pub fn check(node: &Node, out: &mut dyn Write) -> Result<(), CommandError> {
                 )?;
             }
         }
-        Err(error) => damage.push(error.to_string()),
+        Err(error) => damage.push(damage_in(read_error(error))?),
     }
     let has_tree = node.has_tree();
     match has_tree.map(|exists| exists.then(|| tree::check(node.disk(), TREE))) {
@@ -52,7 +52,7 @@ pub fn check(node: &Node, out: &mut dyn Write) -> Result<(), CommandError> {
                 Err(error) => damage.push(format!("the data is inconsistent: {error}")),
             }
         }
-        Ok(Some(Err(error))) => damage.push(error.to_string()),
+        Ok(Some(Err(error))) => damage.push(damage_in(read_error(error))?),
     }
     match damage.is_empty() {
         true => Ok(()),
@@ -60,6 +60,14 @@ pub fn check(node: &Node, out: &mut dyn Write) -> Result<(), CommandError> {
             out.flush()?;
             Err(CommandError::Damaged(damage.join("; ")))
         }
+    }
+}
+
+/// Returns the damage that an error reports. Any other error ends the check without a result.
+fn damage_in(error: CommandError) -> Result<String, CommandError> {
+    match error {
+        CommandError::Damaged(what) => Ok(what),
+        other => Err(other),
     }
 }
 

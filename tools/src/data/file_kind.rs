@@ -20,18 +20,20 @@ const COMPRESSED: [(&[u8], &str, &str); 5] = [
 
 /// Refuses a file that is not a quoin snapshot, and names what it is. Accepts everything that
 /// begins like one.
-pub fn check(path: &str) -> Result<(), CommandError> {
+pub fn check(file: impl AsRef<Path>) -> Result<(), CommandError> {
+    let file = file.as_ref();
+    let path = &*file.to_string_lossy();
     let failed = |error| failed(format_args!("{path}: {error}"));
-    let kind = fs::metadata(path).map_err(failed)?.file_type();
+    let kind = fs::metadata(file).map_err(failed)?.file_type();
     if kind.is_dir() {
-        return Err(not_a_snapshot(path, describe_directory(Path::new(path))));
+        return Err(not_a_snapshot(path, describe_directory(file)));
     }
     if !kind.is_file() {
         // Do not read from a pipe: the bytes would be missing later.
         return Ok(());
     }
     let mut head = Vec::new();
-    let file = File::open(path).map_err(failed)?;
+    let file = File::open(file).map_err(failed)?;
     file.take(HEAD_BYTES)
         .read_to_end(&mut head)
         .map_err(failed)?;

@@ -1,9 +1,10 @@
 //! The directories of a stopped server.
 
 use crate::error::{CommandError, failed};
-use quoin::runtime::data_dir::{DataDir, Identity};
+use quoin::runtime::data_dir::{DataDir, Identity, is_same_directory};
 use quoin::runtime::start_error::StartError;
-use quoin_storage::disk::RealDisk;
+use quoin_storage::disk::{Disk as _, DiskError, DiskErrorKind, RealDisk};
+use quoin_storage::log::FILE_PREFIX;
 use std::path::Path;
 
 /// A directory that is locked, so that no server can start on it in the meantime.
@@ -42,6 +43,27 @@ impl Directory {
     }
 }
 
+/// Returns the error for a file that cannot be read. It calls the file damaged unless this process is
+/// the cause: its limits, its permissions, or a call that its system does not offer.
+pub fn read_error(error: impl Into<StartError> + ToString) -> CommandError {
+    let text = error.to_string();
+    match error.into() {
+        StartError::Disk(error) if is_due_to_process(&error) => failed(StartError::Disk(error)),
+        _ => CommandError::Damaged(text),
+    }
+}
+
+fn is_due_to_process(error: &DiskError) -> bool {
+    use std::io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
+    match &error.kind {
+        DiskErrorKind::AddressSpace(_) | DiskErrorKind::NoDirectIo => true,
+        DiskErrorKind::Io(cause) => {
+            error.is_unsupported() || matches!(cause.kind(), PermissionDenied | ReadOnlyFilesystem)
+        }
+        _ => false,
+    }
+}
+
 /// The error for an empty data directory.
 const NOT_STARTED: &str = "no server has started with this --data-dir";
 /// The error for an empty log directory.
@@ -60,7 +82,7 @@ impl Node {
     pub fn open(path: &str) -> Result<Node, CommandError> {
         let data = Directory::open(path, DataDir::open_read_only, NOT_STARTED)?;
         let identity = data.dir.identity(&data.disk);
-        let identity = identity.map_err(|e| CommandError::Damaged(e.to_string()))?;
+        let identity = identity.map_err(read_error)?;
         let identity = identity.ok_or_else(|| {
             failed(format_args!(
                 "{path} contains no identity file: no server has completed its first start there"
@@ -75,6 +97,18 @@ impl Node {
 
     /// Opens a data directory, and the log's directory if it has its own.
     pub fn open_with_log(path: &str, wal_dir: Option<&str>) -> Result<Node, CommandError> {
+        if wal_dir.is_some_and(|log| is_same_directory(path.as_ref(), log.as_ref())) {
+            let node = Node::open(path)?;
+            let files = node.disk().list().map_err(read_error)?;
+            let has_log = files.iter().any(|name| name.starts_with(FILE_PREFIX));
+            if node.identity.initialized && !has_log {
+                return Err(failed(format_args!(
+                    "--wal-dir is the data directory, but {path} contains no segment of the log: if \
+                     the server has a directory for the log alone, name that"
+                )));
+            }
+            return Ok(node);
+        }
         let log = wal_dir.map(|path| Directory::open(path, DataDir::open_log_read_only, NO_LOG));
         Ok(Node {
             log: log.transpose()?,

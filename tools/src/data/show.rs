@@ -1,5 +1,6 @@
 //! Prints the content of data directories as text.
 
+use super::node::read_error;
 use crate::error::{CommandError, failed};
 use quoin::runtime::data_dir::{Identity, TREE};
 use quoin_storage::disk::Disk;
@@ -121,7 +122,7 @@ pub fn log(disk: &dyn Disk, out: &mut dyn Write) -> Result<usize, CommandError> 
             written = record(&found, out);
         }
     })
-    .map_err(|e| CommandError::Damaged(e.to_string()))?;
+    .map_err(read_error)?;
     written.map(|()| segments)
 }
 

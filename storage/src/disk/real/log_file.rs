@@ -1,15 +1,15 @@
 //! A log segment on the real disk.
 
-use super::write::{allocate, write_fully};
+use super::direct_file::DirectFile;
+use super::file_system::Feature;
+use super::write::write_fully;
 use crate::disk::aligned::{AlignedBuf, BLOCK_SIZE, assert_block_aligned};
 use crate::disk::api::LogFile;
-use crate::disk::error::{DiskError, DiskErrorKind, check_poisoned};
+use crate::disk::error::{DiskError, check_poisoned, is_unsupported};
 use crate::disk::ring::Ring;
 use rustix::fs::{FlockOperation, fdatasync, flock};
 use rustix::io::{Errno, ReadWriteFlags, pwrite, pwritev2, retry_on_intr};
-use std::fs::File;
 use std::io::{self, IoSlice};
-use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// Number of zero blocks written at once to a new log segment that is needed soon.
@@ -28,33 +28,26 @@ pub(super) struct LogAccess {
     pub(super) on_wait: Option<fn(&str)>,
 }
 
-/// A log segment, open for direct I/O.
+/// A log segment.
 pub(super) struct RealLogFile {
     name: String,
-    file: File,
+    direct: DirectFile,
     access: LogAccess,
     poisoned: bool,
 }
 
 impl RealLogFile {
-    /// Uses a file that is open for direct I/O.
-    pub(super) fn new(name: &str, file: File, access: LogAccess) -> RealLogFile {
+    pub(super) fn new(name: &str, direct: DirectFile, access: LogAccess) -> RealLogFile {
         RealLogFile {
             name: name.to_owned(),
-            file,
+            direct,
             access,
             poisoned: false,
         }
     }
 
     fn error(&self, call: &'static str, offset: Option<u64>, error: io::Error) -> DiskError {
-        let mut error = DiskError::from_io(&self.name, call, offset, error);
-        if let DiskErrorKind::Io(e) = &error.kind
-            && e.raw_os_error() == Some(libc::EINVAL)
-        {
-            error.kind = DiskErrorKind::NoDirectIo;
-        }
-        error
+        DiskError::from_io(&self.name, call, offset, error)
     }
 
     fn check_poisoned(&self, call: &'static str) -> Result<(), DiskError> {
@@ -64,36 +57,56 @@ impl RealLogFile {
     /// Writes `bytes` at `offset`. If `durable` is set, they are on stable storage on return.
     fn write(&mut self, offset: u64, bytes: &[u8], durable: bool) -> Result<(), DiskError> {
         self.check_poisoned("write")?;
-        let result = write_fully(bytes.len(), |from| {
-            self.write_once(offset + from as u64, &bytes[from..], durable)
-        });
-        let result = match result {
-            // A short write may have returned before its bytes were durable.
-            Ok(pieces) if durable && pieces > 1 => fdatasync(&self.file).map_err(io::Error::from),
-            Ok(_) => Ok(()),
-            Err(e) => Err(e),
-        };
-        result.map_err(|e| {
+        let written = self.write_all(offset, bytes, durable);
+        written.map_err(|(call, e)| {
             self.poisoned = true;
-            self.error("write", Some(offset), e)
+            self.error(call, Some(offset), e)
         })
     }
 
-    /// Issues a single write; returns how many bytes it has written.
-    fn write_once(&self, offset: u64, bytes: &[u8], durable: bool) -> io::Result<usize> {
-        if !durable {
-            return Ok(retry_on_intr(|| pwrite(&self.file, bytes, offset))?);
-        }
-        if let Some(ring) = &self.access.ring {
-            let mut ring = ring.lock().unwrap_or_else(PoisonError::into_inner);
-            match ring.write_durable(&self.file, offset, bytes) {
-                Err(error) if was_not_started(&error) => {}
-                written => return written,
+    /// Does the work of [`RealLogFile::write`]. An error comes with the name of the failed call.
+    fn write_all(
+        &self,
+        offset: u64,
+        bytes: &[u8],
+        durable: bool,
+    ) -> Result<(), (&'static str, io::Error)> {
+        let mut is_synced = true;
+        let pieces = write_fully(bytes.len(), |from| {
+            let (offset, bytes) = (offset + from as u64, &bytes[from..]);
+            if durable && let Some(written) = self.write_and_sync(offset, bytes)? {
+                return Ok(written);
             }
+            is_synced = false;
+            let write = |file: &_| Ok(retry_on_intr(|| pwrite(file, bytes, offset))?);
+            self.direct.transfer(write)
+        });
+        let pieces = pieces.map_err(|e| ("write", e))?;
+        // A short write may have returned before its bytes were durable.
+        if durable && (pieces > 1 || !is_synced) {
+            fdatasync(self.direct.file()).map_err(|e| ("sync", e.into()))?;
         }
-        let slices = [IoSlice::new(bytes)];
-        let write = || pwritev2(&self.file, &slices, offset, ReadWriteFlags::DSYNC);
-        Ok(retry_on_intr(write)?)
+        Ok(())
+    }
+
+    /// Issues a single durable write. Returns how many bytes it has written, or `None` if the system
+    /// has no such writes.
+    fn write_and_sync(&self, offset: u64, bytes: &[u8]) -> io::Result<Option<usize>> {
+        let file = self.direct.file();
+        self.direct
+            .file_system()
+            .attempt(Feature::DurableWrite, || {
+                if let Some(ring) = &self.access.ring {
+                    let mut ring = ring.lock().unwrap_or_else(PoisonError::into_inner);
+                    match ring.write_durable(file, offset, bytes) {
+                        Err(error) if was_not_started(&error) || is_unsupported(&error) => {}
+                        written => return written,
+                    }
+                }
+                let slices = [IoSlice::new(bytes)];
+                let write = || pwritev2(file, &slices, offset, ReadWriteFlags::DSYNC);
+                Ok(retry_on_intr(write)?)
+            })
     }
 
     /// Locks the file until it is closed; waits if another process has the lock.
@@ -104,28 +117,29 @@ impl RealLogFile {
     /// lock lasts as long as the danger. A process that uses no ring takes the lock, too, because
     /// its predecessor may have used one.
     fn lock(&self) -> Result<(), DiskError> {
-        let mut locked = flock(&self.file, FlockOperation::NonBlockingLockExclusive);
+        let file = self.direct.file();
+        let mut locked = flock(file, FlockOperation::NonBlockingLockExclusive);
         if locked == Err(Errno::WOULDBLOCK) {
             if let Some(report) = self.access.on_wait {
                 report(&self.name);
             }
-            locked = retry_on_intr(|| flock(&self.file, FlockOperation::LockExclusive));
+            locked = retry_on_intr(|| flock(file, FlockOperation::LockExclusive));
         }
         locked.map_err(|e| self.error("lock", None, e.into()))
     }
 
-    /// Writes zeros to the first `len` bytes. If the disk has no space for them, this fails before
-    /// anything is written. For `pace`, see `Disk::create_log`.
+    /// Writes zeros to the first `len` bytes. If the disk has no space for them, this fails,
+    /// usually before anything is written. For `pace`, see `Disk::create_log`.
     pub(super) fn fill_with_zeros(
         &mut self,
         len: u64,
         pace: &mut dyn FnMut(u64) -> bool,
     ) -> Result<(), DiskError> {
-        match allocate(&self.file, 0, len, false) {
-            // A file system without this call allocates blocks when they are written.
-            Err(e) if e.raw_os_error() == Some(libc::EOPNOTSUPP) => {}
-            allocated => allocated.map_err(|e| self.error("allocate", None, e))?,
-        }
+        let (file, file_system) = (self.direct.file(), self.direct.file_system());
+        let checked = file_system.check_headroom(file, len);
+        // If the file system cannot allocate, the writes below do.
+        let allocated = checked.and_then(|()| file_system.allocate(file, 0, len));
+        allocated.map_err(|e| self.error("allocate", None, e))?;
         let zeros = AlignedBuf::new(ZERO_BLOCKS);
         let mut offset = 0;
         while offset < len {
@@ -158,23 +172,22 @@ impl LogFile for RealLogFile {
 
     fn read(&self, offset: u64, into: &mut AlignedBuf) -> Result<(), DiskError> {
         assert_block_aligned(offset, into.len() as u64);
-        self.file
-            .read_exact_at(into, offset)
-            .map_err(|e| self.error("read", Some(offset), e))
+        self.direct.read(offset, into)
     }
 
     fn sync(&mut self) -> Result<(), DiskError> {
         self.check_poisoned("sync")?;
         self.lock()?;
         // A failed sync is never repeated: the next one may succeed although data was lost.
-        fdatasync(&self.file).map_err(|e| {
+        fdatasync(self.direct.file()).map_err(|e| {
             self.poisoned = true;
             self.error("sync", None, e.into())
-        })
+        })?;
+        self.direct.drop_cached()
     }
 
     fn len(&self) -> Result<u64, DiskError> {
-        let metadata = self.file.metadata();
+        let metadata = self.direct.file().metadata();
         Ok(metadata.map_err(|e| self.error("stat", None, e))?.len())
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! It is written through the page cache.
 
+use super::direct_file::DirectFile;
+use super::file_system::{Feature, FileSystem, allocated_bytes};
 use super::write::allocate;
 use crate::disk::aligned::{AlignedBuf, BLOCK_SIZE, assert_block_aligned};
 use crate::disk::api::PageFile;
@@ -10,7 +12,7 @@ use crate::disk::mmap::{self, Mapping, MemoryMap};
 use rustix::fs::fdatasync;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The maximum number of bytes of pages in one write. Newer kernels cache the data of one write as
@@ -22,7 +24,7 @@ pub(super) struct RealPageFile {
     name: String,
     file: File,
     /// The same file, open for direct reads.
-    direct: File,
+    direct: DirectFile,
     mapping: Mapping,
     /// Whether a write or a sync has failed, so that the state of the file is unknown. Locked while
     /// the file is changed.
@@ -30,28 +32,55 @@ pub(super) struct RealPageFile {
 }
 
 impl RealPageFile {
-    /// Maps `address_space` bytes of addresses for a file; `direct` is the same file, open for
-    /// direct I/O.
+    /// Uses a file and its map; `direct` is the same file.
     pub(super) fn new(
         name: &str,
         file: File,
-        direct: File,
-        address_space: u64,
-    ) -> Result<RealPageFile, DiskError> {
-        let error = |call, e| DiskError::from_io(name, call, None, e);
-        let len = file.metadata().map_err(|e| error("open", e))?.len();
-        let addresses = usize::try_from(address_space)
-            .ok()
-            .filter(|_| len <= address_space)
-            .ok_or_else(|| DiskError::new(name, "map", None, DiskErrorKind::BadSize(len)))?;
-        let mapping = Mapping::of_file(&file, addresses).map_err(|e| error("map", e))?;
-        Ok(RealPageFile {
+        direct: DirectFile,
+        mapping: Mapping,
+    ) -> RealPageFile {
+        RealPageFile {
             name: name.to_owned(),
             file,
             direct,
             mapping,
             poisoned: Mutex::new(false),
-        })
+        }
+    }
+
+    fn file_system(&self) -> &FileSystem {
+        self.direct.file_system()
+    }
+
+    /// Allocates a range, in whatever way the file system allows.
+    fn allocate_blocks(&self, offset: u64, len: u64) -> io::Result<()> {
+        if self.file_system().allocate(&self.file, offset, len)? {
+            return Ok(());
+        }
+        if self.file.metadata()?.len() < offset + len {
+            self.file.set_len(offset + len)?;
+        }
+        match self.file_system().has(Feature::Overwrite) {
+            true => self.fill_holes(offset, offset + len),
+            // The next write would need new blocks again.
+            false => Ok(()),
+        }
+    }
+
+    /// Writes zeros to the blocks of a range that read as zeros, because they may be holes.
+    fn fill_holes(&self, start: u64, end: u64) -> io::Result<()> {
+        let mut buffer = [0; PIECE_BYTES];
+        for offset in (start..end).step_by(PIECE_BYTES) {
+            let piece = &mut buffer[..(end - offset).min(PIECE_BYTES as u64) as usize];
+            self.file.read_exact_at(piece, offset)?;
+            let offsets = (offset..).step_by(BLOCK_SIZE);
+            for (offset, block) in offsets.zip(piece.chunks(BLOCK_SIZE)) {
+                if block == [0; BLOCK_SIZE] {
+                    self.file.write_all_at(block, offset)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     fn error(&self, call: &'static str, offset: Option<u64>, error: io::Error) -> DiskError {
@@ -82,7 +111,7 @@ impl PageFile for RealPageFile {
         assert_block_aligned(offset, len);
         self.mapping.assert_inside(offset, len);
         let _lock = self.lock("allocate")?;
-        let result = allocate(&self.file, offset, len, false);
+        let result = self.allocate_blocks(offset, len);
         result.map_err(|e| self.error("allocate", Some(offset), e))
     }
 
@@ -106,7 +135,9 @@ impl PageFile for RealPageFile {
     fn start_writeback(&self, offset: u64, len: u64) -> Result<(), DiskError> {
         assert_block_aligned(offset, len);
         let mut poisoned = self.lock("begin sync")?;
-        mmap::start_writeback(&self.file, offset, len).map_err(|e| {
+        let start = || mmap::start_writeback(&self.file, offset, len);
+        let started = self.file_system().attempt(Feature::Writeback, start);
+        started.map(drop).map_err(|e| {
             *poisoned = true;
             self.error("begin sync", Some(offset), e)
         })
@@ -118,9 +149,8 @@ impl PageFile for RealPageFile {
 
     fn read_device(&self, offset: u64, into: &mut AlignedBuf) -> Result<(), DiskError> {
         assert_block_aligned(offset, into.len() as u64);
-        self.direct
-            .read_exact_at(into, offset)
-            .map_err(|e| self.error("read", Some(offset), e))
+        self.direct.drop_cached()?;
+        self.direct.read(offset, into)
     }
 
     fn sync(&self) -> Result<(), DiskError> {
@@ -136,8 +166,13 @@ impl PageFile for RealPageFile {
         assert_block_aligned(offset, len);
         self.mapping.assert_inside(offset, len);
         let _lock = self.lock("punch")?;
-        let result = allocate(&self.file, offset, len, true);
+        let punch = || allocate(&self.file, offset, len, true);
+        let result = self.file_system().attempt(Feature::Punch, punch).map(drop);
         result.map_err(|e| self.error("punch", Some(offset), e))
+    }
+
+    fn can_punch(&self) -> bool {
+        self.file_system().has(Feature::Punch)
     }
 
     fn truncate(&self, len: u64) -> Result<(), DiskError> {
@@ -149,8 +184,6 @@ impl PageFile for RealPageFile {
     }
 
     fn allocated_bytes(&self) -> Result<u64, DiskError> {
-        let metadata = self.file.metadata();
-        // `blocks` counts units of 512 bytes on every file system.
-        Ok(metadata.map_err(|e| self.error("stat", None, e))?.blocks() * 512)
+        allocated_bytes(&self.file).map_err(|e| self.error("stat", None, e))
     }
 }

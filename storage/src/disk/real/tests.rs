@@ -1,5 +1,8 @@
 //! Tests of behaviour that only the real disk has.
 
+use super::address_space;
+use super::direct_file::DirectFile;
+use super::file_system::Feature;
 use super::log_file::{LogAccess, RealLogFile};
 use super::page_file::RealPageFile;
 use super::write::write_fully;
@@ -17,6 +20,11 @@ fn disk() -> (tempfile::TempDir, RealDisk) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let disk = RealDisk::open(&dir.path().join("data")).expect("a fresh disk");
     (dir, disk)
+}
+
+fn read_only(disk: &RealDisk, name: &str) -> DirectFile {
+    let open = |_| disk.open_at(name, OFlags::RDONLY);
+    DirectFile::open(name, &disk.file_system, open).expect("opened")
 }
 
 #[test]
@@ -97,7 +105,7 @@ fn a_failed_write_latches_the_file() {
             .expect("created"),
     );
     // A write fails because the file is open only for reading.
-    let file = disk.open_at("a.log", OFlags::RDONLY).expect("opened");
+    let file = read_only(&disk, "a.log");
     let mut log = RealLogFile::new("a.log", file, LogAccess::default());
     let buf = AlignedBuf::new(1);
     let error = log.write_durable(0, &buf).expect_err("refused");
@@ -179,10 +187,49 @@ fn runs_longer_than_one_write_arrive_whole_and_in_place() {
 fn a_failed_write_latches_the_tree_file() {
     let (_dir, disk) = disk();
     drop(disk.open_pages("tree", 1 << 20).expect("created"));
-    let open = || disk.open_at("tree", OFlags::RDONLY).expect("opened");
-    let pages = RealPageFile::new("tree", open(), open(), 1 << 20).expect("mapped");
+    let file = disk.open_at("tree", OFlags::RDONLY).expect("opened");
+    let mapping = address_space::map("tree", &file, 1 << 20).expect("mapped");
+    let pages = RealPageFile::new("tree", file, read_only(&disk, "tree"), mapping);
     let error = pages.write(0, &[0; BLOCK_SIZE]).expect_err("refused");
     assert!(matches!(error.kind, DiskErrorKind::Io(_)), "{error}");
     let error = pages.sync().expect_err("latched");
     assert!(matches!(error.kind, DiskErrorKind::Poisoned), "{error}");
+}
+
+#[test]
+fn without_fallocate_holes_get_blocks_and_data_stays() {
+    let (dir, disk) = disk();
+    disk.file_system.set_missing(Feature::Allocate);
+    let file = disk.open_pages("tree", 1 << 30).expect("created");
+    let (at, len) = (5 * BLOCK_SIZE, 23 * BLOCK_SIZE);
+    file.write(at as u64, &[7; BLOCK_SIZE]).expect("written");
+    file.allocate(0, len as u64).expect("allocated");
+    file.sync().expect("synced");
+    assert!(file.allocated_bytes().expect("known") >= len as u64);
+    let mut expected = vec![0; len];
+    expected[at..at + BLOCK_SIZE].fill(7);
+    assert!(fs::read(dir.path().join("data/tree")).expect("there") == expected);
+}
+
+#[test]
+fn without_fallocate_no_two_blocks_of_a_spare_file_are_alike() {
+    let (dir, disk) = disk();
+    disk.file_system.set_missing(Feature::Allocate);
+    let file = disk.open_spare("spare", 1 << 30).expect("created");
+    file.grow(0, 2 << 20).expect("there is space");
+    file.grow(2 << 20, 8192).expect("there is space");
+    assert_eq!(file.held().expect("known"), (2 << 20) + 8192);
+    let bytes = fs::read(dir.path().join("data/spare")).expect("there");
+    let words: std::collections::HashSet<&[u8]> = bytes.chunks(8).collect();
+    assert_eq!(words.len(), bytes.len() / 8);
+}
+
+/// No machine has 62 bits of address space.
+#[test]
+fn a_map_is_made_smaller_until_it_fits() {
+    let (_dir, disk) = disk();
+    let file = disk.open_or_create("tree").expect("created");
+    // The mapping ends at once, because it may take most of the address space.
+    let mapped = address_space::map("tree", &file, 1 << 62).map(|it| it.map().address_space());
+    assert!((1 << 30..1 << 62).contains(&mapped.expect("mapped")));
 }

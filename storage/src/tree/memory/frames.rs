@@ -88,12 +88,18 @@ pub struct Frames {
 impl Frames {
     pub fn new(file: Arc<dyn PageFile>, file_end: PageId) -> Frames {
         let pages = file.map().address_space() / PAGE_SIZE;
+        // With `vm.overcommit_memory = 2`, the kernel counts the whole table as used memory.
+        let halves = std::iter::successors(Some(pages), |pages| Some(pages / 2));
+        let table = halves
+            .take_while(|pages| *pages as u64 >= file_end.number().max(1))
+            .find_map(PageTable::new)
+            .expect("there is memory for eight bytes per page of the file");
         // SAFETY: the map is used only by this value, which also keeps the file open.
         let map = unsafe { file.map().alias() };
         Frames {
             file,
             map,
-            table: PageTable::new(pages),
+            table,
             file_end: AtomicU64::new(file_end.number()),
             memory: Mutex::new(Vec::new()),
             prepared: Mutex::new(Vec::new()),

@@ -32,8 +32,9 @@ unsafe impl Send for PageTable {}
 unsafe impl Sync for PageTable {}
 
 impl PageTable {
+    /// Returns `None` if the kernel refuses that much memory.
     #[cfg(not(miri))]
-    pub fn new(len: usize) -> PageTable {
+    pub fn new(len: usize) -> Option<PageTable> {
         let bytes = len * size_of::<AtomicPtr<u8>>();
         // SAFETY: a fresh private anonymous mapping touches no memory of ours.
         let start = unsafe {
@@ -46,21 +47,17 @@ impl PageTable {
                 0,
             )
         };
-        assert!(
-            start != libc::MAP_FAILED,
-            "no address space for {bytes} bytes of page table"
-        );
-        let start = NonNull::new(start.cast()).expect("a mapping is not at address zero");
-        PageTable { start, len }
+        let start = NonNull::new(start.cast()).filter(|_| start != libc::MAP_FAILED)?;
+        Some(PageTable { start, len })
     }
 
     #[cfg(miri)]
-    pub fn new(len: usize) -> PageTable {
+    pub fn new(len: usize) -> Option<PageTable> {
         let layout = std::alloc::Layout::array::<AtomicPtr<u8>>(len).expect("a small table");
         // SAFETY: the layout has a size above zero.
         let start = unsafe { std::alloc::alloc_zeroed(layout) };
-        let start = NonNull::new(start.cast()).expect("memory for a small table");
-        PageTable { start, len }
+        let start = NonNull::new(start.cast())?;
+        Some(PageTable { start, len })
     }
 
     /// Returns the page after the last one that has an entry.

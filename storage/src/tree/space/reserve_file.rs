@@ -1,7 +1,7 @@
 //! Disk space reserved in a separate file, for checkpoints on a full disk.
 #![forbid(unsafe_code)]
 
-use crate::disk::{Disk, DiskError, PageFile};
+use crate::disk::{Disk, DiskError, PageFile, SpareFile};
 use crate::page::PAGE_SIZE;
 use crate::tree::api::TreeError;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ fn reserve_file_name(name: &str) -> String {
 /// some of them on its own thread, while the writer reads `held`.
 #[derive(Clone)]
 pub struct ReserveFile {
-    file: Option<Arc<dyn PageFile>>,
+    file: Option<Arc<dyn SpareFile>>,
     bytes: u64,
     /// Bytes wanted beyond `bytes`, for one large change. If only these are missing, the disk does
     /// not count as full.
@@ -54,10 +54,10 @@ impl ReserveFile {
             exhausted: false,
         };
         if bytes > 0 {
-            let file = disk.open_pages(&reserve_file_name(name), bytes_max.max(bytes))?;
+            let file = disk.open_spare(&reserve_file_name(name), bytes_max.max(bytes))?;
             // These blocks are not allocated again to find out whether they exist: on a full disk, XFS
             // and older versions of btrfs refuse even a range that has all its blocks.
-            let held = whole_pages(file.allocated_bytes()?.min(file.len()?));
+            let held = whole_pages(file.held()?);
             reserve_file.extra = held.saturating_sub(bytes);
             reserve_file.held = Arc::new(AtomicU64::new(held));
             reserve_file.file = Some(file);
@@ -107,8 +107,17 @@ impl ReserveFile {
     }
 
     /// Records that a checkpoint ran out of space.
-    pub fn mark_exhausted(&mut self) {
+    pub fn mark_exhausted(&mut self) -> Result<(), TreeError> {
         self.exhausted = true;
+        self.restore_headroom()
+    }
+
+    /// Releases the space that the file system needs to overwrite blocks.
+    fn restore_headroom(&mut self) -> Result<(), TreeError> {
+        if let Some(file) = self.file.as_ref().filter(|_| self.held() > 0) {
+            self.release(file.wanted_back()?, 0)?;
+        }
+        Ok(())
     }
 
     /// Tries to reserve all of the space, or as much as is available; a full disk is not an error.
@@ -119,12 +128,13 @@ impl ReserveFile {
         if surplus > 0 {
             self.release(surplus, 0)?;
         }
+        self.restore_headroom()?;
         let Some(file) = &self.file else {
             return Ok(());
         };
         let mut len = self.missing();
         while len > 0 {
-            match file.allocate(self.held(), len).map_err(TreeError::from) {
+            match file.grow(self.held(), len).map_err(TreeError::from) {
                 Ok(()) => {
                     self.held.fetch_add(len, Ordering::AcqRel);
                     len = len.min(self.missing());
@@ -142,7 +152,7 @@ impl ReserveFile {
         let held = self.held();
         let more = (self.bytes + self.extra).saturating_sub(held);
         if more > 0 {
-            match file.allocate(held, more).map_err(TreeError::from) {
+            match file.grow(held, more).map_err(TreeError::from) {
                 Ok(()) => {
                     self.held.fetch_add(more, Ordering::AcqRel);
                 }

@@ -1,0 +1,44 @@
+//! Creates and compares the paths of directories.
+
+use std::fs::{DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Component, Path, PathBuf};
+
+/// Creates a directory and its missing parents, with durable names, for their owner only.
+pub fn create_all(path: &Path) -> io::Result<()> {
+    // This removes a `.` at the end, which cannot be created.
+    let path: PathBuf = path.components().collect();
+    let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let create = || DirBuilder::new().mode(0o700).create(&path);
+    let created = match (create(), parent) {
+        (Err(e), Some(parent)) if e.kind() == io::ErrorKind::NotFound => {
+            create_all(parent).and_then(|()| create())
+        }
+        (created, _) => created,
+    };
+    match created {
+        Ok(()) => File::open(parent.unwrap_or(Path::new(".")))?.sync_all(),
+        Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        Err(e) => Err(e),
+    }
+}
+
+/// Returns the absolute path without symbolic links that `path` has, or will have once it exists.
+pub fn resolve(path: &Path) -> PathBuf {
+    let mut resolved = std::env::current_dir().unwrap_or_default();
+    for component in path.components() {
+        match component {
+            Component::ParentDir => drop(resolved.pop()),
+            other => resolved.push(other),
+        }
+        resolved = resolved.canonicalize().unwrap_or(resolved);
+    }
+    resolved
+}
+
+/// Returns whether both paths lead to the same existing directory, even through different mounts.
+pub fn is_same_directory(a: &Path, b: &Path) -> bool {
+    let id = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    id(a).is_some() && id(a) == id(b)
+}

@@ -1,0 +1,72 @@
+//! Tests the ways to place the data directory and the directory of the log.
+
+use crate::server::{Server, command, refused};
+use crate::startup::assert_refused;
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+
+fn command_in(root: &Path, data: &str, log: &str) -> Command {
+    let mut command = command(Path::new(data));
+    command.current_dir(root).args(["--wal-dir", log]);
+    command
+}
+
+#[test]
+fn either_directory_may_be_inside_the_other_or_the_same() {
+    // The last column has the folders and the links that exist before the first start.
+    for (data, log, prepared) in [
+        ("d", "d/member/wal", ""),
+        (
+            "d/",
+            "./d//member/wal/",
+            "d/lost+found d/member/wal/lost+found",
+        ),
+        ("d", "d/member/wal", "d/member disk d/member/wal>disk"),
+        ("d/.", "d/quoin.wal", ""),
+        ("w/member", "w", ""),
+        ("d", "link/", "d link>d"),
+    ] {
+        let root = tempfile::tempdir().expect("a folder");
+        let path = |name| root.path().join(name);
+        for entry in prepared.split_whitespace() {
+            match entry.split_once('>') {
+                Some((link, target)) => symlink(path(target), path(link)).expect("a link"),
+                None => fs::create_dir_all(path(entry)).expect("a folder"),
+            }
+        }
+        for revision in [2, 3] {
+            let server = Server::start_as(&mut command_in(root.path(), data, log));
+            let put = server.link().put(b"key", b"value");
+            assert_eq!(put.expect("it serves"), revision, "{data} {log}");
+        }
+        assert!(path(log).join("log-000001.seg").exists(), "{data} {log}");
+    }
+}
+
+#[test]
+fn the_files_of_etcd_are_refused_in_that_layout_too() {
+    for file in [
+        "d/member/wal/0000000000000000-0000000000000000.wal",
+        "d/member/snap/db",
+    ] {
+        let root = tempfile::tempdir().expect("a folder");
+        let file = root.path().join(file);
+        fs::create_dir_all(file.parent().expect("a folder")).expect("created");
+        fs::write(file, "x").expect("written");
+        let refusal = refused(&mut command_in(root.path(), "d", "d/member/wal"));
+        assert_refused(refusal, "etcd member", "belongs to another program");
+    }
+}
+
+/// Each start removes `waiting`.
+#[test]
+fn the_log_cannot_take_a_name_that_the_server_needs() {
+    let root = tempfile::tempdir().expect("a folder");
+    for log in ["d/waiting/log", "d/../d/tree", "d/cluster"] {
+        let refusal = refused(&mut command_in(root.path(), "d", log));
+        assert_refused(refusal, "choose another name", "cannot be created");
+        assert!(!root.path().join("d").exists());
+    }
+}

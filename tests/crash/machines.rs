@@ -1,0 +1,116 @@
+//! Tests machines with little address space, little locked memory, a share of their cores, or an
+//! unusual `/sys`.
+
+use crate::file_systems::fill_and_recover;
+use crate::sandbox::{command_with, limited, uses_io_uring};
+use crate::server::seccomp::forbid_value;
+use crate::server::{Server, command, refused, under};
+use crate::skip::skip;
+use crate::startup::{assert_refused, folder};
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+const ADDRESS_SPACE: &str = "'The address space is too small'";
+
+#[test]
+fn a_server_runs_in_39_bits_of_address_space() {
+    let (_parent, dir) = folder();
+    let server = Server::start_as(limited(&mut command(&dir), libc::RLIMIT_AS, 1 << 39));
+    server.link().put(b"key", b"value").expect("it serves");
+    assert!(!server.start_log.concat().contains(ADDRESS_SPACE));
+    assert_eq!(server.terminate().0.code(), Some(0));
+}
+
+#[test]
+fn a_store_that_outgrows_its_map_raises_the_alarm_and_recovers() {
+    let (_parent, dir) = folder();
+    let mut small = command(&dir);
+    // Each thread needs addresses, so their number must not depend on the machine.
+    limited(small.args(["--fronts", "0"]), libc::RLIMIT_AS, 1536 << 20);
+    let log = fill_and_recover(&mut small).concat();
+    assert!(log.contains("only 512 MiB") && log.contains(ADDRESS_SPACE));
+    let refusal = refused(limited(&mut small, libc::RLIMIT_AS, 500 << 20));
+    assert_refused(refusal, "ulimit -v", ADDRESS_SPACE);
+}
+
+/// The small ring of the log fits into the locked memory, and the large rings of the executors do not.
+#[test]
+fn a_server_whose_executors_get_no_rings_uses_epoll_and_says_so() {
+    let (_parent, dir) = folder();
+    let filter = || forbid_value(libc::SYS_io_uring_setup, (0, 2048), libc::ENOMEM);
+    let refusal = refused(under(&mut command_with(&dir, "io_uring"), filter()));
+    assert_refused(refusal, "ulimit -l", "quoin explain");
+    let mut command = command_with(&dir, "auto");
+    let server = Server::start_as(under(command.args(["--fronts", "3"]), filter()));
+    let warns = |line: &&String| line.contains("uses epoll") && line.contains("ulimit -l");
+    assert_eq!(server.start_log.iter().filter(warns).count(), 1);
+    assert!(!uses_io_uring(&server));
+    server.link().put(b"key", b"value").expect("it serves");
+}
+
+/// Starts a server after `script` has changed its mounts; `None` if that is impossible here.
+fn start_after(script: &str, server: &Command) -> Option<Server> {
+    let script = format!("{script} && exec \"$@\"");
+    let unshared = || {
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--mount", "sh", "-c", &script, "sh"]);
+        command.stdin(Stdio::null()).stderr(Stdio::piped());
+        command
+    };
+    if !unshared().arg("true").status().is_ok_and(|it| it.success()) {
+        skip("nothing can be mounted in a user namespace");
+        return None;
+    }
+    let mut command = unshared();
+    command.arg(server.get_program()).args(server.get_args());
+    Some(Server::start_as(&mut command))
+}
+
+#[test]
+fn the_topology_of_the_cores_does_not_matter() {
+    let (_parent, dir) = folder();
+    let empty = "mount -t tmpfs none /sys/devices/system && cd /sys/devices/system && mkdir cpu";
+    for online in ["0-63", "100-101"] {
+        let script = format!("{empty} && echo {online} > cpu/online");
+        let Some(server) = start_after(&script, &command_with(&dir, "auto")) else {
+            return;
+        };
+        assert!(uses_io_uring(&server));
+        server.link().put(b"key", b"value").expect("it serves");
+    }
+}
+
+fn allowed_cores(task: &Path) -> Option<String> {
+    let status = fs::read_to_string(task.join("status")).ok()?;
+    let mut lines = status.lines();
+    lines.find_map(|line| Some(line.strip_prefix("Cpus_allowed_list:\t")?.to_owned()))
+}
+
+#[test]
+fn a_share_of_the_cores_gives_one_worker_and_no_pinning() {
+    let all = allowed_cores(Path::new("/proc/thread-self")).expect("it is listed");
+    if all.parse::<u32>().is_ok() {
+        skip("a share of the cores needs two of them");
+        return;
+    }
+    let (_parent, dir) = folder();
+    let script = "mount -t tmpfs none /proc && cd /proc && mkdir self group && \
+                  echo 0::/ > self/cgroup && echo '100000 100000' > group/cpu.max && \
+                  echo '1 1 0:1 / /proc/group rw - cgroup2 none rw' > self/mountinfo";
+    let Some(server) = start_after(script, &command_with(&dir, "auto")) else {
+        return;
+    };
+    server.link().put(b"key", b"value").expect("it serves");
+    assert!(server.start_log.concat().contains("the time of 1 of "));
+    let mut names = String::new();
+    for task in fs::read_dir(format!("/proc/{}/task", server.id())).expect("it runs") {
+        let task = task.expect("a thread").path();
+        let name = fs::read_to_string(task.join("comm")).unwrap_or_default();
+        if name.starts_with("quoin") {
+            assert_eq!(allowed_cores(&task).as_ref(), Some(&all), "{name}");
+            names += &name;
+        }
+    }
+    assert!(names.contains("quoin-worker") && !names.contains("quoin-front"));
+}
