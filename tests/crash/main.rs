@@ -86,3 +86,11 @@ mod sandbox;
 mod damage;
 
 mod full_disk;
+
+mod file_systems;
+
+mod layouts;
+
+mod machines;
+
+mod profile;

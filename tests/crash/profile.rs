@@ -1,0 +1,118 @@
+//! Holds the seccomp profile for containers against the calls that servers make.
+//!
+//! In a container, a call that the profile lacks fails, often unnoticed. Here it ends the server
+//! with SIGSYS; `dmesg` then shows the number of the call.
+
+use crate::cluster::{metrics, retry};
+use crate::file_systems::compact;
+use crate::pki::{Files, MUTUAL};
+use crate::server::ports::free_address;
+use crate::server::seccomp::{allow_only, forbid};
+use crate::server::{Server, unconfined_command, under};
+use libc::c_long;
+use quoin::client::{BlockingClient, ClientOptions};
+use serde_json::Value;
+use std::fs;
+use std::process::Command;
+use std::thread;
+
+const PROFILE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/docs/examples/containers/seccomp.json"
+);
+
+/// Returns the numbers of the calls that the profile allows on this architecture.
+fn allowed_calls() -> Vec<c_long> {
+    let profile = fs::read(PROFILE).expect("it is there");
+    let profile: Value = serde_json::from_slice(&profile).expect("JSON");
+    let rules = profile["syscalls"].as_array().expect("a list").iter();
+    let rules = rules.filter(|rule| rule["action"] == "SCMP_ACT_ALLOW");
+    let names = rules.flat_map(|rule| rule["names"].as_array().expect("a list"));
+    let names: Vec<&str> = names.filter_map(Value::as_str).collect();
+    let mut compiler = Command::new("cc");
+    compiler.args(["-E", "-dM", "-include", "sys/syscall.h", "-xc", "/dev/null"]);
+    let macros = compiler.output().expect("the build needs it, too").stdout;
+    let macros = String::from_utf8(macros).expect("text");
+    let value = |name: &str| {
+        let start = format!("#define {name} ");
+        macros.lines().find_map(|line| line.strip_prefix(&start))
+    };
+    // Some numbers are defined as another macro.
+    let values = names.iter().filter_map(|it| value(&format!("__NR_{it}")));
+    let numbers = values.filter_map(|it| value(it).unwrap_or(it).parse().ok());
+    numbers.collect()
+}
+
+/// Returns the command of a server under the profile, with all its files in the folder of `files`.
+fn confined(files: &Files, name: &str, backend: &str) -> Command {
+    let mut command = unconfined_command(&files.path(name));
+    command.current_dir(files.dir.path());
+    command.args(["--name", name, "--io-backend", backend]);
+    // The profile refuses `clone3` on purpose, so that the C library uses `clone`, whose arguments a
+    // filter can read.
+    under(&mut command, forbid(&[libc::SYS_clone3], libc::ENOSYS));
+    let calls = [allowed_calls(), vec![libc::SYS_clone3]].concat();
+    under(&mut command, allow_only(&calls));
+    command
+}
+
+fn member(files: &Files, (name, backend): (&str, &str), service: &Server) -> Command {
+    let mut command = confined(files, name, backend);
+    let port = free_address().port();
+    let flags = format!(
+        "--listen-peer-urls=https://127.0.0.1:{port} \
+         --initial-advertise-peer-urls=https://localhost:{port} \
+         --peer-cert-file=cert --peer-key-file=key --peer-trusted-ca-file=ca \
+         --discovery-token=blue --discovery-endpoints={} \
+         --discovery-cacert=ca --discovery-cert=cert --discovery-key=key \
+         --log-outputs=stderr,{name}.log --fronts=2",
+        service.address
+    );
+    command.args(flags.split_whitespace());
+    command
+}
+
+/// Members find each other through a server with TLS, talk through TLS, serve metrics, compact, and
+/// repair themselves with snapshots, with both I/O backends.
+#[test]
+fn the_profile_allows_every_call_of_a_cluster() {
+    let files = Files::new();
+    let open = free_address();
+    let mut command = confined(&files, "service", "io_uring");
+    command.args(MUTUAL.split_whitespace());
+    command.arg(format!(
+        "--listen-client-urls=https://127.0.0.1:0,http://{open}"
+    ));
+    let service = Server::start_as(&mut command);
+    let registry = BlockingClient::new([open.to_string()], ClientOptions::default());
+    retry(|| registry.put("/_etcd/registry/blue/_config/size", "3"));
+    let names = [("a", "io_uring"), ("b", "epoll"), ("c", "epoll")];
+    let mut commands = names.map(|name| member(&files, name, &service));
+    let mut members: Vec<Server> = thread::scope(|scope| {
+        let starting = (commands.each_mut()).map(|it| scope.spawn(|| Server::start_as(it)));
+        starting.map(|it| it.join().expect("it serves")).into()
+    });
+    let client = members[2].client();
+    for _ in 0..4 {
+        retry(|| client.put("key", vec![1; 1 << 20]));
+    }
+    compact(&members[2], 5);
+    for (command, (name, _)) in commands.iter_mut().zip(names).take(2) {
+        assert_eq!(members.remove(0).terminate().0.code(), Some(0));
+        fs::remove_file(files.path(name).join("tree")).expect("it is ours");
+        let repaired = Server::start_as(command);
+        assert!(
+            repaired
+                .start_log
+                .concat()
+                .contains("installed the snapshot")
+        );
+        retry(|| repaired.client().put("key", name));
+        assert!(metrics(repaired.address).is_some());
+        members.push(repaired);
+    }
+    for server in members.into_iter().chain([service]) {
+        let (status, said) = server.terminate();
+        assert_eq!(status.code(), Some(0), "{status}: {said:?}");
+    }
+}
