@@ -22,12 +22,16 @@ pub enum Location<'a> {
 }
 
 impl<'a> Endpoint<'a> {
-    /// Reads `host:port`, or a URL with `http`, `https`, `unix` or `unixs`.
+    /// Reads `host:port`, a URL with `http`, `https`, `unix` or `unixs`, or `unix:path`. Like
+    /// etcd's client, it uses only the host and the port of an HTTP URL.
     pub fn parse(text: &'a str) -> io::Result<Endpoint<'a>> {
-        let text = text.trim_end_matches('/');
-        let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
-        let location = match scheme {
-            "http" | "https" => Location::Tcp(rest),
+        let (scheme, rest) = split_scheme(text);
+        let scheme = scheme.unwrap_or("http").to_ascii_lowercase();
+        let location = match &*scheme {
+            "http" | "https" => {
+                let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
+                Location::Tcp(authority.rsplit('@').next().unwrap_or(authority))
+            }
             "unix" | "unixs" => Location::Unix(rest),
             _ => {
                 let why = "an endpoint is host:port, or begins with http://, https://, unix:// or \
@@ -35,7 +39,7 @@ impl<'a> Endpoint<'a> {
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
             }
         };
-        let secure = matches!(scheme, "https" | "unixs");
+        let secure = matches!(&*scheme, "https" | "unixs");
         Ok(Endpoint { location, secure })
     }
 
@@ -51,14 +55,49 @@ impl<'a> Endpoint<'a> {
     }
 }
 
+/// Returns the scheme of an endpoint, if it has one, and the text after it.
+fn split_scheme(text: &str) -> (Option<&str>, &str) {
+    let text = text.trim();
+    let (scheme, rest) = match (text.split_once("://"), text.split_once(':')) {
+        (Some((scheme, rest)), _) => (Some(scheme), rest),
+        // `unix:2379` is a port of the host `unix`.
+        (_, Some((scheme @ ("unix" | "unixs"), path))) if path.parse::<u16>().is_err() => {
+            (Some(scheme), path)
+        }
+        _ => (None, text),
+    };
+    (scheme, rest.trim_end_matches('/'))
+}
+
+/// Returns the endpoints of a list with commas, without the white space around them.
+pub fn split_endpoints(list: &str) -> impl Iterator<Item = &str> {
+    // The path of a socket may contain commas. Each endpoint contains a colon.
+    let is_socket = matches!(split_scheme(list).0, Some("unix" | "unixs"));
+    let is_one = is_socket && list.matches(':').count() == 1 && !list.trim_end().ends_with(',');
+    let parts = list.split(move |c| c == ',' && !is_one).map(str::trim);
+    parts.filter(|part| !part.is_empty())
+}
+
 /// Returns the endpoint in its shortest form, which has a scheme unless that is `http`. If the user
-/// has written no scheme, `secure` decides.
+/// has written no scheme, `secure` decides. Without a host, as in `:2379`, it is on this machine.
 pub fn with_default_scheme(endpoint: &str, secure: bool) -> String {
-    let endpoint = endpoint.trim_end_matches('/');
-    match endpoint.strip_prefix("http://") {
-        Some(address) => address.to_owned(),
-        None if secure && !endpoint.contains("://") => format!("https://{endpoint}"),
-        None => endpoint.to_owned(),
+    let Ok(parsed) = Endpoint::parse(endpoint) else {
+        // The attempt to connect reports the error.
+        return endpoint.to_owned();
+    };
+    let secure = parsed.secure || secure && split_scheme(endpoint).0.is_none();
+    match parsed.location {
+        Location::Unix(path) if secure => format!("unixs://{path}"),
+        Location::Unix(path) => format!("unix://{path}"),
+        Location::Tcp(address) => {
+            let scheme = if secure { "https://" } else { "" };
+            let host = if address.starts_with(':') {
+                "localhost"
+            } else {
+                ""
+            };
+            format!("{scheme}{host}{address}")
+        }
     }
 }
 
@@ -81,8 +120,28 @@ mod tests {
             ("host:1", false, "host:1"),
             ("host:1", true, "https://host:1"),
             ("unix:///run/a", true, "unix:///run/a"),
+            ("unix:/run/a", true, "unix:///run/a"),
+            ("unixs:a.sock", false, "unixs://a.sock"),
+            ("unix:2379", true, "https://unix:2379"),
+            (" host:1\r\n", false, "host:1"),
+            (":1", false, "localhost:1"),
+            ("https://:1", false, "https://localhost:1"),
+            ("HTTP://user@host:1/v3?a", true, "host:1"),
         ] {
             assert_eq!(with_default_scheme(written, secure), expected);
+        }
+    }
+
+    #[test]
+    fn a_list_is_split_at_its_commas() {
+        for (list, expected) in [
+            ("a:1, b:2 ,,", &["a:1", "b:2"][..]),
+            ("unix:a, unix:b", &["unix:a", "unix:b"]),
+            ("unix:///run/a,b.sock", &["unix:///run/a,b.sock"]),
+            ("unix:a,", &["unix:a"]),
+            (" ", &[]),
+        ] {
+            assert_eq!(split_endpoints(list).collect::<Vec<_>>(), expected);
         }
     }
 

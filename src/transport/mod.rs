@@ -16,4 +16,4 @@ pub mod grpc;
 pub use asynchronous::AsyncStream;
 pub use blocking::{BlockingStream, connect_unix};
 pub use connector::{Connector, Encryption, Protocol, Session, Socket, TlsRefusal};
-pub use endpoint::{Endpoint, Location, with_default_scheme};
+pub use endpoint::{Endpoint, Location, split_endpoints, with_default_scheme};

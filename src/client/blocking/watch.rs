@@ -46,6 +46,13 @@ impl BlockingWatchStream {
         self.session.watches.request_progress();
     }
 
+    /// Returns why the stream has last lost a connection since the previous call, or else why it has
+    /// failed to open one. The stream keeps trying; with this, an application can give up
+    /// instead, for example if the servers have no leader.
+    pub fn take_failure(&mut self) -> Option<ClientError> {
+        self.session.failure.take()
+    }
+
     /// Returns the next message, or `None` if none arrived within `patience`. For errors see
     /// [`crate::client::WatchStream::next`].
     pub fn next(&mut self, patience: Duration) -> Result<Option<WatchMessage>, ClientError> {

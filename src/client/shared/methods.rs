@@ -18,7 +18,8 @@ pub(crate) use content;
 macro_rules! client_methods {
     ($Client:ident, $WatchStream:ident, [$($async:tt)?] [$($await:tt)*]) => {
         /// Creates a client of the servers at `endpoints` (`host:port`, `http://host:port` or
-        /// `unix://path`), which are tried in turn. Does not connect yet.
+        /// `unix://path`), which are tried in turn. An item may be a list with commas, such as the
+        /// value of an environment variable. Does not connect yet.
         pub fn new<E: AsRef<str>>(
             endpoints: impl IntoIterator<Item = E>,
             options: ClientOptions,

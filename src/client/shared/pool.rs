@@ -10,7 +10,7 @@ use super::requests::{Failure, Requests, Waiter};
 use super::time_after::time_after;
 use crate::api::Error;
 use crate::client::{ClientError, ClientOptions};
-use crate::transport::{Connector, with_default_scheme};
+use crate::transport::{Connector, split_endpoints, with_default_scheme};
 
 /// The time between two searches for the leader if there is no election. It is long, because each
 /// search can return a client to a leader that it has left for lack of replies.
@@ -41,8 +41,10 @@ impl<S: From<Dialer>> Pool<S> {
         options: ClientOptions,
         connector: Connector,
     ) -> Pool<S> {
-        let address = |at: E| Arc::from(with_default_scheme(at.as_ref(), connector.has_tls()));
-        let addresses: Arc<[Arc<str>]> = endpoints.into_iter().map(address).collect();
+        let lists: Vec<E> = endpoints.into_iter().collect();
+        let endpoints = lists.iter().flat_map(|list| split_endpoints(list.as_ref()));
+        let address = |at| Arc::from(with_default_scheme(at, connector.has_tls()));
+        let addresses: Arc<[Arc<str>]> = endpoints.map(address).collect();
         let slot = |_| Arc::new(S::from(Dialer::new(&addresses)));
         Pool {
             slots: (0..options.connections.max(1)).map(slot).collect(),

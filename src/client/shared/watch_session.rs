@@ -33,6 +33,8 @@ pub struct WatchSession<S> {
     pub watches: Watches,
     pub dialer: Dialer,
     pub connection: Option<WatchConnection<S>>,
+    /// Why a connection was last lost, or else why none was opened, unless the application has taken the error.
+    pub failure: Option<ClientError>,
 }
 
 #[derive(Debug)]
@@ -64,6 +66,7 @@ impl<S> WatchSession<S> {
             watches: Watches::default(),
             dialer: Dialer::new(addresses),
             connection: None,
+            failure: None,
         }
     }
 
@@ -76,7 +79,9 @@ impl<S> WatchSession<S> {
     ) -> Result<(), ClientError> {
         let opened = opened.map_err(|error| error.at(&address));
         self.dialer.record_attempt(&opened, now, &self.options);
-        let (socket, receiver) = opened?;
+        let (socket, receiver) = opened.inspect_err(|error| {
+            self.failure.get_or_insert_with(|| error.clone());
+        })?;
         self.connection = Some(WatchConnection {
             address,
             socket,
@@ -98,6 +103,7 @@ impl<S> WatchSession<S> {
         let error = error.at(&connection.address);
         self.dialer
             .record_disconnect(connection.served, &error, now, &self.options);
+        self.failure = Some(error.clone());
         error
     }
 }
