@@ -17,17 +17,21 @@ use crate::commands::usage::Grouping;
 use crate::commands::watch::WatchArgs;
 use crate::context::GlobalFlags;
 use crate::data::DataCommand;
+use crate::go_flags::CommandLine;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
 /// The command line of quoin: reads and changes keys, and manages servers and their data.
 ///
 /// The commands, flags and output formats are those of etcdctl. Flags that are not given are read
 /// from the environment: QUOINCTL_ENDPOINTS or ETCDCTL_ENDPOINTS for --endpoints, and so on.
+///
+/// Values are written as for etcdctl: a switch may have one (--prefix=false), and the numbers of its
+/// flags may be hexadecimal (0x10) or octal (020). Input for import, txn, watch and shell may be
+/// UTF-8 or UTF-16, with a byte order mark and carriage returns; put stores its input unchanged.
 #[derive(Debug, Parser)]
 #[command(
     name = "quoinctl",
@@ -69,6 +73,8 @@ pub enum Command {
         /// The directory for the pages
         dir: PathBuf,
     },
+    /// Lists the options of all commands
+    Options,
     /// Prints the version
     Version,
 }
@@ -85,6 +91,8 @@ pub enum ServerCommand {
     /// Runs several requests as one transaction, which it reads from standard input
     Txn(TxnArgs),
     /// Prints the changes of a key or a range of keys
+    ///
+    /// Waits for servers that are down. Ends with exit code 5 if the servers that run have no leader.
     Watch(WatchArgs),
     /// Discards the history before a revision
     Compaction(CompactionArgs),
@@ -154,92 +162,50 @@ pub fn parse(
     let mut command = Cli::command();
     let mut arguments = arguments.into_iter();
     let mut complete = vec![arguments.next().unwrap_or_default()];
-    let given: Vec<OsString> = arguments.collect();
-    // Without arguments clap prints the help.
-    if !given.is_empty() {
-        complete.extend(from_environment(&command, &given, variable));
-    }
-    complete.extend(given);
+    let mut line = CommandLine::read(&command, arguments.collect());
+    let variables = add_environment(&mut line, variable);
+    complete.extend(line.into_words());
     // Like `Cli::try_parse_from`, which would take a millisecond to build the command again.
-    let mut matches = loop {
-        let error = match command.try_get_matches_from_mut(&complete) {
-            Ok(matches) => break matches,
-            Err(error) => error,
-        };
-        if !remove_switch_value(&error, &mut complete) {
-            return Err(error);
-        }
-    };
+    let matches = command.try_get_matches_from_mut(&complete);
+    let mut matches = matches.map_err(|error| name_variable(error, &variables))?;
     Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
 }
 
-/// Returns arguments for the global flags that the environment sets and the command line does not.
-fn from_environment(
-    command: &clap::Command,
-    given: &[OsString],
+/// Adds the global flags that the environment sets and the command line does not. Returns each of
+/// these flags with the name of its variable.
+fn add_environment(
+    line: &mut CommandLine<'_>,
     variable: impl Fn(&str) -> Option<OsString>,
-) -> Vec<OsString> {
-    let is_given = |flag: &clap::Arg| {
-        let long = flag.get_long().map(|name| format!("--{name}"));
-        let short = flag.get_short().map(|name| format!("-{name}"));
-        given
-            .iter()
-            .take_while(|argument| *argument != "--")
-            .any(|argument| {
-                let argument = argument.as_bytes();
-                let name = argument
-                    .split(|byte| *byte == b'=')
-                    .next()
-                    .unwrap_or_default();
-                long.as_ref().is_some_and(|long| name == long.as_bytes())
-                    || short
-                        .as_ref()
-                        .is_some_and(|short| argument.starts_with(short.as_bytes()))
-            })
-    };
-    let flags = command
-        .get_arguments()
-        .filter(|flag| flag.is_global_set() && !is_given(flag));
-    let argument = |flag: &clap::Arg| {
-        let name = flag.get_long()?;
-        let suffix = name.to_uppercase().replace('-', "_");
-        let values = PREFIXES
-            .iter()
-            .map(|prefix| variable(&format!("{prefix}{suffix}")));
-        let value = values.flatten().find(|value| !value.is_empty())?;
-        let mut argument = OsString::from(format!("--{name}="));
-        argument.push(value);
-        Some(argument)
-    };
-    flags.filter_map(argument).collect()
+) -> Vec<(String, String)> {
+    let mut used = Vec::new();
+    for flag in line.missing_global_flags() {
+        let long = flag.get_long().unwrap_or_default();
+        let suffix = long.to_uppercase().replace('-', "_");
+        let set = PREFIXES.iter().find_map(|prefix| {
+            let name = format!("{prefix}{suffix}");
+            let value = variable(&name).filter(|value| !value.is_empty())?;
+            Some((name, value))
+        });
+        if let Some((name, value)) = set {
+            line.add(flag, value);
+            used.push((format!("--{long}"), name));
+        }
+    }
+    used
 }
 
-/// If the error is that a flag takes no value, replaces `--prefix=true` by `--prefix`, or removes
-/// `--prefix=false`: etcdctl accepts both, but clap does not. Returns whether it has done so.
-///
-/// Whether a flag takes a value depends on the command, so this relies on clap's error: `--prefix`
-/// is a switch of `get`, but `make-mirror --prefix=f` names the prefix.
-fn remove_switch_value(error: &clap::Error, arguments: &mut Vec<OsString>) -> bool {
-    let context = |kind| match error.get(kind) {
-        Some(ContextValue::String(text)) => text.as_str(),
-        _ => "",
-    };
-    let (flag, value) = (
-        context(ContextKind::InvalidArg),
-        context(ContextKind::InvalidValue),
-    );
-    let given = OsString::from(format!("{flag}={value}"));
-    let at = arguments.iter().position(|argument| *argument == given);
-    let (ErrorKind::TooManyValues, Some(at)) = (error.kind(), at) else {
-        return false;
-    };
-    match value {
-        "1" | "t" | "T" | "TRUE" | "true" | "True" => arguments[at] = flag.into(),
-        "0" | "f" | "F" | "FALSE" | "false" | "False" => drop(arguments.remove(at)),
-        // clap reports the invalid value.
-        _ => return false,
+/// Says so if an invalid value is that of a variable, because the user has not typed its flag.
+fn name_variable(mut error: clap::Error, variables: &[(String, String)]) -> clap::Error {
+    let usage = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+    let flag = usage.as_ref().and_then(|it| it.split([' ', '[']).next());
+    if let Some((_, name)) = variables.iter().find(|(known, _)| Some(&**known) == flag) {
+        let tip = format!("the value comes from the variable {name}");
+        error.insert(
+            ContextKind::Suggested,
+            ContextValue::StyledStrs(vec![tip.into()]),
+        );
     }
-    true
+    error
 }
 
 /// Returns the exit code for a command line that is not understood; 0 if help was requested.
@@ -288,19 +254,27 @@ mod tests {
             ("ETCDCTL_DIAL_TIMEOUT", ""),
         ];
         let flags = read("quoinctl get a", &environment).expect("valid").flags;
-        assert_eq!(flags.endpoints, ["a:1", "b:2"]);
+        assert_eq!(flags.servers.listed(), ["a:1", "b:2"]);
         assert_eq!((flags.write_out, flags.hex), (Format::Json, true));
         for line in [
             "quoinctl --endpoints=c:3 get a -w fields --hex=false",
             "quoinctl get a --endpoints c:3 -wfields --hex=false",
         ] {
             let flags = read(line, &environment).expect(line).flags;
-            assert_eq!(flags.endpoints, ["c:3"], "{line}");
+            assert_eq!(flags.servers.listed(), ["c:3"], "{line}");
             assert_eq!(
                 (flags.write_out, flags.hex),
                 (Format::Fields, false),
                 "{line}"
             );
+        }
+    }
+
+    #[test]
+    fn an_invalid_variable_is_named() {
+        for name in ["ETCDCTL_DIAL_TIMEOUT", "ETCDCTL_HEX", "QUOINCTL_WRITE_OUT"] {
+            let error = read("quoinctl get a", &[(name, "5")]).expect_err(name);
+            assert!(error.to_string().contains(name), "{error}");
         }
     }
 
@@ -387,6 +361,9 @@ mod tests {
             let error = read("quoinctl", environment).expect_err("there is no command");
             assert_eq!(exit_code(&error), 0);
             assert!(error.to_string().contains("Writes a key"), "{error}");
+            let error = read("quoinctl --hex lease", environment).expect_err("no subcommand");
+            assert_eq!(exit_code(&error), 0);
+            assert!(error.to_string().contains("Creates a lease"), "{error}");
         }
     }
 }

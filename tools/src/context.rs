@@ -1,25 +1,32 @@
 //! The flags that all commands share, and the client and the output that these flags configure.
 
-use crate::error::{CommandError, bad_arguments, exit, exit_code};
+use crate::diagnosis;
+use crate::endpoints::EndpointFlags;
+use crate::error::{CommandError, bad_arguments, exit_code};
 use crate::go_text::parse_duration;
 use crate::output::{Format, Output, Printer};
 use crate::protection::TlsFlags;
 use crate::remote::Remote;
 use clap::Args;
-use quoin::client::{BlockingClient, ClientOptions, Security, recipes::BlockingRecipes};
-use quoin::transport::{Endpoint, Location};
+use quoin::client::{
+    BlockingClient, BlockingWatchStream, ClientOptions, Security, recipes::BlockingRecipes,
+};
 use std::fmt::Display;
 use std::io::Write;
 use std::time::Duration;
 
+/// The heading of [`GlobalFlags`] in the help.
+pub const HEADING: &str = "Options of all commands";
+
+/// How often a watch checks that its server has a leader.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+
 /// The flags that every command accepts; the names and defaults are etcdctl's.
 #[derive(Debug, Clone, Args)]
-#[command(next_help_heading = "Options of all commands")]
+#[command(next_help_heading = HEADING)]
 pub struct GlobalFlags {
-    /// The servers, separated by commas
-    #[arg(long, global = true, value_name = "ADDRESSES", value_delimiter = ',')]
-    #[arg(default_value = "127.0.0.1:2379")]
-    pub endpoints: Vec<String>,
+    #[command(flatten)]
+    pub servers: EndpointFlags,
     /// The output format
     #[arg(long, short, global = true, value_name = "FORMAT", value_enum)]
     #[arg(default_value = "simple", hide_possible_values = true)]
@@ -28,10 +35,10 @@ pub struct GlobalFlags {
     /// Print bytes and ids in hexadecimal
     #[arg(long, global = true)]
     pub hex: bool,
-    /// The time limit for opening a connection
+    /// The time limit for opening a connection; 0 for that of a request
     #[arg(long, global = true, value_name = "DURATION", value_parser = parse_duration)]
     #[arg(default_value = "2s")]
-    pub dial_timeout: Duration,
+    dial_timeout: Duration,
     /// The time limit of a request [default: 5s; 1h for requests that take longer in large stores]
     #[arg(long, global = true, value_name = "DURATION", value_parser = parse_duration)]
     pub command_timeout: Option<Duration>,
@@ -44,8 +51,7 @@ pub struct GlobalFlags {
     unsupported: UnsupportedFlags,
 }
 
-/// Flags of etcdctl that quoinctl does not support. Those for its gRPC client and for users have no
-/// effect. [`GlobalFlags::check`] refuses the one that asks for discovery.
+/// The flags of etcdctl for its gRPC client and for users. They have no effect.
 #[derive(Debug, Clone, Args)]
 struct UnsupportedFlags {
     #[arg(long, global = true, hide = true)]
@@ -56,47 +62,21 @@ struct UnsupportedFlags {
     max_request_bytes: Option<String>,
     #[arg(long, global = true, hide = true)]
     max_recv_bytes: Option<String>,
-    #[arg(long, global = true, hide = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true")]
-    insecure_discovery: Option<String>,
     #[arg(long, global = true, hide = true)]
     auth_jwt_token: Option<String>,
     #[arg(long, global = true, hide = true)]
     user: Option<String>,
     #[arg(long, global = true, hide = true)]
     password: Option<String>,
-    #[arg(long, short = 'd', global = true, hide = true)]
-    discovery_srv: Option<String>,
-    #[arg(long, global = true, hide = true)]
-    discovery_srv_name: Option<String>,
 }
 
 impl GlobalFlags {
-    /// Refuses discovery, which is not supported yet, and invalid endpoints.
-    fn check(&self) -> Result<(), CommandError> {
-        let flags = &self.unsupported;
-        if flags.discovery_srv.is_some() {
-            return Err(bad_arguments(
-                "--discovery-srv is not supported yet; name the servers with --endpoints",
-            ));
+    /// Returns the time limit for opening a connection.
+    pub fn dial_timeout(&self) -> Duration {
+        match self.dial_timeout {
+            Duration::ZERO => self.command_timeout(),
+            limit => limit,
         }
-        for endpoint in &self.endpoints {
-            let parsed = Endpoint::parse(endpoint);
-            let parsed = parsed.map_err(|why| bad_arguments(format_args!("{endpoint}: {why}")))?;
-            let is_port = |(_, port): (&str, &str)| port.parse::<u16>().is_ok();
-            if matches!(parsed.location, Location::Tcp(at) if !at.rsplit_once(':').is_some_and(is_port))
-            {
-                return Err(bad_arguments(format_args!(
-                    "the endpoint '{endpoint}' has no port; write for example localhost:2379"
-                )));
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the endpoints, each with its scheme.
-    fn addresses(&self) -> impl Iterator<Item = String> {
-        self.endpoints.iter().map(|at| self.tls.address(at))
     }
 
     /// Returns the time limit of most requests.
@@ -109,11 +89,22 @@ impl GlobalFlags {
         self.command_timeout.unwrap_or(Duration::from_secs(3600))
     }
 
+    /// Returns an output in the format of these flags.
+    pub fn output<'a>(&self, to: &'a mut dyn Write) -> Output<'a> {
+        let printer = Printer {
+            to,
+            hex: self.hex,
+            value_only: false,
+        };
+        let format = self.write_out;
+        Output { format, printer }
+    }
+
     /// Returns the options of a client with these flags.
     pub fn client_options(&self) -> ClientOptions {
         ClientOptions {
             deadline: self.command_timeout(),
-            connect_timeout: self.dial_timeout,
+            connect_timeout: self.dial_timeout(),
             ..ClientOptions::default()
         }
     }
@@ -122,33 +113,28 @@ impl GlobalFlags {
 /// The clients and settings with which a command for a server works.
 pub struct Context<'a> {
     pub flags: GlobalFlags,
+    /// The servers, as the user or DNS names them.
+    pub endpoints: Vec<String>,
     pub output: Output<'a>,
     client: BlockingClient,
     security: Security,
 }
 
 impl<'a> Context<'a> {
-    /// Checks the flags and reads the certificates; does not connect yet.
+    /// Finds the servers and reads the certificates; does not connect yet.
     pub fn new(flags: GlobalFlags, to: &'a mut dyn Write) -> Result<Context<'a>, CommandError> {
-        flags.check()?;
-        let security = flags.tls.security(&flags.endpoints)?;
-        let printer = Printer {
-            to,
-            hex: flags.hex,
-            value_only: false,
-        };
+        let endpoints = flags.servers.find()?;
+        let security = flags.tls.security(&endpoints)?;
         Ok(Context {
-            output: Output {
-                format: flags.write_out,
-                printer,
-            },
+            output: flags.output(to),
             client: BlockingClient::with_security(
-                flags.addresses(),
+                endpoints.iter().map(|at| flags.tls.address(at)),
                 flags.client_options(),
                 &security,
             ),
             security,
             flags,
+            endpoints,
         })
     }
 
@@ -168,6 +154,27 @@ impl<'a> Context<'a> {
         self.client.clone()
     }
 
+    /// Returns the endpoints, each with its scheme.
+    fn addresses(&self) -> impl Iterator<Item = String> {
+        self.endpoints.iter().map(|at| self.flags.tls.address(at))
+    }
+
+    /// Returns a watch stream to all endpoints.
+    pub fn watch_stream(&self) -> BlockingWatchStream {
+        let options = ClientOptions {
+            deadline: LEADER_CHECK_INTERVAL,
+            ..self.flags.client_options()
+        };
+        BlockingClient::with_security(self.addresses(), options, &self.security).watch_stream()
+    }
+
+    /// Replaces a guess at why no server has answered by what is found at the endpoints.
+    pub fn explain(&self, error: CommandError) -> CommandError {
+        diagnosis::explain(error, &self.endpoints, |endpoint| {
+            self.remote(endpoint).ok()
+        })
+    }
+
     /// Returns a client of one server.
     pub fn client_of(
         &self,
@@ -184,7 +191,7 @@ impl<'a> Context<'a> {
 
     /// Returns the client for locks and elections.
     pub fn recipes(&self) -> Result<BlockingRecipes, CommandError> {
-        let (addresses, options) = (self.flags.addresses(), self.flags.client_options());
+        let (addresses, options) = (self.addresses(), self.flags.client_options());
         Ok(BlockingRecipes::with_security(
             addresses,
             options,
@@ -199,7 +206,7 @@ impl<'a> Context<'a> {
             endpoint: endpoint.to_owned(),
             address: tls.address(endpoint),
             connector: (&tls.security(&[endpoint])?).into(),
-            dial_timeout: self.flags.dial_timeout,
+            dial_timeout: self.flags.dial_timeout(),
             timeout: self.flags.command_timeout(),
         })
     }
@@ -210,12 +217,12 @@ impl<'a> Context<'a> {
         mut call: impl FnMut(&Remote) -> Result<T, CommandError>,
     ) -> Result<T, CommandError> {
         let mut last = bad_arguments("no endpoint is given");
-        for endpoint in &self.flags.endpoints {
+        for endpoint in &self.endpoints {
             match call(&self.remote(endpoint)?) {
-                Err(error) if error.is_unreachable() => last = error,
+                Err(error) if error.is_unreachable() => last = error.after(last),
                 result => return result,
             }
         }
-        Err(exit(exit_code::ERROR, last))
+        Err(last.with_code(exit_code::ERROR))
     }
 }

@@ -18,7 +18,23 @@ pub enum CommandError {
         /// The message to print; empty if the command has already printed the reason.
         message: String,
     },
+    /// No server has answered as a quoin server should.
+    Unanswered {
+        code: u8,
+        /// What has happened to the connections.
+        reason: String,
+        /// The servers that were tried.
+        endpoints: Vec<String>,
+        /// The next step, unless a look at the endpoints finds a better one.
+        step: Option<&'static str>,
+    },
 }
+
+/// The next step if nothing listens at an endpoint.
+pub const START_THE_SERVER: &str = "start the server, or name its address with --endpoints";
+/// The next step if a server has no leader.
+pub const NEEDS_A_MAJORITY: &str =
+    "more than half of the members must run; 'quoinctl recover' shows which do";
 
 /// etcdctl's exit codes.
 pub mod exit_code {
@@ -55,7 +71,28 @@ pub fn bad_arguments(message: impl Display) -> CommandError {
 impl CommandError {
     /// Whether the server was not reached, so that the next endpoint should be tried.
     pub fn is_unreachable(&self) -> bool {
-        matches!(self, CommandError::Exit { code, .. } if *code == exit_code::BAD_CONNECTION)
+        let is_for_files = matches!(self, CommandError::Failed(_));
+        !is_for_files && self.exit_code() == exit_code::BAD_CONNECTION
+    }
+
+    /// Changes the exit code of a command for a server.
+    pub fn with_code(mut self, new: u8) -> CommandError {
+        if let CommandError::Exit { code, .. } | CommandError::Unanswered { code, .. } = &mut self {
+            *code = new;
+        }
+        self
+    }
+
+    /// Adds the servers that have not answered an earlier attempt.
+    pub fn after(mut self, earlier: CommandError) -> CommandError {
+        if let CommandError::Unanswered { endpoints, .. } = &mut self
+            && let CommandError::Unanswered {
+                endpoints: before, ..
+            } = earlier
+        {
+            endpoints.splice(..0, before);
+        }
+        self
     }
 
     /// Adds the next step for the user, if the error is the refusal of a server.
@@ -63,6 +100,9 @@ impl CommandError {
         match self {
             CommandError::Exit { code, message } if code == exit_code::ERROR => {
                 exit(code, format_args!("{message}\n{step}"))
+            }
+            CommandError::Unanswered { code, .. } if code == exit_code::ERROR => {
+                exit(code, format_args!("{self}\n{step}"))
             }
             other => other,
         }
@@ -73,7 +113,7 @@ impl CommandError {
         match self {
             CommandError::Damaged(_) => 1,
             CommandError::Failed(_) => 2,
-            CommandError::Exit { code, .. } => *code,
+            CommandError::Exit { code, .. } | CommandError::Unanswered { code, .. } => *code,
         }
     }
 
@@ -92,17 +132,22 @@ impl CommandError {
             CommandError::Damaged(what) => eprintln!("damaged: {what}"),
             CommandError::Failed(what) => eprintln!("quoinctl: {what}"),
             CommandError::Exit { message, .. } if message.is_empty() => {}
-            CommandError::Exit { message, .. } => eprintln!("Error: {message}"),
+            _ => eprintln!("Error: {self}"),
         }
     }
 }
 
 impl Display for CommandError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (CommandError::Damaged(what)
-        | CommandError::Failed(what)
-        | CommandError::Exit { message: what, .. }) = self;
-        f.write_str(what)
+        match self {
+            CommandError::Damaged(what)
+            | CommandError::Failed(what)
+            | CommandError::Exit { message: what, .. } => f.write_str(what),
+            CommandError::Unanswered { reason, step, .. } => {
+                f.write_str(reason)?;
+                step.iter().try_for_each(|step| write!(f, "\n{step}"))
+            }
+        }
     }
 }
 
@@ -119,18 +164,30 @@ impl From<io::Error> for CommandError {
 
 impl From<ClientError> for CommandError {
     fn from(error: ClientError) -> CommandError {
+        let unanswered = |step| CommandError::Unanswered {
+            code: exit_code::ERROR,
+            reason: match error {
+                ClientError::OutcomeUnknown { .. } => {
+                    format!("{error}\nread the key to find out whether the write took place")
+                }
+                _ => error.to_string(),
+            },
+            endpoints: tried_servers(&error),
+            step,
+        };
         let step = match error.root() {
+            ClientError::Refused(api::Error::Timeout) => return unanswered(None),
             ClientError::Refused(refusal) => next_step(*refusal),
-            _ if matches!(error, ClientError::OutcomeUnknown { .. }) => {
-                Some("read the key to find out whether the write took place")
-            }
-            _ if error.is_tls_refusal() => None,
+            _ if matches!(error, ClientError::OutcomeUnknown { .. }) => return unanswered(None),
+            _ if error.is_tls_refusal() => return unanswered(None),
             ClientError::Io(_) | ClientError::Deadline => {
-                Some("start the server, or name its address with --endpoints")
+                return unanswered(Some(START_THE_SERVER));
             }
-            ClientError::Malformed(_) => Some(
-                "the endpoint must be the client port of a quoin server; for etcd, use etcdctl",
-            ),
+            ClientError::Malformed(_) => {
+                return unanswered(Some(
+                    "name the client port of a quoin server with --endpoints",
+                ));
+            }
             _ => None,
         };
         let message = match step {
@@ -139,6 +196,27 @@ impl From<ClientError> for CommandError {
         };
         exit(exit_code::ERROR, message)
     }
+}
+
+/// Returns the errors of the single servers that an error consists of.
+pub fn causes(error: &ClientError) -> Vec<&ClientError> {
+    match error {
+        ClientError::NotSent { cause } | ClientError::OutcomeUnknown { cause } => causes(cause),
+        ClientError::Unreachable(tried) => tried.errors.iter().collect(),
+        error => vec![error],
+    }
+}
+
+/// Returns the servers that an error names, each with its scheme.
+fn tried_servers(error: &ClientError) -> Vec<String> {
+    let endpoint = |cause: &ClientError| match cause {
+        ClientError::Connection { address, .. } if address.contains("://") => {
+            Some(address.to_string())
+        }
+        ClientError::Connection { address, .. } => Some(format!("http://{address}")),
+        _ => None,
+    };
+    causes(error).into_iter().filter_map(endpoint).collect()
 }
 
 impl From<RecipeError> for CommandError {

@@ -1,5 +1,5 @@
-//! Text as etcd's tools, which are written in Go, read and print it: durations, quoted strings, and
-//! words on a line.
+//! Text as etcd's tools, which are written in Go, read and print it: integers, durations, quoted
+//! strings, and words on a line.
 
 use quoin::runtime::go_duration;
 use std::ffi::OsString;
@@ -7,11 +7,44 @@ use std::fmt::Write as _;
 use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
 
+/// Reads the integer of a flag: `16`, `+16`, `0x10`, `0o20`, `020`, `0b10000` or `1_6`.
+pub fn parse_integer<T: TryFrom<i128>>(text: &str) -> Result<T, String> {
+    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+    let (radix, digits) = match unsigned.as_bytes() {
+        [b'0', b'x' | b'X', ..] => (16, &unsigned[2..]),
+        [b'0', b'o' | b'O', ..] => (8, &unsigned[2..]),
+        [b'0', b'b' | b'B', ..] => (2, &unsigned[2..]),
+        // Go refuses `09`, which can only be decimal.
+        [b'0', ..] if !unsigned.contains(['8', '9']) => (8, unsigned),
+        _ => (10, unsigned),
+    };
+    let is_valid = digits.chars().all(|c| c == '_' || c.is_digit(radix))
+        && !unsigned.split('_').any(str::is_empty);
+    let number = i128::from_str_radix(&digits.replace('_', ""), radix).ok();
+    let number = number
+        .filter(|_| is_valid)
+        .ok_or("a whole number is expected")?;
+    let number = if text.starts_with('-') {
+        -number
+    } else {
+        number
+    };
+    T::try_from(number).map_err(|_| "the number is out of range".to_owned())
+}
+
 /// Reads a duration such as `1m30s` or `1.5h`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let nanos = go_duration::parse(text).and_then(|nanos| u64::try_from(nanos).ok());
     let duration = nanos.map(Duration::from_nanos);
     duration.ok_or_else(|| format!("'{text}' is not a duration such as 500ms, 5s or 1m30s"))
+}
+
+/// Writes the id of a lease in hexadecimal. A negative one has a sign, so that it can be read again.
+pub fn lease_id(id: i64) -> String {
+    match id {
+        0.. => format!("{id:016x}"),
+        _ => format!("-{:015x}", id.unsigned_abs()),
+    }
 }
 
 /// Writes bytes as a Go string literal in double quotes.
@@ -110,28 +143,51 @@ fn unescape<'a>(text: &'a str, into: &mut Vec<u8>) -> Result<&'a str, String> {
     Ok(&text[1..])
 }
 
-/// Splits a line into words. A word in double quotes may contain escape sequences, a word in single
-/// quotes is literal.
-pub fn words(line: &str) -> Result<Vec<OsString>, String> {
-    let mut words = Vec::new();
-    let mut rest = line.trim_start();
-    while let Some(first) = rest.chars().next() {
-        let (word, after) = match first {
-            '"' => unquote(rest)?,
-            '\'' => {
-                let closed = rest[1..].split_once('\'');
-                let (word, after) = closed.ok_or("a single quote is not closed")?;
-                (word.as_bytes().to_vec(), after)
+/// Splits a line into words, at the characters for which `is_space` holds. A word in double quotes
+/// may contain escape sequences, a word in single quotes is literal.
+pub fn words(line: &[u8], is_space: fn(&char) -> bool) -> Result<Vec<OsString>, String> {
+    let space_bytes = |bytes: &[u8]| {
+        let first = text_at(&bytes[..bytes.len().min(4)]).chars().next();
+        first.filter(is_space).map(char::len_utf8)
+    };
+    let (mut words, mut rest) = (Vec::new(), line);
+    while let Some((first, tail)) = rest.split_first() {
+        if let Some(bytes) = space_bytes(rest) {
+            rest = &rest[bytes..];
+            continue;
+        }
+        let (word, end) = match first {
+            b'"' => {
+                let text = text_at(rest);
+                let (word, after) = unquote(text).map_err(|why| match text.len() < rest.len() {
+                    true => NOT_UTF8.to_owned(),
+                    false => why,
+                })?;
+                (word, text.len() - after.len())
+            }
+            b'\'' => {
+                let length = tail.iter().position(|byte| *byte == b'\'');
+                let length = length.ok_or("a single quote is not closed")?;
+                (tail[..length].to_vec(), length + 2)
             }
             _ => {
-                let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
-                (rest.as_bytes()[..end].to_vec(), &rest[end..])
+                let end = (0..rest.len()).find(|at| space_bytes(&rest[*at..]).is_some());
+                let end = end.unwrap_or(rest.len());
+                (rest[..end].to_vec(), end)
             }
         };
         words.push(OsString::from_vec(word));
-        rest = after.trim_start();
+        rest = &rest[end..];
     }
     Ok(words)
+}
+
+/// Why a string in double quotes is refused. Go would replace its bytes without notice.
+pub const NOT_UTF8: &str = "in double quotes, write bytes that are not UTF-8 like \\xff";
+
+/// Returns the bytes up to the first one that is not UTF-8.
+fn text_at(bytes: &[u8]) -> &str {
+    bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid())
 }
 
 #[cfg(test)]
@@ -166,6 +222,7 @@ mod tests {
 
     #[test]
     fn a_line_is_split_into_words() {
+        let words = |line: &str| words(line.as_bytes(), char::is_ascii_whitespace);
         let split = |line| words(line).map(|words| words.join(OsStr::new("|")));
         let expected = r"put|a b|c\n d|e=f";
         assert_eq!(split(r#" put "a b"  'c\n d' e=f "#), Ok(expected.into()));

@@ -5,9 +5,14 @@ mod cli;
 mod commands;
 mod context;
 mod data;
+mod diagnosis;
+mod endpoints;
 mod error;
+mod go_flags;
 mod go_text;
+mod input;
 mod logger;
+mod new_cluster;
 mod output;
 mod protection;
 #[cfg(test)]

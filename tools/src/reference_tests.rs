@@ -31,7 +31,8 @@ fn argument_row(argument: &Arg) -> String {
     if argument.get_action().takes_values() {
         let values = argument.get_possible_values();
         if !values.is_empty() && !argument.is_hide_possible_values_set() {
-            let names: Vec<&str> = values.iter().map(|value| value.get_name()).collect();
+            let shown = values.iter().filter(|value| !value.is_hide_set());
+            let names: Vec<&str> = shown.map(|value| value.get_name()).collect();
             help += &format!(": {}", names.join(", "));
         }
         let values = argument.get_default_values().iter();

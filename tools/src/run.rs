@@ -6,7 +6,7 @@ use crate::commands::{
     admin, check, cluster, history, kv, lease, lock, member, recover, snapshot, top, transfer, txn,
     usage, watch,
 };
-use crate::context::Context;
+use crate::context::{self, Context};
 use crate::data;
 use crate::error::{CommandError, failed};
 use crate::shell;
@@ -42,7 +42,15 @@ pub fn run(cli: Cli, out: &mut dyn Write) -> Result<(), CommandError> {
             writeln!(out, "quoinctl version: {}", env!("CARGO_PKG_VERSION"))?;
             Ok(writeln!(out, "API version: {API_VERSION}")?)
         }
-        Command::Server(command) => run_on_server(&mut Context::new(cli.flags, out)?, command),
+        Command::Options => {
+            let help = Cli::command().render_help().to_string();
+            let start = help.find(context::HEADING).unwrap_or(0);
+            Ok(out.write_all(&help.as_bytes()[start..])?)
+        }
+        Command::Server(command) => {
+            let mut context = Context::new(cli.flags, out)?;
+            run_on_server(&mut context, command).map_err(|error| context.explain(error))
+        }
     }
 }
 

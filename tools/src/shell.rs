@@ -5,6 +5,7 @@ use crate::commands::kv::Interval;
 use crate::context::{self, GlobalFlags};
 use crate::error::{CommandError, exit, failed};
 use crate::go_text::words;
+use crate::input::stdin_line;
 use clap::{CommandFactory, ValueEnum};
 use quoin::api::RangeRequest;
 use quoin::client::BlockingClient;
@@ -18,7 +19,7 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::io::{IsTerminal as _, Write};
+use std::io::{self, IsTerminal as _, Write};
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::PathBuf;
 use std::process::Command;
@@ -36,24 +37,49 @@ const REQUESTS_MAX: usize = 100;
 /// Reads commands until the input ends. Input that is not a terminal is a script: the first error
 /// ends the shell.
 pub fn shell(flags: &GlobalFlags, out: &mut dyn Write, run: Run) -> Result<(), CommandError> {
-    let is_script = !std::io::stdin().is_terminal();
+    let context = context::Context::new(flags.clone(), out)?;
+    let (client, endpoints) = (context.client(), context.endpoints.join(","));
+    if !io::stdin().is_terminal() {
+        return run_script(flags, out, run);
+    }
+    writeln!(out, "quoin at {endpoints}; 'help' lists the commands")?;
+    out.flush()?;
+    prompt(flags, client)
+}
+
+/// Returns the words of a line, which are none for a comment; `None` if it ends the shell.
+fn command_words(line: &[u8]) -> Result<Option<Vec<OsString>>, CommandError> {
+    match String::from_utf8_lossy(line).trim() {
+        "exit" | "quit" => Ok(None),
+        comment if comment.starts_with('#') => Ok(Some(Vec::new())),
+        _ => Ok(Some(words(line, |c| c.is_whitespace()).map_err(failed)?)),
+    }
+}
+
+fn run_script(flags: &GlobalFlags, out: &mut dyn Write, run: Run) -> Result<(), CommandError> {
+    loop {
+        let Some(line) = stdin_line().map_err(failed)? else {
+            return Ok(());
+        };
+        match command_words(&line.bytes)? {
+            None => return Ok(()),
+            Some(words) if words.is_empty() => {}
+            Some(words) => run_here(flags, words, out, run)?,
+        }
+        out.flush()?;
+    }
+}
+
+fn prompt(flags: &GlobalFlags, client: BlockingClient) -> Result<(), CommandError> {
     let config = Config::builder()
         .completion_type(CompletionType::List)
         .build();
     let mut editor = Editor::<Words, DefaultHistory>::with_config(config).map_err(failed)?;
-    editor.set_helper(Some(Words {
-        client: context::Context::new(flags.clone(), out)?.client(),
-        command: Cli::command(),
-    }));
+    let command = Cli::command();
+    editor.set_helper(Some(Words { client, command }));
     let history =
         std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".quoinctl_history"));
-    if let Some(history) = history.as_ref().filter(|_| !is_script) {
-        writeln!(
-            out,
-            "quoin at {}; 'help' lists the commands",
-            flags.endpoints.join(",")
-        )?;
-        out.flush()?;
+    if let Some(history) = &history {
         // The file does not exist at the first start.
         let _ = editor.load_history(history);
     }
@@ -64,27 +90,18 @@ pub fn shell(flags: &GlobalFlags, out: &mut dyn Write, run: Run) -> Result<(), C
             Err(ReadlineError::Eof) => break Ok(()),
             Err(error) => break Err(failed(error)),
         };
-        match line.trim() {
-            "exit" | "quit" => break Ok(()),
-            command if command.is_empty() || command.starts_with('#') => continue,
-            _ => {}
-        }
+        let words = match command_words(line.as_bytes()).transpose() {
+            None => break Ok(()),
+            Some(Ok(words)) if words.is_empty() => continue,
+            Some(words) => words,
+        };
         // The shell also works without a history.
         let _ = editor.add_history_entry(&line);
-        let result = words(&line)
-            .map_err(failed)
-            .and_then(|words| match is_script {
-                true => run_here(flags, words, out, run),
-                false => run_in_process(flags, words),
-            });
-        out.flush()?;
-        match result {
-            Err(error) if is_script => break Err(error),
-            Err(error) => error.report(),
-            Ok(()) => {}
+        if let Err(error) = words.and_then(|words| run_in_process(flags, words)) {
+            error.report();
         }
     };
-    if let Some(history) = history.filter(|_| !is_script) {
+    if let Some(history) = history {
         let _ = editor.append_history(&history);
     }
     result
@@ -136,11 +153,11 @@ fn variables(flags: &GlobalFlags) -> Vec<(&'static str, OsString)> {
     let format = format.map_or_else(String::new, |format| format.get_name().to_owned());
     let milliseconds = |time: Duration| format!("{}ms", time.as_millis());
     let mut variables = vec![
-        ("QUOINCTL_ENDPOINTS", flags.endpoints.join(",")),
         ("QUOINCTL_WRITE_OUT", format),
         ("QUOINCTL_HEX", flags.hex.to_string()),
-        ("QUOINCTL_DIAL_TIMEOUT", milliseconds(flags.dial_timeout)),
+        ("QUOINCTL_DIAL_TIMEOUT", milliseconds(flags.dial_timeout())),
     ];
+    variables.extend(flags.servers.variables());
     let timeout = flags.command_timeout.map(milliseconds);
     variables.extend(timeout.map(|timeout| ("QUOINCTL_COMMAND_TIMEOUT", timeout)));
     let variables = variables

@@ -194,7 +194,7 @@ fn clean_up(
         context.line(format_args!("Compacted with revision {revision}"))?;
     }
     if arguments.auto_defrag {
-        for endpoint in context.flags.endpoints.clone() {
+        for endpoint in context.endpoints.clone() {
             context
                 .remote(&endpoint)?
                 .call("/maintenance/defragment", &no_fields())?;

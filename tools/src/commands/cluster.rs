@@ -2,16 +2,22 @@
 
 use super::membership::{members, parse_member};
 use crate::context::Context;
+use crate::diagnosis::{Finding, examine};
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
+use crate::go_text::parse_integer;
 use crate::output::{
     EndpointHash, EndpointHealth, EndpointStatus, LeaderMoved, Member, alarm_kind,
 };
 use crate::remote::Remote;
 use crate::remote::fields::{header, no_fields, number, text, texts};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
+use quoin::api::Alarm;
+use quoin::client::{BlockingClient, ClientError, ClientResponse};
 use quoin::runtime::go_duration;
-use serde_json::json;
-use std::time::Instant;
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
 
 #[derive(Debug, Args)]
 pub struct EndpointArgs {
@@ -31,7 +37,7 @@ enum EndpointCommand {
     /// Shows a hash of each endpoint's history, which is equal on all members
     Hashkv {
         /// The revision up to which the history is hashed; the newest if it is 0
-        #[arg(long, value_name = "REVISION")]
+        #[arg(long, value_name = "REVISION", value_parser = parse_integer::<i64>)]
         #[arg(default_value_t = 0, hide_default_value = true)]
         rev: i64,
     },
@@ -44,7 +50,7 @@ fn endpoints(
     of_cluster: bool,
 ) -> Result<(Vec<String>, Vec<Member>), CommandError> {
     if !of_cluster {
-        return Ok((context.flags.endpoints.clone(), Vec::new()));
+        return Ok((context.endpoints.clone(), Vec::new()));
     }
     let mut members = context
         .first_remote(|remote| members(remote, true))?
@@ -110,7 +116,7 @@ fn ask_each<T>(
         match context.remote(endpoint).and_then(|remote| ask(&remote)) {
             Ok(response) => found.push(response),
             Err(error) => {
-                let reason = error.in_brackets();
+                let reason = context.explain(error).in_brackets();
                 eprintln!("Failed to get the {what} of endpoint {endpoint} {reason}");
                 result = Err(exit(exit_code::ERROR, ""));
             }
@@ -154,30 +160,62 @@ fn hash_kv(remote: &Remote, revision: i64) -> Result<EndpointHash, CommandError>
     })
 }
 
-fn health(context: &mut Context<'_>, endpoints: Vec<String>) -> Result<(), CommandError> {
-    let check = |endpoint: String| {
-        let client = context.client_of(&endpoint, &context.flags.tls)?;
-        let began = Instant::now();
-        let read = client.get("health");
-        let took = go_duration::format(began.elapsed());
-        let error = match read.and_then(|_| client.alarms()) {
-            Err(error) => error.to_string(),
-            Ok(alarms) if alarms.body.is_empty() => String::new(),
-            Ok(alarms) => {
-                let names = alarms.body.iter().map(|alarm| alarm_kind(alarm.kind).1);
-                let names: String = names.flat_map(|name| [name, " "]).collect();
-                format!("Active Alarm(s): {names}")
-            }
-        };
-        Ok(EndpointHealth {
-            endpoint,
-            took,
-            error,
-        })
+/// Reads a key and the alarms. Returns how long the read has taken, and the names of the alarms.
+fn check_quoin(client: &BlockingClient) -> (Duration, Result<Vec<String>, ClientError>) {
+    let began = Instant::now();
+    let read = client.get("health");
+    let name = |alarm: Alarm| alarm_kind(alarm.kind).1.to_owned();
+    let names = |alarms: ClientResponse<Vec<Alarm>>| alarms.body.into_iter().map(name).collect();
+    (
+        began.elapsed(),
+        read.and_then(|_| client.alarms()).map(names),
+    )
+}
+
+/// Like [`check_quoin`], through etcd's API.
+fn check_etcd(remote: &Remote) -> (Duration, Result<Vec<String>, CommandError>) {
+    let began = Instant::now();
+    let read = remote.call("/kv/range", &json!({"key": STANDARD.encode("health")}));
+    let names = |response: Value| {
+        let alarms = response["alarms"].as_array().into_iter().flatten();
+        alarms.map(|alarm| text(&alarm["alarm"])).collect()
     };
+    let ask = |_| remote.call("/maintenance/alarm", &no_fields());
+    (began.elapsed(), read.and_then(ask).map(names))
+}
+
+fn endpoint_health(
+    context: &Context<'_>,
+    endpoint: String,
+) -> Result<EndpointHealth, CommandError> {
+    let (mut took, alarms) = check_quoin(&context.client_of(&endpoint, &context.flags.tls)?);
+    let remote = context.remote(&endpoint)?;
+    let alarms = alarms.or_else(|error| match examine(&remote) {
+        Some(Finding::Etcd(_) | Finding::OnlyHttp) => {
+            let (etcd_took, alarms) = check_etcd(&remote);
+            took = etcd_took;
+            alarms.map_err(|error| error.to_string().lines().take(1).collect())
+        }
+        None | Some(Finding::Quoin) => Err(error.to_string()),
+        Some(finding) => Err(format!("{error}; it {finding}")),
+    });
+    let error = match alarms {
+        Err(error) => error,
+        Ok(names) if names.is_empty() => String::new(),
+        Ok(names) => format!("Active Alarm(s): {} ", names.join(" ")),
+    };
+    let took = go_duration::format(took);
+    Ok(EndpointHealth {
+        endpoint,
+        took,
+        error,
+    })
+}
+
+fn health(context: &mut Context<'_>, endpoints: Vec<String>) -> Result<(), CommandError> {
     let health: Vec<EndpointHealth> = endpoints
         .into_iter()
-        .map(check)
+        .map(|endpoint| endpoint_health(context, endpoint))
         .collect::<Result<_, CommandError>>()?;
     context.output.print(&health)?;
     match health.iter().all(|health| health.error.is_empty()) {
@@ -197,7 +235,7 @@ pub fn move_leader(
     context: &mut Context<'_>,
     arguments: &MoveLeaderArgs,
 ) -> Result<(), CommandError> {
-    let endpoints = &context.flags.endpoints;
+    let endpoints = &context.endpoints;
     for endpoint in endpoints {
         let remote = context.remote(endpoint)?;
         let status = status(&remote)?;
@@ -255,7 +293,7 @@ pub fn defrag(context: &mut Context<'_>, arguments: &DefragArgs) -> Result<(), C
                 "Finished defragmenting etcd member[{endpoint}]. took {took}"
             ))?,
             Err(error) => {
-                let reason = error.in_brackets();
+                let reason = context.explain(error).in_brackets();
                 eprintln!("Failed to defragment etcd member[{endpoint}]. took {took}. {reason}");
                 result = Err(exit(exit_code::ERROR, ""));
             }

@@ -2,10 +2,11 @@
 
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
+use crate::go_text::lease_id;
 use crate::output::{Format, WatchReport, format_bytes};
 use clap::Args;
-use quoin::api::{EventKind, OwnedEvent, RangeRequest, WatchCreate};
-use quoin::client::{BlockingClient, WatchEnd, WatchMessage};
+use quoin::api::{Error, EventKind, OwnedEvent, RangeRequest, WatchCreate};
+use quoin::client::{BlockingClient, ClientError, WatchEnd, WatchMessage};
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -30,8 +31,9 @@ fn changes(
     key: &[u8],
     patience: Duration,
 ) -> Result<Vec<OwnedEvent>, CommandError> {
-    let until = Instant::now() + patience;
-    let current = client.ping()?.revision;
+    // Unlike a ping, a read includes all writes that were acknowledged, also on a follower.
+    let current = client.get(key)?.header.revision;
+    let mut until = Instant::now() + patience;
     let mut stream = client.watch_stream();
     let mut create = WatchCreate {
         key,
@@ -49,6 +51,7 @@ fn changes(
             Some(WatchMessage::Events { events, .. }) => {
                 let is_last = events.last().is_some_and(|e| e.kv.mod_revision >= current);
                 found.extend(events);
+                until = Instant::now() + patience;
                 if is_last {
                     return Ok(found);
                 }
@@ -61,19 +64,10 @@ fn changes(
                     let message = format!("the history cannot be read: {reason:?}");
                     return Err(exit(exit_code::ERROR, message));
                 };
-                // The compacted revision itself is still readable.
-                let oldest = client.range(RangeRequest {
-                    key,
-                    revision,
-                    ..RangeRequest::default()
-                })?;
-                let oldest = oldest.body.kvs.into_iter().map(|kv| OwnedEvent {
-                    kind: EventKind::Put,
-                    kv,
-                    prev_kv: None,
-                });
-                found = oldest.collect();
-                create.start_revision = revision + 1;
+                found = version_before(client, key, revision)?.into_iter().collect();
+                // A watch from the next revision would miss a deletion at this one, and would
+                // report no progress while the next revision does not exist.
+                create.start_revision = revision;
                 stream.watch(&create);
             }
             Some(_) => {}
@@ -85,6 +79,30 @@ fn changes(
             }
         }
     }
+}
+
+/// Returns the version that a key has at the compacted revision, if an earlier revision wrote it.
+fn version_before(
+    client: &BlockingClient,
+    key: &[u8],
+    revision: i64,
+) -> Result<Option<OwnedEvent>, ClientError> {
+    let read = client.range(RangeRequest {
+        key,
+        revision,
+        ..RangeRequest::default()
+    });
+    let kvs = match read {
+        // After another compaction, the next watch ends as well, and names the new revision.
+        Err(ClientError::Refused(Error::Compacted)) => Vec::new(),
+        read => read?.body.kvs,
+    };
+    let older = kvs.into_iter().find(|kv| kv.mod_revision < revision);
+    Ok(older.map(|kv| OwnedEvent {
+        kind: EventKind::Put,
+        kv,
+        prev_kv: None,
+    }))
 }
 
 pub fn history(context: &mut Context<'_>, arguments: &HistoryArgs) -> Result<(), CommandError> {
@@ -119,7 +137,7 @@ pub fn history(context: &mut Context<'_>, arguments: &HistoryArgs) -> Result<(),
                 write!(out, "revision {revision}: version {version}, {size}")?;
                 match change.kv.lease {
                     0 => writeln!(out)?,
-                    lease => writeln!(out, ", lease {lease:016x}")?,
+                    lease => writeln!(out, ", lease {}", lease_id(lease))?,
                 }
                 write_difference(before, &change.kv.value, out)?;
             }

@@ -3,7 +3,7 @@
 use super::pages::read_pages;
 use crate::context::Context;
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
-use crate::go_text::parse_duration;
+use crate::go_text::{parse_duration, parse_integer};
 use crate::output::Format;
 use clap::{Args, ValueEnum};
 use quoin::api::{
@@ -80,12 +80,16 @@ impl Interval {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Order {
+    #[value(name = "", hide = true)]
+    Unset,
     Ascend,
     Descend,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Target {
+    #[value(name = "", hide = true)]
+    Unset,
     Create,
     Key,
     Modify,
@@ -114,10 +118,11 @@ pub struct GetArgs {
     #[arg(long)]
     from_key: bool,
     /// The most keys to return; 0 for all
-    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
+    #[arg(long, value_name = "N", value_parser = parse_integer::<i64>)]
+    #[arg(default_value_t = 0, hide_default_value = true)]
     limit: i64,
     /// Read the state at an earlier revision
-    #[arg(long, value_name = "REVISION")]
+    #[arg(long, value_name = "REVISION", value_parser = parse_integer::<i64>)]
     #[arg(default_value_t = 0, hide_default_value = true)]
     rev: i64,
     /// Return the keys without their values
@@ -139,19 +144,19 @@ pub struct GetArgs {
     #[arg(long, value_enum, default_value = "l", hide_possible_values = true)]
     consistency: Consistency,
     /// Return only keys that were created at this revision or later
-    #[arg(long, value_name = "REVISION")]
+    #[arg(long, value_name = "REVISION", value_parser = parse_integer::<i64>)]
     #[arg(default_value_t = 0, hide_default_value = true)]
     min_create_rev: i64,
     /// Return only keys that were created at this revision or earlier
-    #[arg(long, value_name = "REVISION")]
+    #[arg(long, value_name = "REVISION", value_parser = parse_integer::<i64>)]
     #[arg(default_value_t = 0, hide_default_value = true)]
     max_create_rev: i64,
     /// Return only keys whose last change was at this revision or later
-    #[arg(long, value_name = "REVISION")]
+    #[arg(long, value_name = "REVISION", value_parser = parse_integer::<i64>)]
     #[arg(default_value_t = 0, hide_default_value = true)]
     min_mod_rev: i64,
     /// Return only keys whose last change was at this revision or earlier
-    #[arg(long, value_name = "REVISION")]
+    #[arg(long, value_name = "REVISION", value_parser = parse_integer::<i64>)]
     #[arg(default_value_t = 0, hide_default_value = true)]
     max_mod_rev: i64,
     /// Accepted for scripts; responses of any length are read in bounded pieces anyway
@@ -186,12 +191,12 @@ impl Get {
             limit: arguments.limit,
             revision: arguments.rev.max(0),
             sort_order: match arguments.order {
-                None => SortOrder::None,
+                None | Some(Order::Unset) => SortOrder::None,
                 Some(Order::Ascend) => SortOrder::Ascend,
                 Some(Order::Descend) => SortOrder::Descend,
             },
             sort_target: match arguments.sort_by {
-                None | Some(Target::Key) => SortTarget::Key,
+                None | Some(Target::Unset | Target::Key) => SortTarget::Key,
                 Some(Target::Create) => SortTarget::Create,
                 Some(Target::Modify) => SortTarget::Mod,
                 Some(Target::Value) => SortTarget::Value,

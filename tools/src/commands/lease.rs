@@ -3,6 +3,7 @@
 use super::kv::{parse_lease, parse_ttl};
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
+use crate::go_text::lease_id;
 use crate::output::{Format, LeaseInfo, Revoked};
 use clap::Subcommand;
 use quoin::api::{Error, LeaseTimeToLiveRequest};
@@ -110,7 +111,7 @@ fn keep_alive(context: &mut Context<'_>, id: i64, once: bool) -> Result<(), Comm
         }
     }
     if context.output.format == Format::Simple {
-        context.line(format_args!("lease {id:016x} expired or revoked."))?;
+        context.line(format_args!("lease {} expired or revoked.", lease_id(id)))?;
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 use super::kv::parse_ttl;
 use crate::context::Context;
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
+use crate::go_text::parse_integer;
 use clap::Args;
 use quoin::api::{OwnedKeyValue, RangeResponse};
 use quoin::client::ClientResponse;
@@ -15,8 +16,8 @@ use std::process::Command;
 use tokio::select;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The seconds after which a dead candidate is replaced.
-const ELECTION_TTL: i64 = 60;
+/// The default time to live of a session: the seconds after which a dead candidate is replaced.
+const SESSION_TTL: i64 = 60;
 
 #[derive(Debug, Args)]
 pub struct LockArgs {
@@ -26,8 +27,14 @@ pub struct LockArgs {
     /// stopped
     command: Vec<OsString>,
     /// The time after which the lock of a dead holder is free: seconds, or a duration such as 1m
-    #[arg(long, value_name = "DURATION", value_parser = parse_ttl, default_value_t = 10)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_session_ttl, default_value_t = 10)]
     ttl: i64,
+}
+
+/// Reads the time to live of a lock. As in etcdctl, 0 and less mean the default of a session.
+fn parse_session_ttl(text: &str) -> Result<i64, String> {
+    let seconds = parse_integer(text).or_else(|_| parse_ttl(text))?;
+    Ok(if seconds > 0 { seconds } else { SESSION_TTL })
 }
 
 /// Waits until a signal asks this program to stop.
@@ -140,7 +147,7 @@ pub struct ElectArgs {
 
 pub fn elect(context: &mut Context<'_>, arguments: &ElectArgs) -> Result<(), CommandError> {
     let recipes = context.recipes()?;
-    let election = Election::new(recipes.client(), arguments.name.as_bytes(), ELECTION_TTL);
+    let election = Election::new(recipes.client(), arguments.name.as_bytes(), SESSION_TTL);
     match &arguments.proposal {
         Some(proposal) => campaign(context, &recipes, &election, proposal.as_bytes()),
         None if arguments.listen => observe(context, &recipes, &election),

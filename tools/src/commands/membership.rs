@@ -55,7 +55,6 @@ pub fn with_next_step(error: CommandError) -> CommandError {
         "too many learner members in cluster" => {
             "promote or remove a learner first, or raise --max-learners on the servers"
         }
-        "no leader" => "more than half of the members must run; 'quoinctl recover' shows which do",
         _ => return error,
     };
     error.with_step(step)

@@ -5,6 +5,7 @@ mod batch;
 pub mod check;
 pub mod cluster;
 pub mod history;
+mod json_lines;
 pub mod kv;
 pub mod lease;
 pub mod lock;

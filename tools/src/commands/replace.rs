@@ -163,7 +163,7 @@ fn other_voter(
         .iter()
         .filter(|other| other.id != old.id && !other.is_learner);
     let urls = others.clone().flat_map(|other| &other.client_urls);
-    for endpoint in context.flags.endpoints.iter().chain(urls) {
+    for endpoint in context.endpoints.iter().chain(urls) {
         let remote = context.remote(endpoint)?;
         if status(&remote)
             .is_ok_and(|it| others.clone().any(|other| other.id == it.header.member_id))
@@ -184,7 +184,7 @@ fn other_voter(
 fn add_patiently(remote: &Remote, new: &Member) -> Result<MemberChange, CommandError> {
     const PASSING: [&str; 3] = ["no leader", "leader changed", "unhealthy cluster"];
     let deadline = Instant::now() + remote.timeout;
-    let may_pass = |error: &CommandError| PASSING.iter().any(|it| error.to_string().ends_with(it));
+    let may_pass = |error: &CommandError| PASSING.iter().any(|it| error.to_string().contains(it));
     loop {
         match add(remote, &new.peer_urls, new.is_learner) {
             Err(error) if may_pass(&error) && Instant::now() < deadline => {

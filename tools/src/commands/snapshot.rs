@@ -9,7 +9,7 @@ use clap::Subcommand;
 use sha2::{Digest as _, Sha256};
 use std::fs::File;
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
@@ -17,17 +17,20 @@ pub enum SnapshotCommand {
     /// Saves the whole store of a running server to a file
     Save {
         /// The file; a file of that name is replaced once the snapshot is complete
-        file: String,
+        file: PathBuf,
     },
-    /// Shows the header of a snapshot
+    /// Shows the hash, the revision, the number of keys and the size of a snapshot, as etcdutl does
     Status {
         /// The file that 'snapshot save' wrote
-        file: String,
+        file: PathBuf,
+        /// etcdutl's time limit for locking the file; it has no effect
+        #[arg(long, hide = true)]
+        timeout: Option<String>,
     },
-    /// Reads the whole snapshot and checks it as 'restore' does
+    /// Checks a snapshot as 'restore' does, and shows its header
     Check {
         /// The file that 'snapshot save' wrote
-        file: String,
+        file: PathBuf,
     },
     /// Creates a data directory from a snapshot
     Restore(RestoreArgs),
@@ -45,20 +48,24 @@ pub fn snapshot(
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
     match command {
-        SnapshotCommand::Save { file } => save(&mut Context::new(flags, out)?, file),
-        SnapshotCommand::Status { file } => snapshots::status(file, out),
+        SnapshotCommand::Save { file } => {
+            let mut context = Context::new(flags, out)?;
+            save(&mut context, file).map_err(|error| context.explain(error))
+        }
+        SnapshotCommand::Status { file, .. } => flags.output(out).print(&snapshots::status(file)?),
         SnapshotCommand::Check { file } => snapshots::check(file, out),
         SnapshotCommand::Restore(arguments) => snapshots::restore(arguments, out),
     }
 }
 
-fn save(context: &mut Context<'_>, path: &str) -> Result<(), CommandError> {
+fn save(context: &mut Context<'_>, file: &Path) -> Result<(), CommandError> {
+    let path = &*file.to_string_lossy();
     let failed = |error| failed(format_args!("{path}: {error}"));
-    let directory = Path::new(path)
+    let directory = file
         .parent()
         .filter(|dir| !dir.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
-    let mut name = Path::new(path).file_name().unwrap_or_default().to_owned();
+    let mut name = file.file_name().unwrap_or_default().to_owned();
     name.push(".");
     // The file gets its final name once it is complete, so an interrupted command never leaves an
     // incomplete backup there. Until then each command has a file of its own, because several may
@@ -69,7 +76,7 @@ fn save(context: &mut Context<'_>, path: &str) -> Result<(), CommandError> {
         .tempfile_in(directory)
         .map_err(failed)?;
     let version = download(context, path, part.as_file_mut())?;
-    part.persist(path).map_err(|e| failed(e.error))?;
+    part.persist(file).map_err(|e| failed(e.error))?;
     let directory = File::open(directory);
     let synced = directory.and_then(|directory| directory.sync_all());
     synced.map_err(failed)?;
@@ -83,7 +90,7 @@ fn save(context: &mut Context<'_>, path: &str) -> Result<(), CommandError> {
 /// Writes the snapshot to a file, verifies its checksum, and returns the version of the server.
 /// Errors name `path`.
 fn download(context: &Context<'_>, path: &str, file: &mut File) -> Result<String, CommandError> {
-    let endpoint = &context.flags.endpoints[..];
+    let endpoint = &context.endpoints[..];
     let [endpoint] = endpoint else {
         return Err(exit(
             exit_code::INTERRUPTED,

@@ -143,7 +143,7 @@ struct Server {
 fn read_servers(context: &Context<'_>) -> Result<Vec<Server>, CommandError> {
     let mut servers = Vec::new();
     let mut unreachable = None;
-    for endpoint in &context.flags.endpoints {
+    for endpoint in &context.endpoints {
         match Server::read(&context.remote(endpoint)?) {
             Ok(server) => servers.push(server),
             Err(error) if error.is_unreachable() => unreachable = Some(error),

@@ -1,22 +1,23 @@
 //! `make-mirror`, `export` and `import`: copies pairs to another server, to a file, and back.
 
 use super::batch::Batch;
+use super::json_lines::Objects;
 use super::kv::Interval;
 use super::pages::{compacted_too_early, read_pages};
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
+use crate::go_text::parse_integer;
 use crate::protection::TlsFlags;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use clap::builder::BoolishValueParser;
 use quoin::api::{EventKind, OwnedEvent, WatchCreate};
-use quoin::client::{BlockingClient, WatchEnd, WatchMessage};
+use quoin::client::{WatchEnd, WatchMessage};
 use serde_json::{Map, Value, json};
 use std::ffi::{OsStr, OsString};
-use std::fs::File;
-use std::io::{self, BufRead, BufReader};
 use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// How often a mirror prints the number of copied changes.
@@ -32,11 +33,12 @@ pub struct MirrorArgs {
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: OsString,
     /// Copy only the changes from this revision on, not the pairs that exist already
-    #[arg(long, value_name = "REVISION")]
+    #[arg(long, value_name = "REVISION", value_parser = parse_integer::<i64>)]
     #[arg(default_value_t = 0, hide_default_value = true)]
     rev: i64,
     /// The most changes in one transaction
-    #[arg(long, value_name = "N", default_value_t = CHANGES_MAX)]
+    #[arg(long, value_name = "N", value_parser = parse_integer::<usize>)]
+    #[arg(default_value_t = CHANGES_MAX)]
     max_txn_ops: usize,
     /// Replace the prefix by this one at the destination
     #[arg(long, value_name = "PREFIX", conflicts_with = "no_dest_prefix")]
@@ -84,11 +86,11 @@ const NEW_MIRROR: &str = "start the new mirror without --rev, and into an empty 
 /// were read.
 fn copy_pairs(
     arguments: &MirrorArgs,
-    (client, interval): (&BlockingClient, &Interval),
+    (context, interval): (&Context<'_>, &Interval),
     batch: &mut Batch,
     copied: &mut usize,
 ) -> Result<i64, CommandError> {
-    let read = read_pages(client, &interval.request(), |page| {
+    let read = read_pages(&context.client(), &interval.request(), |page| {
         let kvs = page.body.kvs;
         *copied += kvs.len();
         kvs.into_iter()
@@ -97,7 +99,7 @@ fn copy_pairs(
     let written = read.and_then(|read_at| batch.flush().map(|()| read_at));
     written.map_err(|error| match *copied {
         0 => error,
-        _ => error.with_step(NEW_MIRROR),
+        _ => context.explain(error).with_step(NEW_MIRROR),
     })
 }
 
@@ -116,7 +118,7 @@ pub fn make_mirror(context: &mut Context<'_>, arguments: &MirrorArgs) -> Result<
     let interval = Interval::prefix(arguments.prefix.as_bytes());
     let mut copied = 0;
     let start_revision = match arguments.rev {
-        ..=1 => copy_pairs(arguments, (&client, &interval), &mut batch, &mut copied)? + 1,
+        ..=1 => copy_pairs(arguments, (context, &interval), &mut batch, &mut copied)? + 1,
         revision => revision,
     };
     let mut stream = client.watch_stream();
@@ -219,6 +221,14 @@ pub fn export(context: &mut Context<'_>, arguments: &ExportArgs) -> Result<(), C
         Ok(())
     })?;
     context.line(json!({"keys": exported}))?;
+    let prefix = &arguments.prefix;
+    // Users take the argument for the name of the output.
+    if prefix == "-" || exported + left_out == 0 && !prefix.is_empty() {
+        eprintln!(
+            "{exported} keys with the prefix {prefix:?} were exported. The argument is a prefix, not \
+             a file; for all keys, run 'quoinctl export > FILE'"
+        );
+    }
     if left_out > 0 {
         eprintln!("{left_out} keys with a lease were left out; --leased includes them");
     }
@@ -227,34 +237,32 @@ pub fn export(context: &mut Context<'_>, arguments: &ExportArgs) -> Result<(), C
 
 #[derive(Debug, Args)]
 pub struct ImportArgs {
-    /// A file that 'export' wrote; standard input if it is not given
-    file: Option<String>,
+    /// A file that 'export' wrote; standard input if it is '-' or not given
+    file: Option<PathBuf>,
 }
 
 /// Writes the pairs of one or more exports, up to 128 in each transaction.
 pub fn import(context: &mut Context<'_>, arguments: &ImportArgs) -> Result<(), CommandError> {
     let invalid = |message: String| exit(exit_code::INVALID_INPUT, message);
-    let input: Box<dyn BufRead> = match &arguments.file {
-        None => Box::new(io::stdin().lock()),
-        Some(path) => {
-            let file = File::open(path).map_err(|e| invalid(format!("{path}: {e}")))?;
-            Box::new(BufReader::new(file))
-        }
-    };
+    let mut objects = Objects::open(arguments.file.as_deref()).map_err(invalid)?;
     let mut batch = Batch::new(context.client(), CHANGES_MAX);
     let mut count = 0;
     // The pairs of the current export; `None` after its last line.
     let mut pairs = Some(0);
-    for (at, line) in input.lines().enumerate() {
+    while let Some(object) = objects.next().transpose() {
         let invalid = |what: String| {
             invalid(format!(
                 "line {}: {what}; the pairs before it may have been imported",
-                at + 1
+                objects.line
             ))
         };
-        let line = line.map_err(|e| invalid(e.to_string()))?;
-        let object: Value = serde_json::from_str(&line).map_err(|e| invalid(e.to_string()))?;
-        if let Some(expected) = object["keys"].as_u64() {
+        let object = object.map_err(invalid)?;
+        if let Some(expected) = object.get("keys").filter(|_| object.get("key").is_none()) {
+            let expected = expected.as_u64().ok_or_else(|| {
+                invalid(format!(
+                    "the number of keys must be an integer, not {expected}"
+                ))
+            })?;
             let found = pairs.take().unwrap_or(0);
             if found != expected {
                 return Err(invalid(format!(
@@ -264,7 +272,9 @@ pub fn import(context: &mut Context<'_>, arguments: &ImportArgs) -> Result<(), C
             continue;
         }
         let (Some(key), Some(value)) = (extract(&object, "key"), extract(&object, "value")) else {
-            return Err(invalid("a key and a value are expected".to_owned()));
+            return Err(invalid(
+                "a key and a value are expected, both as strings".to_owned(),
+            ));
         };
         batch.add(key, Some(value))?;
         pairs = Some(pairs.unwrap_or(0) + 1);

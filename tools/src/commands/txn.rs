@@ -3,10 +3,12 @@
 use super::kv::{Del, DelArgs, Get, GetArgs, Put, PutArgs, parse_lease};
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code, line_error};
-use crate::go_text::{unquote, words};
+use crate::go_flags::parse_words;
+use crate::go_text::{NOT_UTF8, unquote, words};
+use crate::input::{self, stdin_line};
 use clap::{Args, Parser};
 use quoin::api::{Compare, CompareResult, CompareTarget, RequestOp, TxnRequest};
-use std::io::{self, BufRead};
+use std::io;
 
 #[derive(Debug, Args)]
 pub struct TxnArgs {
@@ -19,6 +21,7 @@ pub struct TxnArgs {
 #[derive(Debug, Parser)]
 #[command(
     no_binary_name = true,
+    args_override_self = true,
     disable_help_flag = true,
     disable_help_subcommand = true
 )]
@@ -35,10 +38,13 @@ enum Operation {
 }
 
 impl Operation {
-    fn parse(line: &str) -> Result<Operation, CommandError> {
-        let invalid = |what: String| invalid_input(format!("invalid txn request: {line}\n{what}"));
-        let words = words(line).map_err(invalid)?;
-        let parsed = Line::try_parse_from(words).map_err(|e| invalid(line_error(&e)))?;
+    fn parse(line: &[u8]) -> Result<Operation, CommandError> {
+        let invalid = |what: String| {
+            let line = String::from_utf8_lossy(line);
+            invalid_input(format!("invalid txn request: {line}\n{what}"))
+        };
+        let words = words(line, char::is_ascii_whitespace).map_err(invalid)?;
+        let parsed = parse_words(words).map_err(|e| invalid(line_error(&e)))?;
         let no_value = || Err(invalid("the value is missing".to_owned()));
         match parsed {
             Line::Get(arguments) => Ok(Operation::Get(Get::new(&arguments)?)),
@@ -79,11 +85,13 @@ enum Operand {
 }
 
 impl Condition {
-    fn parse(line: &str) -> Result<Condition, CommandError> {
+    fn parse(line: &[u8]) -> Result<Condition, CommandError> {
         let malformed = |what: &str| {
+            let line = String::from_utf8_lossy(line);
             let example = r#"write for example: mod("key") > "0""#;
             invalid_input(format!("malformed comparison: {line} ({what})\n{example}"))
         };
+        let line = std::str::from_utf8(line).map_err(|_| malformed(NOT_UTF8))?;
         let (field, rest) = line
             .split_once('(')
             .ok_or_else(|| malformed("no bracket"))?;
@@ -92,7 +100,7 @@ impl Condition {
         let rest = rest.ok_or_else(|| malformed("the bracket is not closed"))?;
         let (sign, rest) = rest
             .trim_start()
-            .split_at(rest.trim_start().find('"').unwrap_or(0));
+            .split_at(rest.trim_start().find(['"', '`']).unwrap_or(0));
         let result = match sign.trim() {
             "=" => CompareResult::Equal,
             "!=" => CompareResult::NotEqual,
@@ -151,38 +159,37 @@ impl Condition {
 /// Reads lines up to an empty one. Refuses input that ends without an empty line, because it may
 /// have been cut off.
 fn read_section<T>(
-    input: &mut dyn BufRead,
+    mut next_line: impl FnMut() -> io::Result<Option<input::Line>>,
     what: &str,
-    parse: fn(&str) -> Result<T, CommandError>,
+    parse: fn(&[u8]) -> Result<T, CommandError>,
 ) -> Result<Vec<T>, CommandError> {
     let mut items = Vec::new();
     loop {
-        let mut line = String::new();
-        input.read_line(&mut line).map_err(invalid_input)?;
-        if !line.ends_with('\n') {
+        let line = next_line().map_err(invalid_input)?;
+        let Some(line) = line.filter(|line| line.is_complete) else {
             return Err(invalid_input(format!(
                 "the input ends before the empty line that follows the {what}"
             )));
-        }
-        match line.trim() {
-            "" => return Ok(items),
+        };
+        let trimmed = std::str::from_utf8(&line.bytes).map(|text| text.trim().as_bytes());
+        match trimmed.unwrap_or(&line.bytes) {
+            [] => return Ok(items),
             line => items.push(parse(line)?),
         }
     }
 }
 
 pub fn txn(context: &mut Context<'_>, arguments: &TxnArgs) -> Result<(), CommandError> {
-    let mut input = io::stdin().lock();
     let mut prompt = |what: &str| match arguments.interactive {
         true => context.line_now(what),
         false => Ok(()),
     };
     prompt("compares:")?;
-    let conditions = read_section(&mut input, "conditions", Condition::parse)?;
+    let conditions = read_section(stdin_line, "conditions", Condition::parse)?;
     prompt("success requests (get, put, del):")?;
-    let success = read_section(&mut input, "success requests", Operation::parse)?;
+    let success = read_section(stdin_line, "success requests", Operation::parse)?;
     prompt("failure requests (get, put, del):")?;
-    let failure = read_section(&mut input, "failure requests", Operation::parse)?;
+    let failure = read_section(stdin_line, "failure requests", Operation::parse)?;
     let response = context.client().txn(TxnRequest {
         compare: conditions.iter().map(Condition::compare).collect(),
         success: success.iter().map(Operation::request).collect(),
@@ -224,7 +231,7 @@ mod tests {
                 CompareTarget::Lease(31),
             ),
         ] {
-            let condition = Condition::parse(line).expect(line);
+            let condition = Condition::parse(line.as_bytes()).expect(line);
             let compare = condition.compare();
             assert_eq!((compare.key, compare.result), (&b"a b"[..], result));
             assert_eq!(compare.target, target);
@@ -240,13 +247,13 @@ mod tests {
             "mod(\"a\") = \"1\" or",
             "size(\"a\") = \"1\"",
         ] {
-            assert!(Condition::parse(line).is_err(), "{line}");
+            assert!(Condition::parse(line.as_bytes()).is_err(), "{line}");
         }
     }
 
     #[test]
     fn requests_are_lines_of_the_command_line() {
-        let put = Operation::parse(r#"put --lease 1f key1 "over\twrote""#).expect("a put");
+        let put = Operation::parse(br#"put --lease 1f key1 "over\twrote""#).expect("a put");
         let RequestOp::Put(put) = put.request() else {
             panic!("it is a put");
         };
@@ -255,18 +262,24 @@ mod tests {
             (&b"key1"[..], &b"over\twrote"[..], 31)
         );
         assert!(matches!(
-            Operation::parse("del a --prefix"),
+            Operation::parse(b"del a --prefix"),
             Ok(Operation::Del(_))
         ));
-        assert!(matches!(Operation::parse("get a b"), Ok(Operation::Get(_))));
+        assert!(matches!(
+            Operation::parse(b"get a b"),
+            Ok(Operation::Get(_))
+        ));
         for line in ["put a", "get", "watch a", "put a 'b", "put a b --ttl 5"] {
-            assert!(Operation::parse(line).is_err(), "{line}");
+            assert!(Operation::parse(line.as_bytes()).is_err(), "{line}");
         }
     }
 
     #[test]
     fn a_cut_input_is_refused() {
-        let read = |text: &str| read_section(&mut text.as_bytes(), "requests", Operation::parse);
+        let read = |text: &str| {
+            let (mut reader, mut text) = (input::LineReader::default(), text.as_bytes());
+            read_section(|| reader.next(&mut text), "requests", Operation::parse)
+        };
         assert_eq!(read("get a\n\nget b\n").expect("complete").len(), 1);
         assert!(read("get a\n").is_err());
         assert!(read("get a").is_err());

@@ -2,12 +2,17 @@
 
 use super::kv::Interval;
 use crate::context::Context;
-use crate::error::{CommandError, bad_arguments, exit, exit_code, line_error};
-use crate::go_text::{quote, words};
+use crate::diagnosis::{Finding, examine_all};
+use crate::error::{
+    CommandError, NEEDS_A_MAJORITY, bad_arguments, causes, exit, exit_code, line_error,
+};
+use crate::go_flags::parse_words;
+use crate::go_text::{parse_integer, quote, words};
+use crate::input::stdin_line;
 use crate::output::{Format, WatchReport, event_kind};
 use clap::{Args, Parser};
 use quoin::api::{Error, Header, OwnedEvent, WatchCreate};
-use quoin::client::{BlockingWatchStream, WatchEnd, WatchId, WatchMessage};
+use quoin::client::{BlockingWatchStream, ClientError, WatchEnd, WatchId, WatchMessage};
 use std::collections::HashMap;
 use std::env;
 use std::ffi::OsString;
@@ -16,10 +21,14 @@ use std::os::unix::ffi::OsStrExt;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long an interactive watch waits for a message before it checks its input again.
 const PAUSE: Duration = Duration::from_millis(50);
+/// How long a watch whose server has no leader searches for one.
+const LEADER_PATIENCE: Duration = Duration::from_secs(3);
+/// The shortest time between two examinations of the endpoints.
+const EXAMINATION_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub struct WatchArgs {
@@ -35,7 +44,7 @@ pub struct WatchArgs {
     #[arg(long)]
     prefix: bool,
     /// Begin with the changes of this revision
-    #[arg(long, value_name = "REVISION")]
+    #[arg(long, value_name = "REVISION", value_parser = parse_integer::<i64>)]
     #[arg(default_value_t = 0, hide_default_value = true)]
     rev: i64,
     /// Print each pair as it was before the change, too
@@ -53,6 +62,7 @@ pub struct WatchArgs {
 #[derive(Debug, Parser)]
 #[command(
     no_binary_name = true,
+    args_override_self = true,
     disable_help_flag = true,
     disable_help_subcommand = true
 )]
@@ -67,6 +77,8 @@ struct Watches {
     commands: HashMap<WatchId, Vec<OsString>>,
     /// The ids of the server, for the headers of the reports.
     header: Header,
+    /// When the endpoints were last examined because the stream has failed.
+    examined_at: Option<Instant>,
 }
 
 impl Watches {
@@ -101,6 +113,57 @@ impl Watches {
         });
         self.commands.insert(watch, arguments.command);
         Ok(())
+    }
+
+    /// Waits for a message, and handles it or the failure of the connection.
+    fn advance(
+        &mut self,
+        context: &mut Context<'_>,
+        patience: Duration,
+    ) -> Result<(), CommandError> {
+        if let Some(message) = self.stream.next(patience)? {
+            self.handle(context, message)?;
+        }
+        match self.stream.take_failure() {
+            None => Ok(()),
+            Some(failure) if is_no_leader(&failure) => self.end_without_leader(context),
+            Some(failure) => self.refuse_other_servers(context, failure),
+        }
+    }
+
+    /// Ends all watches, unless another endpoint has a leader, or an election succeeds in time.
+    fn end_without_leader(&mut self, context: &mut Context<'_>) -> Result<(), CommandError> {
+        let client = context.client().with_deadline(LEADER_PATIENCE);
+        if !client.get([0]).is_err_and(|error| is_no_leader(&error)) {
+            return Ok(());
+        }
+        self.stream = context.watch_stream();
+        for watch in self.commands.keys().copied().collect::<Vec<_>>() {
+            let reason = Error::NoLeader.to_string();
+            let reason = WatchEnd::Refused { reason };
+            self.handle(context, WatchMessage::Ended { watch, reason })?;
+        }
+        eprintln!("{NEEDS_A_MAJORITY}");
+        Ok(())
+    }
+
+    /// Fails if something else than quoin listens at each endpoint. A watch waits for servers that
+    /// are down.
+    fn refuse_other_servers(
+        &mut self,
+        context: &Context<'_>,
+        failure: ClientError,
+    ) -> Result<(), CommandError> {
+        if (self.examined_at).is_some_and(|at| at.elapsed() < EXAMINATION_INTERVAL) {
+            return Ok(());
+        }
+        self.examined_at = Some(Instant::now());
+        let remotes = context.endpoints.iter().map(|at| context.remote(at));
+        let findings = examine_all(&remotes.collect::<Result<Vec<_>, _>>()?);
+        match (findings.iter()).all(|it| it.as_ref().is_some_and(Finding::is_lasting)) {
+            true => Err(failure.into()),
+            false => Ok(()),
+        }
     }
 
     /// Prints a message. For events, also runs the programs of their watches.
@@ -159,6 +222,12 @@ impl Watches {
     }
 }
 
+/// Whether one of the servers that were tried has no leader.
+fn is_no_leader(error: &ClientError) -> bool {
+    let mut roots = causes(error).into_iter().map(ClientError::root);
+    roots.any(|root| matches!(root, ClientError::Refused(Error::NoLeader)))
+}
+
 /// Runs a command for each event, one after the other.
 fn run_for_each(
     program: &OsString,
@@ -186,11 +255,11 @@ fn run_for_each(
 }
 
 /// Returns the lines of standard input as they arrive.
-fn lines_of_stdin() -> Receiver<String> {
+fn lines_of_stdin() -> Receiver<io::Result<Vec<u8>>> {
     let (sender, lines) = sync_channel(1);
     thread::spawn(move || {
-        for line in io::stdin().lines().map_while(Result::ok) {
-            if sender.send(line).is_err() {
+        while let Some(line) = stdin_line().transpose() {
+            if sender.send(line.map(|line| line.bytes)).is_err() {
                 break;
             }
         }
@@ -199,13 +268,13 @@ fn lines_of_stdin() -> Receiver<String> {
 }
 
 pub fn watch(context: &mut Context<'_>, arguments: WatchArgs) -> Result<(), CommandError> {
-    let client = context.client();
     let header = match context.output.format {
         Format::Simple => Header::default(),
-        _ => client.ping()?,
+        _ => context.client().ping()?,
     };
     let mut watches = Watches {
-        stream: client.watch_stream(),
+        stream: context.watch_stream(),
+        examined_at: None,
         commands: HashMap::new(),
         header: Header {
             revision: 0,
@@ -217,9 +286,7 @@ pub fn watch(context: &mut Context<'_>, arguments: WatchArgs) -> Result<(), Comm
     }
     watches.add(arguments)?;
     while !watches.commands.is_empty() {
-        if let Some(message) = watches.stream.next(Duration::from_secs(3600))? {
-            watches.handle(context, message)?;
-        }
+        watches.advance(context, Duration::from_secs(1))?;
     }
     let message = "watch is canceled by the server";
     Err(exit(exit_code::INTERRUPTED, message))
@@ -233,9 +300,10 @@ fn watch_interactively(
     loop {
         match lines.try_recv() {
             Ok(line) => {
-                let parsed = words(&line).map_err(|e| e.to_string());
-                let parsed = parsed
-                    .and_then(|words| Line::try_parse_from(words).map_err(|e| line_error(&e)));
+                let line = line.map_err(|error| exit(exit_code::INVALID_INPUT, error))?;
+                let parsed = words(&line, char::is_ascii_whitespace)
+                    .and_then(|words| parse_words(words).map_err(|e| line_error(&e)));
+                let line = String::from_utf8_lossy(&line);
                 match parsed {
                     Ok(Line::Watch(arguments)) => watches.add(arguments)?,
                     Ok(Line::Progress) => watches.stream.request_progress(),
@@ -255,8 +323,8 @@ fn watch_interactively(
         if watches.commands.is_empty() {
             // Without a watch the stream has nothing to wait for.
             thread::sleep(PAUSE);
-        } else if let Some(message) = watches.stream.next(PAUSE)? {
-            watches.handle(context, message)?;
+        } else {
+            watches.advance(context, PAUSE)?;
         }
     }
 }

@@ -1,18 +1,24 @@
 //! Snapshots: shows and checks them, and restores data directories from them.
 
 use super::file_kind;
-use crate::error::{CommandError, bad_arguments, failed};
+use crate::error::{CommandError, failed};
+use crate::go_text::parse_integer;
+use crate::new_cluster::NewCluster;
+use crate::output::SnapshotStatus;
 use clap::Args;
 use quoin::apply;
 use quoin::runtime::data_dir::restore::{self, RestoreError, RestoreOptions};
-use quoin_storage::snapshot::{HEADER_BYTES, SnapshotError, SnapshotHeader, SnapshotReader};
+use quoin_storage::snapshot::{
+    HEADER_BYTES, SnapshotError, SnapshotHeader, SnapshotReader, SnapshotRecord,
+};
 use sha2::{Digest as _, Sha256};
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{File, Permissions};
+use std::collections::HashSet;
+use std::ffi::OsString;
+use std::fs::{self, File, Permissions};
 use std::io::{self, BufReader, Read, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
-use tempfile::TempDir;
+use std::path::{Path, PathBuf};
+use tempfile::{NamedTempFile, TempDir};
 
 /// A reader that computes the checksum of what it reads.
 struct HashingReader<R> {
@@ -30,10 +36,11 @@ impl<R: Read> Read for HashingReader<R> {
 
 /// Opens a snapshot whose length matches its header, or returns an error that says what the file
 /// is.
-fn open(path: &str) -> Result<SnapshotReader<HashingReader<BufReader<File>>>, CommandError> {
-    file_kind::check(path)?;
+fn open(file: &Path) -> Result<SnapshotReader<HashingReader<BufReader<File>>>, CommandError> {
+    file_kind::check(file)?;
+    let path = file.display();
     let failed = |error| failed(format_args!("{path}: {error}"));
-    let file = File::open(path).map_err(failed)?;
+    let file = File::open(file).map_err(failed)?;
     let bytes = file.metadata().map_err(failed)?;
     let input = HashingReader {
         input: BufReader::with_capacity(1 << 20, file),
@@ -96,13 +103,31 @@ fn show(header: &SnapshotHeader, out: &mut dyn Write) -> Result<(), CommandError
     Ok(writeln!(out, "member id   {:016x}", header.member_id)?)
 }
 
-/// Shows the header of a snapshot.
-pub fn status(path: &str, out: &mut dyn Write) -> Result<(), CommandError> {
-    show(open(path)?.header(), out)
+/// Reads a whole snapshot, and counts its keys.
+pub fn status(path: &Path) -> Result<SnapshotStatus, CommandError> {
+    let mut reader = open(path)?;
+    // A long key takes no more memory than a short one.
+    let mut keys = HashSet::new();
+    while let Some(record) = reader.next_record().map_err(snapshot_error)? {
+        if let SnapshotRecord::Event(event) = record {
+            let key = Sha256::digest(event.key).first_chunk::<16>().copied();
+            match event.tombstone {
+                true => keys.remove(&key),
+                false => keys.insert(key),
+            };
+        }
+    }
+    Ok(SnapshotStatus {
+        // The lower half covers the records, but not the ids in the header.
+        hash: reader.checksum() as u32,
+        revision: reader.header().revision,
+        keys: keys.len() as u64,
+        bytes: reader.header().file_bytes(),
+    })
 }
 
 /// Reads a whole snapshot and checks it as `restore` would.
-pub fn check(path: &str, out: &mut dyn Write) -> Result<(), CommandError> {
+pub fn check(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
     let mut reader = open(path)?;
     let scratch = private_directory();
     let scratch = scratch.map_err(|e| {
@@ -141,61 +166,66 @@ fn restore_error(error: RestoreError) -> CommandError {
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
     /// The file that 'snapshot save' wrote
-    file: String,
+    file: PathBuf,
     /// The data directory to create; NAME.etcd if it is not given
     #[arg(long, value_name = "DIR")]
-    data_dir: Option<String>,
+    data_dir: Option<OsString>,
+    /// The server's --wal-dir, which must be empty or missing; the server creates its log there
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<OsString>,
     /// Raise the revision by this number, so that it is above all revisions that clients have seen
     /// before the restore
-    #[arg(long, value_name = "N", default_value_t = 0)]
+    #[arg(long, value_name = "N", value_parser = parse_integer::<i64>, default_value_t = 0)]
     bump_revision: i64,
     /// Mark the history as compacted, so that the server cancels watches from before the restore
     #[arg(long)]
     mark_compacted: bool,
-    /// The name of the member
-    #[arg(long, default_value = "default")]
-    name: String,
-    /// The members of the new cluster, as NAME=URL,...; if not given, this one alone
-    #[arg(long, value_name = "MEMBERS")]
-    initial_cluster: Option<String>,
-    /// The peer URLs of the member, from which its id is computed
-    #[arg(long, value_name = "URLS", value_delimiter = ',')]
-    #[arg(default_value = "http://localhost:2380")]
-    initial_advertise_peer_urls: Vec<String>,
-    /// The token of the cluster, from which its id is computed
-    #[arg(long, value_name = "TOKEN", default_value = "etcd-cluster")]
-    initial_cluster_token: String,
+    /// Ignore the SHA-256 at the end of the file; the checksums of all blocks are still checked
+    #[arg(long)]
+    skip_hash_check: bool,
+    #[command(flatten)]
+    cluster: NewCluster,
+    /// The size of etcdutl's memory map; it has no effect
+    #[arg(long, hide = true, value_parser = parse_integer::<u64>)]
+    initial_memory_map_size: Option<u64>,
+    /// etcdutl's time limit for locking the file; it has no effect
+    #[arg(long, hide = true)]
+    timeout: Option<String>,
 }
 
-/// Returns the peer URLs of the other members of the new cluster.
-fn other_members(arguments: &RestoreArgs) -> Result<Vec<Vec<String>>, CommandError> {
-    let own = arguments.initial_advertise_peer_urls.iter().cloned();
-    let own: BTreeSet<String> = own.collect();
-    let Some(cluster) = &arguments.initial_cluster else {
-        return Ok(Vec::new());
+/// Returns a directory, unless a script has passed an empty value for it.
+fn directory(flag: &Option<OsString>) -> Option<PathBuf> {
+    flag.as_ref().filter(|dir| !dir.is_empty()).map(Into::into)
+}
+
+/// Refuses a directory for the log that has files, because the server would refuse an old log.
+fn check_log_directory(dir: &Path) -> Result<(), CommandError> {
+    let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    // The root of a file system contains the directory lost+found.
+    match entries.any(|entry| !entry.path().is_dir()) {
+        false => Ok(()),
+        true => Err(failed(format_args!(
+            "--wal-dir {} contains files; move them away, or name another directory",
+            dir.display()
+        ))),
+    }
+}
+
+/// Copies a snapshot to a temporary file if it is a pipe, which can be read only once.
+fn copy_of_pipe(path: &Path) -> Result<Option<NamedTempFile>, CommandError> {
+    if !fs::metadata(path).is_ok_and(|it| !it.is_file() && !it.is_dir()) {
+        return Ok(None);
+    }
+    let copy = || {
+        let mut copy = NamedTempFile::with_prefix("snapshot-from-pipe-")?;
+        io::copy(&mut File::open(path)?, &mut copy).map(|_| Some(copy))
     };
-    let mut members: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    for part in cluster.split(',') {
-        let (name, url) = part.split_once('=').ok_or_else(|| {
-            bad_arguments(format!(
-                "--initial-cluster: '{part}' does not have the form NAME=URL"
-            ))
-        })?;
-        members.entry(name).or_default().insert(url.to_owned());
-    }
-    let name = &arguments.name;
-    match members.remove(&**name) {
-        None => Err(bad_arguments(format!(
-            "--initial-cluster does not list this member, '{name}' (--name)"
-        ))),
-        Some(listed) if listed != own => Err(bad_arguments(format!(
-            "--initial-cluster and --initial-advertise-peer-urls name different URLs for '{name}'"
-        ))),
-        Some(_) => Ok(members
-            .into_values()
-            .map(|urls| urls.into_iter().collect())
-            .collect()),
-    }
+    copy().map_err(|error| {
+        failed(format_args!(
+            "{} could not be copied to a temporary file: {error}; set TMPDIR to use another place",
+            path.display()
+        ))
+    })
 }
 
 /// Creates a data directory from a snapshot.
@@ -203,24 +233,27 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     let options = RestoreOptions {
         bump_revision: arguments.bump_revision,
         mark_compacted: arguments.mark_compacted,
-        peer_urls: arguments.initial_advertise_peer_urls.clone(),
-        other_members: other_members(arguments)?,
-        initial_cluster: arguments.initial_cluster.clone().unwrap_or_default(),
-        cluster_token: arguments.initial_cluster_token.clone(),
+        ..arguments.cluster.restore_options()?
     };
-    let file = &arguments.file;
-    let default_dir = || format!("{}.etcd", arguments.name);
-    let dir = &arguments.data_dir.clone().unwrap_or_else(default_dir);
+    let default_dir = || format!("{}.etcd", arguments.cluster.name).into();
+    let dir = directory(&arguments.data_dir).unwrap_or_else(default_dir);
+    if let Some(log_dir) = directory(&arguments.wal_dir).filter(|log_dir| *log_dir != dir) {
+        check_log_directory(&log_dir)?;
+    }
+    let copy = copy_of_pipe(&arguments.file)?;
+    let file = copy.as_ref().map_or(&*arguments.file, NamedTempFile::path);
     // The checksums are verified before anything is written.
     let mut reader = open(file)?;
     while reader.next_record().map_err(snapshot_error)?.is_some() {}
-    check_sum(&mut reader.into_inner())?;
-    let input = File::open(file).map_err(|e| failed(format_args!("{file}: {e}")))?;
+    if !arguments.skip_hash_check {
+        check_sum(&mut reader.into_inner())?;
+    }
+    let input = File::open(file).map_err(|e| failed(format_args!("{}: {e}", file.display())))?;
     let mut input = BufReader::with_capacity(1 << 20, input);
-    let restored = restore::restore(&mut input, Path::new(dir), &options);
+    let restored = restore::restore(&mut input, &dir, &options);
     let header = restored.map_err(restore_error)?;
     let revision = header.revision + options.bump_revision;
-    writeln!(out, "restored revision {revision} to {dir}")?;
+    writeln!(out, "restored revision {revision} to {}", dir.display())?;
     if options.bump_revision == 0 || !options.mark_compacted {
         eprintln!(
             "If clients of the old server will use this one, their watches may miss changes. To \
@@ -238,7 +271,6 @@ mod tests {
     use quoin_storage::mvcc::{Meta, View, WriteTxn};
     use quoin_storage::snapshot::SnapshotWriter;
     use quoin_storage::tree::{self, TreeOptions};
-    use std::fs;
     use std::sync::Arc;
 
     /// Creates a snapshot file as `etcdctl` saves it.
@@ -290,9 +322,9 @@ mod tests {
         fs::write(&path, &bytes).unwrap();
         let (file, dir) = (path.to_str().unwrap(), parent.path().join("new.etcd"));
         let dir = dir.to_str().unwrap();
-        let shown = text(|out| status(file, out)).expect("sound");
-        assert!(shown.contains("revision    501\n"), "{shown}");
-        let checked = text(|out| check(file, out)).expect("sound");
+        let shown = status(&path).expect("sound");
+        assert_eq!((shown.revision, shown.keys), (501, 100));
+        let checked = text(|out| check(&path, out)).expect("sound");
         assert!(
             checked.ends_with("sound, and its SHA-256 matches\n"),
             "{checked}"
@@ -311,7 +343,7 @@ mod tests {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1;
             fs::write(&path, &damaged).unwrap();
-            let Err(CommandError::Damaged(what)) = text(|out| check(file, out)) else {
+            let Err(CommandError::Damaged(what)) = text(|out| check(&path, out)) else {
                 panic!("byte {at}: a flipped bit was not noticed");
             };
             assert!(what.contains(place), "{what}");
@@ -349,7 +381,7 @@ mod tests {
         let sum = crc32fast::hash(&bytes[..124]);
         bytes[124..128].copy_from_slice(&sum.to_le_bytes());
         fs::write(&path, &bytes).unwrap();
-        let Err(CommandError::Damaged(what)) = text(|out| check(file, out)) else {
+        let Err(CommandError::Damaged(what)) = text(|out| check(&path, out)) else {
             panic!("no store has such a revision");
         };
         assert!(what.contains("9223372036854775806"), "{what}");
@@ -380,8 +412,8 @@ mod tests {
             let dir = parent.path().join("new.etcd");
             let arguments = restore_args(&[given, "--data-dir", dir.to_str().unwrap()]);
             let calls = [
-                text(|out| status(given, out)),
-                text(|out| check(given, out)),
+                status(&path).map(|_| String::new()),
+                text(|out| check(&path, out)),
                 text(|out| restore(&arguments, out)),
             ];
             for refused in calls {
@@ -401,8 +433,7 @@ mod tests {
             let dir = parent.path().join(name);
             fs::create_dir(&dir).unwrap();
             fs::write(dir.join(name), "").unwrap();
-            let Err(CommandError::Failed(what)) = text(|out| check(dir.to_str().unwrap(), out))
-            else {
+            let Err(CommandError::Failed(what)) = text(|out| check(&dir, out)) else {
                 panic!("it is a directory");
             };
             assert!(what.contains(expected), "{what}");

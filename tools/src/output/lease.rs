@@ -1,6 +1,7 @@
 //! Prints the responses about leases.
 
 use super::{Message, Printable, Printer, Value, header_message, response_message};
+use crate::go_text::lease_id;
 use crate::go_text::quote;
 use quoin::api::{Header, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseTimeToLiveResponse};
 use quoin::client::ClientResponse;
@@ -27,7 +28,10 @@ fn lease_message(header: &Header, id: i64, ttl: i64) -> Message {
 impl Printable for ClientResponse<LeaseGrantResponse> {
     fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
         let LeaseGrantResponse { id, ttl } = self.body;
-        to.line(format_args!("lease {id:016x} granted with TTL({ttl}s)"))
+        to.line(format_args!(
+            "lease {} granted with TTL({ttl}s)",
+            lease_id(id)
+        ))
     }
 
     fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {
@@ -43,7 +47,10 @@ impl Printable for ClientResponse<LeaseGrantResponse> {
 impl Printable for ClientResponse<LeaseKeepAliveResponse> {
     fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
         let LeaseKeepAliveResponse { id, ttl } = self.body;
-        to.line(format_args!("lease {id:016x} keepalived with TTL({ttl})"))
+        to.line(format_args!(
+            "lease {} keepalived with TTL({ttl})",
+            lease_id(id)
+        ))
     }
 
     fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {
@@ -57,7 +64,7 @@ impl Printable for ClientResponse<LeaseKeepAliveResponse> {
 
 impl Printable for Revoked {
     fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
-        to.line(format_args!("lease {:016x} revoked", self.id))
+        to.line(format_args!("lease {} revoked", lease_id(self.id)))
     }
 
     fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {
@@ -85,12 +92,13 @@ impl Printable for LeaseInfo {
             keys,
             ..
         } = &self.lease;
+        let id = lease_id(*id);
         if *granted_ttl == 0 && *ttl == -1 {
-            return to.line(format_args!("lease {id:016x} already expired"));
+            return to.line(format_args!("lease {id} already expired"));
         }
         write!(
             to.to,
-            "lease {id:016x} granted with TTL({granted_ttl}s), remaining({ttl}s)"
+            "lease {id} granted with TTL({granted_ttl}s), remaining({ttl}s)"
         )?;
         if self.with_keys {
             write!(to.to, ", attached keys([")?;
@@ -126,7 +134,7 @@ impl Printable for ClientResponse<Vec<i64>> {
     fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
         to.line(format_args!("found {} leases", self.body.len()))?;
         let mut ids = self.body.iter();
-        ids.try_for_each(|id| to.line(format_args!("{id:016x}")))
+        ids.try_for_each(|id| to.line(lease_id(*id)))
     }
 
     fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {

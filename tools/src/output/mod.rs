@@ -7,6 +7,7 @@ mod lease;
 mod members;
 mod message;
 mod recovery;
+mod snapshot;
 mod table;
 
 pub use auth::AuthStatus;
@@ -16,10 +17,11 @@ pub use lease::{LeaseInfo, Revoked};
 pub use members::{LeaderMoved, Member, MemberChange, Members};
 pub use message::{Message, Value};
 pub use recovery::{Recovery, Silent, Step, Survivor, Verdict};
+pub use snapshot::SnapshotStatus;
 pub use table::Table;
 
 use crate::error::{CommandError, exit, exit_code};
-use crate::go_text::quote;
+use crate::go_text::{lease_id, quote};
 use clap::ValueEnum;
 use quoin::api::{Header, OwnedKeyValue};
 use std::fmt::Display;
@@ -124,7 +126,7 @@ impl Printer<'_> {
 
     fn lease_field(&mut self, name: &str, id: i64) -> io::Result<()> {
         match self.hex {
-            true => self.field(name, format_args!("{id:016x}")),
+            true => self.field(name, lease_id(id)),
             false => self.field(name, id),
         }
     }

@@ -1,13 +1,13 @@
 //! Calls and pages over HTTP/1.1, for servers and addresses that do not offer them over gRPC.
 
 use super::fields::text;
-use super::server::Remote;
-use crate::error::{CommandError, exit, exit_code};
+use super::server::{Remote, refused};
+use crate::error::CommandError;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::header::{CONTENT_TYPE, HOST};
-use hyper::{Request, Response, client::conn::http1};
+use hyper::{Request, Response, StatusCode, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use quoin::etcd::json::schema::CallSchema;
 use quoin::etcd::json::to_protobuf;
@@ -32,19 +32,18 @@ pub fn call(
         let mut page = String::new();
         // The beginning of the page only adds to the error.
         let _ = response.into_body().take(200).read_to_string(&mut page);
-        let message = format!(
-            "{}: the address serves neither gRPC nor the JSON gateway, and says {:?}\n\
-             name a client URL of the server with --endpoints, with https:// if it has TLS",
-            remote.endpoint,
+        let reason = format!(
+            "the address serves neither gRPC nor the JSON gateway, and says {:?}",
             page.trim()
         );
-        return Err(exit(exit_code::BAD_CONNECTION, message));
+        let step = "name a client URL of the server with --endpoints, with https:// if it has TLS";
+        return Err(remote.unanswered(reason, Some(step)));
     }
     let body = BufReader::new(response.into_body());
     for message in serde_json::Deserializer::from_reader(body).into_iter::<Value>() {
         let message = message.map_err(|error| remote.failed(error))?;
         if let Some(reason) = refusal(&message, is_error) {
-            return Err(exit(exit_code::ERROR, reason));
+            return Err(refused(reason));
         }
         // In a stream, each message is wrapped in the field `result`.
         let message = message.get("result").unwrap_or(&message).to_string();
@@ -58,6 +57,14 @@ pub fn call(
 pub fn page(remote: &Remote, path: &str) -> Result<String, CommandError> {
     let body = send(remote, ("GET", path), String::new())?.into_body();
     io::read_to_string(body).map_err(|error| remote.failed(error))
+}
+
+/// Returns the status of a page and its first bytes, from a server that may be anything.
+pub fn peek(remote: &Remote, path: &str) -> io::Result<(StatusCode, String)> {
+    let response = exchange(remote, ("GET", path), String::new())?;
+    let (status, mut start) = (response.status(), Vec::new());
+    response.into_body().take(4096).read_to_end(&mut start)?;
+    Ok((status, String::from_utf8_lossy(&start).into_owned()))
 }
 
 /// Returns why a call was refused, or `None` if `message` is a normal message. After a stream has
@@ -74,32 +81,37 @@ fn refusal(message: &Value, is_error: bool) -> Option<String> {
 
 fn send(
     remote: &Remote,
-    (method, path): (&str, &str),
+    target: (&str, &str),
     body: String,
 ) -> Result<Response<Body>, CommandError> {
-    let exchange = || {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
-        let request = Request::builder().method(method).uri(path);
-        let request = request.header(HOST, Endpoint::parse(&remote.address)?.host());
-        let request = request.body(Full::new(Bytes::from(body)));
-        let request = request.map_err(io::Error::other)?;
-        let protection = (&remote.connector, Protocol::Http1);
-        let stream = AsyncStream::open(&remote.address, protection, remote.dial_limit());
-        let stream = TokioIo::new(runtime.block_on(stream)?);
-        let response = wait(&runtime, remote.timeout, async {
-            let (mut requests, connection) = http1::handshake(stream).await?;
-            // This task ends with the runtime.
-            tokio::spawn(connection);
-            requests.send_request(request).await
-        })?;
-        io::Result::Ok(response.map(|frames| Body {
-            frames,
-            unread: Bytes::new(),
-            patience: remote.timeout,
-            runtime,
-        }))
-    };
-    exchange().map_err(|error| remote.unreachable(&error))
+    exchange(remote, target, body).map_err(|error| remote.unreachable(&error))
+}
+
+fn exchange(
+    remote: &Remote,
+    (method, path): (&str, &str),
+    body: String,
+) -> io::Result<Response<Body>> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let request = Request::builder().method(method).uri(path);
+    let request = request.header(HOST, Endpoint::parse(&remote.address)?.host());
+    let request = request.body(Full::new(Bytes::from(body)));
+    let request = request.map_err(io::Error::other)?;
+    let protection = (&remote.connector, Protocol::Http1);
+    let stream = AsyncStream::open(&remote.address, protection, remote.dial_limit());
+    let stream = TokioIo::new(runtime.block_on(stream)?);
+    let response = wait(&runtime, remote.timeout, async {
+        let (mut requests, connection) = http1::handshake(stream).await?;
+        // This task ends with the runtime.
+        tokio::spawn(connection);
+        requests.send_request(request).await
+    })?;
+    Ok(response.map(|frames| Body {
+        frames,
+        unread: Bytes::new(),
+        patience: remote.timeout,
+        runtime,
+    }))
 }
 
 fn wait<T>(

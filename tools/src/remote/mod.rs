@@ -9,6 +9,7 @@ pub mod fields;
 mod http1;
 mod server;
 
+pub use http1::peek;
 pub use server::Remote;
 
 use crate::error::{CommandError, exit, exit_code};
@@ -120,6 +121,11 @@ impl Remote {
         Ok(found)
     }
 
+    /// Whether the address accepts a connection, but does not serve gRPC.
+    pub fn lacks_grpc(&self) -> bool {
+        matches!(self.open(), Ok(None))
+    }
+
     /// Connects; `None` if the address does not serve gRPC.
     fn open(&self) -> Result<Option<Channel>, CommandError> {
         match Channel::open(&self.address, &self.connector, self.dial_limit()) {
@@ -131,7 +137,7 @@ impl Remote {
 
     fn call_failed(&self, error: CallError) -> CommandError {
         match error {
-            CallError::Refused(_, message) => exit(exit_code::ERROR, message),
+            CallError::Refused(_, message) => server::refused(message),
             CallError::NotConnected(error) | CallError::NotHttp2(error) => self.unreachable(&error),
             CallError::Broken(error) => self.failed(error),
         }

@@ -1,19 +1,12 @@
 //! quoinctl prints what etcdctl prints: both run the commands of etcd's documentation on one
 //! server.
 
+use super::ports::free_address;
 use super::server::{QUOINCTL, Server};
-use std::path::{Path, PathBuf};
+use super::workplace::{Workplace, etcd_program};
+use crate::dns::{PrivateNetwork, Record};
+use std::path::Path;
 use std::process::Command;
-
-/// Returns the path of etcdctl if `tools/test` has built it; otherwise reports a skip.
-fn etcdctl() -> Option<PathBuf> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../build/bin/etcdctl");
-    if !path.exists() {
-        crate::skip::skip("build/bin/etcdctl is missing");
-        return None;
-    }
-    Some(path)
-}
 
 /// Replaces what differs between two equal commands: revisions, versions and times.
 fn masked(output: &[u8]) -> String {
@@ -163,7 +156,9 @@ const REFUSED: &[&str] = &[
 
 #[test]
 fn the_commands_of_etcds_documentation_print_the_same() {
-    let Some(etcdctl) = etcdctl() else { return };
+    let Some(etcdctl) = etcd_program("etcdctl") else {
+        return;
+    };
     let server = Server::start();
     let quoinctl = Path::new(QUOINCTL);
     for pair in [
@@ -210,6 +205,169 @@ fn the_commands_of_etcds_documentation_print_the_same() {
         wrong.len(),
         wrong.join("\n\n")
     );
+}
+
+/// Scripts with the forms of flags, values and input that etcdctl accepts, one on each line. `$a` is
+/// the address of the server, `$port` its port, and nothing listens at `$down`.
+const FORMS: &str = r#"
+$ctl --endpoints "$down, $a" get foo
+$ctl --endpoints "$a , localhost:$port " member list
+ETCDCTL_ENDPOINTS="$down, $a" $ctl get foo
+$ctl --endpoints $a get foo --endpoints $down
+$ctl --endpoints $a --endpoints localhost:$port endpoint hashkv
+$ctl --endpoints "\"$down\",\"$a\"" get foo
+$ctl --endpoints $a, get foo
+$ctl --endpoints :$port get foo
+$ctl --endpoints :$port endpoint hashkv
+$ctl --endpoints http://:$port member list
+$ctl --endpoints HTTP://$a get foo
+$ctl --endpoints http://$a/v3/ get foo
+$ctl --endpoints unix://$PWD/a.sock get foo
+$ctl --endpoints unix:$PWD/a.sock get foo
+$ctl --endpoints unix://a.sock member list
+$ctl --endpoints unix:a.sock endpoint hashkv
+$ctl --endpoints unixs:localhost:0 --cacert pki/ca.crt get foo
+$ctl --endpoints unixs://$PWD/localhost:0 --cacert pki/ca.crt member list
+$ctl --endpoints $a --discovery-srv '' --insecure-discovery=false get foo
+$c get foo --prefix --prefix=false
+$c get foo --prefix=false --prefix --prefix
+$c get foo --keys-only --count-only=F --prefix=T --hex=1
+for on in 1 t T true TRUE True 0 f F false FALSE False; do $c get foo --prefix=$on; done
+$c --hex get foo --hex=false
+$c --prefix=true --limit 2 get foo
+$c --rev=2 endpoint --cluster=true hashkv
+$c get foo --prefix --limit 1 --limit 2
+for n in 0x2 0X2 0b10 0o2 02 +2 -1 0_2 0x_2 010 1_0; do $c get f --prefix --limit $n; done
+$c get foo --rev 0x2; $c get foo --rev -1; $c get foo --prefix --min-mod-rev 0x3 --max-create-rev 010
+$c get foo --order '' --sort-by=
+$c get foo -wjson; $c get foo -w=json; $c -w fields get foo -w json
+$c get foo --command-timeout 1m0.5s --dial-timeout .5h --keepalive-time -1s --max-recv-bytes 0x10000
+$c get foo --dial-timeout 0
+$c get foo --user a:b --password -x --insecure-transport --stream=false
+$c p -- -5 -x; $c g -- -5; $c put - -; $c get -; $c put k -- --prefix=false; $c get k
+$c put k $'\xff\xfe'; $c put $'k\xff' v; $c get k --prefix; $c get $'k\xff' -w fields | grep Key
+printf '\xef\xbb\xbfa\r\n\0\n' | $c put k; $c get k
+$c put k '' --ignore-value=false --lease 00; $c get k
+for id in +1F 001f; do $c lease timetolive $id; done; $c lease timetolive -- -1f; $c lease timetolive -w fields --hex -- -1 | grep '"ID"'
+$c put k 1; $c put k2 2; $c del k --prefix --prefix=false; $c get k2
+$c lock one --ttl 0x10 -- printf '%s\n' -n --ttl=1; $c lock --ttl 0 one echo held
+$c endpoint he -w json | grep -c '"health":true'
+ETCDCTL_WRITE_OUT=json ETCDCTL_HEX=T ETCDCTL_COMMAND_TIMEOUT=1m $c get foo
+ETCDCTL_CLUSTER=true ETCDCTL_PREFIX=true $ctl --endpoints :$port endpoint hashkv
+$c put -- -w v; ETCDCTL_HEX=true $c get --prefix -- -w
+printf 'val("foo") = "bar"\r\n\r\nget foo\r\n\r\nget foo1\r\n\r\n' | $c txn -i=false
+printf 'val(`foo`) = `bar`\n\n  g --prefix=true --limit 0x2 foo --limit 1 \n\n\n' | $c t -iwsimple
+printf '\nput k\xff \xfe\nput k2 a\xc2\xa0b\nget k --prefix\n\n\n' | $c txn
+printf '%s\n' '' "put 'a \"b' \"\\x00\\u00fc\\\"\"" "get 'a \"b'" 'put -- k -1' 'get k' '' '' | $c txn
+$c watch foo --rev 0x1 --prefix=0 -- sh -c 'echo $ETCD_WATCH_KEY; exit 1' || true
+$c options | grep -c -- --discovery-srv-name
+"#;
+
+/// Forms that both programs refuse.
+const WRONG_FORMS: &str = "
+$c get foo --prefix=yes
+$c get foo --prefix true --limit 1
+$c get foo --limit
+$c get foo --limit 0x
+$c get foo --limit 1__0
+$c get foo --limit 0x-1
+$c get foo --limit 9223372036854775808
+$c get foo --pre
+$c --prefix get foo
+$c get foo --command-timeout 5
+$c get foo -w JSON
+$c put k -1
+$c put k v --lease 0x1f
+$c compaction 0x1
+$c make-mirror --max-txn-ops -1 $a
+$ctl --endpoints '' get foo
+";
+
+/// Runs each line of `scripts` with etcdctl and with quoinctl as `$ctl`. Both must print the same,
+/// and succeed or fail as `succeeds` says.
+fn compare_scripts(place: &Workplace, etcdctl: &Path, scripts: &str, succeeds: bool) {
+    let mut wrong = Vec::new();
+    for script in scripts.trim().lines() {
+        let [expected, found] = [etcdctl, Path::new(QUOINCTL)].map(|program| {
+            let start = format!("ctl={}; c=\"$ctl --endpoints $a\"", program.display());
+            place.attempt(&format!("{start}\n{script}"))
+        });
+        let is_same = !succeeds || expected.stdout == found.stdout && !found.stdout.is_empty();
+        if !is_same || [&expected, &found].map(|it| it.status.success()) != [succeeds; 2] {
+            wrong.push(format!(
+                "{script}\netcdctl: {expected:?}\nquoinctl: {found:?}"
+            ));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+}
+
+#[test]
+fn flags_values_and_input_have_the_forms_of_etcdctl() {
+    let Some(etcdctl) = etcd_program("etcdctl") else {
+        return;
+    };
+    let mut place = Workplace::new();
+    let [address, down] = [free_address(), free_address()];
+    place.exports = format!("a={address} down={down} port={}", address.port());
+    place.run("quoinctl certs localhost");
+    place.serve(
+        "quoin --listen-client-urls http://$a,unix://a.sock,unixs://localhost:0 \
+         --advertise-client-urls http://$a --cert-file pki/localhost.crt --key-file pki/localhost.key",
+    );
+    place.run("for n in '' {1..11}; do echo put foo$n bar$n; done | quoinctl --endpoints $a shell");
+    compare_scripts(&place, &etcdctl, FORMS, true);
+    compare_scripts(&place, &etcdctl, WRONG_FORMS, false);
+}
+
+#[test]
+fn servers_are_found_at_the_default_port_and_in_dns() {
+    let Some(etcdctl) = etcd_program("etcdctl") else {
+        return;
+    };
+    let Some(network) = PrivateNetwork::enter() else {
+        return;
+    };
+    network.write("resolv.conf", "nameserver 127.0.0.1\nsearch test\n");
+    let host = "db.quoin.test";
+    let records = [
+        (host, Record::A([127, 0, 0, 1].into())),
+        ("_etcd-client._tcp.quoin.test", Record::Srv(host, 1)),
+        ("_etcd-client._tcp.quoin.test", Record::Srv(host, 3379)),
+        ("_etcd-client-tls._tcp.quoin.test", Record::Srv(host, 1)),
+        (
+            "_etcd-client-ssl-tls._tcp.quoin.test",
+            Record::Srv(host, 4379),
+        ),
+    ];
+    network.serve_dns("127.0.0.1", &records);
+    let mut place = Workplace::new();
+    place.run("quoinctl certs db.quoin.test");
+    let first = place.serve("quoin --data-dir first");
+    let found = "$ctl put k v; $ctl --endpoints :2379 get k";
+    compare_scripts(&place, &etcdctl, found, true);
+    place.kill(first);
+    place.serve(
+        "quoin --listen-client-urls http://127.0.0.1:3379,https://127.0.0.1:4379 \
+         --cert-file pki/db.quoin.test.crt --key-file pki/db.quoin.test.key",
+    );
+    let found = "
+        $ctl -d quoin.test put k v
+        $ctl --discovery-srv quoin --endpoints :1 member list
+        ETCDCTL_DISCOVERY_SRV=quoin.test. $ctl get k
+        $ctl -d quoin.test --discovery-srv-name tls --insecure-discovery=false --cacert pki/ca.crt get k";
+    compare_scripts(&place, &etcdctl, found, true);
+    assert_eq!(place.run("echo get k | quoinctl -d quoin shell"), "k\nv\n");
+    for (flags, expected) in [
+        ("-d missing.test", "missing.test"),
+        (
+            "-d quoin.test --insecure-discovery=false",
+            "no server with TLS",
+        ),
+    ] {
+        let said = place.refusal(&format!("quoinctl {flags} get k"));
+        assert!(said.contains(expected), "{flags}: {said}");
+    }
 }
 
 /// Where etcdctl only refuses, quoinctl also says what to do next.

@@ -3,10 +3,17 @@
 mod backups;
 mod clusters;
 mod directories;
+#[path = "../../../tests/support/dns.rs"]
+#[allow(dead_code, reason = "the tests of the server use the other records")]
+mod dns;
 mod etcdctl;
+mod etcdutl;
+mod history;
+mod inputs;
 mod keys;
 mod long_running;
 mod members;
+mod other_servers;
 #[path = "../../../bench/src/compare/ports.rs"]
 mod ports;
 mod server;

@@ -2,12 +2,24 @@
 
 use super::server::QUOINCTL;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 /// The time limit of each wait.
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Returns the path of etcd, etcdctl or etcdutl if `tools/test` has built it; otherwise reports a
+/// skip.
+pub fn etcd_program(name: &str) -> Option<PathBuf> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../build/bin");
+    let path = path.join(name);
+    if !path.exists() {
+        crate::skip::skip(&format!("build/bin/{name} is missing"));
+        return None;
+    }
+    Some(path)
+}
 
 /// Returns the blocks of shell commands in a page.
 pub fn sh_blocks(page: &str) -> Vec<&str> {
@@ -58,6 +70,17 @@ impl Workplace {
         let output = self.attempt(script);
         assert!(!output.status.success(), "{script}: {output:?}");
         String::from_utf8(output.stderr).expect("text")
+    }
+
+    /// Runs scripts at the same time, because each of them may wait for seconds.
+    pub fn attempt_all(&self, scripts: &[impl AsRef<str> + Sync]) -> Vec<Output> {
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = (scripts.iter())
+                .map(|script| scope.spawn(|| self.attempt(script.as_ref())))
+                .collect();
+            let outputs = threads.into_iter().map(|thread| thread.join());
+            outputs.map(|output| output.expect("no panic")).collect()
+        })
     }
 
     pub fn start(&mut self, command: &str) {

@@ -20,7 +20,7 @@ pub fn is_same_address(one: &str, other: &str) -> bool {
 /// addresses that have failed.
 pub fn survey(context: &Context<'_>) -> Result<(Vec<Survivor>, Vec<Silent>), CommandError> {
     let (mut survivors, mut failures) = (Vec::<Survivor>::new(), Vec::new());
-    let (mut asked, mut next) = (Vec::new(), context.flags.endpoints.clone());
+    let (mut asked, mut next) = (Vec::new(), context.endpoints.clone());
     while !next.is_empty() {
         let remotes = next.iter().map(|endpoint| context.remote(endpoint));
         let remotes: Vec<Remote> = remotes.collect::<Result<_, _>>()?;

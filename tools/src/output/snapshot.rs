@@ -1,0 +1,63 @@
+//! The status of a snapshot, as etcdutl prints it.
+
+use super::endpoints::format_bytes;
+use super::message::{Message, Value};
+use super::table::Table;
+use super::{Printable, Printer};
+use quoin::etcd::member::STORAGE_VERSION;
+use std::io;
+
+/// What a snapshot contains.
+#[derive(Debug)]
+pub struct SnapshotStatus {
+    /// A checksum of the history, the leases and the alarms.
+    pub hash: u32,
+    pub revision: i64,
+    /// The keys that exist at that revision.
+    pub keys: u64,
+    pub bytes: u64,
+}
+
+impl SnapshotStatus {
+    fn row(&self) -> Vec<String> {
+        vec![
+            format!("{:x}", self.hash),
+            self.revision.to_string(),
+            self.keys.to_string(),
+            format_bytes(self.bytes),
+            STORAGE_VERSION.to_owned(),
+        ]
+    }
+}
+
+impl Printable for SnapshotStatus {
+    fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
+        to.line(self.row().join(", "))
+    }
+
+    fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {
+        to.field("Hash", self.hash)?;
+        to.field("Revision", self.revision)?;
+        to.field("Keys", self.keys)?;
+        to.field("Size", self.bytes)?;
+        to.field("Version", STORAGE_VERSION)
+    }
+
+    fn json(&self, _hex: bool) -> Value {
+        let message = Message::default()
+            .json_field("hash", Value::Uint(self.hash.into()))
+            .json_field("revision", Value::Int(self.revision))
+            .json_field("totalKey", Value::Uint(self.keys))
+            .json_field("totalSize", Value::Uint(self.bytes))
+            .json_field("version", Value::Text(STORAGE_VERSION.to_owned()));
+        Value::Message(message)
+    }
+
+    fn table(&self) -> Option<Table> {
+        let header = ["hash", "revision", "total keys", "total size", "version"];
+        Some(Table {
+            header: header.map(str::to_owned).to_vec(),
+            rows: vec![self.row()],
+        })
+    }
+}

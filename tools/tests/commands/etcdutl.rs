@@ -1,0 +1,90 @@
+//! Scripts for `etcdutl snapshot` run with quoinctl: each program reads a backup of its own server.
+
+use super::ports::free_address;
+use super::server::{QUOINCTL, Server};
+use super::workplace::{Workplace, etcd_program};
+use std::path::Path;
+
+/// Leaves three keys at revision 7.
+const WRITES: &str = "for key in a b c a d; do $ctl put $key v; done; $ctl del b";
+
+/// Prints all of the status but the hash and the size, which depend on the format.
+const STATUS: &str = r#"
+$utl snapshot status backup.db | cut -d, -f2,3,5
+$utl snapshot status backup.db -w json | sed -E 's/("hash"|"totalSize"):[0-9]+/\1/g'
+$utl --timeout 5s -w fields snapshot status backup.db | sed -E 's/("Hash"|"Size") : [0-9]+$/\1/'
+$utl --write-out=table snapshot status backup.db | tr -d ' ' | sed -E 's/─//g; s/│[0-9a-f]+(│7│3│)[0-9.]+k?B/\1/'
+"#;
+
+const RESTORE: &str = "
+$utl snapshot restore backup.db --name one --data-dir '' --wal-dir log --skip-hash-check=true \
+    --initial-cluster \"one=http://$peer,\" --initial-cluster-token token \
+    --initial-advertise-peer-urls \" http://$peer\" --initial-memory-map-size 0x100000 \
+    --bump-revision 0x100 --mark-compacted";
+
+/// Saves, shows and restores a backup; returns what the scripts and the restored server say.
+fn back_up_and_restore(server: &Path, ctl: &Path, utl: &Path, peer: &str) -> String {
+    let mut place = Workplace::new();
+    let (client, ctl, utl) = (free_address(), ctl.display(), utl.display());
+    place.exports = format!("ctl='{ctl} --endpoints {client}' utl={utl} peer={peer}");
+    let start = format!(
+        "{} --listen-client-urls http://{client} --advertise-client-urls http://{client} \
+         --listen-peer-urls http://$peer --heartbeat-interval 20 --election-timeout 200",
+        server.display()
+    );
+    let first = place.serve(&start);
+    place.run(&format!("{WRITES}; $ctl snapshot save backup.db"));
+    place.kill(first);
+    let status = place.run(STATUS);
+    place.run(RESTORE);
+    place.serve(&format!("{start} --name one --wal-dir log"));
+    let keys = "$ctl get a --from-key -w fields | grep -v 'ClusterID\\|RaftTerm'";
+    let restored = place.run(&format!("{keys}; $ctl member list | cut -d, -f1,3"));
+    place.refusal("$ctl get a --rev 7");
+    place.refusal("$utl snapshot restore backup.db --data-dir other --wal-dir log");
+    status + &restored
+}
+
+#[test]
+fn a_script_for_etcdutl_prints_the_same_with_quoinctl() {
+    let programs = ["etcd", "etcdctl", "etcdutl"].map(etcd_program);
+    let [Some(etcd), Some(etcdctl), Some(etcdutl)] = programs else {
+        return;
+    };
+    let (quoinctl, peer) = (Path::new(QUOINCTL), free_address().to_string());
+    let expected = back_up_and_restore(&etcd, &etcdctl, &etcdutl, &peer);
+    assert!(
+        expected.contains(r#""revision":7,"totalKey":3"#),
+        "{expected}"
+    );
+    let found = back_up_and_restore(Path::new("quoin"), quoinctl, quoinctl, &peer);
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn a_snapshot_may_come_from_a_pipe_or_have_any_name() {
+    let (server, mut place) = (Server::start(), Workplace::new());
+    place.exports = format!(
+        "ctl='quoinctl --endpoints {}' f=$'\\xff.db'",
+        server.address
+    );
+    place.run(&format!("{WRITES}; $ctl snapshot save $f"));
+    let status = place.run("quoinctl snapshot status $f -w json");
+    let size = place.run("stat -c %s $f").trim().parse::<u64>();
+    // The SHA-256 at the end does not count, as with etcdutl.
+    let size = format!("\"totalSize\":{},", size.expect("a number") - 32);
+    assert!(status.contains(&size), "{status}");
+    let piped = place.run("cat $f | quoinctl snapshot status /dev/stdin -w json");
+    assert_eq!(piped, status);
+    place.run("quoinctl snapshot restore <(cat $f) --data-dir $'\\xfe'; test -e $'\\xfe'/identity");
+
+    place.run("head -c -32 $f >other; head -c 32 /dev/zero >>other");
+    let said = place.refusal("quoinctl snapshot restore other");
+    assert!(said.contains("SHA-256"), "{said}");
+    place.run("quoinctl snapshot restore other --skip-hash-check");
+
+    place.run("$ctl put e v; $ctl snapshot save $f");
+    let hash = |status: &str| status.split(',').next().map(str::to_owned);
+    let later = place.run("quoinctl snapshot status $f -w json");
+    assert_ne!(hash(&later), hash(&status));
+}

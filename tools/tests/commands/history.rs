@@ -1,0 +1,80 @@
+//! `history` and the other commands that read old revisions, at the edges of a compaction.
+
+use super::server::Server;
+use super::workplace::Workplace;
+
+/// Returns the revisions that `history` lists; a deletion is negative.
+fn versions(server: &Server, key: &str) -> Vec<i64> {
+    let output = server.quoinctl(&format!("history {key}"));
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.success() || errors.contains("never written"),
+        "{key}: {errors}"
+    );
+    let version = |line: &str| {
+        let (revision, what) = line.strip_prefix("revision ")?.split_once(": ")?;
+        let revision: i64 = revision.parse().ok()?;
+        Some(if what == "deleted" {
+            -revision
+        } else {
+            revision
+        })
+    };
+    let text = String::from_utf8_lossy(&output.stdout);
+    text.lines().filter_map(version).collect()
+}
+
+#[test]
+fn the_history_begins_at_the_compacted_revision() {
+    let server = Server::start();
+    assert!(versions(&server, "a").is_empty());
+    for (lines, expected) in [
+        ("compaction 1", &[][..]),
+        ("put a 1", &[2]),
+        ("compaction 2", &[2]),
+        ("put b 1; compaction 3 --physical", &[2]),
+        ("put a 2; put a 3; del a; put b 2", &[2, 4, 5, -6]),
+        ("compaction 4", &[4, 5, -6]),
+        ("compaction 6 --physical", &[-6]),
+        ("compaction 7", &[]),
+        ("put a 4; del a --prefix; compaction 9", &[-9]),
+        ("put a 5", &[-9, 10]),
+    ] {
+        for line in lines.split(';') {
+            assert!(server.quoinctl(line).status.success(), "{line}");
+        }
+        assert_eq!(versions(&server, "a"), expected, "after {lines}");
+    }
+    assert_eq!(versions(&server, "a --limit 1"), [10]);
+    assert_eq!(versions(&server, "b"), [7]);
+    assert!(versions(&server, "never").is_empty());
+}
+
+/// Here the compacted revision is the newest one, and no change has it.
+#[test]
+fn a_restored_store_can_be_read_from_its_first_revision() {
+    let mut server = Server::start();
+    server.quoinctl("put a 1");
+    server.quoinctl("snapshot save backup.db");
+    server.kill();
+    let mut place = Workplace::new();
+    let (dir, address) = (server.dir.path().display(), &server.address);
+    place.exports = format!("export QUOINCTL_ENDPOINTS={address}");
+    place.run(&format!(
+        "cd {dir}; rm -r data
+         quoinctl snapshot restore backup.db --data-dir data --bump-revision 98 --mark-compacted"
+    ));
+    server.restart();
+    assert_eq!(versions(&server, "a"), [2]);
+    assert_eq!(place.run("quoinctl get a --rev 100"), "a\n1\n");
+    assert!(place.run("quoinctl export").ends_with("{\"keys\":1}\n"));
+    for command in [
+        "get a --rev 99",
+        "watch a --rev 99",
+        "compaction 100",
+        "endpoint hashkv --rev 99",
+    ] {
+        let said = place.refusal(&format!("quoinctl {command}"));
+        assert!(said.contains("has been compacted"), "{command}: {said}");
+    }
+}

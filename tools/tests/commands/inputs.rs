@@ -1,0 +1,104 @@
+//! Files, standard input and lists, as people, formatters and the shells of Windows write them.
+
+use super::ports::free_address;
+use super::server::Server;
+use super::workplace::Workplace;
+use quoin::client::{BlockingClient, ClientOptions};
+
+/// Filters that change the form of a text, but not what it says.
+const FORMS: [&str; 7] = [
+    "cat",
+    r"printf '\xef\xbb\xbf'; cat",
+    r"sed 's/$/\r/'",
+    r"cat; printf '\n \n\r\n'",
+    r"printf '\xff\xfe'; sed 's/$/\r/' | iconv -f UTF-8 -t UTF-16LE",
+    r"printf '\xfe\xff'; iconv -f UTF-8 -t UTF-16BE",
+    "iconv -f UTF-8 -t UTF-16LE",
+];
+
+/// Forms that keep the meaning only of an export.
+const EXPORT_FORMS: [&str; 5] = [
+    "head -c -1",
+    "echo; sed G",
+    r"tr '\n' '\r'",
+    r#"sed 's/[{,]/&\n  /g; s/}$/\n}/'"#,
+    r#"printf '\xef\xbb\xbf{"keys":0}\n\xef\xbb\xbf'; cat"#,
+];
+
+fn start() -> (Server, Workplace) {
+    let (server, mut place) = (Server::start(), Workplace::new());
+    place.exports = format!("export QUOINCTL_ENDPOINTS={}", server.address);
+    (server, place)
+}
+
+#[test]
+fn an_export_is_imported_in_every_form() {
+    let (_server, place) = start();
+    let export = place.run(
+        "{ quoinctl put a 'Ċ😊'; quoinctl put $'\\xff' $'1\\r\\n'; } >&2; quoinctl export | tee saved",
+    );
+    for form in FORMS.iter().chain(&EXPORT_FORMS) {
+        for import in ["import $'\\xff'", "import - <$'\\xff'"] {
+            let said = place.run(&format!(
+                "({form}) <saved >$'\\xff'; quoinctl del '' --prefix; quoinctl {import}; quoinctl export"
+            ));
+            assert_eq!(said, format!("2\nimported 2 keys\n{export}"), "{form}");
+        }
+    }
+    for (input, expected) in [
+        ("gzip <saved", "line 1: "),
+        ("echo; head -c 9 saved", "line 2: "),
+        (r#"printf '{"key":"\xe4","value":""}'"#, "not UTF-8"),
+        (r#"echo '{"keys":"0"}'"#, "must be an integer"),
+        ("echo '[]'", "an object such as"),
+        (r#"echo '{"key":"a","value":1}'"#, "as strings"),
+    ] {
+        let said = place.refusal(&format!("({input}) | quoinctl import -"));
+        assert!(said.contains(expected), "{input}: {said}");
+    }
+    for argument in ["-", "backup.jsonl"] {
+        let said = place.run(&format!("quoinctl export {argument} 2>&1"));
+        assert!(said.contains("is a prefix, not a file"), "{said}");
+    }
+}
+
+#[test]
+fn commands_are_read_in_every_form() {
+    let (_server, place) = start();
+    place.run("quoinctl put start 'Ċ'");
+    for form in FORMS {
+        for (text, command, expected) in [
+            (
+                r#"val("start") = "Ċ"\n\nget start\n\n\n"#,
+                "txn",
+                "SUCCESS\n\nstart\nĊ\n",
+            ),
+            (
+                r"# one\nput a Ċ\ntxn\n\nget a\n\n\n",
+                "shell",
+                "OK\nSUCCESS\n\na\nĊ\n",
+            ),
+        ] {
+            let said = place.run(&format!("printf '{text}' | ({form}) | quoinctl {command}"));
+            assert_eq!(said, expected, "{command}: {form}");
+        }
+        // The input stays open until the watch has ended, which its first event causes.
+        let said = place.run(&format!(
+            "rm -f ended
+             (echo 'watch start --rev 0x1 -- false' | ({form}); until [ -e ended ]; do sleep 0.02; done) |
+             (timeout 60 quoinctl watch -i || touch ended)"
+        ));
+        assert_eq!(said, "PUT\nstart\nĊ\n", "{form}");
+    }
+}
+
+#[test]
+fn the_client_library_uses_every_endpoint_of_a_list() {
+    let server = Server::start();
+    let (_, port) = server.address.rsplit_once(':').expect("a port");
+    let list = format!("{}, :{port}\n", free_address());
+    for endpoints in [vec![&*list], list.split(',').collect()] {
+        let client = BlockingClient::new(endpoints, ClientOptions::default());
+        client.ping().expect("the second endpoint answers");
+    }
+}

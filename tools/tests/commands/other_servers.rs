@@ -1,0 +1,182 @@
+//! Commands at endpoints where something else than a working quoin listens.
+
+use super::ports::free_address;
+use super::workplace::{Workplace, etcd_program};
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener};
+use std::thread;
+
+/// Runs commands, which must fail with a text, and must not advise to start the server.
+#[track_caller]
+fn check_refusals(place: &Workplace, cases: &[(String, &str)]) {
+    let script = |(command, _): &(String, _)| format!("timeout 60 quoinctl {command}");
+    let scripts: Vec<String> = cases.iter().map(script).collect();
+    let mut wrong = Vec::new();
+    for ((command, expected), output) in cases.iter().zip(place.attempt_all(&scripts)) {
+        let said = String::from_utf8_lossy(&output.stderr);
+        let has_failed = !matches!(output.status.code(), Some(0 | 124));
+        if !has_failed || !said.contains(expected) || said.contains("start the server") {
+            wrong.push(format!("{command}: {}: {said}", output.status));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn at_an_etcd_each_command_works_or_names_it() {
+    let Some(etcd) = etcd_program("etcd") else {
+        return;
+    };
+    let mut place = Workplace::new();
+    let [client, secure, peer] = [(); 3].map(|()| free_address());
+    place.run("quoinctl certs 127.0.0.1");
+    place.serve(&format!(
+        "{} --listen-client-urls http://{client},https://{secure} --listen-peer-urls http://{peer} \
+         --advertise-client-urls http://{client} --cert-file pki/127.0.0.1.crt --key-file pki/127.0.0.1.key",
+        etcd.display()
+    ));
+    place.exports = format!("export QUOINCTL_ENDPOINTS={client} QUOINCTL_DIAL_TIMEOUT=20s");
+    let working = [
+        "member list",
+        "endpoint status --cluster",
+        "endpoint hashkv",
+        "endpoint health",
+        "defrag",
+        "auth status",
+        "downgrade validate 3.6.0",
+        "snapshot save backup.db",
+        "recover",
+    ];
+    for output in place.attempt_all(&working.map(|it| format!("quoinctl {it}"))) {
+        assert!(output.status.success(), "{output:?}");
+    }
+    let native = "get a; put a b; del a; compaction 1; lease list; lease keep-alive 1; alarm list; watch a; \
+                  lock a; elect a b; elect -l a; history a; export; du; ping; check perf; make-mirror :1";
+    let native = native.split("; ");
+    let mut cases: Vec<_> = native.map(|it| (it.to_owned(), "is etcd 3.7")).collect();
+    cases.push(("top".to_owned(), "no quoin server"));
+    for command in ["get a", "watch a", "member list"] {
+        for (endpoint, expected) in [
+            (format!("{peer}"), "is a peer port"),
+            (format!("{secure}"), "has TLS"),
+            (format!("https://{client}"), "has no TLS"),
+        ] {
+            cases.push((format!("{command} --endpoints {endpoint}"), expected));
+        }
+    }
+    check_refusals(&place, &cases);
+}
+
+/// Starts a server that answers every request with the same bytes.
+fn answer_with(response: &'static str) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = listener.local_addr().expect("it is bound");
+    thread::spawn(move || {
+        for mut stream in listener.incoming().map_while(Result::ok) {
+            thread::spawn(move || {
+                let _ = stream.read(&mut [0; 4096]);
+                let _ = stream.write_all(response.as_bytes());
+                let _ = stream.read_to_end(&mut Vec::new());
+            });
+        }
+    });
+    address
+}
+
+#[test]
+fn a_wrong_port_or_scheme_is_named() {
+    let mut place = Workplace::new();
+    let [plain, secure, http] = [(); 3].map(|()| free_address());
+    place.run("quoinctl certs 127.0.0.1");
+    place.serve(&format!(
+        "quoin --listen-client-urls http://{plain},https://{secure} --listen-client-http-urls http://{http} \
+         --cert-file pki/127.0.0.1.crt --key-file pki/127.0.0.1.key"
+    ));
+    let web = answer_with("HTTP/1.1 404 Not Found\r\nContent-Length: 4\r\n\r\nnone");
+    let (ssh, silent) = (
+        answer_with("SSH-2.0-Server 1.0 on Linux\r\n"),
+        answer_with(""),
+    );
+    place.exports = "export QUOINCTL_DIAL_TIMEOUT=20s".to_owned();
+    let mut cases = Vec::new();
+    for command in [
+        "get a",
+        "member list",
+        "endpoint status",
+        "snapshot save backup.db",
+    ] {
+        for (endpoint, expected) in [
+            (format!("{secure}"), "has TLS"),
+            (format!("https://{plain}"), "has no TLS"),
+            (format!("{web}"), "is an HTTP server without"),
+            (format!("{ssh}"), "another program"),
+            (format!("{silent} --dial-timeout 2s"), "does not answer"),
+        ] {
+            cases.push((format!("{command} --endpoints {endpoint}"), expected));
+        }
+    }
+    cases.push((format!("get a --endpoints {http}"), "only HTTP"));
+    cases.push((
+        format!("make-mirror {web} --endpoints {plain}"),
+        "is an HTTP server without",
+    ));
+    place.run(&format!("quoinctl put a b --endpoints {plain}"));
+    check_refusals(&place, &cases);
+    let said = place.refusal(&format!(
+        "quoinctl member list --endpoints {}",
+        free_address()
+    ));
+    assert!(said.contains("start the server"), "{said}");
+}
+
+#[test]
+fn waiting_commands_end_when_the_majority_dies() {
+    let mut place = Workplace::new();
+    let [a, b, peer_a, peer_b] = [(); 4].map(|()| free_address());
+    for (name, client, peer) in [("a", a, peer_a), ("b", b, peer_b)] {
+        place.start(&format!(
+            "quoin --name {name} --listen-client-urls http://{client} --advertise-client-urls http://{client} \
+             --listen-peer-urls http://{peer} --initial-advertise-peer-urls http://{peer} \
+             --initial-cluster a=http://{peer_a},b=http://{peer_b}"
+        ));
+    }
+    place.wait_for_logs("ready to serve client requests", 1);
+    place.exports = format!("export QUOINCTL_ENDPOINTS={a} QUOINCTL_DIAL_TIMEOUT=20s");
+    place.wait_for("quoinctl put key 1", "OK");
+    let waiting = [
+        "watch key --rev 1".to_owned(),
+        format!("watch key --rev 1 --endpoints {b},{a}"),
+        "lock held --ttl 8".to_owned(),
+        "lease keep-alive $(quoinctl lease grant 8 | cut -d' ' -f2)".to_owned(),
+    ];
+    for (at, command) in waiting.iter().enumerate() {
+        place.start(&format!("quoinctl {command} >out{at}"));
+        place.wait_for(&format!("test -s out{at} && echo printed"), "printed");
+    }
+    place.start("quoinctl lock held --ttl 8");
+    place.wait_for("quoinctl get held/ --prefix --count-only", "2");
+    place.kill(1);
+
+    // The first of these begin before the member has noticed the loss.
+    let commands = [
+        "get a",
+        "member list",
+        "history a",
+        "lock a",
+        "elect a b",
+        "watch a -w json",
+    ];
+    let mut cases = commands.map(|it| (it.to_owned(), "no leader")).to_vec();
+    for command in ["get a", "member list"] {
+        cases.push((format!("{command} --endpoints {peer_a}"), "is a peer port"));
+    }
+    check_refusals(&place, &cases);
+    for at in 2..place.servers.len() {
+        place.wait_for_end(at);
+        let code = place.servers[at].wait().expect("it has ended").code();
+        assert_eq!(code, Some(if at < 4 { 5 } else { 1 }), "command {at}");
+    }
+    for at in [2, 3] {
+        place.wait_for_log(at, "watch was canceled (etcdserver: no leader)", 1);
+    }
+}
