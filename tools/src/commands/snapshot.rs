@@ -3,6 +3,7 @@
 use crate::context::{Context, GlobalFlags};
 use crate::data::snapshots::{self, RestoreArgs};
 use crate::error::{CommandError, exit, exit_code, failed};
+use crate::output::Format;
 use crate::remote::Remote;
 use crate::remote::fields::{no_fields, number};
 use clap::Subcommand;
@@ -19,7 +20,8 @@ pub enum SnapshotCommand {
         /// The file; a file of that name is replaced once the snapshot is complete
         file: PathBuf,
     },
-    /// Shows the hash, the revision, the number of keys and the size of a snapshot, as etcdutl does
+    /// Shows the header of a snapshot; with -w json, table or fields, or under the name etcdutl,
+    /// its hash, revision, number of keys and size, as etcdutl does
     Status {
         /// The file that 'snapshot save' wrote
         file: PathBuf,
@@ -52,10 +54,22 @@ pub fn snapshot(
             let mut context = Context::new(flags, out)?;
             save(&mut context, file).map_err(|error| context.explain(error))
         }
+        SnapshotCommand::Status { file, .. }
+            if flags.write_out == Format::Simple && !has_etcd_name() =>
+        {
+            snapshots::show_header(file, out)
+        }
         SnapshotCommand::Status { file, .. } => flags.output(out).print(&snapshots::status(file)?),
         SnapshotCommand::Check { file } => snapshots::check(file, out),
         SnapshotCommand::Restore(arguments) => snapshots::restore(arguments, out),
     }
+}
+
+/// Returns whether the program was started through a link that has the name of one of etcd's tools.
+/// Scripts for those expect another text than scripts for `quoinctl`.
+fn has_etcd_name() -> bool {
+    let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    (program.file_name()).is_some_and(|name| name == "etcdutl" || name == "etcdctl")
 }
 
 fn save(context: &mut Context<'_>, file: &Path) -> Result<(), CommandError> {

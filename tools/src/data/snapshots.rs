@@ -103,6 +103,11 @@ fn show(header: &SnapshotHeader, out: &mut dyn Write) -> Result<(), CommandError
     Ok(writeln!(out, "member id   {:016x}", header.member_id)?)
 }
 
+/// Shows the header of a snapshot, without reading the rest.
+pub fn show_header(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
+    show(open(path)?.header(), out)
+}
+
 /// Reads a whole snapshot, and counts its keys.
 pub fn status(path: &Path) -> Result<SnapshotStatus, CommandError> {
     let mut reader = open(path)?;

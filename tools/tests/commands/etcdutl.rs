@@ -57,7 +57,10 @@ fn a_script_for_etcdutl_prints_the_same_with_quoinctl() {
         expected.contains(r#""revision":7,"totalKey":3"#),
         "{expected}"
     );
-    let found = back_up_and_restore(Path::new("quoin"), quoinctl, quoinctl, &peer);
+    let links = tempfile::tempdir().expect("a temporary directory");
+    let link = links.path().join("etcdutl");
+    std::os::unix::fs::symlink(quoinctl, &link).expect("a link");
+    let found = back_up_and_restore(Path::new("quoin"), quoinctl, &link, &peer);
     assert_eq!(found, expected);
 }
 
@@ -74,6 +77,11 @@ fn a_snapshot_may_come_from_a_pipe_or_have_any_name() {
     // The SHA-256 at the end does not count, as with etcdutl.
     let size = format!("\"totalSize\":{},", size.expect("a number") - 32);
     assert!(status.contains(&size), "{status}");
+    let header = place.run("quoinctl snapshot status $f");
+    assert!(
+        header.starts_with("revision    "),
+        "the text of the releases: {header}"
+    );
     let piped = place.run("cat $f | quoinctl snapshot status /dev/stdin -w json");
     assert_eq!(piped, status);
     place.run("quoinctl snapshot restore <(cat $f) --data-dir $'\\xfe'; test -e $'\\xfe'/identity");
