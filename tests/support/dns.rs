@@ -123,7 +123,11 @@ fn respond(query: &[u8], records: &[(&str, Record)], bytes_max: usize) -> Vec<u8
             (Record::A(address), 1) => address.octets().to_vec(),
             (Record::Srv(host, port), 33) => {
                 let mut data = [[0; 2], [0; 2], port.to_be_bytes()].concat();
-                for label in host.split('.').filter(|label| !label.is_empty()).chain([""]) {
+                for label in host
+                    .split('.')
+                    .filter(|label| !label.is_empty())
+                    .chain([""])
+                {
                     data.push(label.len() as u8);
                     data.extend(label.bytes());
                 }

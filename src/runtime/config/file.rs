@@ -330,6 +330,7 @@ no-such-key: 1
             ("a: 1\n---\nb: 1", "more than one document"),
             ("client-transport-security: 3", "must contain keys"),
             ("[a]: 3", "not a string"),
+            ("a: 1\nname:\u{a0}a\nb: 2", "line 2 has U+00A0"),
             ("<<: 5", "'<<' in line 1 must be followed by a mapping"),
             ("a: &a [1]\n<<: *a", "'<<' in line 2 must be followed"),
             ("<<: *missing", "unknown anchor"),

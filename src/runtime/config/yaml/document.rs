@@ -8,7 +8,7 @@ use super::spacing;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use yaml_rust2::parser::{Event, Parser};
-use yaml_rust2::scanner::TScalarStyle;
+use yaml_rust2::scanner::{ScanError, TScalarStyle};
 
 /// How many bytes of keys and values all expansions may visit together: four times the largest file.
 const EXPANDED_BYTES_MAX: usize = 4 << 20;
@@ -62,8 +62,7 @@ impl Document {
         let mut open: Vec<NodeId> = Vec::new();
         loop {
             let next = parser.next_token();
-            let (event, marker) =
-                next.map_err(|error| format!("it is neither YAML nor JSON: {error}"))?;
+            let (event, marker) = next.map_err(|error| syntax_error(&error, &text))?;
             let (line, parent) = (marker.line(), open.last().copied());
             let (node, anchor) = match event {
                 Event::StreamEnd => return Ok(document),
@@ -205,6 +204,24 @@ impl Document {
         }
         Ok(())
     }
+}
+
+/// Describes an error of the parser. Text that was copied from a web page often has spaces that YAML
+/// takes for letters, and the parser fails only in a later line.
+fn syntax_error(error: &ScanError, text: &str) -> String {
+    let find_space = |(at, line): (usize, &str)| {
+        let mut code = line.chars().take_while(|c| *c != '#');
+        let space = u32::from(code.find(|c| c.is_whitespace() && !c.is_ascii())?);
+        let line = at + 1;
+        Some(format!(
+            "; line {line} has U+{space:04X} instead of an ordinary space"
+        ))
+    };
+    let hint = text.lines().enumerate().find_map(find_space);
+    format!(
+        "it is neither YAML nor JSON: {error}{}",
+        hint.unwrap_or_default()
+    )
 }
 
 impl Node {

@@ -1,0 +1,24 @@
+//! Gives the same files, flags and addresses to etcd and to quoin, and compares what they make of
+//! them. Each test has a network and a DNS of its own.
+
+#[allow(dead_code, reason = "shared with other tests, which use more of it")]
+#[path = "../support/dns.rs"]
+mod dns;
+
+#[allow(dead_code, reason = "shared with other tests, which use more of it")]
+#[path = "../support/programs.rs"]
+mod programs;
+
+#[allow(dead_code, reason = "shared with other tests, which use more of it")]
+#[path = "../support/server.rs"]
+mod server;
+
+#[path = "../support/skip.rs"]
+mod skip;
+
+mod addresses;
+mod discovery;
+mod files;
+mod flags;
+mod process;
+mod reading;
