@@ -246,7 +246,8 @@ impl fmt::Display for StartError {
             StartError::MissingData { member } => write!(
                 f,
                 "member {member:x} has been part of a cluster, but its log and data are gone; \
-                 restore the data directory, or remove the member and add a new one"
+                 name its log with --wal-dir if that has a directory of its own, restore the data \
+                 directory, or remove the member and add a new one"
             ),
             StartError::BrokenLog { index, after } => {
                 write!(f, "the log is damaged: entry {index} follows entry {after}")

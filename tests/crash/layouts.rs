@@ -5,7 +5,7 @@ use crate::startup::assert_refused;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 fn command_in(root: &Path, data: &str, log: &str) -> Command {
     let mut command = command(Path::new(data));
@@ -68,5 +68,45 @@ fn the_log_cannot_take_a_name_that_the_server_needs() {
         let refusal = refused(&mut command_in(root.path(), "d", log));
         assert_refused(refusal, "choose another name", "cannot be created");
         assert!(!root.path().join("d").exists());
+    }
+}
+
+#[test]
+fn data_that_a_release_has_put_elsewhere_is_not_left_behind() {
+    // The file, and the flags that say what 7a8a845a makes of it.
+    for (file, misread, named) in [
+        (
+            "base: &base\n  data-dir: wanted\n<<: *base\nname: a\n",
+            &["--data-dir=a.etcd"][..],
+            "'a.etcd' has",
+        ),
+        (
+            "base: &base\n  name: a\n<<: *base\n",
+            &["--data-dir=default.etcd"],
+            "'default.etcd' has",
+        ),
+        (
+            "data-dir: wanted\nwal-dir: NULL\n",
+            &["--data-dir=wanted", "--wal-dir=NULL"],
+            "--wal-dir",
+        ),
+    ] {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let listen = "http://127.0.0.1:0";
+        let quoin = || {
+            let mut command = Command::new(env!("CARGO_BIN_EXE_quoin"));
+            command.current_dir(dir.path());
+            command.stdout(Stdio::piped()).stderr(Stdio::piped());
+            command
+        };
+        let flags = [
+            format!("--listen-client-urls={listen}"),
+            format!("--advertise-client-urls={listen}"),
+        ];
+        Server::start_as(quoin().args(flags).args(misread)).kill();
+        let file = format!("{file}listen-client-urls: {listen}\nadvertise-client-urls: {listen}\n");
+        fs::write(dir.path().join("quoin.yml"), file).expect("it is written");
+        let (_, log) = refused(quoin().arg("--config-file=quoin.yml"));
+        assert!(log.contains(named), "{log}");
     }
 }

@@ -7,7 +7,8 @@ use std::fmt::Write as _;
 use std::os::unix::ffi::OsStringExt;
 use std::time::Duration;
 
-/// Reads the integer of a flag: `16`, `+16`, `0x10`, `0o20`, `020`, `0b10000` or `1_6`.
+/// Reads the integer of a flag: `16`, `+16`, `0x10`, `0o20`, `020`, `0b10000` or `1_6`. Warns if
+/// the user may have meant a decimal number with leading zeros.
 pub fn parse_integer<T: TryFrom<i128>>(text: &str) -> Result<T, String> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let (radix, digits) = match unsigned.as_bytes() {
@@ -24,6 +25,13 @@ pub fn parse_integer<T: TryFrom<i128>>(text: &str) -> Result<T, String> {
     let number = number
         .filter(|_| is_valid)
         .ok_or("a whole number is expected")?;
+    if let Ok(decimal) = unsigned.parse::<i128>()
+        && decimal != number
+    {
+        eprintln!(
+            "warning: {unsigned} is read as {number}: as in etcdctl, a leading 0 means octal"
+        );
+    }
     let number = if text.starts_with('-') {
         -number
     } else {

@@ -30,6 +30,8 @@ pub struct Contents {
     pub unknown_keys: Vec<String>,
     /// Warnings about values that the author may have meant differently.
     pub ambiguities: Vec<String>,
+    /// The data directory without merge keys, if these may change it.
+    pub unmerged_data_dir: Option<String>,
 }
 
 /// The sections in which etcd groups some flags, each with the prefix of those flags' names.
@@ -73,6 +75,7 @@ impl Reader<'_> {
             Some(Node::Mapping(children)) => self.document.entries(children)?,
             Some(_) => return Err("it must contain keys and values, such as 'name: a'".to_owned()),
         };
+        self.contents.unmerged_data_dir = unmerged_data_dir(&entries);
         for entry in &entries {
             // As in etcd, case does not matter.
             let name = entry.key.to_ascii_lowercase();
@@ -234,6 +237,18 @@ impl Reader<'_> {
             },
         ))
     }
+}
+
+/// Returns the default data directory that results if merge keys are ignored; `None` if they supply
+/// neither the directory nor the name from which its default derives.
+fn unmerged_data_dir(entries: &[Entry<'_>]) -> Option<String> {
+    let find = |key| (entries.iter()).find(|entry| entry.key.eq_ignore_ascii_case(key));
+    if !find("data-dir").or(find("name"))?.is_merged {
+        return None;
+    }
+    let name = find("name").filter(|name| !name.is_merged);
+    let name = name.and_then(|name| name.value.scalar()?.string());
+    Some(format!("{}.etcd", name.as_deref().unwrap_or("default")))
 }
 
 /// Whether a configuration file may contain the flag: it must be a setting, and not the flag that

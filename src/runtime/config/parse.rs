@@ -112,6 +112,7 @@ fn set_from_file(builder: &mut ConfigBuilder, path: &str, text: &str) -> Result<
         builder.add_notice(FlagNotice::warn(ambiguity));
     }
     set_flags(builder, &contents.flags)?;
+    builder.config.unmerged_data_dir = contents.unmerged_data_dir.map(Into::into);
     builder.prefer_discovery_to_default_cluster();
     Ok(())
 }

@@ -18,6 +18,8 @@ pub struct Config {
     pub name: String,
     /// The data directory.
     pub data_dir: PathBuf,
+    /// Where a release that ignores the merge keys of the configuration file keeps its data.
+    pub unmerged_data_dir: Option<PathBuf>,
     /// The directory of the log, if it has its own.
     pub wal_dir: Option<PathBuf>,
     /// The addresses for clients.

@@ -49,10 +49,8 @@ pub struct OpenedServer {
 
 /// Checks the machine, opens the files and sockets of the configuration, and recovers the state.
 pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
-    if let Some(refusal) = &config.cluster_refusal
-        && !config.data_dir.join(IDENTITY).exists()
-    {
-        return Err(StartError::Flags(refusal.to_string()));
+    if !config.data_dir.join(IDENTITY).exists() {
+        check_first_start(config)?;
     }
     let (placement, core_claim) = choose_placement(config, CgroupLimits::read().cores())?;
     let addresses = [
@@ -90,6 +88,24 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         listeners,
         directories: std::iter::once(dir).chain(log_dir).collect(),
     })
+}
+
+/// Checks the settings that matter only if the data directory is new.
+fn check_first_start(config: &Config) -> Result<(), StartError> {
+    if let Some(refusal) = &config.cluster_refusal {
+        return Err(StartError::Flags(refusal.to_string()));
+    }
+    match &config.unmerged_data_dir {
+        // Otherwise an upgraded server would serve an empty store.
+        Some(other) if other.join(IDENTITY).exists() => Err(StartError::Flags(format!(
+            "a merge key in the configuration file selects the data directory '{}', which has no \
+             data, but '{1}' has: 7a8a845a ignores merge keys, and keeps its data there. Move '{1}' \
+             to '{0}', or elsewhere to begin with an empty store",
+            config.data_dir.display(),
+            other.display()
+        ))),
+        _ => Ok(()),
+    }
 }
 
 fn open_disk(dir: &DataDir) -> Result<RealDisk, StartError> {

@@ -6,7 +6,6 @@ use super::kv::Interval;
 use super::pages::{compacted_too_early, read_pages};
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
-use crate::go_text::parse_integer;
 use crate::protection::TlsFlags;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -33,11 +32,11 @@ pub struct MirrorArgs {
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: OsString,
     /// Copy only the changes from this revision on, not the pairs that exist already
-    #[arg(long, value_name = "REVISION", value_parser = parse_integer::<i64>)]
+    #[arg(long, value_name = "REVISION")]
     #[arg(default_value_t = 0, hide_default_value = true)]
     rev: i64,
     /// The most changes in one transaction
-    #[arg(long, value_name = "N", value_parser = parse_integer::<usize>)]
+    #[arg(long, value_name = "N")]
     #[arg(default_value_t = CHANGES_MAX)]
     max_txn_ops: usize,
     /// Replace the prefix by this one at the destination

@@ -41,7 +41,8 @@ pub struct Entry<'d> {
     pub replaced_line: Option<usize>,
     /// Whether an alias refers to the value.
     pub is_aliased: bool,
-    is_merged: bool,
+    /// Whether a merge key supplies the value.
+    pub is_merged: bool,
 }
 
 /// See the module.
