@@ -106,7 +106,12 @@ fn the_client_library_uses_every_endpoint_of_a_list() {
 #[test]
 fn a_number_that_may_be_decimal_or_octal_gets_a_warning() {
     let (server, place) = (Server::start(), Workplace::new());
-    let get = |limit| place.run(&format!("quoinctl --endpoints {} get a --limit {limit} 2>&1", server.address));
+    let get = |limit| {
+        place.run(&format!(
+            "quoinctl --endpoints {} get a --limit {limit} 2>&1",
+            server.address
+        ))
+    };
     assert!(get("010").contains("010 is read as 8"));
     assert_eq!(get("007"), "");
 }
