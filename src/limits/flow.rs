@@ -8,6 +8,9 @@ use super::{KIB, MIB};
 /// further requests wait. Each front may exceed its part by one request, so this is well below the
 /// size at which the leader refuses writes.
 pub const CLUSTER_WINDOW_BYTES: usize = COMMAND_BYTES_IN_FLIGHT / 2;
+/// Bytes of unanswered requests that each connection may have even then, so that clients with large
+/// writes do not delay the others. This ends when the front has exceeded its part by half.
+pub const ORDINARY_REQUEST_BYTES: usize = 64 * KIB;
 /// Like [`CLUSTER_WINDOW_BYTES`], in requests.
 pub const CLUSTER_WINDOW_REQUESTS: usize = COMMANDS_IN_FLIGHT / 2;
 /// Unanswered requests of one front at which further ones wait.

@@ -5,7 +5,7 @@
 
 use super::MIB;
 use super::connections::{
-    CALLS, CONNECTIONS_PER_FRONT, INPUT_BYTES, LONG_CALL_BYTES, OUTPUT_BYTES,
+    CALLS, CONNECTIONS_PER_FRONT, INPUT_BYTES, LONG_CALL_BYTES, OUTPUT_BYTES, RESPONSE_BYTES_MAX,
 };
 use super::requests::FRONTS_MAX;
 use super::shared::SharedBudget;
@@ -46,8 +46,14 @@ impl MemoryPlan {
         let parts = (front_bytes * PARTS as u64 / FRONT_MEMORY_BYTES) as usize;
         // The purge alone may fill 48 MiB.
         let pause = (replica_bytes / 2).clamp(56 * MIB as u64, UNFLUSHED_BYTES_PAUSE);
+        let mut front = FrontMemory::new(parts.max(PARTS_MIN), fronts);
+        // A response is copied once, and its buffer grows by doubling.
+        let response_bytes = (bytes / 8)
+            .min(front_bytes / 3)
+            .min(RESPONSE_BYTES_MAX as u64);
+        front.allow_response(response_bytes as usize);
         MemoryPlan {
-            front: FrontMemory::new(parts.max(PARTS_MIN), fronts),
+            front,
             unflushed_bytes_checkpoint: pause * UNFLUSHED_BYTES_CHECKPOINT / UNFLUSHED_BYTES_PAUSE,
             unflushed_bytes_pause: pause,
             is_too_small: parts < PARTS_MIN,
@@ -76,6 +82,8 @@ pub struct FrontMemory {
     pub input_bytes: SharedBudget,
     /// See [`OUTPUT_BYTES`].
     pub output_bytes: SharedBudget,
+    /// See [`RESPONSE_BYTES_MAX`].
+    pub response_bytes_max: usize,
 }
 
 impl Default for FrontMemory {
@@ -102,6 +110,15 @@ impl FrontMemory {
             long_call_bytes: scale(LONG_CALL_BYTES),
             input_bytes: scale(INPUT_BYTES),
             output_bytes: scale(OUTPUT_BYTES),
+            response_bytes_max: RESPONSE_BYTES_MAX / PARTS * parts,
+        }
+    }
+
+    /// Raises the limit on a single response to `bytes`, and the budget for responses with it.
+    fn allow_response(&mut self, bytes: usize) {
+        if bytes > self.response_bytes_max {
+            self.response_bytes_max = bytes;
+            self.output_bytes.total = self.output_bytes.kept + bytes / 4 * 5;
         }
     }
 

@@ -22,13 +22,24 @@ fn all_budgets() -> Vec<SharedBudget> {
 #[test]
 fn the_fronts_share_the_memory_and_never_get_more_than_the_largest_budgets() {
     let output = |bytes, fronts| MemoryPlan::new(bytes, fronts).front.output_bytes.total;
-    assert_eq!(output(GIB / 2, 1), 64 * MIB);
+    assert_eq!(output(GIB / 2, 1), 104 * MIB);
     assert_eq!(output(4 * GIB, 1), OUTPUT_BYTES_PER_FRONT);
     assert_eq!(output(u64::MAX, 128), OUTPUT_BYTES_PER_FRONT);
     for bytes in [GIB / 4, GIB / 2, GIB, 3 * GIB, 16 * GIB, 100 * GIB] {
         for fronts in 1..=usize::from(MemoryPlan::fronts_max(bytes)) {
             let all = (fronts * output(bytes, fronts)) as u64;
-            assert!(all <= bytes / 6, "{fronts} fronts in {bytes} bytes");
+            assert!(all <= bytes / 2, "{fronts} fronts in {bytes} bytes");
+        }
+    }
+}
+
+#[test]
+fn the_largest_response_does_not_depend_on_the_default_number_of_fronts() {
+    for bytes in [2 * GIB, 3 * GIB, 24 * GIB, 200 * GIB] {
+        for fronts in 1..=usize::from(MemoryPlan::fronts_max(bytes)) {
+            let front = MemoryPlan::new(bytes, fronts).front;
+            assert_eq!(front.response_bytes_max, RESPONSE_BYTES_MAX);
+            assert!(front.output_bytes.budget(0, 0) > RESPONSE_BYTES_MAX);
         }
     }
 }

@@ -9,6 +9,8 @@ use crate::server::open_tcp;
 use h2::Reason;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::pin::Pin;
+use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
 /// Three election timeouts.
@@ -157,6 +159,36 @@ fn a_write_ends_when_its_client_cancels_it() {
             if has_ended("Canceled") {
                 return;
             }
+        }
+    });
+}
+
+/// Renewals of leases and pings share their connection with the writes of a client.
+#[test]
+fn writes_that_wait_for_the_replica_do_not_hold_up_their_connection() {
+    // Accepted writes are answered after 15 s.
+    let cluster = Cluster::start_with(3, &["--election-timeout", "5000"]);
+    cluster.put(0, "key", "value");
+    let member = |at: usize| cluster.members[at].as_ref().expect("it runs");
+    (1..3).for_each(|at| member(at).pause());
+    run(async {
+        let (client, _connection) = connect(member(0).address).await;
+        let mut writes = Vec::new();
+        // A member of three accepts eleven of them.
+        for _ in 0..14 {
+            let (response, mut write) = open(&client, request(PUT)).await;
+            (write.send_data(put(b"key", &vec![0; 1 << 20]).into(), true)).expect("open");
+            writes.push(response);
+        }
+        // Each turn of the server reads a part of the writes.
+        for _ in 0..300 {
+            let health = call(&client, HEALTH, framed(&[])).await;
+            assert_eq!(grpc_status(&health), OK_STATUS);
+        }
+        let mut context = Context::from_waker(Waker::noop());
+        for write in &mut writes {
+            let response = Pin::new(write).poll(&mut context);
+            assert!(response.is_pending(), "{response:?}");
         }
     });
 }

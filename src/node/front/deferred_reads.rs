@@ -28,7 +28,7 @@ pub struct ReadCall {
     /// Whether the response is a stream of messages.
     streamed: bool,
     since_ns: u64,
-    /// How long the client waits, in milliseconds; 0 if that is unknown.
+    /// How long the client waits, in milliseconds; 0 if the server's limit applies.
     timeout_ms: u16,
 }
 
@@ -49,7 +49,7 @@ impl ReadCall {
             number: waiter.request,
             streamed,
             since_ns: waiter.since_ns,
-            timeout_ms: 0,
+            timeout_ms: waiter.timeout_ms,
         }
     }
 }

@@ -56,6 +56,11 @@ impl FrontConnection<'_> {
         self.client.has_room_for(bytes, congestion)
     }
 
+    /// Returns whether a request of the connection waits for the replica.
+    pub fn waits_for_replica(&self) -> bool {
+        self.client.connection.flow.waits_for_replica
+    }
+
     /// Returns the sizes of the front's budgets.
     pub fn memory(&self) -> limits::FrontMemory {
         self.client.shared.budgets.limits

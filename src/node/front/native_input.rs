@@ -202,7 +202,10 @@ impl FrontConnection<'_> {
                 warmed = used + self.prefetch_keys(&bytes[used..], &mut turn);
             }
             match decoder.decode(&bytes[used..]) {
-                Ok(Decoded::Frame { frame, .. }) if !self.has_room_for(frame.body.len()) => {
+                Ok(Decoded::Frame { frame, .. })
+                    if frame.kind != Kind::LeaseKeepAlive
+                        && !self.has_room_for(frame.body.len()) =>
+                {
                     self.client.connection.held = true;
                     break;
                 }

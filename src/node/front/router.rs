@@ -94,10 +94,16 @@ impl Router {
         let fronts = memory.fronts * self.member.count();
         // A front that stops refuses all requests at once.
         let serves = !self.admission.stopping;
+        let exceeds = |bytes: usize| {
+            bytes * fronts >= limits::CLUSTER_WINDOW_BYTES
+                || bytes >= memory.scale_late(limits::CLUSTER_WINDOW_BYTES)
+        };
+        let has_many_bytes = serves && exceeds(bytes);
         Congestion {
-            bytes: serves
-                && (bytes * fronts >= limits::CLUSTER_WINDOW_BYTES
-                    || bytes >= memory.scale_late(limits::CLUSTER_WINDOW_BYTES)),
+            bytes: has_many_bytes,
+            // The last large request may have exceeded the limit by its whole size.
+            is_severe: has_many_bytes
+                && exceeds(bytes.saturating_sub(limits::REQUEST_BYTES_DEFAULT) / 3 * 2),
             requests: serves
                 && (requests * fronts >= limits::CLUSTER_WINDOW_REQUESTS
                     || requests >= memory.scale(limits::FRONT_WINDOW_REQUESTS)),

@@ -80,6 +80,12 @@ impl ConnectionHandle {
         self.with_front(|front| front.call(number, method, &page, now_ns)) + limits::TURN_COST
     }
 
+    /// Whether the front accepts a message of `bytes` now. A lease must not expire because of the
+    /// writes of other clients, so its renewal is always accepted.
+    pub fn has_room_for_call(&self, method: Method, bytes: usize) -> bool {
+        method == Method::LeaseKeepAlive || self.has_room_for(bytes)
+    }
+
     /// Requests the next chunk of a response; returns the cost like [`ConnectionHandle::call`].
     pub fn continue_response(&self, number: u64) -> usize {
         self.context.begin_http_request();
@@ -155,6 +161,7 @@ pass_on! {
     charge_input(now: usize, before: usize) -> bool;
     input_room(needed: usize) -> usize;
     has_room_for(bytes: usize) -> bool;
+    waits_for_replica() -> bool;
     memory() -> limits::FrontMemory;
     set_partial_since(since_ns: Option<u64>) -> ();
 }

@@ -5,6 +5,13 @@ use super::{take_turn, with_peak_memory};
 use crate::container;
 use crate::misbehaving::{Misbehaviour, calls, crowds, neighbour, requests, unread, watches};
 
+/// Clients that exceed a limit of this server: on watches, and on connections, so that the server
+/// closes idle ones of their address, which is also the neighbour's. Only the memory is checked.
+const NEED_MORE_MEMORY: [&str; 2] = [
+    watches::MILLION_INTERVALS.name,
+    calls::TOO_MANY_CONNECTIONS.name,
+];
+
 /// Runs each client against a server of its own.
 fn stays_within_the_limit(clients: impl IntoIterator<Item = Misbehaviour>) {
     let _turn = take_turn();
@@ -21,7 +28,8 @@ fn stays_within_the_limit(clients: impl IntoIterator<Item = Misbehaviour>) {
         let error = served.err();
         let result = format!("{}: {} MiB, {error:?}", client.name, most_kib >> 10);
         println!("{result}");
-        if error.is_some() || most_kib >= container::MEMORY_KIB {
+        let must_succeed = !NEED_MORE_MEMORY.contains(&client.name);
+        if must_succeed && error.is_some() || most_kib >= container::MEMORY_KIB {
             failures.push(result);
         }
     }

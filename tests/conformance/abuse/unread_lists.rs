@@ -6,7 +6,8 @@ use super::take_turn;
 use crate::misbehaving::unread::{LIST_CALLS, LISTS, list};
 use crate::raw::{self, PUT, RANGE, connect, expect_ok, get, open, put, request};
 use crate::start;
-use std::time::Duration;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
 
 /// Number of times that the other client lists all keys, writes one and reads it.
 const ROUNDS: usize = 100;
@@ -40,7 +41,8 @@ fn others_are_served_beside_thousands_of_unread_lists() {
         // No list is refused: a refusal would have its status in the headers.
         let mut begun = Vec::new();
         for response in &mut unread {
-            if let Ok(response) = tokio::time::timeout(Duration::ZERO, response).await {
+            let mut context = Context::from_waker(Waker::noop());
+            if let Poll::Ready(response) = Pin::new(response).poll(&mut context) {
                 let response = response.expect("it is open");
                 assert_eq!(response.headers().get("grpc-status"), None);
                 begun.push(response);

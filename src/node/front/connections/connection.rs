@@ -174,8 +174,7 @@ impl Connection {
     }
 
     fn exceeds_limits(&self, beyond: usize) -> bool {
-        self.flow.waits_for_replica
-            || self.in_flight >= limits::REQUESTS_PER_CONNECTION
+        self.in_flight >= limits::REQUESTS_PER_CONNECTION
             || self.in_flight_bytes >= limits::REQUEST_BYTES_PER_CONNECTION
             || self.unsent_bytes() >= self.unsent_bytes_max() + beyond
             || self.phase == Phase::Serving
@@ -317,7 +316,7 @@ impl Connection {
     /// Returns the time limit that the client has exceeded, if any. With `patient`, the client may
     /// leave responses unread.
     pub fn overdue(&self, now_ns: u64, patient: bool) -> Option<&'static str> {
-        // While the connection waits, the server receives neither the rest of a message nor the
+        // While the connection waits, the server may receive neither the rest of a message nor the
         // window updates of HTTP/2.
         if self.abandoned || self.flow.is_waiting() {
             return None;

@@ -1,8 +1,9 @@
-//! Makes connections wait while the front is short of a resource. The runtime does not read from a
-//! connection that waits, so TCP slows its client down.
+//! Makes requests and connections wait while the front is short of a resource.
 //!
-//! - While many requests are unanswered, a connection with a further one waits for the replica.
-//! - A connection that has used its share of the budget for partial input waits for memory. All
+//! - While many requests are unanswered, a further one waits for the replica. The other streams of an
+//!   HTTP/2 connection continue, and the renewal of a lease never waits for the replica.
+//! - A connection that has used its share of the budget for partial input waits for memory:
+//!   the runtime does not read from it, so TCP slows its client down. All
 //!   connections could be in the middle of a message, so a few at a time get a *permit* to read
 //!   beyond their shares. What they read is an *overdraft*, which leaves the shares of the others as
 //!   they are. If the holders of the permits complete no message, the front stops making connections
@@ -22,6 +23,8 @@ const MS: u64 = 1_000_000;
 #[derive(Debug, Clone, Copy)]
 pub struct Congestion {
     pub bytes: bool,
+    /// Whether the bytes are so far beyond their limit that ordinary requests wait, too.
+    pub is_severe: bool,
     pub requests: bool,
 }
 
@@ -55,12 +58,17 @@ impl Shared {
 }
 
 impl Client<'_> {
-    /// Returns whether the front accepts a request of `bytes` now. If not, the connection waits.
+    /// Returns whether the front accepts a request of `bytes` now. If not, the request waits.
     #[inline]
     pub fn has_room_for(&mut self, bytes: usize, congestion: Congestion) -> bool {
         let connection = &mut *self.connection;
-        let waits = congestion.bytes
-            && connection.in_flight_bytes + bytes > limits::REQUEST_BYTES.reserved
+        let allowed = match congestion.is_severe {
+            true => limits::REQUEST_BYTES.reserved,
+            // Small requests also pass the large ones of their own connection.
+            false if bytes <= limits::REQUEST_BYTES.reserved => usize::MAX,
+            false => limits::ORDINARY_REQUEST_BYTES,
+        };
+        let waits = congestion.bytes && connection.in_flight_bytes + bytes > allowed
             || congestion.requests && connection.in_flight >= limits::REQUESTS.reserved;
         if waits && !std::mem::replace(&mut connection.flow.waits_for_replica, true) {
             self.shared.waiting.for_replica.push_back(self.id);
@@ -78,10 +86,14 @@ impl Client<'_> {
     /// Returns how many more bytes of partial input the connection may take. If that is less than
     /// `needed`, the result is 0, and the connection waits.
     pub fn input_room(&mut self, needed: usize) -> usize {
-        if self.connection.flow.is_waiting() {
+        if self.connection.flow.memory_ticket.is_some() {
             return 0;
         }
         let share = self.input_share();
+        if self.connection.flow.waits_for_replica {
+            // An overdraft could not be repaid before the replica has room.
+            return if share >= needed { share } else { 0 };
+        }
         if self.connection.flow.permit_since_ns.is_some() || self.shared.is_input_stalled() {
             return usize::MAX;
         }

@@ -355,6 +355,7 @@ fn send_store_op(
     let fits = !validate::adds_data(&request) || quota.fits(body.len(), context.reader)?;
     let shared = &mut context.clients.shared;
     let waiter = Waiter {
+        timeout_ms: 0,
         connection: lock_workflow.connection,
         request: lock_workflow.call,
         bytes: body.len(),

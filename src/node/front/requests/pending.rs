@@ -83,6 +83,8 @@ pub struct Waiter {
     pub no_space: bool,
     /// When the request arrived.
     pub since_ns: u64,
+    /// See [`RequestInfo::timeout_ms`].
+    pub timeout_ms: u16,
     /// The encoded request, if it is needed for the response.
     pub body: Vec<u8>,
 }
@@ -99,6 +101,7 @@ impl Waiter {
             outlives_call: false,
             no_space: false,
             since_ns: client.shared.now_ns,
+            timeout_ms: info.timeout_ms,
             body: Vec::new(),
         }
     }

@@ -46,6 +46,8 @@ struct RangeRead<'a> {
     header: api::Header,
     /// The most bytes that the response may have.
     bytes_max: usize,
+    /// The error for a response that has more.
+    too_long: api::Error,
     /// The approximate number of tree entries that were read.
     entries_read: usize,
 }
@@ -63,12 +65,14 @@ impl Reads {
         client.prepare_output();
         let before = client.connection.output.len();
         let budget = client.response_budget();
+        let response_bytes_max = client.shared.budgets.limits.response_bytes_max;
         let mut read = RangeRead {
             request,
             streamed,
             range,
             header: client.shared.header,
-            bytes_max: budget.min(limits::RESPONSE_BYTES_MAX),
+            bytes_max: budget.min(response_bytes_max),
+            too_long: too_long(budget, response_bytes_max),
             entries_read: 0,
         };
         let served = match turn.view() {
@@ -94,10 +98,7 @@ impl Reads {
                 respond::finish_chunk(client.connection, request);
                 self.streams.add_waiting(client, request, work)
             }
-            Err(failure) => {
-                let too_long = too_long(budget, limits::RESPONSE_BYTES_MAX);
-                Err(client.shared.report_read_failure(&failure, too_long))
-            }
+            Err(failure) => Err(client.shared.report_read_failure(&failure, read.too_long)),
         };
         let written = client.connection.output.len() - before;
         turn.cost += entries_cost(read.entries_read).max(written / 256);
@@ -178,9 +179,8 @@ impl Reads {
         let summary = native::write(&mut parts, view, &mut encoder)?;
         read.entries_read = parts.entries_read();
         let Some(summary) = summary else {
-            let too_long = too_long(read.bytes_max, limits::RESPONSE_BYTES_MAX);
             let (parts, draft) = (parts.into_owned(), encoder.into_draft());
-            let buffered = BufferedRange::new(parts, read.header, draft, too_long);
+            let buffered = BufferedRange::new(parts, read.header, draft, read.too_long);
             let work = StreamTask::Buffered(Box::new(buffered));
             return Ok(RangeOutcome::Streamed(work));
         };

@@ -310,8 +310,12 @@ fn step(
 /// because their responses might wait for that memory.
 fn must_wait(client: &Client<'_>, work: &StreamTask) -> bool {
     let (connection, unsent_bytes) = (&*client.connection, client.connection.unsent_bytes());
+    // A list of leases is refused instead of waiting, so its limit is not lowered with the memory.
+    let unsent_bytes_max = match work.uses_lease_list() {
+        true => limits::STREAMED_BYTES_PER_CONNECTION,
+        false => connection.unsent_bytes_max(),
+    };
     connection.calls.is_some()
         && (unsent_bytes > 0 || work.buffered() == 0)
-        && (unsent_bytes >= connection.unsent_bytes_max() / 2
-            || client.response_budget() < limits::CHUNK_BYTES)
+        && (unsent_bytes >= unsent_bytes_max / 2 || client.response_budget() < limits::CHUNK_BYTES)
 }

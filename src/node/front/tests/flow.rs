@@ -117,7 +117,7 @@ fn a_read_waits_for_memory_for_its_response_but_not_for_ever() {
     bench.publish(b"key", &vec![b'v'; MIB]);
     let mut client = bench.connect();
     let mut get = |bench: &mut Bench, wait_ms, is_freed| {
-        bench.front.clients.shared.budgets.output_bytes += 55 * MIB;
+        bench.front.clients.shared.budgets.output_bytes += 96 * MIB;
         client.get(b"key", 1);
         client.send(bench);
         assert_eq!(client.take(bench), []);
@@ -126,7 +126,7 @@ fn a_read_waits_for_memory_for_its_response_but_not_for_ever() {
         assert!(!bench.front.has_work(), "waiting takes no processor time");
         bench.later(wait_ms);
         if is_freed {
-            bench.front.clients.shared.budgets.output_bytes -= 55 * MIB;
+            bench.front.clients.shared.budgets.output_bytes -= 96 * MIB;
             assert!(bench.front.has_work());
         }
         bench.turn();
@@ -135,4 +135,61 @@ fn a_read_waits_for_memory_for_its_response_but_not_for_ever() {
     assert!(get(&mut bench, 20_000, true).starts_with("range [vvv"));
     let refused = get(&mut bench, limits::DEFERRED_READ_MS, false);
     assert_eq!(refused, "Some(TooManyRequests)");
+}
+
+#[test]
+fn large_writes_of_others_delay_neither_ordinary_requests_nor_renewals() {
+    let mut bench = small_bench();
+    for mut client in large_puts(&mut bench, 20) {
+        client.send(&mut bench);
+    }
+    let unanswered = bench.front.waiting().0;
+    assert!(unanswered < 20, "some wait");
+    let mut client = bench.connect();
+    // The put uses up what the connection may have in flight.
+    let value = vec![b'v'; limits::ORDINARY_REQUEST_BYTES - 30];
+    let put = Request::Put(PutRequest::new(b"key", &value));
+    let renewal = Request::LeaseKeepAlive(crate::api::LeaseKeepAliveRequest { id: 7 });
+    for (id, request) in [(1, &put), (2, &renewal), (3, &put)] {
+        client.raw.request(request, id).unwrap();
+    }
+    client.send(&mut bench);
+    assert_eq!(bench.front.waiting().0, unanswered + 2);
+}
+
+#[test]
+fn a_response_that_can_never_fit_is_too_large() {
+    let mut bench = small_bench();
+    for key in 0..70 {
+        bench.publish(&[b'k', key], &vec![b'v'; MIB]);
+    }
+    let mut client = bench.connect();
+    for (end, expected) in [(60, "range [vvv"), (70, "Some(ResponseTooLarge)")] {
+        let end = [b'k', end];
+        let range = Request::Range(RangeRequest::new(b"k", &end));
+        client.raw.request(&range, 1).unwrap();
+        client.send(&mut bench);
+        (0..200).for_each(|_| bench.turn());
+        let (_, response) = client.take(&mut bench).remove(0);
+        assert!(response.starts_with(expected), "{response:.40}");
+    }
+}
+
+#[test]
+fn a_read_that_is_deferred_after_its_barrier_keeps_its_time_limit() {
+    let mut bench = small_bench();
+    bench.set_local_reads(false);
+    bench.publish(b"key", &vec![b'v'; MIB]);
+    bench.front.clients.shared.budgets.output_bytes += 96 * MIB;
+    let mut client = bench.connect();
+    client.send(&mut bench);
+    let (get, mut bytes) = (Request::Range(RangeRequest::new(b"key", b"")), Vec::new());
+    wire::encode_request_within(&get, 1, 500, &mut bytes).unwrap();
+    bench.front.received(client.id, &bytes, bench.now_ns);
+    let token = bench.front.take_barrier().unwrap();
+    bench.later(300);
+    bench.end_barrier(token, true);
+    assert_eq!(client.take(&mut bench), []);
+    bench.later(300);
+    assert_eq!(client.take(&mut bench), [(1, "Some(Timeout)".to_owned())]);
 }

@@ -212,14 +212,13 @@ impl JsonLines {
     /// Reads the messages that have arrived, as far as the front accepts them.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<(), Status> {
         loop {
-            while self.conn.handle.can_accept_call()
-                && self.conn.handle.has_room_for(self.text.len())
+            while self.has_room()
                 && let Some(text) = self.text.next_message()
             {
                 self.call(&text)?;
             }
             self.count()?;
-            let full = !self.conn.handle.can_accept_call();
+            let full = !self.has_room();
             let Some(body) = &mut self.body else {
                 return Ok(());
             };
@@ -250,6 +249,12 @@ impl JsonLines {
                 }
             }
         }
+    }
+
+    /// Whether the front accepts the next message. If not, it wakes the task later.
+    fn has_room(&self) -> bool {
+        let handle = &self.conn.handle;
+        handle.can_accept_call() && handle.has_room_for_call(self.method(), self.text.len())
     }
 
     fn call(&mut self, text: &[u8]) -> Result<(), Status> {

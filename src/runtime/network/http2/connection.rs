@@ -230,7 +230,8 @@ impl Http2Connection {
     /// Admits waiting messages, and adjusts the flow-control windows.
     #[cold]
     fn control_flow(&mut self, cx: &Context<'_>, now_ns: u64, is_reading: bool) {
-        let is_reading = is_reading && self.handle.can_accept_call();
+        let is_reading =
+            is_reading && self.handle.can_accept_call() && !self.handle.waits_for_replica();
         if let Some(at_ns) = self.large_messages.check_stall(now_ns, is_reading) {
             self.add_deadline(at_ns);
         }

@@ -118,6 +118,13 @@ impl LargeMessages {
         incoming.open_window();
     }
 
+    /// Counts a complete message of `bytes` that waits for the replica as admitted. Further large
+    /// messages then wait by flow control, and the socket can still be read.
+    pub fn keep_message(&mut self, incoming: &mut Incoming, bytes: usize) {
+        incoming.total = bytes;
+        self.admit(incoming);
+    }
+
     fn admit(&mut self, incoming: &mut Incoming) {
         self.admitted_bytes += incoming.total;
         incoming.admission = Admission::Admitted(incoming.total);

@@ -191,6 +191,7 @@ impl Http2Connection {
     fn poll_message(&mut self, key: usize) -> Option<NextMessage> {
         let decompressed_bytes_max = self.decompressed_bytes_max();
         let Call {
+            method,
             incoming,
             is_decompressing,
             stream_waker,
@@ -212,11 +213,13 @@ impl Http2Connection {
         match &received {
             NextMessage::Incomplete => keeps = incoming.buffer.len(),
             NextMessage::Complete(message) => {
-                has_room = self.handle.has_room_for(message.len());
+                has_room = self.handle.has_room_for_call(*method, message.len());
                 keeps = if has_room { 0 } else { message.len() };
             }
             NextMessage::Compressed(message) => {
-                has_room = self.handle.has_room_for(decompressed_bytes_max);
+                has_room = self
+                    .handle
+                    .has_room_for_call(*method, decompressed_bytes_max);
                 let is_inline = has_room && message.len() <= limits::GZIP_BYTES_INLINE;
                 keeps = if is_inline { 0 } else { message.len() };
             }
@@ -237,6 +240,7 @@ impl Http2Connection {
             return Some(NextMessage::Invalid(api::Error::TooManyRequests.into()));
         }
         if !has_room {
+            self.large_messages.keep_message(incoming, keeps);
             incoming.postponed = Some(Box::new(received));
             return Some(NextMessage::Postponed);
         }
