@@ -1,10 +1,12 @@
-//! System calls that the standard library does not offer: epoll, CPU affinity, and some settings of
-//! sockets and threads.
+//! System calls that the standard library does not offer: epoll, CPU affinity, the page cache, and
+//! some settings of sockets and threads.
 
+use std::fs::File;
 use std::io;
 use std::mem::MaybeUninit;
 use std::net::{SocketAddrV4, TcpStream};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::Duration;
 
@@ -12,7 +14,7 @@ use rustix::event::Timespec;
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, connect, socket_with, sockopt};
-use rustix::process::{Resource, getrlimit, setrlimit};
+use rustix::process::{Pid, PidfdFlags, Resource, getrlimit, pidfd_open, setrlimit};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity, set_current_timer_slack};
 
 /// Waits for sockets. Edge-triggered: each change to readiness is reported once.
@@ -127,4 +129,69 @@ pub fn pin(core: usize) -> io::Result<()> {
     let mut set = CpuSet::new();
     set.set(core);
     Ok(sched_setaffinity(None, &set)?)
+}
+
+/// Asks the kernel to reclaim the pages that another process has mapped at these addresses.
+pub fn page_out(process: u32, addresses: Range<usize>) -> io::Result<()> {
+    // One call covers less than 2 GiB.
+    const STEP: usize = 1 << 30;
+    let process = Pid::from_raw(process as i32).ok_or(Errno::SRCH)?;
+    let process = pidfd_open(process, PidfdFlags::empty())?;
+    for start in addresses.clone().step_by(STEP) {
+        let part = libc::iovec {
+            iov_base: std::ptr::without_provenance_mut(start),
+            iov_len: STEP.min(addresses.end - start),
+        };
+        let (call, descriptor) = (libc::SYS_process_madvise, process.as_raw_fd());
+        // SAFETY: the kernel reads one `iovec`, which outlives the call. The advice changes no
+        // contents of memory.
+        let done = unsafe {
+            libc::syscall(
+                call,
+                descriptor,
+                &raw const part,
+                1usize,
+                libc::MADV_PAGEOUT,
+                0,
+            )
+        };
+        if done < 0 {
+            return Err(io::Error::last_os_error());
+        }
+    }
+    Ok(())
+}
+
+/// Returns how many bytes of a file are in the page cache, counted in whole pages.
+pub fn cached_bytes(file: &File) -> io::Result<u64> {
+    // SAFETY: the call has no preconditions.
+    let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
+    let length = file.metadata()?.len() as usize;
+    if length == 0 {
+        return Ok(0);
+    }
+    let mut pages = vec![0u8; length.div_ceil(page)];
+    // SAFETY: the kernel chooses the address, so the mapping replaces nothing. It is never accessed,
+    // and is removed here. `pages` has the one byte for each page that `mincore` writes.
+    unsafe {
+        let (anywhere, shared) = (std::ptr::null_mut(), libc::MAP_SHARED);
+        let start = libc::mmap(
+            anywhere,
+            length,
+            libc::PROT_READ,
+            shared,
+            file.as_raw_fd(),
+            0,
+        );
+        if start == libc::MAP_FAILED {
+            return Err(io::Error::last_os_error());
+        }
+        let found = match libc::mincore(start, length, pages.as_mut_ptr()) {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        };
+        libc::munmap(start, length);
+        found?;
+    }
+    Ok((pages.iter().filter(|state| *state & 1 == 1).count() * page) as u64)
 }

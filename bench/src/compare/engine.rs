@@ -418,6 +418,8 @@ mod tests {
             client_counts: Vec::new(),
             sizes: Sizes {
                 restart_keys: 1,
+                cold_keys: 1,
+                cold_start_keys: 1,
                 many: 1,
                 stalled_events: 1,
                 expiring: 1,

@@ -24,6 +24,8 @@ mod launch;
 
 mod load;
 
+mod page_cache;
+
 // The tests that start servers include this file, too.
 mod ports;
 
@@ -50,8 +52,10 @@ use std::time::Duration;
 
 use crate::values::{directory, fraction, items, number};
 use disk::{Disk, SyncCounter};
+use load::Side;
 use programs::Programs;
 use result::ResultRow;
+use rows::Row;
 use setup::{Setup, Sizes};
 
 pub use rows::bar_of;
@@ -73,6 +77,21 @@ pub struct CompareArgs {
     /// accepts a commit, and builds it
     #[arg(long, value_name = "PROGRAM")]
     release: Option<PathBuf>,
+    /// Release 7a8a845a of quoin, the peer of the rows 'cold-get' and 'put-cpu'; tools/compare
+    /// builds it
+    #[arg(long, value_name = "PROGRAM")]
+    baseline: Option<PathBuf>,
+    /// Measures this quoin [default: the one in --programs, or beside this program]
+    #[arg(long, value_name = "PROGRAM")]
+    quoin: Option<PathBuf>,
+    /// Keys of the rows 'cold-evicted' and 'cold-cluster'
+    #[arg(long, value_name = "N", default_value = "1m")]
+    #[arg(value_parser = number::<u64>(10_000, 1 << 40))]
+    cold_keys: u64,
+    /// Keys of the rows 'cold-start' and 'cold-get'
+    #[arg(long, value_name = "N", default_value = "6m")]
+    #[arg(value_parser = number::<u64>(10_000, 1 << 40))]
+    cold_start_keys: u64,
     /// Keys of the row 'restart'
     #[arg(long, value_name = "N", default_value = "5m")]
     #[arg(value_parser = number::<u64>(1000, 1 << 40))]
@@ -128,14 +147,22 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
     if names.as_ref().is_some_and(Vec::is_empty) {
         return Err("--rows: the list is empty".into());
     }
-    let (rows, setup) = match &args.release {
-        None => (rows::select(names.as_deref())?, setup(args)?),
-        Some(program) => (
-            release::select(names.as_deref())?,
-            setup(args)?.with_release(program)?,
-        ),
+    let rows = match args.release {
+        None => rows::select(names.as_deref())?,
+        Some(_) => release::select(names.as_deref())?,
     };
-    print_programs(&setup);
+    let mut setup = setup(args)?;
+    let needs_release = |row: &&Row| row.sides().any(|side| side == Side::Release);
+    if let Some(row) = rows.iter().find(needs_release) {
+        let program = args.release.as_ref().or(args.baseline.as_ref());
+        setup = setup.with_release(program.ok_or_else(|| {
+            let name = row.name;
+            format!(
+                "the row {name} compares with release 7a8a845a; name its program with --baseline"
+            )
+        })?)?;
+    }
+    print_programs(&setup, args.release.is_none());
     let syncs = match &setup.disk {
         Ok(disk) if disk.sync_counter == SyncCounter::Flushes => {
             println!("disk: its flushes are counted");
@@ -172,8 +199,18 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
 fn setup(args: &CompareArgs) -> Result<Setup, String> {
     let data = args.data.clone();
     fs::create_dir_all(&data).map_err(|error| format!("--data {}: {error}", data.display()))?;
+    let mut programs = Programs::find(&args.programs);
+    if let Some(quoin) = &args.quoin {
+        if !quoin.is_file() {
+            return Err(format!(
+                "--quoin {}: there is no such program",
+                quoin.display()
+            ));
+        }
+        programs = programs.with_quoin(quoin);
+    }
     Ok(Setup {
-        programs: Programs::find(&args.programs),
+        programs,
         disk: Disk::under(&data),
         data,
         rounds: args.rounds,
@@ -181,6 +218,8 @@ fn setup(args: &CompareArgs) -> Result<Setup, String> {
         client_counts: args.clients.clone(),
         sizes: Sizes {
             restart_keys: args.restart_keys,
+            cold_keys: args.cold_keys,
+            cold_start_keys: args.cold_start_keys,
             many: args.many,
             stalled_events: args.stalled_events,
             expiring: args.expiring,
@@ -195,20 +234,19 @@ fn setup(args: &CompareArgs) -> Result<Setup, String> {
     })
 }
 
-/// Prints the participants.
-fn print_programs(setup: &Setup) {
+/// Prints the participants; servers other than quoin only if `with_others`.
+fn print_programs(setup: &Setup, with_others: bool) {
     let programs = &setup.programs;
-    let others = vec![
+    let others = [
         ("etcd", &programs.etcd, true),
         ("etcd's benchmark tool", &programs.benchmark, false),
         ("h2load", &programs.h2load, true),
         ("redis-server", &programs.redis, true),
         ("redis-benchmark", &programs.redis_benchmark, true),
     ];
-    let peers = match &setup.release {
-        Some(release) => vec![("release", &release.programs.quoin, true)],
-        None => others,
-    };
+    let release = setup.release.iter();
+    let release = release.map(|release| ("release", &release.programs.quoin, true));
+    let peers = release.chain(others.into_iter().filter(|_| with_others));
     for (name, program, has_version) in [("quoin", &programs.quoin, true)].into_iter().chain(peers)
     {
         match program {

@@ -7,7 +7,7 @@
 #![forbid(unsafe_code)]
 
 use super::experiments::{
-    Experiment, backup::BACKUP, checkpoint::CHECKPOINT, command_line::COMMAND_LINE,
+    Experiment, backup::BACKUP, checkpoint::CHECKPOINT, cold, command_line::COMMAND_LINE,
     compaction::COMPACTION, compaction::COMPACTION_LARGE, epoll::EPOLL_GRPC, epoll::EPOLL_PUT,
     expiry::EXPIRY, failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
     kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY,
@@ -196,6 +196,8 @@ const ROWS: &[Row] = {
     const REDIS: Peer = Peer::Side(Side::Redis);
     const DISK: Peer = Peer::Side(Side::Disk);
     const LMDB: Peer = Peer::Side(Side::Lmdb);
+    const BASELINE: Peer = Peer::Side(Side::Release);
+    const WARM: Peer = Undisturbed("warm");
     const WRITTEN: Peer = Limit("limit 2.3 B/B", 2.3);
     const FIRST: Peer = Undisturbed("first 5 minutes");
     const USUAL: Peer = Undisturbed("usual p99");
@@ -303,6 +305,14 @@ const ROWS: &[Row] = {
         row("storage-large-put",  run(STORAGE_LARGE),    Rate,       LMDB,                              Some(1.5)),
         row("storage-large-get",  run(STORAGE_LARGE),    GetRate,    LMDB,                              Some(0.5)),
         row("overwrite",          run(OVERWRITE),        DiskSpace,  Undisturbed("live bytes"),         Some(0.5)),
+
+        // A neighbour's gets of one key, while others read keys that are not in memory. The row of
+        // the cluster fails if there is an election, or if a lease expires.
+        row("cold-evicted",           run(cold::EVICTED),       P99,     WARM,                    Some(0.25)),
+        row("cold-evicted",           run(cold::EVICTED),       P99,     ETCD,                    Some(1.0)),
+        row("cold-start",             run(cold::START),         P99,     WARM,                    Some(0.25)),
+        row("cold-get",               run(cold::START),         Rate,    BASELINE,                Some(3.0)),
+        row("cold-cluster",           run(cold::CLUSTER),       P99,     WARM,                    None),
 
         // The time without writes after the leader of three is killed.
         row("failover",               run(FAILOVER),            P50,     ETCD,                    Some(2.0)),

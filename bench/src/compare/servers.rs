@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use super::background::while_running;
 use super::disk;
 use super::launch::Launch;
+use super::page_cache::MappedFiles;
 use crate::dialer::Dialer;
 use crate::options::{Options, Stop, Target};
 
@@ -217,6 +218,16 @@ impl Server {
 
     pub fn target(&self) -> Target {
         self.launch.target
+    }
+
+    /// Returns the id of its process.
+    pub fn process(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Returns the files of its store that it has mapped.
+    pub fn mapped_files(&self) -> Result<MappedFiles, String> {
+        MappedFiles::of(self.process(), self.folder())
     }
 
     /// Returns the address for clients.

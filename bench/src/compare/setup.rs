@@ -46,6 +46,10 @@ pub struct Setup {
 pub struct Sizes {
     /// The keys of a restarted server.
     pub restart_keys: u64,
+    /// The keys of a store whose pages are evicted.
+    pub cold_keys: u64,
+    /// The keys of a server that starts with none of them in memory.
+    pub cold_start_keys: u64,
     /// The number of idle watches or of leases.
     pub many: u64,
     /// The number of events written while watches are stalled.
@@ -60,7 +64,7 @@ impl Setup {
     pub fn with_release(self, program: &Path) -> Result<Setup, String> {
         if !program.is_file() {
             return Err(format!(
-                "--release {0}: there is no such program; to build a commit and compare with it, \
+                "{0}: there is no such program; to build a commit and compare with it, \
                  run 'tools/compare --release {0}'",
                 program.display()
             ));

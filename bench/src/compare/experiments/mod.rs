@@ -7,6 +7,8 @@ pub mod backup;
 
 pub mod checkpoint;
 
+pub mod cold;
+
 pub mod command_line;
 
 pub mod compaction;
