@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 use clap::{Parser, Subcommand};
 
 use crate::compare::CompareArgs;
+use crate::compare::chart::ChartArgs;
 use crate::expiry::ExpiryArgs;
 use crate::floor::FloorArgs;
 use crate::kubernetes::KubernetesArgs;
@@ -66,6 +67,9 @@ pub enum Command {
     /// Compares quoin with other servers; tools/compare builds them and runs this command
     #[command(hide = true)]
     Compare(CompareArgs),
+    /// Prints the results of tools/compare as a chart in SVG
+    #[command(hide = true)]
+    Chart(ChartArgs),
 }
 
 /// Parses the arguments that follow the name of the program. Help and the version are errors, too.

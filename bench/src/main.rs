@@ -96,6 +96,7 @@ fn dispatch(command: Command) -> Result<bool, String> {
             run(&args, compare::bar_of).map_err(|error| error.to_string())
         }
         Command::Compare(args) => compare::main(&args),
+        Command::Chart(args) => compare::chart::main(&args).map(|()| true),
     }
 }
 

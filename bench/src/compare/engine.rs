@@ -142,9 +142,9 @@ impl Engine<'_> {
             disk.map(|disk| disk.read()).transpose()
         };
         let before = read()?;
-        let (found, ()) = while_running(
+        let ((found, threads), ()) = while_running(
             |ended| compact_regularly(server, load.compact_every, ended),
-            || run(time, Some(warm_up.rate())),
+            || server.time_threads(|| run(time, Some(warm_up.rate()))),
         )?;
         let written = read()?
             .zip(before)
@@ -163,6 +163,7 @@ impl Engine<'_> {
         }
         Ok(Sample {
             figures,
+            threads,
             load: tool.name.clone(),
             disk_writes: written.map(|written| {
                 let each = |count: u64| count as f64 / requests as f64;

@@ -37,12 +37,26 @@ pub enum Figure {
     MemoryEach,
     /// The space on the disk in bytes.
     DiskSpace,
+    /// The processor time per request of all threads of the server, in microseconds.
+    ProcessorTime,
+    /// The processor time per request of the server's busiest thread, in microseconds.
+    BusiestThread,
 }
 
 /// The figures of one measurement.
 pub type Figures = BTreeMap<Figure, f64>;
 
+/// The processor time per request of each thread in microseconds, by the thread's name.
+pub type ThreadTimes = BTreeMap<String, f64>;
+
 impl Figure {
+    /// Returns a figure with that [unit](Figure::unit), which can format its values.
+    pub fn with_unit(unit: &str) -> Option<Figure> {
+        use Figure::{ByteRate, DeviceBytes, Memory, P99, Rate, Seconds};
+        let figures = [Rate, ByteRate, DeviceBytes, Seconds, Memory, P99];
+        figures.into_iter().find(|figure| figure.unit() == unit)
+    }
+
     /// Whether a smaller value is the better one.
     pub fn less_is_better(self) -> bool {
         !matches!(self, Figure::Rate | Figure::GetRate | Figure::ByteRate)
@@ -86,6 +100,8 @@ pub struct Sample {
     pub load: String,
     /// The durable writes and the bytes written for each request that writes.
     pub disk_writes: Option<(f64, f64)>,
+    /// The processor time of the threads of all members.
+    pub threads: ThreadTimes,
     /// Why acknowledged writes may not have been durable, if that is in doubt.
     pub doubt: Option<&'static str>,
 }

@@ -20,6 +20,10 @@ pub enum Side {
     Disk,
     /// LMDB, as a storage engine without a server.
     Lmdb,
+    /// quoin on epoll instead of io_uring.
+    Epoll,
+    /// A bare echo server inside this program.
+    Echo,
 }
 
 impl Side {
@@ -33,16 +37,18 @@ impl Side {
             Side::Redis => "redis",
             Side::Disk => "floor",
             Side::Lmdb => "LMDB",
+            Side::Epoll => "quoin on epoll",
+            Side::Echo => "echo server",
         }
     }
 
     /// Returns the server that must run, if any.
     pub fn target(self) -> Option<Target> {
         match self {
-            Side::Quoin | Side::Release => Some(Target::Quoin),
+            Side::Quoin | Side::Release | Side::Epoll => Some(Target::Quoin),
             Side::Etcd | Side::EtcdByH2load => Some(Target::Etcd),
             Side::Redis => Some(Target::Redis),
-            Side::Disk | Side::Lmdb => None,
+            Side::Disk | Side::Lmdb | Side::Echo => None,
         }
     }
 

@@ -12,7 +12,11 @@
 
 mod background;
 
+pub mod chart;
+
 mod disk;
+
+mod echo;
 
 mod engine;
 
@@ -42,6 +46,8 @@ mod samples;
 mod servers;
 
 mod setup;
+
+mod threads;
 
 mod tools;
 
@@ -77,7 +83,7 @@ pub struct CompareArgs {
     /// accepts a commit, and builds it
     #[arg(long, value_name = "PROGRAM")]
     release: Option<PathBuf>,
-    /// Release 7a8a845a of quoin, the peer of the rows 'cold-get' and 'put-cpu'; tools/compare
+    /// Release 7a8a845a of quoin, the peer of the rows 'cold-get', 'put-cpu' and 'h2load-cpu'; tools/compare
     /// builds it
     #[arg(long, value_name = "PROGRAM")]
     baseline: Option<PathBuf>,

@@ -2,11 +2,12 @@
 
 #![forbid(unsafe_code)]
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
-use super::figure::{Figure, Sample};
+use super::figure::{Figure, Sample, ThreadTimes};
 use super::load::{Call, Side, Tool};
 use super::rows::{Measurement, Peer, Row};
 use super::samples::Samples;
@@ -31,6 +32,10 @@ pub struct ResultRow {
     pub invalid: Option<String>,
     /// The names of the load tools, or a description of the experiment.
     pub note: String,
+    /// The processor time per request of quoin's threads: the medians of the rounds.
+    pub threads: ThreadTimes,
+    /// The largest anonymous memory of a quoin server in bytes; 0 if none ran.
+    pub memory: u64,
 }
 
 impl ResultRow {
@@ -62,32 +67,7 @@ impl ResultRow {
             row.sides()
                 .find_map(|side| Some(format!("{}: {}", side.name(), reason(side)?)))
         };
-        // The note names the tool that was best for the peer, or what happened to quoin.
-        let noted = match row.measurement {
-            Measurement::Load(_) => row.sides().last().unwrap_or(Side::Quoin),
-            Measurement::Experiment(_) => Side::Quoin,
-        };
-        let mut loads: Vec<&str> = of(noted).iter().map(|it| it.load.as_str()).collect();
-        loads.sort_unstable();
-        loads.dedup();
-        let whose = match (row.measurement, row.peer) {
-            (Measurement::Load(_), Peer::Side(Side::Release)) if !loads.is_empty() => "both: ",
-            (Measurement::Load(load), Peer::Side(_)) if !loads.is_empty() => match load.tool {
-                Tool::Any => "peer: ",
-                _ => "both: ",
-            },
-            _ => "",
-        };
-        if let Measurement::Load(load) = row.measurement
-            && (load.call, load.tool) == (Call::FanOut, Tool::Any)
-        {
-            loads.push("quoin sends an event once for all watches of a connection");
-        }
         let memory = samples.memory(&measurement);
-        let memory_note = format!("RssAnon of quoin at most {} MB", memory / 1_000_000);
-        if memory > 0 {
-            loads.push(&memory_note);
-        }
         ResultRow {
             name: row.name,
             peer: row.peer.name(),
@@ -97,7 +77,9 @@ impl ResultRow {
             invalid: invalid(&failure)
                 .or_else(|| invalid(&doubt))
                 .or_else(|| memory_excess(memory, row.memory_limit())),
-            note: format!("{whose}{}", loads.join("; ")),
+            note: note(row, samples),
+            threads: median_times(of(Side::Quoin)),
+            memory,
         }
     }
 
@@ -146,8 +128,53 @@ impl ResultRow {
             "rounds": self.rounds.len(),
             "invalid": self.invalid,
             "note": self.note,
+            "thread_us_per_request": self.threads,
+            "rss_anon_bytes": self.memory,
         })
     }
+}
+
+/// Returns the line below a row in the table.
+fn note(row: &Row, samples: &Samples) -> String {
+    let measurement = row.measurement.name();
+    let of = |side| samples.of(side, &measurement);
+    // The note names the tool that was best for the peer, or what happened to quoin.
+    let noted = match row.measurement {
+        Measurement::Load(_) => row.sides().last().unwrap_or(Side::Quoin),
+        Measurement::Experiment(_) => Side::Quoin,
+    };
+    let mut loads: Vec<&str> = of(noted).iter().map(|it| it.load.as_str()).collect();
+    loads.sort_unstable();
+    loads.dedup();
+    let whose = match (row.measurement, row.peer) {
+        (Measurement::Load(_), Peer::Side(Side::Release)) if !loads.is_empty() => "both: ",
+        (Measurement::Load(load), Peer::Side(_)) if !loads.is_empty() => match load.tool {
+            Tool::Any => "peer: ",
+            _ => "both: ",
+        },
+        _ => "",
+    };
+    if let Measurement::Load(load) = row.measurement
+        && (load.call, load.tool) == (Call::FanOut, Tool::Any)
+    {
+        loads.push("quoin sends an event once for all watches of a connection");
+    }
+    let memory = samples.memory(&measurement);
+    let memory_note = format!("RssAnon of quoin at most {} MB", memory / 1_000_000);
+    if memory > 0 {
+        loads.push(&memory_note);
+    }
+    format!("{whose}{}", loads.join("; "))
+}
+
+/// Returns the median time of each thread. A thread that did not run in a round took no time in it.
+fn median_times(samples: &[Sample]) -> ThreadTimes {
+    let names: BTreeSet<&String> = samples.iter().flat_map(|it| it.threads.keys()).collect();
+    let median = |name: &String| {
+        let time = |sample: &Sample| sample.threads.get(name).copied().unwrap_or_default();
+        Some((name.clone(), spread(samples.iter().map(time))?.median))
+    };
+    names.into_iter().filter_map(median).collect()
 }
 
 /// Returns a message if a server needed more memory than it may.
@@ -227,6 +254,8 @@ mod tests {
             rounds: rounds.to_vec(),
             invalid: None,
             note: String::new(),
+            threads: ThreadTimes::new(),
+            memory: 0,
         }
     }
 
@@ -305,6 +334,22 @@ mod tests {
             assert!(!too_large.meets_bar());
             assert!(table(&[too_large]).contains("RssAnon reached 302 MB"));
         }
+    }
+
+    #[test]
+    fn the_json_has_the_median_time_of_each_of_quoins_threads() {
+        let row = crate::compare::rows::select(Some(&["put-cpu"])).unwrap()[0];
+        let mut samples = Samples::default();
+        let ours = [3.0, 1.0, 8.0].map(|time| (Side::Quoin, time));
+        for (side, time) in ours.into_iter().chain([(Side::Release, 9.0)]) {
+            let sample = Sample {
+                threads: [("front".into(), time)].into(),
+                ..Sample::default()
+            };
+            samples.record(0, side, &row.measurement.name(), Ok(sample));
+        }
+        let value = ResultRow::new(&row, &samples).to_json();
+        assert_eq!(value["thread_us_per_request"], json!({"front": 3.0}));
     }
 
     #[test]

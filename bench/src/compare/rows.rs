@@ -11,7 +11,7 @@ use super::experiments::{
     compaction::COMPACTION, compaction::COMPACTION_LARGE, epoll::EPOLL_GRPC, epoll::EPOLL_PUT,
     expiry::EXPIRY, failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
     kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY,
-    neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, restart::RESTART,
+    neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, processor, restart::RESTART,
     scraped::SCRAPED, stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE,
     storage::STORAGE_LARGE, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT,
 };
@@ -187,6 +187,7 @@ pub const MEMORY_LIMIT: u64 = 300_000_000;
 const ROWS: &[Row] = {
     use Call::{FanOut, Get, KeepAlive, Put};
     use Figure::{ByteRate, DeviceBytes, DiskSpace, GetRate, Max, Memory, MemoryEach};
+    use Figure::{BusiestThread, ProcessorTime};
     use Figure::{P50, P99, P99Of, Rate, Seconds, SyncP99};
     use Measurement::Experiment as run;
     use Peer::{Limit, Undisturbed};
@@ -197,6 +198,8 @@ const ROWS: &[Row] = {
     const DISK: Peer = Peer::Side(Side::Disk);
     const LMDB: Peer = Peer::Side(Side::Lmdb);
     const BASELINE: Peer = Peer::Side(Side::Release);
+    const ON_EPOLL: Peer = Peer::Side(Side::Epoll);
+    const ECHO: Peer = Peer::Side(Side::Echo);
     const WARM: Peer = Undisturbed("warm");
     const WRITTEN: Peer = Limit("limit 2.3 B/B", 2.3);
     const FIRST: Peer = Undisturbed("first 5 minutes");
@@ -207,7 +210,7 @@ const ROWS: &[Row] = {
         // name                  measurement                      figure   compared with  bar
         row("put-50x32",         load(Put, 50, 32),               Rate,    ETCD,          Some(10.0)),
         row("put-50x32",         load(Put, 50, 32),               Rate,    H2LOAD,        None),
-        row("put-50x32",         load(Put, 50, 32),               Rate,    REDIS,         Some(0.7)),
+        row("put-50x32",         load(Put, 50, 32),               Rate,    REDIS,         Some(1.25)),
         row("put-64x1",          load(Put, 64, 1),                Rate,    ETCD,          Some(3.0)),
         row("put-64x1-p99",      load(Put, 64, 1),                P99,     ETCD,          Some(3.0)),
         row("put-1x1",           load(Put, 1, 1),                 Rate,    ETCD,          Some(1.8)),
@@ -245,7 +248,7 @@ const ROWS: &[Row] = {
         row("benchmark-range-1000", by(Benchmark, Get, 100, 10),     Rate, ETCD, Some(1.3)),
         row("benchmark-fan-out",    by(Benchmark, FanOut, 100, 100), Rate, ETCD, Some(1.5)),
         row("h2load-put-64x1",      by(H2load, Put, 64, 1),          Rate, ETCD, Some(2.0)),
-        row("h2load-put-50x32",     by(H2load, Put, 50, 32),         Rate, ETCD, Some(2.0)),
+        row("h2load-put-50x32",     by(H2load, Put, 50, 32),         Rate, ETCD, Some(5.5)),
         row("h2load-range-64x1",    by(H2load, Get, 64, 1),          Rate, ETCD, Some(1.5)),
         row("h2load-range-50x32",   by(H2load, Get, 50, 32),         Rate, ETCD, Some(1.5)),
         row("grpc-put-64x1",        by(Grpc, Put, 64, 1),            Rate, ETCD, None),
@@ -255,7 +258,7 @@ const ROWS: &[Row] = {
         row("grpc-fan-out-100x100", by(Grpc, FanOut, 100, 100),      Rate, ETCD, None),
 
         // Each side is a cluster of three members on this machine.
-        row("cluster-put-50x32",      cluster(load(Put, 50, 32), false),          Rate, ETCD, Some(7.0)),
+        row("cluster-put-50x32",      cluster(load(Put, 50, 32), false),          Rate, ETCD, Some(11.0)),
         // These keys are written twice, so that each log has reached the size at which it uses its
         // files again, as after some minutes of use.
         row("cluster-put-2k",         cluster(put_values(2 << 10, 2), false),     Rate, ETCD, Some(4.0)),
@@ -305,6 +308,12 @@ const ROWS: &[Row] = {
         row("storage-large-put",  run(STORAGE_LARGE),    Rate,       LMDB,                              Some(1.5)),
         row("storage-large-get",  run(STORAGE_LARGE),    GetRate,    LMDB,                              Some(0.5)),
         row("overwrite",          run(OVERWRITE),        DiskSpace,  Undisturbed("live bytes"),         Some(0.5)),
+
+        // Processor time per request. The busiest thread limits the puts on a machine of any size.
+        row("put-cpu",                run(processor::PUT),      BusiestThread, BASELINE,          Some(1.0 / 0.6)),
+        row("h2load-cpu",             run(processor::GRPC_PUT), ProcessorTime, BASELINE,          None),
+        row("get-cpu",                run(processor::GET),      ProcessorTime, ON_EPOLL,          Some(1.0)),
+        row("get-cpu",                run(processor::GET),      ProcessorTime, ECHO,              Some(1.0 / 1.4)),
 
         // A neighbour's gets of one key, while others read keys that are not in memory. The row of
         // the cluster fails if there is an election, or if a lease expires.
@@ -394,6 +403,7 @@ mod tests {
         assert_eq!(count(&["steady"]), 2);
         assert_eq!(count(&["new-member"]), 2);
         assert_eq!(count(&["neighbour"]), 14);
+        assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 4));
         assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
         let short = select(None).unwrap();
         let named = |name| short.iter().any(|row| row.name == name);

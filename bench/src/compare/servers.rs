@@ -15,8 +15,11 @@ use serde_json::{Value, json};
 
 use super::background::while_running;
 use super::disk;
+use super::figure::ThreadTimes;
 use super::launch::Launch;
 use super::page_cache::MappedFiles;
+use super::threads::Threads;
+use super::tools::load_tool::ToolResult;
 use crate::dialer::Dialer;
 use crate::options::{Options, Stop, Target};
 
@@ -301,6 +304,37 @@ impl Server {
             },
             body,
         )
+    }
+
+    /// Runs a load; returns its result, and the processor time per request of each thread. In a
+    /// cluster, the names of the threads begin with "leader/", "follower 1/" and so on.
+    pub fn time_threads(
+        &self,
+        load: impl FnOnce() -> Result<ToolResult, String>,
+    ) -> Result<(ToolResult, ThreadTimes), String> {
+        let read = || -> Result<Vec<Threads>, String> {
+            let threads = |member: &Server| Threads::read(member.process());
+            self.members().map(threads).collect()
+        };
+        let before = read()?;
+        let found = load()?;
+        let mut times = ThreadTimes::new();
+        for (member, (after, before)) in read()?.iter().zip(&before).enumerate() {
+            let prefix = match member {
+                0 if self.followers.is_empty() => String::new(),
+                0 => "leader/".into(),
+                _ => format!("follower {member}/"),
+            };
+            for (name, time) in after.per_request_since(before, found.requests) {
+                times.insert(format!("{prefix}{name}"), time);
+            }
+        }
+        Ok((found, times))
+    }
+
+    /// Returns this server and its followers.
+    pub fn members(&self) -> impl Iterator<Item = &Server> {
+        std::iter::once(self).chain(&self.followers)
     }
 
     /// Sends SIGKILL, and waits until the process has ended. Its followers keep running.

@@ -116,7 +116,7 @@ impl Store {
     }
 
     fn members(&self) -> impl Iterator<Item = &Server> {
-        std::iter::once(&self.leader).chain(&self.leader.followers)
+        self.leader.members()
     }
 
     /// Returns the bytes that may be in memory after an eviction: a hundredth of the values.

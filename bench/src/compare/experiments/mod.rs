@@ -33,6 +33,8 @@ pub mod new_member;
 
 pub mod pair;
 
+pub mod processor;
+
 pub mod restart;
 
 pub mod scraped;

@@ -1,0 +1,289 @@
+//! Draws the JSON of a comparison as SVG: one bar for each row, on a logarithmic axis of ratios.
+
+#![forbid(unsafe_code)]
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::Value;
+
+use super::figure::Figure;
+use super::load::Side;
+use crate::values::items;
+
+/// The flags of `chart`.
+#[derive(Debug, clap::Args)]
+pub struct ChartArgs {
+    /// Files that 'tools/compare --json' wrote; of rows that repeat, the last one counts
+    #[arg(value_name = "FILE", default_value = "build/compare.json")]
+    files: Vec<PathBuf>,
+    /// Rows in the order of the chart, separated by commas [default: all that compare with etcd
+    /// or Redis]
+    #[arg(long, value_name = "LIST")]
+    rows: Option<String>,
+}
+
+const WIDTH: f64 = 880.0;
+/// The space above the first row, and the height of a row.
+const TOP: f64 = 84.0;
+const ROW: f64 = 24.0;
+/// The ends of the axis.
+const AXIS: (f64, f64) = (290.0, 620.0);
+/// The right edges of the columns with quoin's figure and the peer's.
+const COLUMNS: (f64, f64) = (770.0, 864.0);
+
+/// The chart has its own background, because a page's theme may differ from the system's.
+const STYLE: &str = "\
+text{font-family:system-ui,sans-serif;font-size:13px;fill:#1f2328}
+.title{font-size:15px;font-weight:600}.ratio{font-weight:600}
+.end{text-anchor:end}.middle{text-anchor:middle}
+.dim{fill:#59636e}.back{fill:#fff}.better{fill:#54aeff}.worse{fill:#fb8f44}
+.grid{stroke:#d1d9e0}.ink{stroke:#1f2328}
+@media(prefers-color-scheme:dark){
+text{fill:#f0f6fc}
+.dim{fill:#9198a1}.back{fill:#0d1117}.better{fill:#1f6feb}.worse{fill:#bd561d}
+.grid{stroke:#3d444d}.ink{stroke:#f0f6fc}
+}";
+
+const TITLE: &str = "How many times better quoin is than its peer";
+
+/// A row of a comparison.
+#[derive(Debug)]
+struct Bar {
+    row: String,
+    peer: String,
+    /// A figure with the row's unit.
+    figure: Figure,
+    /// `None` if the row failed.
+    measured: Option<Measured>,
+}
+
+#[derive(Debug)]
+struct Measured {
+    ours: f64,
+    theirs: f64,
+    ratio: f64,
+    /// The lowest and the highest ratio of the rounds.
+    range: (f64, f64),
+}
+
+/// Prints the chart.
+pub fn main(args: &ChartArgs) -> Result<(), String> {
+    let mut bars = Vec::new();
+    for file in &args.files {
+        let text = fs::read_to_string(file).map_err(|error| error.to_string());
+        let read = text.and_then(|text| read(&text, &mut bars));
+        read.map_err(|why| format!("{}: {why}", file.display()))?;
+    }
+    print!("{}", render(&select(&bars, args.rows.as_deref())?));
+    Ok(())
+}
+
+/// Adds the rows of a file to `bars`.
+fn read(text: &str, bars: &mut Vec<Bar>) -> Result<(), String> {
+    for (at, line) in text.lines().enumerate() {
+        let bar = parse(line);
+        let bar =
+            bar.ok_or_else(|| format!("line {} is no row of tools/compare --json", at + 1))?;
+        let is_same =
+            |it: &&mut Bar| (&it.row, &it.peer, it.figure) == (&bar.row, &bar.peer, bar.figure);
+        match bars.iter_mut().find(is_same) {
+            Some(earlier) => *earlier = bar,
+            None => bars.push(bar),
+        }
+    }
+    Ok(())
+}
+
+fn parse(line: &str) -> Option<Bar> {
+    let row: Value = serde_json::from_str(line).ok()?;
+    let ratio = |name| row[name].as_f64().filter(|it| (1e-9..1e9).contains(it));
+    let measured = || {
+        Some(Measured {
+            ours: row["ours"].as_f64()?,
+            theirs: row["theirs"].as_f64()?,
+            ratio: ratio("ratio")?,
+            range: (ratio("ratio_min")?, ratio("ratio_max")?),
+        })
+    };
+    Some(Bar {
+        row: row["row"].as_str()?.into(),
+        peer: row["peer"].as_str()?.into(),
+        figure: Figure::with_unit(row["unit"].as_str()?)?,
+        measured: measured().filter(|_| row["invalid"].is_null()),
+    })
+}
+
+/// Returns the rows with the listed names, or those that compare with etcd or Redis.
+fn select<'a>(bars: &'a [Bar], names: Option<&str>) -> Result<Vec<&'a Bar>, String> {
+    let mut chosen = Vec::new();
+    for name in names.into_iter().flat_map(items) {
+        if !bars.iter().any(|bar| bar.row == name) {
+            return Err(format!("--rows {name}: the files have no such row"));
+        }
+        chosen.extend(bars.iter().filter(|bar| bar.row == name));
+    }
+    if names.is_none() {
+        let peers = [Side::Etcd, Side::EtcdByH2load, Side::Redis].map(Side::name);
+        chosen.extend(bars.iter().filter(|bar| peers.contains(&bar.peer.as_str())));
+    }
+    match chosen.is_empty() {
+        true => Err("there is no row to draw; choose some with --rows".into()),
+        false => Ok(chosen),
+    }
+}
+
+/// A logarithmic axis between two powers of two, given by their exponents.
+struct Axis(i32, i32);
+
+impl Axis {
+    /// Returns the shortest axis that includes 1, 2 and all ratios.
+    fn of(bars: &[&Bar]) -> Axis {
+        let measured = bars.iter().filter_map(|bar| bar.measured.as_ref());
+        let ratios = measured.flat_map(|it| [it.ratio, it.range.0, it.range.1]);
+        ratios.map(f64::log2).fold(Axis(0, 1), |axis, it| {
+            Axis(axis.0.min(it.floor() as i32), axis.1.max(it.ceil() as i32))
+        })
+    }
+
+    fn x(&self, ratio: f64) -> f64 {
+        let share = (ratio.log2() - f64::from(self.0)) / f64::from(self.1 - self.0);
+        (AXIS.0 + share * (AXIS.1 - AXIS.0)).round()
+    }
+
+    /// Returns at most eight marks, of which 1 is one.
+    fn marks(&self) -> impl Iterator<Item = (f64, String)> {
+        let step = (self.1 - self.0 + 6) / 7;
+        let exponents = (self.0..=self.1).filter(move |it| it % step == 0);
+        exponents.map(|exponent| {
+            let text = match exponent {
+                0.. => format!("{}×", 1u64 << exponent),
+                _ => format!("1/{}", 1u64 << -exponent),
+            };
+            (self.x(2f64.powi(exponent)), text)
+        })
+    }
+}
+
+fn render(bars: &[&Bar]) -> String {
+    let bottom = TOP + ROW * bars.len() as f64;
+    let (axis, height) = (Axis::of(bars), bottom + 12.0);
+    let mut svg = format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{height}\" \
+         viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n<title>{TITLE}</title>\n\
+         <style>\n{STYLE}\n</style>\n\
+         <rect class=\"back\" width=\"100%\" height=\"100%\" rx=\"6\"/>\n"
+    );
+    text(&mut svg, "title", (16.0, 26.0), TITLE);
+    let legend =
+        "A bar is the median of the rounds, a thin line their range. The axis is logarithmic.";
+    text(&mut svg, "dim", (16.0, 46.0), legend);
+    let head = TOP - 8.0;
+    text(&mut svg, "dim", (16.0, head), "row");
+    text(&mut svg, "dim", (184.0, head), "peer");
+    text(&mut svg, "dim end", (AXIS.1 + 60.0, head), "ratio");
+    text(&mut svg, "dim end", (COLUMNS.0, head), "quoin");
+    text(&mut svg, "dim end", (COLUMNS.1, head), "peer");
+    for (x, mark) in axis.marks() {
+        line(&mut svg, "grid", (x, TOP), (x, bottom));
+        text(&mut svg, "dim middle", (x, head), &mark);
+    }
+    for (at, bar) in bars.iter().enumerate() {
+        draw_row(&mut svg, bar, &axis, TOP + ROW * (at as f64 + 0.5));
+    }
+    line(&mut svg, "ink", (axis.x(1.0), TOP), (axis.x(1.0), bottom));
+    svg + "</svg>\n"
+}
+
+/// Draws a row whose middle is at `y`.
+fn draw_row(svg: &mut String, bar: &Bar, axis: &Axis, y: f64) {
+    let base = y + 4.5;
+    text(svg, "name", (16.0, base), &bar.row);
+    text(svg, "dim", (184.0, base), &bar.peer);
+    let Some(it) = &bar.measured else {
+        return text(svg, "dim end", (AXIS.1 + 60.0, base), "failed");
+    };
+    let (one, end) = (axis.x(1.0), axis.x(it.ratio));
+    let class = if it.ratio < 1.0 { "worse" } else { "better" };
+    let (left, top, width) = (one.min(end), y - 8.0, (end - one).abs().max(2.0));
+    let _ = writeln!(
+        svg,
+        r#"<rect class="{class}" x="{left}" y="{top}" width="{width}" height="16"/>"#
+    );
+    line(svg, "ink", (axis.x(it.range.0), y), (axis.x(it.range.1), y));
+    let decimals = match it.ratio {
+        ..2.0 => 2,
+        ..100.0 => 1,
+        _ => 0,
+    };
+    let ratio = format!("{:.decimals$}×", it.ratio);
+    text(svg, "ratio end", (AXIS.1 + 60.0, base), &ratio);
+    let value = |value: f64| match bar.figure {
+        Figure::Memory if value < 1e5 => Figure::MemoryEach.text(value),
+        figure => figure.text(value),
+    };
+    text(svg, "end", (COLUMNS.0, base), &value(it.ours));
+    text(svg, "end", (COLUMNS.1, base), &value(it.theirs));
+}
+
+fn text(svg: &mut String, class: &str, (x, y): (f64, f64), content: &str) {
+    let content = content.replace('&', "&amp;").replace('<', "&lt;");
+    let _ = writeln!(
+        svg,
+        r#"<text class="{class}" x="{x}" y="{y}">{content}</text>"#
+    );
+}
+
+fn line(svg: &mut String, class: &str, (x1, y1): (f64, f64), (x2, y2): (f64, f64)) {
+    let _ = writeln!(svg, r#"<path class="{class}" d="M{x1} {y1}L{x2} {y2}"/>"#);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::compare::result::ResultRow;
+
+    fn json(name: &'static str, peer: &'static str, ratio: f64, invalid: Option<&str>) -> String {
+        let row = ResultRow {
+            name,
+            peer,
+            figure: Figure::Rate,
+            bar: None,
+            rounds: vec![(ratio * 100.0, 100.0)],
+            invalid: invalid.map(String::from),
+            note: String::new(),
+            threads: Default::default(),
+            memory: 0,
+        };
+        format!("{}\n", row.to_json())
+    }
+
+    #[test]
+    fn bars_begin_at_one_and_failed_rows_have_none() {
+        let lines = [
+            json("put", "etcd", 99.0, None),
+            json("put", "etcd", 4.0, None),
+            json("put", "redis", 0.5, None),
+            json("a<b", "etcd", 8.0, Some("too few syncs")),
+            json("own", "warm", 2.0, None),
+        ];
+        let mut bars = Vec::new();
+        read(&lines.concat(), &mut bars).unwrap();
+        let svg = render(&select(&bars, None).unwrap());
+        // The axis runs from 1/2 to 4, so each doubling is a third of it.
+        assert!(
+            svg.contains(r#"class="better" x="400" y="88" width="220""#),
+            "{svg}"
+        );
+        assert!(
+            svg.contains(r#"class="worse" x="290" y="112" width="110""#),
+            "{svg}"
+        );
+        assert_eq!(svg.matches(r#"height="16""#).count(), 2);
+        assert!(svg.contains(">a&lt;b<") && svg.contains(">failed<") && !svg.contains(">own<"));
+        assert_eq!(select(&bars, Some("own,put")).unwrap()[0].row, "own");
+        assert!(select(&bars, Some("get")).unwrap_err().contains("get"));
+        assert!(read("{}", &mut bars).unwrap_err().contains("line 1"));
+    }
+}

@@ -1,0 +1,75 @@
+//! Processor time per request. Unlike a rate, it does not depend on the cores that the load tool
+//! leaves to the server.
+
+#![forbid(unsafe_code)]
+
+use std::time::Duration;
+
+use super::{Experiment, Round};
+use crate::compare::echo;
+use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::launch::Mode;
+use crate::compare::load::{Call, Load, Side, Tool};
+use crate::compare::setup::Setup;
+use crate::compare::threads;
+use crate::compare::tools::{self, load_tool::RunLength};
+use crate::options::Target;
+
+/// Native puts on a server whose front and replica have a thread each, as on a large machine.
+pub const PUT: Experiment = Experiment {
+    group: "cpu",
+    ..Experiment::prepared("put-cpu", |setup, _| prepare_puts(setup, Tool::Any))
+};
+
+/// The same puts over gRPC.
+pub const GRPC_PUT: Experiment = Experiment {
+    group: "cpu",
+    ..Experiment::prepared("h2load-cpu", |setup, _| prepare_puts(setup, Tool::H2load))
+};
+
+/// Gets without pipelining, whose cost is mostly that of the sockets.
+pub const GET: Experiment = Experiment {
+    group: "cpu",
+    ..Experiment::prepared("get-cpu", prepare_gets)
+};
+
+fn prepare_puts(setup: &Setup, tool: Tool) -> Result<Round<'_>, String> {
+    let load = Load::new(Call::Put, tool, 50, 32);
+    Ok(Box::new(move || measure(setup, &["--fronts", "1"], load)))
+}
+
+fn prepare_gets(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
+    let load = Load::new(Call::Get, Tool::Any, 64, 1);
+    Ok(Box::new(move || match side {
+        Side::Echo => {
+            let each = echo::processor_time(load.connections, setup.span)?;
+            Ok(Sample {
+                figures: Figures::from([(Figure::ProcessorTime, each)]),
+                load: "a bare echo server on epoll".into(),
+                ..Sample::default()
+            })
+        }
+        // One worker serves all connections on every machine, as the echo server's thread does.
+        Side::Epoll => measure(setup, &["--fronts", "0", "--io-backend", "epoll"], load),
+        _ => measure(setup, &["--fronts", "0", "--io-backend", "io_uring"], load),
+    }))
+}
+
+/// Starts quoin with `flags`, warms it up, and measures the load.
+fn measure(setup: &Setup, flags: &'static [&'static str], load: Load) -> Result<Sample, String> {
+    let tool = tools::for_load(setup, Side::Quoin, load)?.pop();
+    let tool = tool.ok_or("no load tool can send this load")?;
+    let server = setup.start_with(Target::Quoin, Mode::Flags(flags), load.data)?;
+    server.settle()?;
+    let run = |time, rate| (tool.run)(server.address(), RunLength { time, rate });
+    let warm_up = run(Duration::from_millis(500), None)?;
+    let (found, times) = server.time_threads(|| run(setup.span, Some(warm_up.rate())))?;
+    let mut figures = found.figures;
+    figures.extend(threads::figures(&times));
+    Ok(Sample {
+        figures,
+        threads: times,
+        load: format!("{}, with {}", load.name(), flags.join(" ")),
+        ..Sample::default()
+    })
+}

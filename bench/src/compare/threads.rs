@@ -1,0 +1,91 @@
+//! The processor time of a server's threads, from the scheduler's own counters.
+
+#![forbid(unsafe_code)]
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use super::figure::{Figure, Figures, ThreadTimes};
+
+/// The threads of a process at one moment: by id, the name and the nanoseconds on a processor.
+#[derive(Debug)]
+pub struct Threads(BTreeMap<u32, (String, u64)>);
+
+impl Threads {
+    /// Reads the counters of all threads of a process.
+    pub fn read(process: u32) -> Result<Threads, String> {
+        let folder = format!("/proc/{process}/task");
+        let tasks = fs::read_dir(&folder).map_err(|error| format!("{folder}: {error}"))?;
+        // A thread may end while the others are read.
+        let threads = tasks.flatten().filter_map(|task| {
+            let id = task.file_name().to_str()?.parse().ok()?;
+            let name = fs::read_to_string(task.path().join("comm")).ok()?;
+            Some((
+                id,
+                (name.trim_end().into(), nanoseconds(&task.path()).ok()?),
+            ))
+        });
+        let threads: BTreeMap<u32, (String, u64)> = threads.collect();
+        match threads.is_empty() {
+            true => Err(format!("{folder}: no thread has a file schedstat")),
+            false => Ok(Threads(threads)),
+        }
+    }
+
+    /// Returns the time per request of each thread that has run since `before`. Threads with the
+    /// same name are numbered, starting with the second.
+    pub fn per_request_since(&self, before: &Threads, requests: u64) -> ThreadTimes {
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut times = ThreadTimes::new();
+        for (id, (name, now)) in &self.0 {
+            let count = counts.entry(name).or_default();
+            *count += 1;
+            let name = match *count {
+                1 => name.clone(),
+                count => format!("{name} {count}"),
+            };
+            let ran = now.saturating_sub(before.0.get(id).map_or(0, |thread| thread.1));
+            if ran > 0 {
+                times.insert(name, ran as f64 / 1000.0 / requests.max(1) as f64);
+            }
+        }
+        times
+    }
+}
+
+/// Returns the nanoseconds that a thread has run; `task` is its directory below /proc.
+pub fn nanoseconds(task: &Path) -> Result<u64, String> {
+    let file = task.join("schedstat");
+    let text = fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+    let first = text.split(' ').next().and_then(|field| field.parse().ok());
+    first.ok_or_else(|| format!("{}: no processor time", file.display()))
+}
+
+/// Returns the time of all threads together, and that of the busiest one.
+pub fn figures(times: &ThreadTimes) -> Figures {
+    let times = || times.values().copied();
+    Figures::from([
+        (Figure::ProcessorTime, times().sum()),
+        (Figure::BusiestThread, times().fold(0.0, f64::max)),
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_thread_that_ran_has_its_own_time() {
+        let threads = |list: &[(u32, &str, u64)]| {
+            Threads(list.iter().map(|it| (it.0, (it.1.into(), it.2))).collect())
+        };
+        let before = threads(&[(1, "main", 500), (2, "front", 1000)]);
+        let after = threads(&[(1, "main", 500), (2, "front", 7000), (3, "front", 2000)]);
+        let times = after.per_request_since(&before, 2);
+        let expected = [("front".into(), 3.0), ("front 2".into(), 1.0)];
+        assert_eq!(times, ThreadTimes::from(expected));
+        assert_eq!(figures(&times)[&Figure::ProcessorTime], 4.0);
+        assert_eq!(figures(&times)[&Figure::BusiestThread], 3.0);
+    }
+}
