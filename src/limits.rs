@@ -8,6 +8,7 @@
 
 mod connections;
 mod flow;
+mod loading;
 mod memory;
 mod replication;
 mod requests;
@@ -18,6 +19,7 @@ mod watches;
 
 pub use connections::*;
 pub use flow::*;
+pub use loading::*;
 pub use memory::*;
 pub use replication::*;
 pub use requests::*;

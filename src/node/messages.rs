@@ -89,6 +89,8 @@ pub enum ReplicaInput {
     },
     /// Time has passed. The replica itself counts how much of a Raft tick has elapsed.
     Tick,
+    /// The load of pages that was begun last has ended; `false` if a page could not be read.
+    PagesLoaded(bool),
     /// Whether a front has watches: if so, it receives [`FrontInput::Published`].
     WatchState {
         /// The front.
@@ -383,6 +385,8 @@ pub enum FrontInput {
     },
     /// From the worker: time has passed, so check the deadlines.
     Tick,
+    /// The load of pages that was begun last has ended; `false` if a page could not be read.
+    PagesLoaded(bool),
     /// From the worker: serve no new requests. Pending ones are still answered, and each connection
     /// ends when it has nothing left to send.
     Stop,

@@ -14,6 +14,8 @@ pub mod replica;
 
 pub mod log_driver;
 
+pub mod loading;
+
 pub mod peer;
 
 pub mod cluster;

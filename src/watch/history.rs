@@ -77,6 +77,12 @@ pub(super) fn read<'v, T: TreeRead>(
     Ok(ReadResult::HistoryRange(history))
 }
 
+/// Returns the changes that contain the previous pairs of these events.
+pub(super) fn previous<'e>(events: impl Iterator<Item = &'e mvcc::Event<'e>>) -> Vec<Revision> {
+    let changes = events.filter(|event| !event.creates());
+    changes.map(|event| event.prev).collect()
+}
+
 /// Converts an event to the form that clients receive.
 pub(super) fn api_event<'v, T: TreeRead>(
     view: &View<'v, T>,

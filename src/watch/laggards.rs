@@ -3,7 +3,7 @@
 use super::history::{self, HistoryRange, ReadLimits, ReadResult};
 use super::registry::{StreamId, Watches};
 use super::runs::SortedRuns;
-use super::sink::{EventBatch, TooLarge, WatchSink, event_bytes};
+use super::sink::{EventBatch, NextRead, TooLarge, WatchSink, event_bytes};
 use crate::api::{Event, WatchRefusal};
 use crate::limits;
 use quoin_storage::mvcc::{Error, Horizon, View};
@@ -99,12 +99,28 @@ impl<O: Copy> Watches<O> {
         let Some(from) = laggards.first().map(|watch| self.watch(*watch).next) else {
             return Ok(limits::WATCH_LAGGARDS_PER_SCAN);
         };
+        if sink.must_wait(NextRead::History(
+            from,
+            (read_limits.events, read_limits.bytes),
+        )) {
+            return Ok(self.wait_for_pages(stream));
+        }
         let read = match self.searchable_revision() == Some(from) {
             true => Ok(ReadResult::LargeRevision(from)),
             false => history::read(view, from, read_limits),
         };
         match read {
             Ok(ReadResult::HistoryRange(history)) => {
+                let interest = self.groups.interest(self.watch(laggards[0]).group);
+                let previous = || {
+                    let events = history.events.iter();
+                    history::previous(
+                        events.filter(|at| interest.matches_event(at.key, at.tombstone)),
+                    )
+                };
+                if interest.prev_kv() && sink.must_wait(NextRead::Events(&previous)) {
+                    return Ok(self.wait_for_pages(stream));
+                }
                 // Laggards that are further ahead wait until the others have reached them.
                 laggards.retain(|watch| {
                     let next = self.watch(*watch).next;
@@ -134,6 +150,13 @@ impl<O: Copy> Watches<O> {
                 Err(error)
             }
         }
+    }
+
+    /// Sets a stream aside until [`Watches::pages_loaded`]; returns the cost of the probe, in events.
+    fn wait_for_pages(&mut self, stream: u32) -> usize {
+        self.streams[stream as usize].queued = true;
+        self.cold.push(stream);
+        self.config.turn.events / 4
     }
 
     /// Returns the next laggards of a stream, and ends those whose next events were compacted. A

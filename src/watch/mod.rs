@@ -38,4 +38,4 @@ mod tests;
 
 pub use limits::{Budget, WatchLimits, WatchTurnLimits};
 pub use registry::{StreamId, WatchConfig, Watches};
-pub use sink::{EventBatch, TooLarge, WatchSink, event_bytes};
+pub use sink::{EventBatch, NextRead, TooLarge, WatchSink, event_bytes};

@@ -174,6 +174,10 @@ pub struct Watches<O> {
     pub(super) lagging: usize,
     /// Streams whose laggards can continue. Streams that have since ended are skipped.
     pub(super) queue: VecDeque<u32>,
+    /// Streams that have left `queue` to wait for pages. They still count as queued.
+    pub(super) cold: Vec<u32>,
+    /// Whether the head waits for pages.
+    pub(super) is_head_cold: bool,
     /// Streams with laggards at a revision that is too large for one turn.
     pub(super) large_revisions: VecDeque<WaitingStream>,
     /// The large revision that was examined last.
@@ -212,6 +216,8 @@ impl<O: Copy> Watches<O> {
             live: 0,
             lagging: 0,
             queue: VecDeque::new(),
+            cold: Vec::new(),
+            is_head_cold: false,
             large_revisions: VecDeque::new(),
             runs: None,
             encoding: None,
@@ -489,6 +495,12 @@ impl<O: Copy> Watches<O> {
         }
     }
 
+    /// Lets the watches that wait for pages look for them again.
+    pub fn pages_loaded(&mut self) {
+        self.queue.extend(self.cold.drain(..));
+        self.is_head_cold = false;
+    }
+
     /// Returns whether there is work that earlier turns could not finish.
     pub fn has_work(&self) -> bool {
         let follows = self.live > 0 || !self.ahead.is_empty();
@@ -496,7 +508,7 @@ impl<O: Copy> Watches<O> {
             || !self.large_revisions.is_empty()
             || !self.progress_requested.is_empty()
             || !self.closing.is_empty()
-            || follows && self.head < self.newest_revision
+            || follows && !self.is_head_cold && self.head < self.newest_revision
             || self.reached().is_some()
     }
 

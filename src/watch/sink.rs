@@ -25,12 +25,26 @@ pub fn event_bytes(event: &Event<'_>) -> usize {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TooLarge;
 
+/// What watches are about to read from the store.
+#[derive(Clone, Copy)]
+pub enum NextRead<'r> {
+    /// The changes from a revision on; at most this many changes and bytes.
+    History(i64, (usize, usize)),
+    /// Single changes. The function lists them, and is called only if that is needed.
+    Events(&'r dyn Fn() -> Vec<quoin_storage::mvcc::Revision>),
+}
+
 /// Receives the messages of a front's watches.
 pub trait WatchSink<O> {
     /// Returns how many bytes of keys and values may be sent to the owner now. 0 means that the
     /// client does not keep up; its watches then pause until [`super::Watches::wake`]. A revision
     /// is not split: unless the result is 0, a lagging watch may receive a revision that is larger.
     fn budget(&mut self, owner: O) -> usize;
+
+    /// Returns whether a read has to wait for [`super::Watches::pages_loaded`].
+    fn must_wait(&mut self, _read: NextRead<'_>) -> bool {
+        false
+    }
 
     /// Announces that the next calls of [`WatchSink::send_events`] are for other events than the
     /// previous ones.

@@ -2,7 +2,7 @@
 
 use super::history::{self, HistoryRange, ReadLimits, ReadResult};
 use super::registry::{Demotion, Position, Watches};
-use super::sink::{EventBatch, TooLarge, WatchSink, event_bytes};
+use super::sink::{EventBatch, NextRead, TooLarge, WatchSink, event_bytes};
 use crate::api::Event;
 use quoin_storage::mvcc::{Error, Revision, View};
 use quoin_storage::tree::TreeRead;
@@ -22,7 +22,7 @@ impl<O: Copy> Watches<O> {
         let caught_up = self.catch_up(view, sink);
         let sent = self.serve_large_revisions(view, sink);
         self.report_requested_progress(sink);
-        if self.queue.is_empty() && self.large_revisions.is_empty() {
+        if self.queue.is_empty() && self.cold.is_empty() && self.large_revisions.is_empty() {
             // The remaining laggards do not count here, because they wait for clients that do not
             // keep up.
             self.undelivered = i64::MAX;
@@ -46,7 +46,7 @@ impl<O: Copy> Watches<O> {
             self.head = self.head.max(horizon.revision.min(before));
         }
         let steps = self.place_reached(self.config.turn.steps);
-        if self.head >= horizon.revision {
+        if self.head >= horizon.revision || self.is_head_cold {
             return Ok(());
         }
         let overtaken = self.head + 1 < horizon.kept;
@@ -209,6 +209,15 @@ impl<O: Copy> Watches<O> {
             }
             events.truncate(one);
             through = first;
+        }
+        let previous = || {
+            let wanted =
+                (deliveries.iter()).filter(|(group, _)| self.groups.interest(*group).prev_kv());
+            history::previous(wanted.map(|(_, at)| &events[*at as usize]))
+        };
+        if sink.must_wait(NextRead::Events(&previous)) {
+            self.is_head_cold = true;
+            return Ok(());
         }
         assert!(through > self.head, "the head only advances");
         self.head = through;

@@ -102,6 +102,8 @@ struct Cluster {
     watches: Option<Watches>,
     /// Changes of the members, and snapshots; only in some runs.
     changes: Option<(Operator, Transfers)>,
+    /// The loads of pages for which entries have waited; pages are evicted only in some runs.
+    loads: u64,
     trace: u64,
 }
 
@@ -119,6 +121,7 @@ struct Totals {
     comparisons: u64,
     /// The events that watches have received.
     events: u64,
+    loads: u64,
     /// Acknowledged changes of the members, stored snapshots, repairs, and disasters.
     changes: [u64; 4],
 }
@@ -133,6 +136,7 @@ impl Totals {
         self.leases += other.leases;
         self.comparisons += other.comparisons;
         self.events += other.events;
+        self.loads += other.loads;
         self.changes = [0, 1, 2, 3].map(|at| self.changes[at] + other.changes[at]);
     }
 }
@@ -154,6 +158,7 @@ impl Cluster {
             watches: None,
             changes: None,
             now_ns: SECOND,
+            loads: 0,
             trace: 0,
             rng,
         }
@@ -205,6 +210,7 @@ impl Cluster {
             self.history.restarted(member.id);
         }
         let outputs = member.run(self.now_ns, passed_ns, &mut self.rng);
+        self.loads += outputs.loads;
         // Like `PeerSenders`, drops messages for which the queue to another member has no space.
         let mut sent = BTreeMap::<u64, usize>::new();
         for message in outputs.messages {
@@ -399,6 +405,9 @@ fn run(seed: u64) -> (u64, Totals) {
             let at = rng.below(members.len() as u64) as usize;
             clients.send_background(&mut members[at], rng);
             lease_holders.act(&mut members[at], *now_ns, rng);
+            if seed.is_multiple_of(5) && now_ns.is_multiple_of(4 * MS) {
+                members[at].disk.evict();
+            }
         }
     }
     cluster.recover();
@@ -424,6 +433,7 @@ fn run(seed: u64) -> (u64, Totals) {
             operator.disasters,
         ],
         simulated_ns: cluster.now_ns,
+        loads: cluster.loads,
         operations: operations.len(),
         acknowledged: cluster.clients.acknowledged(),
         faults: cluster.faults.count(),
@@ -468,7 +478,7 @@ fn clusters_keep_their_promises() {
     let try_seeds = || {
         let mut counts = Totals::default();
         while !has_failed.load(Relaxed)
-            && (next.load(Relaxed) < first + 4 || begun.elapsed() < budget)
+            && (next.load(Relaxed) < first + 6 * stride || begun.elapsed() < budget)
         {
             match check(next.fetch_add(stride, Relaxed)) {
                 Some(totals) => counts.add(&totals),
@@ -486,7 +496,7 @@ fn clusters_keep_their_promises() {
         }
     });
     assert!(!has_failed.into_inner(), "a seed has failed");
-    assert!(all.events > 0, "{all:?}");
+    assert!(all.events > 0 && all.loads > 0, "{all:?}");
     let next = next.into_inner();
     println!(
         "{} clusters on {cores} cores, {:.2} hours: {} calls, {} of them acknowledged, {} faults, \

@@ -14,6 +14,7 @@ use quoin_storage::disk::Disk;
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::log::{LogError, LogOptions, LogWriter, SpareJob};
 use quoin_storage::mvcc::Horizon;
+use quoin_storage::page::PageRange;
 use quoin_storage::tree::{self, CheckpointJob, CheckpointStep, Reader, Snapshot, TreeHandle};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -154,9 +155,10 @@ impl Node {
             let ids = stored.map_or_else(|_| settings.voters.clone(), |stored| stored.ids());
             force::remove_others(&mut log, &mut recovered, own, ids).map_err(|e| stopped(&e))?;
         }
-        let replica = Replica::new(config(settings), recovered, applier, seed, now_ns)
+        let mut replica = Replica::new(config(settings), recovered, applier, seed, now_ns)
             .map_err(|e| stopped(&e))?;
         let reader = shared.reader().expect("a reader's slot is free");
+        replica.probe_with(shared.reader().expect("a reader's slot is free"));
         Ok(Node {
             replica,
             next: NextTurn {
@@ -228,6 +230,19 @@ impl Node {
             }
         }
         Ok(rest)
+    }
+
+    /// Reads pages into memory, as the thread that loads them does.
+    pub fn load(&self, pages: &[PageRange]) -> bool {
+        let file = self.shared.page_file();
+        (pages.iter()).all(|range| file.load(range.start.offset(), range.bytes()))
+    }
+
+    /// Loads the pages that the replica waits for; returns whether there were any.
+    pub fn load_step(&mut self) -> bool {
+        let loaded = self.replica.begin_load().map(|pages| self.load(&pages));
+        self.inbox.extend(loaded.map(ReplicaInput::PagesLoaded));
+        loaded.is_some()
     }
 
     /// Returns the index, term and checksum of each entry that the last turn handed to the log.

@@ -369,7 +369,10 @@ impl Simulation {
             }
             FrontInput::ReadReady { ok, .. } => assert!(ok),
             FrontInput::Leases(answers) => panic!("nobody has asked: {answers:?}"),
-            FrontInput::Stats { .. } | FrontInput::Tick | FrontInput::Stop => {
+            FrontInput::Stats { .. }
+            | FrontInput::PagesLoaded(_)
+            | FrontInput::Tick
+            | FrontInput::Stop => {
                 unreachable!("only workers send these")
             }
         }

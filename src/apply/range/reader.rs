@@ -52,7 +52,8 @@ impl<'q> RangeReader<'q> {
         }
     }
 
-    fn walk(&self) -> &RangeWalk<'q> {
+    /// Returns the walk over the keys of the interval.
+    pub fn walk(&self) -> &RangeWalk<'q> {
         match self {
             RangeReader::Keys(walk) | RangeReader::Count(walk) => walk,
             RangeReader::Sorted(sorted) => sorted.walk(),

@@ -1,12 +1,11 @@
-//! Reads that wait until there is memory for their responses.
+//! Reads that wait until their pages are in memory, or until there is memory for their responses.
 //!
 //! The size of a response is known only when it is read. A read whose response does not fit is tried
-//! again when its client may receive twice as much. It then sees a newer root, which contains every
-//! write that the read had to see.
+//! again when its client may receive twice as much. A read that has waited sees a newer root, which
+//! contains every write that the read had to see.
 #![forbid(unsafe_code)]
 
-use super::connections::budget::Budgets;
-use super::connections::clients::{Client, Clients};
+use super::connections::clients::{Client, Clients, Shared};
 use super::fair_queue::FairQueue;
 use super::ids::ConnectionId;
 use super::requests::pending::{Pending, RequestInfo, Waiter, encode_body};
@@ -14,9 +13,11 @@ use super::requests::reads::Reads;
 use super::turn::TurnContext;
 use crate::api::{self, Request};
 use crate::limits;
+use crate::node::loading::{PageWait, probes};
 use crate::propose::waiters::WaiterId;
 use crate::wire::{self, Kind};
 use quoin_storage::tree::Reader;
+use std::collections::VecDeque;
 
 const MS: u64 = 1_000_000;
 
@@ -30,6 +31,7 @@ pub struct ReadCall {
     since_ns: u64,
     /// How long the client waits, in milliseconds; 0 if the server's limit applies.
     timeout_ms: u16,
+    wait: PageWait,
 }
 
 impl ReadCall {
@@ -40,6 +42,7 @@ impl ReadCall {
             streamed,
             since_ns: now_ns,
             timeout_ms: info.timeout_ms,
+            wait: PageWait::default(),
         }
     }
 
@@ -50,6 +53,7 @@ impl ReadCall {
             streamed,
             since_ns: waiter.since_ns,
             timeout_ms: waiter.timeout_ms,
+            wait: PageWait::default(),
         }
     }
 }
@@ -61,14 +65,46 @@ struct DeferredRead {
     waiter: WaiterId,
     kind: Kind,
     body: Vec<u8>,
-    /// The budget for its response with which the read is tried again.
-    budget_needed: usize,
+}
+
+impl DeferredRead {
+    /// Copies a read, and registers it as unanswered.
+    fn new(
+        client: &mut Client<'_>,
+        pending: &mut Pending,
+        call: ReadCall,
+        request: &Request<'_>,
+    ) -> Result<DeferredRead, api::Error> {
+        let mut body = Vec::new();
+        let kind = encode_body(request, &mut body)?;
+        let info = RequestInfo {
+            number: call.number,
+            bytes: body.len(),
+            timeout_ms: call.timeout_ms,
+            body: None,
+        };
+        let deadline_ns = match call.timeout_ms {
+            0 => u64::MAX,
+            timeout_ms => call.since_ns + u64::from(timeout_ms) * MS,
+        };
+        Ok(DeferredRead {
+            call,
+            connection: client.id,
+            waiter: pending.add(client, Waiter::new(client, &info), deadline_ns)?,
+            kind,
+            body,
+        })
+    }
 }
 
 /// The reads that wait; see the module.
 #[derive(Debug, Default)]
 pub struct DeferredReads {
-    queue: FairQueue<DeferredRead>,
+    /// The reads that wait for pages, in the order of their loads.
+    cold: VecDeque<DeferredRead>,
+    /// The reads that wait for memory, each with the budget with which it is tried again. The other
+    /// fields concern only these.
+    queue: FairQueue<(DeferredRead, usize)>,
     count: usize,
     bytes: usize,
     /// The free memory for responses when a turn last found no read to serve.
@@ -85,9 +121,14 @@ impl DeferredReads {
         self.bytes
     }
 
-    pub fn has_work(&self, budgets: &Budgets) -> bool {
-        let has_changed = |free| budgets.free_output_bytes() > free;
-        self.count > 0 && self.free_when_blocked.is_none_or(has_changed)
+    pub fn has_work(&self, shared: &Shared) -> bool {
+        let has_changed = |free| shared.budgets.free_output_bytes() > free;
+        self.count > 0 && self.free_when_blocked.is_none_or(has_changed) || self.is_loaded(shared)
+    }
+
+    /// Returns whether the pages of the read that has waited longest were loaded.
+    fn is_loaded(&self, shared: &Shared) -> bool {
+        (self.cold.front()).is_some_and(|read| shared.loading.has_ended(read.call.wait))
     }
 
     /// Serves a range or a read-only transaction, or defers it.
@@ -96,9 +137,21 @@ impl DeferredReads {
         &mut self,
         client: &mut Client<'_>,
         (reads, pending): (&mut Reads, &mut Pending),
-        (call, request): (ReadCall, &Request<'_>),
+        (mut call, request): (ReadCall, &Request<'_>),
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
+        let (loading, at) = (
+            &mut client.shared.loading,
+            (turn.reader, client.shared.now_ns),
+        );
+        // A read that is cancelled or overdue stays in the queue until its load ends.
+        if self.cold.len() < limits::REQUESTS.total
+            && loading.must_wait(&mut call.wait, at, |view| probes::request(view, request))
+        {
+            turn.cost += 4;
+            (self.cold).push_back(DeferredRead::new(client, pending, call, request)?);
+            return Ok(());
+        }
         let before = client.connection.output.len();
         let served = match request {
             Request::Range(range) => reads.range(client, (call.number, call.streamed), range, turn),
@@ -130,31 +183,40 @@ impl DeferredReads {
         if budget >= budget_max || is_full {
             return Err(api::Error::TooManyRequests);
         }
-        let mut body = Vec::new();
-        let kind = encode_body(request, &mut body)?;
-        let info = RequestInfo {
-            number: call.number,
-            bytes: body.len(),
-            timeout_ms: call.timeout_ms,
-            body: None,
-        };
-        let deadline_ns = match call.timeout_ms {
-            0 => u64::MAX,
-            timeout_ms => call.since_ns + u64::from(timeout_ms) * MS,
-        };
-        let waiter = pending.add(client, Waiter::new(client, &info), deadline_ns)?;
+        let read = DeferredRead::new(client, pending, call, request)?;
         self.count += 1;
-        self.bytes += body.len();
-        let read = DeferredRead {
-            call,
-            connection: client.id,
-            waiter,
-            kind,
-            body,
-            budget_needed: (2 * budget).clamp(limits::CHUNK_BYTES, budget_max),
-        };
-        self.queue.push(client.id, read);
+        self.bytes += read.body.len();
+        let budget_needed = (2 * budget).clamp(limits::CHUNK_BYTES, budget_max);
+        self.queue.push(client.id, (read, budget_needed));
         Ok(())
+    }
+
+    /// Serves the reads whose pages were loaded, within the limits of a turn.
+    pub fn serve_loaded(
+        &mut self,
+        clients: &mut Clients,
+        (reads, pending): (&mut Reads, &mut Pending),
+        reader: &Reader,
+    ) {
+        let turn = &mut TurnContext::new(reader);
+        while turn.cost < limits::TURN_COST
+            && self.is_loaded(&clients.shared)
+            && let Some(read) = self.cold.pop_front()
+        {
+            turn.cost += 1;
+            let Some((_, mut client)) = pending.complete(clients, read.waiter) else {
+                continue;
+            };
+            client.count_answer(read.call.number, |client| {
+                let served = match wire::decode_request(read.kind, &read.body) {
+                    Ok(request) => {
+                        self.serve(client, (reads, pending), (read.call, &request), turn)
+                    }
+                    Err(_) => Err(api::Error::RequestTooLarge),
+                };
+                client.finish(read.call.number, served);
+            });
+        }
     }
 
     /// Serves the reads for whose responses there is memory, within the limits of a turn. Refuses
@@ -172,18 +234,18 @@ impl DeferredReads {
         let (turn, mut is_blocked) = (&mut TurnContext::new(reader), true);
         for _ in 0..self.count {
             let next = (turn.cost < limits::TURN_COST).then(|| self.queue.pop());
-            let Some(read) = next.flatten() else {
+            let Some((read, budget_needed)) = next.flatten() else {
                 break;
             };
             turn.cost += 1;
             let waited_ns = clients.shared.now_ns.saturating_sub(read.call.since_ns);
             let may_wait = !is_stopping && waited_ns < limits::DEFERRED_READ_MS * MS;
             let lacks_memory = clients.get(read.connection).is_some_and(|client| {
-                client.response_budget() < read.budget_needed
+                client.response_budget() < budget_needed
                     || client.connection.unsent_bytes() >= client.connection.unsent_bytes_max()
             });
             if lacks_memory && may_wait {
-                self.queue.push(read.connection, read);
+                self.queue.push(read.connection, (read, budget_needed));
                 continue;
             }
             is_blocked = false;

@@ -188,6 +188,11 @@ impl Front {
                 router.member.total_bytes = total_bytes;
                 router.member.commit_index = commit_index;
             }
+            FrontInput::PagesLoaded(is_read) => {
+                clients.shared.loading.end_load(is_read, now_ns);
+                router.reads.streams.pages_loaded();
+                router.watches.registry.pages_loaded();
+            }
             FrontInput::Tick => self.tick(),
             FrontInput::Stop => self.stop(),
         }
@@ -232,12 +237,17 @@ impl Front {
         output.write_waits_ns.append(waits_ns);
     }
 
+    /// Returns pages to read into memory; [`FrontInput::PagesLoaded`] reports the end.
+    pub fn begin_load(&mut self) -> Option<Vec<quoin_storage::page::PageRange>> {
+        self.clients.shared.loading.begin_load()
+    }
+
     /// Returns whether there is work for another turn.
     pub fn has_work(&self) -> bool {
         let (shared, router) = (&self.clients.shared, &self.router);
         shared.has_work()
             || router.has_work()
-            || router.deferred.has_work(&shared.budgets)
+            || router.deferred.has_work(shared)
             || shared.can_continue_waiting(|| router.congestion(&shared.budgets))
     }
 

@@ -268,8 +268,10 @@ impl FrontConnection<'_> {
                 found += 1;
             }
         }
-        // Fetching a single key in advance gains nothing.
+        // Fetching a single key in advance gains nothing, and would block at a missing page.
+        let shared = &self.client.shared;
         if found > 1
+            && !shared.loading.is_due(shared.now_ns)
             && let Ok(view) = turn.view()
         {
             view.warm(&keys[..found]);

@@ -504,8 +504,9 @@ impl Router {
         }
     }
 
-    /// Serves the deferred reads for whose responses there is memory.
+    /// Serves the deferred reads that need not wait any longer.
     pub fn serve_deferred_reads(&mut self, clients: &mut Clients, reader: &Reader) {
+        (self.deferred).serve_loaded(clients, (&mut self.reads, &mut self.pending), reader);
         let parts = (&mut self.reads, &mut self.pending);
         (self.deferred).retry(clients, parts, reader, self.admission.stopping);
     }

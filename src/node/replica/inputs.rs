@@ -75,6 +75,7 @@ impl Replica {
                 self.applier.responses.received(front, bytes);
             }
             ReplicaInput::Tick => {}
+            ReplicaInput::PagesLoaded(is_read) => self.applier.loading.end_load(is_read, now_ns),
             ReplicaInput::Abandon => (self.draining, self.is_abandoned) = (Some(now_ns), true),
             ReplicaInput::Drain => {
                 self.draining.get_or_insert(now_ns);

@@ -478,10 +478,22 @@ impl Replica {
             || self.leader_tasks.expiry_check.is_counting(now_ns)
             || (self.proposals).can_be_checked(self.log_full, &self.raft, &self.applier);
         NextTurn {
-            now: has_work && !self.applier.must_wait() || self.can_propose_membership(),
+            now: has_work && !self.applier.must_wait() && !self.applier.waits_for_pages()
+                || self.can_propose_membership(),
             at_ns: at_ns.max(now_ns),
             notice_ns: self.commit_notice.due_ns(),
         }
+    }
+
+    /// Makes entries wait for pages that are not in memory. The caller then has to carry out
+    /// [`Replica::begin_load`].
+    pub fn probe_with(&mut self, reader: quoin_storage::tree::Reader) {
+        self.applier.reader = Some(reader);
+    }
+
+    /// Returns pages to read into memory; [`ReplicaInput::PagesLoaded`] reports the end.
+    pub fn begin_load(&mut self) -> Option<Vec<quoin_storage::page::PageRange>> {
+        self.applier.loading.begin_load()
     }
 
     /// Returns the most expensive request that the last turn applied, formatted as in etcd's log;

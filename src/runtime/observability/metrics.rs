@@ -305,6 +305,8 @@ pub struct Metrics {
     pub repairs: AtomicU64,
     /// Whether a read of a client has found damage.
     pub has_damaged_read: AtomicBool,
+    /// The pages that were read from the disk in the background for work that waited.
+    pub loaded_pages: AtomicU64,
     /// The settings that decide what is reported.
     pub settings: MetricsSettings,
     /// Until when the fronts count calls by prefix; 0 if nobody has asked.
@@ -345,6 +347,7 @@ impl Metrics {
             founding: Mutex::default(),
             repairs: AtomicU64::new(0),
             has_damaged_read: AtomicBool::new(false),
+            loaded_pages: AtomicU64::new(0),
             settings,
             count_prefixes_until_ns: AtomicU64::new(0),
         }

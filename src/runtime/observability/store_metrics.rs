@@ -77,6 +77,8 @@ const COUNTERS: &[Metric] = &[
         "Pages of the tree file that the scrub thread has read and checked."),
     ("quoin_scrub_damaged_total", |t| t.metrics.scrub.damaged.get(),
         "Damaged pages of the tree file that the scrub thread has found; counted in each pass."),
+    ("quoin_loaded_pages_total", |t| t.metrics.loaded_pages.load(std::sync::atomic::Ordering::Relaxed),
+        "Pages of the tree file that were not in memory, and were read for requests that waited."),
     ("quoin_repairs_total", |t| t.metrics.repairs.load(std::sync::atomic::Ordering::Relaxed),
         "How often this member has replaced its damaged tree file by a snapshot from another one."),
     ("quoin_scrub_passes_total", |t| t.metrics.scrub.passes.get(),

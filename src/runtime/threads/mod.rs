@@ -8,6 +8,7 @@
 
 mod checkpoint_thread;
 mod group_commit;
+mod load_thread;
 mod log_jobs_thread;
 mod log_thread;
 mod lone_writer;

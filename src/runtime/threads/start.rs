@@ -1,7 +1,9 @@
 //! Starts all threads of a server, and connects them with queues.
 
+use super::load_thread::LoadThread;
 use crate::limits;
 use crate::node::front::FrontConfig;
+use crate::node::messages::{FrontInput, ReplicaInput};
 use crate::runtime::async_io::executor::IdleExecutor;
 use crate::runtime::clock::Clock;
 use crate::runtime::data_dir::book_file::BookFile;
@@ -21,7 +23,7 @@ use crate::runtime::threads::placement::Placement;
 use crate::runtime::threads::queue::{self, QueueBounds, Receiver, Sender};
 use crate::runtime::threads::scrub_thread::ScrubThread;
 use crate::runtime::threads::spawn::start_thread;
-use crate::runtime::threads::worker::{Worker, WorkerParts};
+use crate::runtime::threads::worker::{Loaders, Worker, WorkerParts};
 use quoin_storage::log::LogWriter;
 use quoin_storage::tree::TreeHandle;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -81,10 +83,14 @@ pub fn start(
     start_tree_threads(&node.tree, checkpoints, &senders, placement, &metrics)?;
     os::accept_interrupts().map_err(StartError::system("a signal cannot be handled"))?;
     let mut running = Vec::new();
-    let mut replica = Some(node.replica);
+    let mut replica = node.replica;
+    replica.probe_with(node.tree.reader().expect("the first readers have slots"));
+    let mut replica = Some(replica);
     let workers = placement.workers.iter().zip(&metrics.workers);
     for (((worker, counters), (sender, inbox)), executor) in workers.zip(inboxes).zip(executors) {
+        let has = (worker.front.is_some(), replica.is_some());
         let parts = WorkerParts {
+            loaders: start_loaders(has, (&node.tree, &sender), placement, &metrics)?,
             front: worker.front.map(|front| FrontConfig {
                 front,
                 ..node.front.clone()
@@ -170,6 +176,33 @@ fn start_worker(executor: IdleExecutor, parts: WorkerParts) -> Result<ThreadId, 
         events.send(LifecycleEvent::Failed(executor.join()));
     })?;
     Ok(thread)
+}
+
+/// Starts a thread that loads pages for each part of a worker. They are separate, so that writes do
+/// not wait for the pages of reads.
+fn start_loaders(
+    (has_front, has_replica): (bool, bool),
+    (tree, worker): (&TreeHandle, &Sender<WorkerInput>),
+    placement: &Placement,
+    metrics: &Arc<Metrics>,
+) -> Result<Loaders, StartError> {
+    let start = |is_needed: bool, ended| {
+        let thread = LoadThread {
+            file: tree.page_file(),
+            worker: worker.clone(),
+            ended,
+            metrics: Arc::clone(metrics),
+        };
+        (is_needed.then(|| thread.start(&placement.background_cores))).transpose()
+    };
+    Ok(Loaders {
+        front: start(has_front, |ok| {
+            WorkerInput::Front(FrontInput::PagesLoaded(ok))
+        })?,
+        replica: start(has_replica, |ok| {
+            WorkerInput::Replica(ReplicaInput::PagesLoaded(ok))
+        })?,
+    })
 }
 
 /// Starts the log thread, and its helper.

@@ -6,6 +6,7 @@
 //! tasks that are ready now and sends everything that has accumulated: one proposal to the replica,
 //! one message to each other worker, one wake-up to each connection that has something to send.
 
+use super::queue::Sender;
 use crate::limits;
 use crate::node::front::{Front, FrontConfig, FrontOutput, Notice};
 use crate::node::messages::{FrontId, FrontInput, ReplicaInput, ReplicaOutput};
@@ -26,6 +27,7 @@ use crate::runtime::threads::messages::{LifecycleEvent, LogTask, ThreadSenders, 
 use crate::runtime::threads::queue::{Full, Receiver};
 use crate::runtime::threads::replica_link::ReplicaLink;
 use quoin_storage::disk::PageFile;
+use quoin_storage::page::PageRange;
 use quoin_storage::tree::{READERS_MAX, TreeHandle};
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -35,7 +37,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
-// Each front has a slot for a reader, and so have the scrub thread, the thread that follows the
+// Each front has a slot for a reader, and so have the replica, the scrub thread, the thread that follows the
 // members, and each snapshot for another member.
 const _: () = assert!(READERS_MAX >= 2 * limits::FRONTS_MAX as usize);
 
@@ -53,7 +55,14 @@ pub struct WorkerParts {
     /// The messages from other threads.
     pub inbox: Receiver<WorkerInput>,
     pub senders: ThreadSenders,
+    pub loaders: Loaders,
     pub clock: Clock,
+}
+
+/// The queues of the threads that load pages for the parts that a worker has.
+pub struct Loaders {
+    pub front: Option<Sender<Vec<PageRange>>>,
+    pub replica: Option<Sender<Vec<PageRange>>>,
 }
 
 /// A worker; see the module.
@@ -63,6 +72,7 @@ pub struct Worker {
     replica: ReplicaLink,
     inbox: Receiver<WorkerInput>,
     senders: ThreadSenders,
+    loaders: Loaders,
     clock: Clock,
     /// The tree file, whose size is reported as the size of the store.
     file: Arc<dyn PageFile>,
@@ -123,6 +133,7 @@ impl Worker {
             replica,
             inbox: parts.inbox,
             senders: parts.senders,
+            loaders: parts.loaders,
             clock: parts.clock,
             file: parts.tree.page_file(),
             metrics,
@@ -200,8 +211,24 @@ impl Worker {
         self.send_requests(now_ns);
         let replica = self.run_replica(now_ns);
         let front = self.end_front_turn(now_ns);
+        self.begin_loads();
         self.report_stopped();
         Unfinished { front, replica }
+    }
+
+    /// Asks for the pages that the work of this turn has found missing.
+    fn begin_loads(&self) {
+        if let (Some(context), Some(loader)) = (&self.front, &self.loaders.front)
+            && let Some(pages) = context.front.borrow_mut().begin_load()
+        {
+            loader.send(pages);
+        }
+        if let (ReplicaLink::Local { replica, .. }, Some(loader)) =
+            (&self.replica, &self.loaders.replica)
+            && let Some(pages) = replica.borrow_mut().begin_load()
+        {
+            loader.send(pages);
+        }
     }
 
     fn handle(&mut self, input: WorkerInput, now_ns: u64) {

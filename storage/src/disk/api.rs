@@ -105,6 +105,13 @@ pub trait PageFile: Send + Sync {
     /// Asks the device to start reading the parts of the range that are not in memory, without
     /// waiting. This is only a hint, and has no effect outside the file.
     fn will_need(&self, _offset: u64, _len: u64) {}
+
+    /// Returns whether a read of the range through the map would not wait for the device; `true` if
+    /// that is unknown.
+    fn is_cached(&self, offset: u64, len: u64) -> bool;
+
+    /// Waits until the range is in memory; returns `false` if it cannot be read.
+    fn load(&self, offset: u64, len: u64) -> bool;
     /// Makes all earlier writes durable. After an error the file refuses every further call.
     fn sync(&self) -> Result<(), DiskError>;
     /// Returns the blocks of the range to the file system; the range then reads as zeros. If no

@@ -142,17 +142,49 @@ impl Mapping {
     /// Asks the kernel to start reading the parts of the range that are not in memory. Ignores
     /// ranges outside the mapping.
     pub(super) fn will_need(&self, offset: u64, len: u64) {
-        let address_space = self.map.address_space() as u64;
-        if offset
-            .checked_add(len)
-            .is_some_and(|end| end <= address_space)
-        {
-            // SAFETY: the range lies inside the mapping, and the advice changes no data.
-            unsafe {
-                let start = self.start.cast::<u8>().add(offset as usize);
-                libc::madvise(start.cast(), len as usize, libc::MADV_WILLNEED);
+        self.advise(offset, len, libc::MADV_WILLNEED);
+    }
+
+    /// Waits until the range is in memory, and maps it. Returns `false` if it cannot be read, or if
+    /// the kernel is older than 5.14.
+    pub(super) fn populate(&self, offset: u64, len: u64) -> bool {
+        self.advise(offset, len, libc::MADV_POPULATE_READ)
+    }
+
+    /// Gives advice that changes no data; returns whether the kernel has accepted it.
+    fn advise(&self, offset: u64, len: u64, advice: i32) -> bool {
+        // SAFETY: the range lies inside the mapping, and the advice changes no data.
+        let advise = |(start, len)| unsafe { libc::madvise(start, len, advice) == 0 };
+        self.whole_pages(offset, len).is_some_and(advise)
+    }
+
+    /// Returns whether the range is in memory; `true` if the kernel does not say.
+    pub(super) fn is_cached(&self, offset: u64, len: u64) -> bool {
+        const BLOCKS: usize = 128;
+        let piece_bytes = (BLOCKS / 2 * super::BLOCK_SIZE) as u64;
+        (0..len.div_ceil(piece_bytes)).all(|piece| {
+            let skipped = piece * piece_bytes;
+            let pages = self.whole_pages(offset + skipped, (len - skipped).min(piece_bytes));
+            let mut flags = [1; BLOCKS];
+            if let Some((start, len)) = pages {
+                // SAFETY: the kernel writes one byte for each of its pages, which are at least as
+                // long as blocks. The range has half as many blocks as `flags` has bytes, plus a part
+                // of one page.
+                unsafe { libc::mincore(start, len, flags.as_mut_ptr()) };
             }
-        }
+            flags.iter().all(|flag| flag & 1 == 1)
+        })
+    }
+
+    /// Returns the address and the length of a range, extended to the start of its first page of
+    /// memory; `None` if it does not lie inside the mapping.
+    fn whole_pages(&self, offset: u64, len: u64) -> Option<(*mut libc::c_void, usize)> {
+        let end = usize::try_from(offset.checked_add(len)?).ok()?;
+        // SAFETY: a plain integer.
+        let page_bytes = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).ok()?;
+        let first = offset as usize / page_bytes * page_bytes;
+        let start = self.start.wrapping_byte_add(first);
+        (end <= self.map.address_space()).then_some((start, end - first))
     }
 
     /// Copies bytes into writable memory. The caller's lock excludes other writers, and the

@@ -126,6 +126,12 @@ impl SimDisk {
         self.state().put_durable(name, bytes);
     }
 
+    /// Makes every block of page files count as not in memory, until [`PageFile::load`] reads it. The
+    /// map still shows it.
+    pub fn evict(&self) {
+        self.state().loaded = Some(std::collections::BTreeSet::new());
+    }
+
     /// Flips one bit of a file, in the cache and on the device, to simulate corruption.
     pub fn flip_bit(&self, name: &str, byte: u64, bit: u8) {
         assert!(bit < 8, "a byte has eight bits");
@@ -356,6 +362,19 @@ impl SimPageFile {
 }
 
 impl PageFile for SimPageFile {
+    fn is_cached(&self, offset: u64, len: u64) -> bool {
+        let mut blocks = (offset..offset + len).step_by(super::BLOCK_SIZE);
+        let state = self.disk.state();
+        (state.loaded.as_ref()).is_none_or(|loaded| blocks.all(|block| loaded.contains(&block)))
+    }
+
+    fn load(&self, offset: u64, len: u64) -> bool {
+        if let Some(loaded) = &mut self.disk.state().loaded {
+            loaded.extend((offset..offset + len).step_by(super::BLOCK_SIZE));
+        }
+        true
+    }
+
     fn map(&self) -> &MemoryMap {
         self.mapping.map()
     }

@@ -85,6 +85,11 @@ impl SnapshotWriter {
         &self.header
     }
 
+    /// Returns the next change to write; `None` after the last one.
+    pub fn position(&self) -> Option<Revision> {
+        self.next
+    }
+
     /// Returns the number of bytes still to be written.
     pub fn remaining(&self) -> u64 {
         self.header.file_bytes() - self.written

@@ -157,6 +157,8 @@ pub enum TreeError {
     Disk(crate::disk::DiskError),
     /// No page is left within the file's size limit or on the file system.
     NoSpace,
+    /// A page is not in memory. Only a [`super::Probe`] fails in this way.
+    NotLoaded,
 }
 
 impl TreeError {
@@ -172,6 +174,7 @@ impl fmt::Display for TreeError {
                 write!(f, "the tree file is damaged at page {page}: {what}")
             }
             TreeError::Disk(e) => e.fmt(f),
+            TreeError::NotLoaded => f.write_str("a page of the tree is not in memory"),
             TreeError::NoSpace => f.write_str("no space left for the tree file"),
         }
     }

@@ -183,6 +183,47 @@ fn scan_page<'v>(
     Ok(true)
 }
 
+/// Accesses the pages that a scan reads, and their long keys and values, as long as `goes_on`. Unlike
+/// a scan, continues after a page that cannot be read.
+pub(super) fn touch(
+    source: &impl PageSource,
+    root: &Root,
+    (interval, mode): (Interval<'_>, ScanMode),
+    goes_on: &dyn Fn() -> bool,
+) {
+    if let Ok(Some(page)) = root_page(source, root) {
+        touch_page(source, page, (interval.into(), mode), goes_on);
+    }
+}
+
+/// Recursion is bounded by the level, which falls with each step.
+fn touch_page(
+    source: &impl PageSource,
+    page: &Page,
+    (bounds, mode): (ScanBounds<'_>, ScanMode),
+    goes_on: &dyn Fn() -> bool,
+) {
+    let (first, last) = cells_in_range(source, page, bounds).unwrap_or_default();
+    for step in (0..last.saturating_sub(first)).take_while(|_| goes_on()) {
+        let index = if mode.reverse {
+            last - 1 - step
+        } else {
+            first + step
+        };
+        if page.is_leaf() {
+            let _ = (key_of(source, page, index), value_of(source, page, index));
+        } else if (!mode.only_counted || page.child(index).counted > 0)
+            && let Ok(child) = child_page(source, page, index)
+        {
+            let inner = ScanBounds {
+                start: bounds.start.filter(|_| index == first),
+                end: bounds.end.filter(|_| index + 1 == last),
+            };
+            touch_page(source, child, (inner, mode), goes_on);
+        }
+    }
+}
+
 pub(super) fn count(
     source: &impl PageSource,
     root: &Root,

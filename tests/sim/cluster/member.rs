@@ -49,6 +49,8 @@ pub struct Outputs {
     pub changes: Vec<(WaiterId, Result<u64, MemberRefusal>)>,
     /// Whether the member has finished everything that it had accepted, and can stop.
     pub has_drained: bool,
+    /// The loads of pages for which entries have waited.
+    pub loads: u64,
 }
 
 /// What a member that is down has on its disk.
@@ -628,6 +630,7 @@ impl Member {
             node.log_step(1 + rng.below(6) as usize)?;
             if !self.has_hung_tree {
                 node.checkpoint_step()?;
+                outputs.loads += u64::from(node.load_step());
             }
         }
         Ok(())

@@ -79,6 +79,9 @@ impl Watches {
             member.send(message);
         }
         front.end_turn(now_ns, &mut FrontOutput::default());
+        if let (Some(pages), Some(node)) = (front.begin_load(), &member.node) {
+            front.step(FrontInput::PagesLoaded(node.load(&pages)), now_ns);
+        }
         for watcher in &mut self.watchers {
             if !watcher.is_connected() && rng.one_in(4) {
                 watcher.move_to(at);

@@ -16,6 +16,7 @@ use crate::limits;
 use crate::node::front::config::FrontConfig;
 use crate::node::front::ids::ConnectionId;
 use crate::node::front::requests::prefix_counts::PrefixCounter;
+use crate::node::loading::Loading;
 use crate::wire::{self, Malformed, SniffedProtocol};
 use core::net::IpAddr;
 use quoin_storage::mvcc;
@@ -53,6 +54,8 @@ pub struct Shared {
     pub header: api::Header,
     pub budgets: Budgets,
     pub waiting: WaitingConnections,
+    /// The pages that requests wait for.
+    pub loading: Loading,
     /// The size limit of a request's message.
     pub message_bytes_max: usize,
     /// Connections that the runtime should check.
@@ -83,6 +86,7 @@ impl Clients {
             generation: 0,
             shared: Shared {
                 now_ns,
+                loading: Loading::default(),
                 request_limit_ns: limits::request_limit_ns(config.election_ns),
                 header: api::Header {
                     cluster_id: config.cluster_id,

@@ -12,6 +12,7 @@ use crate::node::cluster::roster::Roster;
 use crate::node::front::config::FrontConfig;
 use crate::node::front::connections::clients::Client;
 use crate::node::front::turn::TurnContext;
+use crate::node::loading::{PageWait, probes};
 use crate::node::peer::cluster_version::LONG_DELETES;
 use crate::propose::command::CommandKind;
 use crate::rng::Rng;
@@ -105,6 +106,12 @@ impl Writes {
             return Err(api::Error::RequestTooLarge);
         }
         let waiter = pending.add(client, waiter, deadline_ns)?;
+        // The write does not wait here: its pages are read while its entry is written to the log.
+        let (wait, at) = (
+            &mut PageWait::default(),
+            (turn.reader, client.shared.now_ns),
+        );
+        (client.shared.loading).must_wait(wait, at, |view| probes::request(view, request));
         pending.propose_as(waiter, (kind, request), info.body);
         Ok(())
     }

@@ -138,6 +138,11 @@ impl HashStream {
         Ok(self.unsearched.is_none())
     }
 
+    /// Returns the next change to hash.
+    pub fn position(&self) -> Revision {
+        self.next
+    }
+
     /// Processes one slice.
     pub fn step<T: TreeRead>(
         &mut self,

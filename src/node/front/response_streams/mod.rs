@@ -30,7 +30,8 @@ use crate::apply::Failure;
 use crate::limits;
 use collected::{CollectedResponse, ResponseParts};
 use hash::HashStream;
-use quoin_storage::tree::Reader;
+use quoin_storage::mvcc::View;
+use quoin_storage::tree::{Probe, Reader};
 use snapshot::{SnapshotHolds, SnapshotStream};
 use std::collections::VecDeque;
 use task::{ConnectionStreams, ResponseStream, StreamTask};
@@ -40,6 +41,8 @@ use task::{ConnectionStreams, ResponseStream, StreamTask};
 pub struct ResponseStreams {
     /// Clients with responses that can continue, each listed once; the first one is served next.
     clients: VecDeque<ConnectionId>,
+    /// Clients whose next response waits for pages. They count as queued.
+    cold: Vec<ConnectionId>,
     /// The number of incomplete responses.
     open: usize,
     /// Additional state for snapshots.
@@ -153,6 +156,11 @@ impl ResponseStreams {
         }
     }
 
+    /// Lets the responses that wait for pages look for them again.
+    pub fn pages_loaded(&mut self) {
+        self.clients.extend(self.cold.drain(..));
+    }
+
     /// Processes a slice for each of the next clients, within the limits of a turn.
     pub fn run(&mut self, clients: &mut Clients, reader: &Reader) {
         let count = self.clients.len().min(limits::STREAM_SLICES_PER_TURN);
@@ -184,11 +192,11 @@ impl ResponseStreams {
         }
     }
 
-    /// Processes one slice of a response; returns its cost within a turn.
+    /// Processes one slice of a response unless it has to wait; returns its cost within a turn.
     fn work(
         &mut self,
         client: &mut Client<'_>,
-        mut response_stream: ResponseStream,
+        response_stream: ResponseStream,
         reader: &Reader,
     ) -> usize {
         if must_wait(client, &response_stream.work) && !response_stream.work.uses_lease_list() {
@@ -197,6 +205,25 @@ impl ResponseStreams {
             streams.push_working(response_stream);
             return 0;
         }
+        let (streams, shared) = (&mut client.connection.response_streams, &mut *client.shared);
+        let probe = |view: &View<'_, Probe<'_>>| response_stream.work.probe(view);
+        if (shared.loading).must_wait(&mut streams.wait, (reader, shared.now_ns), probe) {
+            streams.push_working(response_stream);
+            if !std::mem::replace(&mut streams.queued, true) {
+                self.cold.push(client.id);
+            }
+            return limits::TURN_COST / 4;
+        }
+        self.slice(client, response_stream, reader)
+    }
+
+    /// Reads and writes one slice; returns its cost within a turn.
+    fn slice(
+        &mut self,
+        client: &mut Client<'_>,
+        mut response_stream: ResponseStream,
+        reader: &Reader,
+    ) -> usize {
         client.prepare_output();
         let before = client.connection.output.len();
         let sliced = step(client, &mut response_stream.work, reader);

@@ -90,6 +90,14 @@ impl StreamedRange {
         self.parts.bytes() + held
     }
 
+    /// Returns the pass over the keys that computes the message's length, while that is running.
+    pub fn sizing_walk(&self) -> Option<&RangeWalk<'static>> {
+        match &self.phase {
+            Phase::Sizing { ahead, .. } => ahead.as_deref(),
+            Phase::Streaming { .. } | Phase::Writing { .. } => None,
+        }
+    }
+
     /// Processes one slice.
     pub fn step<T: TreeRead>(
         &mut self,

@@ -12,7 +12,7 @@ use crate::etcd::{Code, Status, maintenance};
 use crate::limits;
 use crate::node::front::ids::ConnectionId;
 use crate::node::front::turn::SliceResult;
-use quoin_storage::mvcc::{Meta, View};
+use quoin_storage::mvcc::{Meta, Revision, View};
 use quoin_storage::snapshot::SnapshotWriter;
 use quoin_storage::tree::Snapshot;
 use sha2::{Digest as _, Sha256};
@@ -44,6 +44,11 @@ impl SnapshotStream {
             writer: None,
             sum: Sha256::new(),
         }
+    }
+
+    /// Returns the next change to write; `None` after the last one.
+    pub fn position(&self) -> Option<Revision> {
+        (self.writer.as_ref()).map_or(Some(Revision::NONE), SnapshotWriter::position)
     }
 
     /// Processes one slice.

@@ -8,9 +8,11 @@ use super::range::StreamedRange;
 use super::snapshot::SnapshotStream;
 use crate::api;
 use crate::apply::Failure;
+use crate::limits;
 use crate::node::front::turn::SliceResult;
+use crate::node::loading::{PageWait, probes};
 use quoin_storage::mvcc::View;
-use quoin_storage::tree::Snapshot;
+use quoin_storage::tree::{Probe, Snapshot};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A response that is not complete.
@@ -47,6 +49,28 @@ impl StreamTask {
             StreamTask::Collected(response) => response.step(unpurged, out),
             StreamTask::Hash(hash) => hash.step(view, out),
             StreamTask::Snapshot(snapshot) => snapshot.step(view, out),
+        }
+    }
+
+    /// Looks up what the next slice reads.
+    pub fn probe(&self, view: &View<'_, Probe<'_>>) {
+        let view = &view.unpurged();
+        let history = |from, bytes| probes::history(view, from, (limits::SLICE_ENTRIES, bytes));
+        match self {
+            StreamTask::Range(range) => match range.sizing_walk() {
+                Some(walk) => probes::next_pairs(view, walk, 0),
+                None => probes::next_slice(view, &range.parts, limits::CHUNK_BYTES),
+            },
+            StreamTask::Buffered(range) => {
+                probes::next_slice(view, &range.parts, limits::SLICE_BYTES)
+            }
+            StreamTask::Hash(hash) => history(hash.position(), limits::SLICE_BYTES),
+            StreamTask::Snapshot(snapshot) => {
+                if let Some(next) = snapshot.position() {
+                    history(next, limits::CHUNK_BYTES);
+                }
+            }
+            StreamTask::Collected(_) => {}
         }
     }
 
@@ -110,6 +134,8 @@ pub struct ConnectionStreams {
     pub waiting: BTreeMap<u64, ResponseStream>,
     /// Whether the connection is queued for a slice.
     pub queued: bool,
+    /// The pages that the next slice waits for.
+    pub wait: PageWait,
 }
 
 impl ConnectionStreams {

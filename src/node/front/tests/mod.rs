@@ -3,6 +3,7 @@
 
 mod budget;
 mod calls;
+mod cold;
 mod deadlines;
 mod flow;
 mod giving_up;
@@ -49,6 +50,7 @@ const QUOTA: usize = 4 << 20;
 struct Bench {
     front: Front,
     writer: Writer,
+    disk: Arc<SimDisk>,
     raft_status: RaftStatus,
     now_ns: u64,
 }
@@ -66,7 +68,7 @@ impl Bench {
             reserve_file_bytes: 0,
             ..TreeOptions::default()
         };
-        let (writer, shared) = tree::open(disk, "tree", options).unwrap();
+        let (writer, shared) = tree::open(disk.clone(), "tree", options).unwrap();
         let mut config = FrontConfig {
             seed: 7,
             hash_seed: 7,
@@ -87,6 +89,7 @@ impl Bench {
         let mut bench = Bench {
             front: Front::new(config, shared.reader().unwrap(), 0),
             writer,
+            disk,
             raft_status: RaftStatus::default(),
             now_ns: 0,
         };

@@ -11,8 +11,10 @@ use crate::node::front::connections::respond;
 use crate::node::front::ids::{LockWorkflowId, WatchOwner};
 use crate::node::front::locks::registry::LockWorkflows;
 use crate::node::front::locks::workflow::LockEvent;
-use crate::watch::{EventBatch, TooLarge, WatchSink, event_bytes};
+use crate::node::loading::{PageWait, probes};
+use crate::watch::{EventBatch, NextRead, TooLarge, WatchSink, event_bytes};
 use crate::wire::{self, EventBlock};
+use quoin_storage::mvcc::Revision;
 use quoin_storage::mvcc::{Horizon, View};
 use quoin_storage::tree::Reader;
 
@@ -79,6 +81,7 @@ pub fn deliver(
     }
     let view = View::new(&snapshot, horizon);
     let mut writer = WatchWriter::new(clients, lock_workflows, buffers, &mut watches.starved);
+    writer.pages = Some((reader, &mut watches.wait));
     let reported = watches.registry.turn(&view, &mut writer);
     let events = writer.events;
     buffers.shrink();
@@ -121,6 +124,8 @@ struct WatchWriter<'f> {
     buffers: &'f mut EventBuffers,
     /// See [`FrontWatches::starved`].
     starved: &'f mut bool,
+    /// The store, and the pages that the watches wait for; `None` if they read nothing.
+    pages: Option<(&'f Reader, &'f mut PageWait)>,
     /// The number of events sent to watches.
     events: u64,
     /// Whether the events of the batch are already encoded in the native form.
@@ -141,6 +146,7 @@ impl<'f> WatchWriter<'f> {
             lock_workflows,
             buffers,
             starved,
+            pages: None,
             events: 0,
             native_encoded: false,
             etcd_encoded: false,
@@ -263,6 +269,16 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
             true => 0,
             false => budget,
         }
+    }
+
+    fn must_wait(&mut self, read: NextRead<'_>) -> bool {
+        let (Some((reader, wait)), shared) = (&mut self.pages, &mut self.clients.shared) else {
+            return false;
+        };
+        (shared.loading).must_wait(wait, (reader, shared.now_ns), |view| match read {
+            NextRead::History(from, most) => probes::history(view, Revision::first(from), most),
+            NextRead::Events(list) => list().into_iter().for_each(|at| drop(view.event(at))),
+        })
     }
 
     fn next_batch(&mut self) {

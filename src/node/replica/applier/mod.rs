@@ -28,11 +28,14 @@ use crate::consensus::{Committed, RaftCore, RecoveredLog};
 use crate::limits;
 use crate::node::fatal::Fatal;
 use crate::node::history::hash_change;
+use crate::node::loading::{Loading, PageWait, probes};
 use crate::node::messages::{FrontId, LogRetention, ReplicaOutput};
 use crate::propose::command::Batch;
 use bytes::Bytes;
 use quoin_storage::mvcc::Meta;
+use quoin_storage::mvcc::View;
 use quoin_storage::tree::CheckpointDone;
+use quoin_storage::tree::{Probe, Reader};
 use std::collections::VecDeque;
 
 /// The applier; see the module.
@@ -47,6 +50,11 @@ pub struct Applier {
     pub readers: FrontReaders,
     pub checkpoints: CheckpointSchedule,
     growth: ExpectedGrowth,
+    /// Reads the store for probes; without it nothing is probed.
+    pub reader: Option<Reader>,
+    pub loading: Loading,
+    /// The pages that the queued entries wait for.
+    wait: PageWait,
     /// The index up to which the log was last asked to drop entries.
     log_cut: u64,
     /// The bytes of the tree's reserve that are kept for compaction.
@@ -65,6 +73,9 @@ impl Applier {
         Applier {
             growth: ExpectedGrowth::new(machine.meta().compacted),
             machine,
+            reader: None,
+            loading: Loading::default(),
+            wait: PageWait::default(),
             entries: EntryQueue::new(config),
             outcomes: Vec::new(),
             responses: Responses::new(config.fronts),
@@ -106,17 +117,24 @@ impl Applier {
 
     /// Begins or continues to apply the queued entries. A command that takes long yields to the
     /// other work of the turn (see [`crate::apply::StateMachine::apply`]). Returns `false` if there
-    /// is nothing to do, or if a checkpoint has to end first.
+    /// is nothing to do, or if a checkpoint or a load of pages has to end first.
     pub fn apply(&mut self, now_ns: u64) -> Result<bool, Fatal> {
         self.entries.costliest_request.clear();
-        if self.entries.is_empty() || self.must_wait() {
+        if self.entries.is_empty() || self.must_wait() || self.waits_for_pages() {
             return Ok(false);
         }
-        // The responses to a command that takes several turns are kept until its last turn.
+        let entries = self.entries.decode()?;
+        // A command that takes several turns has changes that a probe does not see, and its responses
+        // are kept until its last turn.
         if !self.machine.is_paused() {
+            let probe = |view: &View<'_, Probe<'_>>| probes::entries(view, &entries);
+            if let Some(reader) = &self.reader
+                && (self.loading).must_wait(&mut self.wait, (reader, now_ns), probe)
+            {
+                return Ok(false);
+            }
             self.responses.begin_turn();
         }
-        let entries = self.entries.decode()?;
         self.machine
             .apply(&entries, &mut self.responses, &mut self.outcomes)
             .map_err(Fatal::Store)?;
@@ -133,6 +151,11 @@ impl Applier {
     /// Returns whether nothing may be applied before a checkpoint ends.
     pub fn must_wait(&self) -> bool {
         self.checkpoints.must_pause_applier(self.machine.store())
+    }
+
+    /// Returns whether the queued entries wait for pages that are not in memory.
+    pub fn waits_for_pages(&self) -> bool {
+        !self.loading.has_ended(self.wait)
     }
 
     // ---- responses

@@ -15,7 +15,7 @@ impl Replica {
     }
 
     /// Records whether entries wait for this member's disk. If they, or writes that are not in the
-    /// log yet, wait for a checkpoint, and the disk with the store hangs, a leader hands over its
+    /// log yet, wait for a checkpoint or for pages, and the disk with the store hangs, a leader hands over its
     /// leadership. The log may be on another disk, which `RaftCore::tick` checks.
     pub(in crate::node::replica) fn review_disk_stall(&mut self, now_ns: u64) {
         let (applied, machine) = (self.applier.meta().applied_index, &self.applier.machine);
@@ -42,7 +42,8 @@ impl Replica {
         // over as fast as the network allows. Each new leader adds an entry to the log, which
         // cannot be truncated before a checkpoint has ended.
         let has_led_long = now_ns >= self.leader_since_ns + limit_ns;
-        if needs_checkpoint && has_led_long && self.disk_stall.has_lasted(limit_ns) {
+        let needs_disk = needs_checkpoint || self.applier.waits_for_pages();
+        if needs_disk && has_led_long && self.disk_stall.has_lasted(limit_ns) {
             self.raft.hand_over();
         }
     }

@@ -20,6 +20,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// takes.
 const PIECE_BYTES: usize = 4 * BLOCK_SIZE;
 
+/// The maximum number of bytes for which one call asks the device to read ahead: some devices refuse
+/// longer requests, and the kernel issues at most one request per call.
+const READ_BYTES: usize = 32 * BLOCK_SIZE;
+
 pub(super) struct RealPageFile {
     name: String,
     file: File,
@@ -144,7 +148,21 @@ impl PageFile for RealPageFile {
     }
 
     fn will_need(&self, offset: u64, len: u64) {
-        self.mapping.will_need(offset, len);
+        for start in (offset..offset + len).step_by(READ_BYTES) {
+            let piece = (offset + len - start).min(READ_BYTES as u64);
+            self.mapping.will_need(start, piece);
+        }
+    }
+
+    fn is_cached(&self, offset: u64, len: u64) -> bool {
+        self.mapping.is_cached(offset, len)
+    }
+
+    fn load(&self, offset: u64, len: u64) -> bool {
+        // A read through the map would end the process if the device failed.
+        let mut blocks = (offset..offset + len).step_by(BLOCK_SIZE);
+        self.mapping.populate(offset, len)
+            || blocks.all(|block| self.file.read_exact_at(&mut [0], block).is_ok())
     }
 
     fn read_device(&self, offset: u64, into: &mut AlignedBuf) -> Result<(), DiskError> {

@@ -233,3 +233,19 @@ fn a_map_is_made_smaller_until_it_fits() {
     let mapped = address_space::map("tree", &file, 1 << 62).map(|it| it.map().address_space());
     assert!((1 << 30..1 << 62).contains(&mapped.expect("mapped")));
 }
+
+#[test]
+fn a_page_file_knows_which_blocks_are_in_memory_and_loads_the_others() {
+    const BYTES: u64 = 300 * BLOCK_SIZE as u64;
+    let (_dir, disk) = disk();
+    let file = disk.open_pages("pages", 2 * BYTES).expect("opened");
+    file.write(0, &[1; BYTES as usize]).expect("written");
+    assert!(file.is_cached(0, BYTES));
+    // A hole is not in memory before it is read, on any file system.
+    file.truncate(2 * BYTES).expect("extended");
+    assert!(!file.is_cached(0, 2 * BYTES));
+    assert!(file.load(BYTES, BYTES));
+    assert!(file.is_cached(0, 2 * BYTES));
+    file.truncate(BYTES).expect("shortened");
+    assert!(!file.load(BYTES, BLOCK_SIZE as u64));
+}

@@ -40,6 +40,8 @@ pub(super) struct State {
     pub(super) cut_at: Option<u64>,
     pub(super) faults: BTreeMap<u64, Fault>,
     pub(super) read_faults: BTreeSet<u64>,
+    /// The offsets of the blocks that were loaded since the last eviction; `None` if there was none.
+    pub(super) loaded: Option<BTreeSet<u64>>,
     files: BTreeMap<u64, SimFile>,
     files_made: u64,
     /// The directory as calls see it.
@@ -62,6 +64,7 @@ impl State {
             cut_at: None,
             faults: BTreeMap::new(),
             read_faults: BTreeSet::new(),
+            loaded: None,
             files: BTreeMap::new(),
             files_made: 0,
             names: BTreeMap::new(),

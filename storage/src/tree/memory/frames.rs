@@ -11,10 +11,6 @@ use std::ptr::NonNull;
 use std::sync::atomic::{AtomicPtr, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The maximum number of pages for which one call asks the device to read ahead: some devices
-/// refuse longer requests, and the kernel issues at most one request per call.
-const READ_PAGES: usize = 32;
-
 /// Number of frames allocated together as one chunk.
 pub const CHUNK_FRAMES: usize = if cfg!(miri) { 16 } else { 512 };
 /// Number of chunks that are prepared in advance.
@@ -280,17 +276,17 @@ impl Frames {
         Ok(in_file)
     }
 
+    /// Returns whether a page lies in the file, and has no frame.
+    pub fn is_in_file(&self, id: PageId) -> bool {
+        let entry = self.table.entry(id).filter(|_| id < self.file_end());
+        entry.is_some_and(|entry| !is_frame(entry.load(Ordering::Relaxed)))
+    }
+
     /// Asks the device to start reading those of the pages that are not in memory. Sorts `ids`.
     pub fn will_need(&self, ids: &mut [PageId]) {
         ids.sort_unstable();
-        let in_file = |&id: &PageId| {
-            let entry = self.entry(id).ok();
-            let has_frame = entry.is_some_and(|e| is_frame(e.load(Ordering::Relaxed)));
-            id < self.file_end() && !has_frame
-        };
-        let runs = ids.chunk_by(|a, b| a.plus(1) == *b);
-        for run in runs.flat_map(|run| run.chunks(READ_PAGES)) {
-            if run.iter().any(in_file) {
+        for run in ids.chunk_by(|a, b| a.plus(1) == *b) {
+            if run.iter().any(|id| self.is_in_file(*id)) {
                 let len = run.len() * PAGE_SIZE;
                 self.file.will_need(run[0].offset(), len as u64);
             }

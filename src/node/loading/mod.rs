@@ -1,0 +1,148 @@
+//! Lets work wait for pages that are not in memory, so that its worker need not.
+//!
+//! Before it reads the store, the work runs a *probe*: the same look-ups, which fail at a page that is
+//! not in memory. If there are such pages, the work is set aside, another thread reads them, and the
+//! work is probed again. Asking the kernel costs more than reading a page in memory, so only samples
+//! are probed until one finds a missing page. See docs/decisions/cold-pages.md.
+//!
+//! A probe changes when work is done, and never its result.
+#![forbid(unsafe_code)]
+
+pub mod probes;
+
+use crate::limits;
+use quoin_storage::mvcc::{Horizon, View};
+use quoin_storage::page::PageRange;
+use quoin_storage::tree::{Probe, Reader, SeenPages};
+
+const MS: u64 = 1_000_000;
+
+/// What one piece of work waits for. The default is the state before its first probe.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct PageWait {
+    /// The number of the load that contains its pages.
+    load: u64,
+    /// The number of loads that it has waited for.
+    loads: u8,
+}
+
+/// The pages that the work of a front, or of the replica, waits for. They are read in *loads*, one at a
+/// time.
+#[derive(Debug, Default)]
+pub struct Loading {
+    seen: SeenPages,
+    /// When `seen` is cleared.
+    forget_ns: u64,
+    /// Until then all work is probed.
+    probe_all_until_ns: u64,
+    next_sample_ns: u64,
+    /// The pages for the next load.
+    wanted: Vec<PageRange>,
+    /// The numbers of the loads that have begun and ended last.
+    begun: u64,
+    ended: u64,
+}
+
+impl Loading {
+    /// Returns whether the next work is probed.
+    #[inline]
+    pub fn is_due(&self, now_ns: u64) -> bool {
+        now_ns >= self.next_sample_ns || now_ns < self.probe_all_until_ns
+    }
+
+    /// Returns whether work has to wait until [`Loading::has_ended`]. `probe` makes its look-ups.
+    #[inline]
+    pub fn must_wait(
+        &mut self,
+        wait: &mut PageWait,
+        (reader, now_ns): (&Reader, u64),
+        probe: impl Fn(&View<'_, Probe<'_>>),
+    ) -> bool {
+        let must_wait = self.is_due(now_ns) && self.probe(wait, (reader, now_ns), &probe);
+        if !must_wait {
+            *wait = PageWait::default();
+        }
+        must_wait
+    }
+
+    fn probe(
+        &mut self,
+        wait: &mut PageWait,
+        (reader, now_ns): (&Reader, u64),
+        look_up: &dyn Fn(&View<'_, Probe<'_>>),
+    ) -> bool {
+        // If pages are evicted as fast as they are read, blocking is the only way to make progress.
+        if wait.loads == limits::LOADS_PER_WAIT {
+            return false;
+        }
+        if now_ns >= self.forget_ns {
+            self.seen.clear();
+            self.forget_ns = now_ns + limits::SEEN_PAGES_MS * MS;
+        }
+        let snapshot = reader.pin();
+        // The work itself reports damage.
+        let Ok(horizon) = Horizon::decode(snapshot.user_data()) else {
+            return false;
+        };
+        let run = |visits_max| {
+            let probe = Probe::new(&snapshot, &self.seen, visits_max);
+            look_up(&View::new(&probe, horizon));
+            (probe.questions(), probe.into_missing())
+        };
+        if now_ns >= self.probe_all_until_ns {
+            let (questions, missing) = run(limits::SAMPLE_VISITS);
+            let pause_ns = questions * limits::SAMPLE_PAUSE_US_PER_QUESTION * 1_000;
+            self.next_sample_ns = now_ns + pause_ns.max(limits::SAMPLE_MS * MS);
+            if missing.is_empty() {
+                return false;
+            }
+        }
+        let (_, mut missing) = run(limits::PROBE_VISITS);
+        if missing.is_empty() {
+            return false;
+        }
+        self.probe_all_until_ns = now_ns + limits::PROBE_ALL_MS * MS;
+        let room = limits::RANGES_PER_LOAD - self.wanted.len();
+        // A load that has no room for these pages brings this work no closer to its end.
+        wait.loads += u8::from(room > 0 && self.has_ended(*wait));
+        wait.load = self.begun + 1;
+        missing.truncate(room);
+        self.wanted.append(&mut missing);
+        true
+    }
+
+    /// Returns whether the pages that work has waited for were read. It may need others, too.
+    pub fn has_ended(&self, wait: PageWait) -> bool {
+        self.ended >= wait.load
+    }
+
+    /// Returns the pages to read next, in ascending order and without overlaps; `None` if there are
+    /// none, or if the last load has not ended.
+    pub fn begin_load(&mut self) -> Option<Vec<PageRange>> {
+        if self.wanted.is_empty() || self.begun > self.ended {
+            return None;
+        }
+        self.begun += 1;
+        let mut pages = std::mem::take(&mut self.wanted);
+        pages.sort_unstable_by_key(|range| range.start);
+        pages.dedup_by(|next, joined| {
+            let touches = next.start <= joined.end;
+            if touches {
+                joined.end = joined.end.max(next.end);
+            }
+            touches
+        });
+        Some(pages)
+    }
+
+    /// Records the end of the load. If a page could not be read, nothing is probed for a while, so
+    /// that the work reads it itself and reports the failure.
+    pub fn end_load(&mut self, is_read: bool, now_ns: u64) {
+        assert_eq!(self.begun, self.ended + 1, "one load runs at a time");
+        self.ended = self.begun;
+        if !is_read {
+            self.probe_all_until_ns = 0;
+            self.next_sample_ns = now_ns + limits::PROBE_ALL_MS * MS;
+        }
+    }
+}

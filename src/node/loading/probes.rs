@@ -1,0 +1,128 @@
+//! The look-ups with which each kind of work begins.
+//!
+//! They ignore errors, and go on with the next key wherever they can, so that one load reads many
+//! pages.
+
+use crate::api::{CompareTarget, RangeRequest, Request, RequestOp, TxnRequest};
+use crate::apply::{Entry, RangeReader, RangeWalk};
+use crate::limits;
+use quoin_storage::mvcc::{Revision, View, lease};
+use quoin_storage::tree::Probe;
+
+type ProbeView<'v, 's> = View<'v, Probe<'s>>;
+
+/// Looks up what the commands of log entries change first.
+pub fn entries<W>(view: &ProbeView<'_, '_>, entries: &[Entry<'_, W>]) {
+    // New events are appended here.
+    let _ = view.event(Revision::first(view.horizon().revision + 1));
+    let commands = entries.iter().flat_map(|entry| &entry.commands);
+    commands.for_each(|command| request(view, &command.request));
+}
+
+/// Looks up what a request reads first, or changes first.
+pub fn request(view: &ProbeView<'_, '_>, request: &Request<'_>) {
+    match request {
+        Request::Range(request) => range(view, request),
+        Request::Put(put) => {
+            keys(view, (put.key, b""), put.prev_kv || put.ignore_value);
+            if put.lease != 0 {
+                let _ = lease::get(view.tree(), put.lease);
+                let _ = lease::keys(view.tree(), put.lease, put.key, &mut |_| false);
+            }
+        }
+        Request::DeleteRange(delete) => keys(view, (delete.key, delete.range_end), delete.prev_kv),
+        Request::Txn(request) => txn(view, request),
+        Request::LeaseRevoke(revoke) => keys_of_lease(view, revoke.id),
+        Request::LeaseExpire(expire) => {
+            (expire.leases.iter()).for_each(|lease| keys_of_lease(view, lease.id));
+        }
+        Request::LeaseGrant(grant) => drop(lease::get(view.tree(), grant.id)),
+        Request::Compact(_)
+        | Request::LeaseKeepAlive(_)
+        | Request::LeaseTimeToLive(_)
+        | Request::Leases
+        | Request::LeaseCheckpoint(_)
+        | Request::Alarm(_)
+        | Request::PublishMember(_) => {}
+    }
+}
+
+/// Recursion is bounded by the depth to which requests may be nested.
+fn txn(view: &ProbeView<'_, '_>, request: &TxnRequest<'_>) {
+    for compare in &request.compare {
+        let has_value = matches!(compare.target, CompareTarget::Value(_));
+        keys(view, (compare.key, compare.range_end), has_value);
+    }
+    for op in request.success.iter().chain(&request.failure) {
+        match op {
+            RequestOp::Range(request) => range(view, request),
+            RequestOp::Put(put) => keys(view, (put.key, b""), put.prev_kv || put.ignore_value),
+            RequestOp::DeleteRange(delete) => {
+                keys(view, (delete.key, delete.range_end), delete.prev_kv);
+            }
+            RequestOp::Txn(nested) => txn(view, nested),
+        }
+    }
+}
+
+fn keys(view: &ProbeView<'_, '_>, (key, range_end): (&[u8], &[u8]), with_values: bool) {
+    let request = RangeRequest {
+        key,
+        range_end,
+        keys_only: !with_values,
+        ..RangeRequest::default()
+    };
+    match range_end {
+        [] if !with_values => drop(view.latest(key)),
+        _ => range(view, &request),
+    }
+}
+
+fn keys_of_lease(view: &ProbeView<'_, '_>, id: i64) {
+    let mut left = limits::SLICE_ENTRIES;
+    let _ = lease::get(view.tree(), id);
+    let _ = lease::keys(view.tree(), id, b"", &mut |key| {
+        let _ = view.latest(key);
+        left -= 1;
+        left > 0
+    });
+}
+
+fn range(view: &ProbeView<'_, '_>, request: &RangeRequest<'_>) {
+    if request.range_end.is_empty() {
+        let _ = view.get_at(request.key, request.revision);
+    } else if let Ok(mut walk) = RangeWalk::new(view, request) {
+        if !request.count_only {
+            next_pairs(view, &walk, limits::SLICE_BYTES);
+        }
+        let _ = walk.count(view, limits::SLICE_ENTRIES as u64);
+    }
+}
+
+/// Looks up the next slice of a range in any order; see [`next_pairs`].
+pub fn next_slice(view: &ProbeView<'_, '_>, parts: &RangeReader<'_>, bytes_max: usize) {
+    if !matches!(parts, RangeReader::Count(_)) {
+        next_pairs(view, parts.walk(), bytes_max);
+    }
+}
+
+/// Looks up the next slice of a walk, with about `bytes_max` bytes of values; 0 means only its keys.
+pub fn next_pairs(view: &ProbeView<'_, '_>, walk: &RangeWalk<'_>, bytes_max: usize) {
+    let (with_values, mut bytes) = (bytes_max > 0 && !walk.is_keys_only(), 0);
+    let _ = walk.clone().step(view, limits::SLICE_ENTRIES, &mut |item| {
+        if with_values {
+            let _ = item.value();
+            bytes += item.latest.value_len as usize;
+        }
+        Ok(bytes <= bytes_max)
+    });
+}
+
+/// Looks up the next slice of the history, which has at most this many changes and bytes.
+pub fn history(view: &ProbeView<'_, '_>, from: Revision, (events, bytes_max): (usize, usize)) {
+    let mut bytes = 0;
+    let _ = view.history_part(from, i64::MAX, events, &mut |event| {
+        bytes += event.key.len() + event.value.len();
+        Ok(bytes <= bytes_max)
+    });
+}

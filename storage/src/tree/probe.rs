@@ -1,0 +1,167 @@
+//! Finding the pages that a read would have to wait for, without waiting.
+//!
+//! A read through the map blocks its thread if the page is not in memory. A [`Probe`] reads the same
+//! trees, but fails at such a page, and records it. Its result is only a hint: the kernel may evict a
+//! page at any time.
+#![forbid(unsafe_code)]
+
+use super::api::{Interval, ScanMode, TreeError, TreeId, TreeRead};
+use super::memory::{Frames, Snapshot};
+use super::page_source::PageSource;
+use super::read;
+use crate::page::{Page, PageId, PagePointer, PageRange, Run};
+use std::cell::{Cell, RefCell};
+
+/// How many missing pages a scan records: the one at which it has failed, and those that follow.
+/// History is usually read to its end, but few keys of an interval may be needed.
+const fn pages_ahead(tree: TreeId) -> u64 {
+    match tree {
+        TreeId::Revision => 256,
+        TreeId::Key | TreeId::State => 32,
+    }
+}
+
+/// How many pages a scan looks at to find these.
+const VISITS_AHEAD: u64 = 2048;
+
+/// Pages that were in memory recently, so that the kernel need not be asked again.
+#[derive(Debug)]
+pub struct SeenPages {
+    /// Each page has one place, which it shares with others. A meta page marks an empty place.
+    places: Box<[Cell<PageId>]>,
+}
+
+impl Default for SeenPages {
+    fn default() -> SeenPages {
+        SeenPages {
+            places: vec![Cell::new(PageId::META[0]); 2048].into(),
+        }
+    }
+}
+
+impl SeenPages {
+    /// Forgets all pages, because some may have been evicted.
+    pub fn clear(&mut self) {
+        self.places.fill(Cell::new(PageId::META[0]));
+    }
+
+    fn place(&self, id: PageId) -> &Cell<PageId> {
+        &self.places[id.number() as usize % self.places.len()]
+    }
+}
+
+/// A snapshot whose reads fail with [`TreeError::NotLoaded`] instead of waiting for the disk.
+pub struct Probe<'s> {
+    snapshot: &'s Snapshot<'s>,
+    seen: &'s SeenPages,
+    /// The number of pages that may still be looked at. After that all reads fail.
+    visits_left: Cell<u64>,
+    questions: Cell<u64>,
+    missing: RefCell<Vec<PageRange>>,
+    missing_pages: Cell<u64>,
+}
+
+impl<'s> Probe<'s> {
+    /// Creates a probe that looks at `visits_max` pages at most.
+    pub fn new(snapshot: &'s Snapshot<'s>, seen: &'s SeenPages, visits_max: u64) -> Probe<'s> {
+        Probe {
+            snapshot,
+            seen,
+            visits_left: Cell::new(visits_max),
+            questions: Cell::new(0),
+            missing: RefCell::default(),
+            missing_pages: Cell::new(0),
+        }
+    }
+
+    /// Returns how often the kernel was asked whether pages are in memory.
+    pub fn questions(&self) -> u64 {
+        self.questions.get()
+    }
+
+    /// Returns the pages that are not in memory; some may be listed several times.
+    pub fn into_missing(self) -> Vec<PageRange> {
+        self.missing.into_inner()
+    }
+
+    fn check(&self, pages: PageRange) -> Result<(), TreeError> {
+        let left = self.visits_left.get().checked_sub(1);
+        self.visits_left.set(left.ok_or(TreeError::NotLoaded)?);
+        let (frames, last) = (self.frames(), PageId::new(pages.end.number() - 1));
+        // Several values may begin in a page, so only the last page identifies what was seen.
+        let is_seen = |id| self.seen.place(id).get() == id;
+        if is_seen(last) && is_seen(pages.start) || !frames.is_in_file(last) {
+            return Ok(());
+        }
+        if self.missing.borrow().last() == Some(&pages) {
+            return Err(TreeError::NotLoaded);
+        }
+        self.questions.set(self.questions.get() + 1);
+        if frames.file().is_cached(pages.start.offset(), pages.bytes()) {
+            self.seen.place(pages.start).set(pages.start);
+            self.seen.place(last).set(last);
+            return Ok(());
+        }
+        self.missing.borrow_mut().push(pages);
+        (self.missing_pages).set(self.missing_pages.get() + pages.len());
+        Err(TreeError::NotLoaded)
+    }
+
+    /// Records the missing pages at the beginning of an interval, so that they are read together.
+    fn look_ahead(&self, tree: TreeId, interval: Interval<'_>, mode: ScanMode) {
+        let missing_max = self.missing_pages.get() + pages_ahead(tree);
+        let visits_min = self.visits_left.get().saturating_sub(VISITS_AHEAD);
+        let goes_on =
+            || self.missing_pages.get() < missing_max && self.visits_left.get() > visits_min;
+        let root = &self.snapshot.roots()[tree as usize];
+        read::touch(self, root, (interval, mode), &goes_on);
+    }
+}
+
+impl PageSource for Probe<'_> {
+    fn page(&self, page: PagePointer, level: u8) -> Result<&Page, TreeError> {
+        self.check(PageRange::new(page.id, 1))?;
+        self.snapshot.page(page, level)
+    }
+
+    fn run(&self, run: Run) -> Result<&[u8], TreeError> {
+        self.check(run.pages())?;
+        self.snapshot.run(run)
+    }
+
+    fn frames(&self) -> &Frames {
+        self.snapshot.frames()
+    }
+}
+
+impl TreeRead for Probe<'_> {
+    fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
+        read::get(self, &self.snapshot.roots()[tree as usize], key)
+    }
+
+    fn scan_with<'v>(
+        &'v self,
+        tree: TreeId,
+        interval: Interval<'_>,
+        mode: ScanMode,
+        visit: &mut dyn FnMut(&'v [u8], &'v [u8]) -> bool,
+    ) -> Result<(), TreeError> {
+        let root = &self.snapshot.roots()[tree as usize];
+        let mut rest = interval;
+        let scanned = read::scan(self, root, interval, mode, &mut |key, value| {
+            match mode.reverse {
+                true => rest.end = Some(key),
+                false => rest.start = key,
+            }
+            visit(key, value)
+        });
+        if matches!(scanned, Err(TreeError::NotLoaded)) {
+            self.look_ahead(tree, rest, mode);
+        }
+        scanned
+    }
+
+    fn count(&self, tree: TreeId, interval: Interval<'_>) -> Result<u64, TreeError> {
+        read::count(self, &self.snapshot.roots()[tree as usize], interval)
+    }
+}
