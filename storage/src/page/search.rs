@@ -29,7 +29,7 @@ const PREFETCH_BYTES_MAX: usize = 512;
 /// Number of cache lines that contain the header and the slots of a page with short keys.
 const SLOT_LINES: usize = 4;
 /// Size of a cache line in bytes.
-const CACHE_LINE: usize = 64;
+pub const CACHE_LINE: usize = 64;
 
 /// Bounds of the keys in a page, as far as its ancestors give them: all keys are at or above `low`,
 /// and below `high`.
@@ -92,7 +92,7 @@ fn prefix_len(a: &[u8], b: &[u8]) -> usize {
 
 /// Returns up to eight bytes from `at` on as a number. Such numbers sort like the bytes.
 #[inline(always)]
-fn word(key: &[u8], at: usize) -> u64 {
+pub(super) fn word(key: &[u8], at: usize) -> u64 {
     if let Some(bytes) = key.get(at..at + 8) {
         return u64::from_be_bytes(bytes.try_into().expect("eight bytes"));
     }
@@ -164,6 +164,14 @@ impl Page {
     #[inline(always)]
     pub fn prefetch_slots(start: *const u8) {
         for line in 0..SLOT_LINES {
+            prefetch(start.wrapping_add(line * CACHE_LINE));
+        }
+    }
+
+    /// Prefetches the whole page at `start`, without waiting for any of it.
+    #[inline(always)]
+    pub fn prefetch_whole(start: *const u8) {
+        for line in 0..PAGE_SIZE / CACHE_LINE {
             prefetch(start.wrapping_add(line * CACHE_LINE));
         }
     }
@@ -261,7 +269,7 @@ impl Page {
 
     /// Compares the stored key with `key`.
     #[inline(always)]
-    fn compare<'a, E>(
+    pub(super) fn compare<'a, E>(
         &'a self,
         index: usize,
         key: &[u8],

@@ -198,6 +198,17 @@ impl Frames {
         }
     }
 
+    /// Like [`Frames::prefetch_slots`], for the whole page.
+    #[inline]
+    pub fn prefetch_page(&self, id: PageId) {
+        if let Some(entry) = self.table.entry(id) {
+            match entry.load(Ordering::Relaxed) {
+                frame if is_frame(frame) => Page::prefetch_whole(frame),
+                _ => Page::prefetch_whole(self.map.hint(id.offset())),
+            }
+        }
+    }
+
     /// Returns a page, which must have the checksum and level that its parent records.
     ///
     /// # Safety
