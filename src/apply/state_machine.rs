@@ -14,7 +14,12 @@ use crate::api::{GrantedLease, Request};
 use crate::propose::command::TxnBound;
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::{self, Meta, Purger};
+use quoin_storage::page::{self, CACHE_LINE};
 use quoin_storage::tree::{TreeRead, WARM_KEYS};
+
+/// Number of cache lines that are prefetched of a put's value. The processor itself fetches the
+/// rest of a longer value in time.
+const VALUE_LINES: usize = 8;
 
 /// One committed log entry.
 #[derive(Debug, Clone)]
@@ -272,6 +277,8 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         steps: &mut u64,
     ) -> Result<bool, Failure> {
         let mut txn = self.store.begin();
+        let commands = entries.iter().map(|entry| entry.commands.len());
+        open.outcomes.reserve(commands.sum());
         let (meta, done) = (&mut open.meta, &mut open.commands);
         for entry in entries {
             assert_eq!(entry.index, meta.applied_index + 1, "the log has a gap");
@@ -443,7 +450,11 @@ fn prefetch<W>(tree: &impl TreeRead, commands: &[Command<'_, W>]) {
     let mut found = 0;
     for command in commands.iter().take(WARM_KEYS) {
         keys[found] = match &command.request {
-            Request::Put(put) => put.key,
+            Request::Put(put) => {
+                let lines = put.value.chunks(CACHE_LINE).take(VALUE_LINES);
+                lines.for_each(|line| page::prefetch(line.as_ptr()));
+                put.key
+            }
             Request::DeleteRange(delete) => delete.key,
             Request::Txn(txn) => match &txn.compare[..] {
                 [first, ..] => first.key,

@@ -82,7 +82,13 @@ pub(super) struct Digits {
 impl Digits {
     pub fn new() -> Digits {
         Digits {
-            all: [Digit::default(); DIGITS_MAX],
+            // A constant is written in bulk; `Digit::default` would be written field by field.
+            all: const {
+                [Digit {
+                    root: Revision::NONE,
+                    rank: 0,
+                }; DIGITS_MAX]
+            },
             len: 0,
         }
     }

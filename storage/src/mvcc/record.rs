@@ -239,6 +239,7 @@ pub(super) struct LatestFields {
 
 impl LatestFields {
     /// Encodes the whole entry.
+    #[inline(always)]
     pub fn entry(&self, digits: &Digits) -> FixedBuf<LATEST_MAX> {
         let first = digits.first().expect("the latest event is in a tree");
         assert_eq!(

@@ -7,6 +7,7 @@
 //!
 //! This module deals only with the bytes of single pages; `tree` links pages together.
 
+mod bisect;
 mod cast;
 mod cell;
 mod edit;
@@ -29,7 +30,7 @@ pub use id::{PageId, PageRange};
 pub use layout::Page;
 pub use meta::{MetaPage, MetaPageError, Root, TREE_FORMAT_VERSION, USER_DATA_MAX};
 pub use pointer::{Child, PagePointer, Run};
-pub use search::KeyBounds;
+pub use search::{CACHE_LINE, KeyBounds};
 pub use verify::{fuzz_page, verify};
 
 #[cfg(test)]

@@ -312,3 +312,52 @@ fn guesses_find_what_halving_finds() {
         }
     }
 }
+
+/// Returns a key of zeros and ones after a part of one prefix, so that many keys are equal in eight
+/// bytes, or differ only in their lengths.
+fn similar_key(rng: &mut Rng, prefix_len: usize) -> Vec<u8> {
+    let mut key = vec![1; prefix_len];
+    key.extend((0..rng.below(12)).map(|_| u8::from(rng.below(4) == 0)));
+    if rng.below(20) == 0 {
+        key.resize(KEY_INLINE_MAX + 1, 0);
+        key.push(rng.below(2) as u8);
+    }
+    key
+}
+
+#[test]
+fn bisection_finds_what_a_search_of_the_sorted_keys_finds() {
+    let mut rng = Rng::new(2);
+    for _ in 0..if cfg!(miri) { 3 } else { 1000 } {
+        let prefix_len = rng.below(30) as usize;
+        let mut keys: Vec<_> = (0..rng.below(36))
+            .map(|_| similar_key(&mut rng, prefix_len))
+            .collect();
+        keys.sort();
+        keys.dedup();
+        let (mut leaf, mut branch) = ([0; PAGE_SIZE], [0; PAGE_SIZE]);
+        let (leaf, branch) = (page_mut(&mut leaf), page_mut(&mut branch));
+        leaf.init(PageId::new(2), 1, 0);
+        branch.init(PageId::new(3), 1, 1);
+        let mut cell = CellBuf::default();
+        let page = PagePointer::committed(leaf.id(), 0);
+        let child = Child { page, counted: 0 };
+        assert!(branch.insert(0, cell.branch(StoredKey::new(b"", None), child)));
+        for (at, key) in keys.iter().enumerate() {
+            let run = (key.len() > KEY_INLINE_MAX).then_some(Run {
+                id: PageId::new(at as u64),
+                ..Run::default()
+            });
+            let key = StoredKey::new(key, run);
+            assert!(leaf.insert(at, cell.leaf(key, StoredValue::Inline(&[&[0xff]]), true)));
+            assert!(branch.insert(at + 1, cell.branch(key, child)));
+        }
+        let load = |run: Run| Ok::<&[u8], ()>(&keys[run.id.number() as usize]);
+        let others = (0..prefix_len + 3).map(|len| similar_key(&mut rng, len));
+        for key in others.chain(keys.clone()) {
+            assert_eq!(leaf.bisect(&key, &load), Ok(keys.binary_search(&key)));
+            let child = keys.partition_point(|stored| *stored <= key);
+            assert_eq!(branch.bisect_child(&key, &load), Ok(child));
+        }
+    }
+}

@@ -131,9 +131,11 @@ pub fn fuzz_page(bytes: &[u8]) {
             let _ = page.stored_value(index);
             let _ = page.value_run(index);
             let _ = page.find(key, key_bounds, &load);
+            let _ = page.bisect(key, &load);
         } else {
             let _ = page.child(index);
             let _ = page.find_child(key, key_bounds, &load);
+            let _ = page.bisect_child(key, &load);
         }
     }
     let _ = page.counted();

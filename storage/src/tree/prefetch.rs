@@ -5,7 +5,7 @@ use super::api::{TreeError, WARM_KEYS};
 use super::page_source::{PageSource, key_of, value_of};
 use super::read::get;
 use super::version::Version;
-use crate::page::{KeyBounds, Page, PagePointer, Root};
+use crate::page::{KeyBounds, Page, PageId, PagePointer, Root};
 use std::cell::Cell;
 
 /// The leaf where a key belongs, the bounds of the leaf's keys, and the pointer to the leaf.
@@ -46,9 +46,73 @@ fn descend<'a>(
     Some(leaves)
 }
 
-/// Prefetches into the processor's cache the memory that look-ups of these keys read.
-pub(super) fn warm(source: &impl PageSource, root: &Root, keys: &[&[u8]]) {
-    descend(source, root, &keys[..keys.len().min(WARM_KEYS)]);
+/// The leaves of the keys that the writer is about to change, in the order of the changes.
+///
+/// A change copies its whole leaf, which is rarely in the processor's cache. So each change
+/// prefetches the leaves of the next ones. The leaves are only hints: they may be out of date.
+#[derive(Debug, Default)]
+pub struct NextLeaves {
+    leaves: [Cell<PageId>; WARM_KEYS],
+    /// Number of `leaves` that are set.
+    count: Cell<usize>,
+    /// The index of the leaf to prefetch next. Invariant: at most `count`.
+    next: Cell<usize>,
+}
+
+impl NextLeaves {
+    /// Finds the leaves of these keys, without reading them, and prefetches the first. Finds none if
+    /// a branch cannot be read; the change that needs the branch will return the error.
+    pub(super) fn find(&self, source: &impl PageSource, root: &Root, keys: &[&[u8]]) {
+        self.count.set(0);
+        self.next.set(0);
+        let keys = &keys[..keys.len().min(WARM_KEYS)];
+        let Some(leaves) = find_leaves(source, root, keys) else {
+            return;
+        };
+        for (leaf, pointer) in self.leaves.iter().zip(&leaves[..keys.len()]) {
+            leaf.set(pointer.id);
+            source.frames().prefetch_slots(pointer.id);
+        }
+        self.count.set(keys.len());
+        self.prefetch_next(source);
+    }
+
+    /// Prefetches the leaves of the next two changes. So each leaf is requested twice: a processor
+    /// drops prefetches while it waits for too many cache lines.
+    #[inline]
+    pub(super) fn prefetch_next(&self, source: &impl PageSource) {
+        let (next, count) = (self.next.get(), self.count.get());
+        for leaf in &self.leaves[next..count.min(next + 2)] {
+            source.frames().prefetch_page(leaf.get());
+        }
+        self.next.set(count.min(next + 1));
+    }
+}
+
+/// Like [`descend`], for keys that will be changed. Returns the pointers to their leaves.
+#[inline(always)]
+fn find_leaves(
+    source: &impl PageSource,
+    root: &Root,
+    keys: &[&[u8]],
+) -> Option<[PagePointer; WARM_KEYS]> {
+    let mut pointers = [root.page?; WARM_KEYS];
+    let load = |run| source.run(run);
+    for level in (1..=root.level).rev() {
+        if level < root.level {
+            // The changes will copy the published branches.
+            let published = pointers[..keys.len()]
+                .iter()
+                .filter(|at| !at.is_uncommitted());
+            published.for_each(|at| source.frames().prefetch_page(at.id));
+        }
+        for (pointer, key) in pointers.iter_mut().zip(keys) {
+            let branch = source.page(*pointer, level).ok()?;
+            *pointer = branch.child(branch.bisect_child(key, &load).ok()?).page;
+            source.frames().prefetch_entry(pointer.id);
+        }
+    }
+    Some(pointers)
 }
 
 /// The positions (leaf and cell) of keys that are about to be looked up, in the order of the

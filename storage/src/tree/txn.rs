@@ -3,7 +3,6 @@
 
 use super::api::{Interval, ScanMode, TreeError, TreeId, TreeRead, TreeWrite};
 use super::memory::FrameOwner;
-use super::prefetch;
 use super::read;
 use super::writer::Writer;
 use crate::page::{PAGE_SIZE, Root};
@@ -119,7 +118,7 @@ impl TreeRead for Txn<'_> {
 
     fn warm(&self, tree: TreeId, keys: &[&[u8]]) {
         let (owner, root) = self.tree(tree);
-        prefetch::warm(owner, root, keys);
+        self.writer.editor.next_leaves.find(owner, root, keys);
     }
 }
 
@@ -131,7 +130,7 @@ impl TreeWrite for Txn<'_> {
         value: &[&[u8]],
         counted: bool,
     ) -> Result<(), TreeError> {
-        if self.writer.full() && !self.use_reserve {
+        if !self.use_reserve && self.writer.full() {
             return Err(TreeError::NoSpace);
         }
         let len: usize = value.iter().map(|part| part.len()).sum();

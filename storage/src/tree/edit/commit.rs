@@ -2,7 +2,7 @@
 
 use super::editor::TreeEditor;
 use super::lookup::LookupPosition;
-use crate::page::{PageId, PageRange, Root, as_bytes};
+use crate::page::{Page, PageId, PageRange, Root};
 use crate::tree::api::TREES;
 use crate::tree::memory::FrameOwner;
 use crate::tree::space::PageSet;
@@ -85,18 +85,22 @@ impl TreeEditor {
 /// Computes the checksums of the open transaction's pages from the leaves up. Recursion is bounded
 /// by the level.
 fn compute_checksums(owner: &mut FrameOwner, id: PageId, level: u8) -> u32 {
-    if level > 0 {
-        let count = owner.page_mut(id).count();
-        for index in 0..count {
-            let child = owner.page_mut(id).child(index).page;
-            if child.is_uncommitted() {
-                let crc = compute_checksums(owner, child.id, level - 1);
-                owner.page_mut(id).commit_child(index, crc);
-            }
-        }
+    let mut from = 0;
+    while level > 0
+        && let Some((index, child)) = next_uncommitted(owner.own_branch(id), from)
+    {
+        let crc = compute_checksums(owner, child, level - 1);
+        owner.page_mut(id).commit_child(index, crc);
+        from = index + 1;
     }
-    let page = owner
-        .own_page(id, level)
-        .expect("a page of the open transaction needs no check");
-    crc32fast::hash(as_bytes(page))
+    owner.checksum(id, level)
+}
+
+/// Returns the first child from the index `from` on that belongs to the open transaction, and its
+/// index.
+fn next_uncommitted(branch: &Page, from: usize) -> Option<(usize, PageId)> {
+    (from..branch.count()).find_map(|index| {
+        let child = branch.child(index).page;
+        child.is_uncommitted().then_some((index, child.id))
+    })
 }

@@ -6,6 +6,7 @@ use crate::page::{CellBuf, Child, PageId, PagePointer, PageRange, Root};
 use crate::tree::api::{TREES, TreeError, TreeId};
 use crate::tree::memory::FrameOwner;
 use crate::tree::page_source::{PageSource, value_of};
+use crate::tree::prefetch::NextLeaves;
 use crate::tree::space::{PageAllocator, PageUse};
 
 /// Changes the trees for the open transaction.
@@ -36,6 +37,8 @@ pub struct TreeEditor {
     pub(super) separator: Vec<u8>,
     /// For each tree, where its last look-up ended.
     pub(super) lookup: [LookupPosition; TREES],
+    /// The leaves that the next changes need.
+    pub next_leaves: NextLeaves,
     pub(super) leaf_plan: LeafPlan,
     /// Bytes of pages in memory after the last spill; see [`TreeEditor::spill_if_full`].
     pub(super) spill_floor: u64,
@@ -56,6 +59,7 @@ impl TreeEditor {
             cell: CellBuf::default(),
             separator: Vec::new(),
             lookup: Default::default(),
+            next_leaves: NextLeaves::default(),
             leaf_plan: LeafPlan::default(),
             spill_floor: 0,
         }
@@ -85,6 +89,7 @@ impl TreeEditor {
     pub fn get_for_update(&mut self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
         let lookup = &mut self.lookup[tree as usize];
         let position = lookup.seek(&self.owner, &self.roots[tree as usize], key)?;
+        self.next_leaves.prefetch_next(&self.owner);
         let (Ok(index), Some(leaf)) = (position, lookup.path.steps.last()) else {
             return Ok(None);
         };
@@ -147,9 +152,11 @@ impl TreeEditor {
         self.roots[tree as usize].page = Some(top);
         path.steps[0].page = top;
         for depth in 1..steps {
-            let parent = path.steps[depth - 1];
-            path.steps[depth].page =
-                self.make_child_writable(parent.page.id, parent.slot, usage)?;
+            if !path.steps[depth].page.is_uncommitted() {
+                let parent = path.steps[depth - 1];
+                path.steps[depth].page =
+                    self.make_child_writable(parent.page.id, parent.slot, usage)?;
+            }
         }
         Ok(())
     }

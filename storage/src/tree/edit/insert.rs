@@ -25,7 +25,7 @@ impl TreeEditor {
         let changed = self.insert_at(tree, key, &mut lookup, value, counted);
         // After an error or a split, the path is no longer valid.
         match &changed {
-            Ok(Some(index)) => lookup.set_position(key, Ok(*index)),
+            Ok(Some(index)) => lookup.set_cell(*index),
             _ => lookup.invalidate(),
         }
         self.lookup[tree as usize] = lookup;

@@ -3,7 +3,6 @@
 use crate::page::{PageId, PagePointer, Root};
 use crate::tree::api::TreeError;
 use crate::tree::page_source::PageSource;
-use crate::tree::read::descend;
 
 /// One page on the path from the root to a leaf.
 #[derive(Debug, Clone, Copy)]
@@ -48,15 +47,31 @@ impl Path {
         key: &[u8],
     ) -> Result<Result<usize, usize>, TreeError> {
         self.steps.clear();
-        let mut add = |page: PagePointer, slot, count| self.steps.push(Step { page, slot, count });
-        let leaf = descend(source, root, key, |pointer, branch, slot| {
-            add(pointer, slot, branch.count());
-        })?;
-        let Some((leaf, key_bounds, pointer)) = leaf else {
+        let Some(mut pointer) = root.page else {
             return Ok(Err(0));
         };
-        add(pointer, 0, leaf.count());
-        leaf.find(key, key_bounds, &|run| source.run(run))
+        let load = |run| source.run(run);
+        let mut level = root.level;
+        loop {
+            // The change that follows copies a published page, so it needs all its bytes anyway.
+            if !pointer.is_uncommitted() {
+                source.frames().prefetch_page(pointer.id);
+            }
+            let page = source.page(pointer, level)?;
+            let slot = match level {
+                0 => 0,
+                _ => page.bisect_child(key, &load)?,
+            };
+            self.steps.push(Step {
+                page: pointer,
+                slot,
+                count: page.count(),
+            });
+            if level == 0 {
+                return page.bisect(key, &load);
+            }
+            (pointer, level) = (page.child(slot).page, level - 1);
+        }
     }
 }
 
@@ -87,12 +102,15 @@ impl LookupPosition {
         self.valid = false;
     }
 
+    /// Records that the key of the last look-up has the cell at `index` of the path's leaf.
+    pub fn set_cell(&mut self, index: usize) {
+        self.position = Ok(index);
+    }
+
     /// Records the position of `key` in the path's leaf, as [`LookupPosition::seek`] returns it.
-    pub fn set_position(&mut self, key: &[u8], position: Result<usize, usize>) {
-        if self.key != key {
-            self.key.clear();
-            self.key.extend_from_slice(key);
-        }
+    fn set_position(&mut self, key: &[u8], position: Result<usize, usize>) {
+        self.key.clear();
+        self.key.extend_from_slice(key);
         self.position = position;
         self.valid = true;
     }
@@ -105,14 +123,15 @@ impl LookupPosition {
         root: &Root,
         key: &[u8],
     ) -> Result<Result<usize, usize>, TreeError> {
-        if self.valid && self.key == key {
+        let order = key.cmp(&self.key);
+        if self.valid && order.is_eq() {
             return Ok(self.position);
         }
         // If keys are inserted in ascending order, each belongs after the last entry of the last
         // leaf.
         if self.valid
             && let Ok(index) = self.position
-            && key > &*self.key
+            && order.is_gt()
             && let Some(leaf) = self.path.steps.last()
             && self.path.is_last()
             && index + 1 == source.page(leaf.page, 0)?.count()

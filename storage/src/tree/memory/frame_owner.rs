@@ -2,6 +2,7 @@
 //!
 //! The safety comments refer to the numbered rules of the [parent module](super).
 
+use super::checksums::ChecksumCache;
 use super::frames::{CHUNK_FRAMES, Frames, Memory};
 use super::page_table::{VERIFIED, is_frame};
 use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, PageRange, Run};
@@ -67,6 +68,10 @@ pub struct FrameOwner {
     tail: Option<RunTail>,
     retired: VecDeque<RetiredFrame>,
     bytes: u64,
+    /// Invariant: a page's checksum is removed before anything can change the page.
+    checksums: ChecksumCache,
+    /// The leaf that the open transaction has copied last.
+    copied_leaf: Option<PageId>,
 }
 
 // SAFETY: the pointers lead to memory that only the owner changes, whichever thread it is on.
@@ -84,6 +89,8 @@ impl FrameOwner {
             tail: None,
             retired: VecDeque::new(),
             bytes: 0,
+            checksums: ChecksumCache::new(),
+            copied_leaf: None,
         }
     }
 
@@ -101,6 +108,7 @@ impl FrameOwner {
     pub fn open_txn(&mut self, txn: u64) {
         assert!(txn > self.txn, "transaction {txn} follows {}", self.txn);
         self.txn = txn;
+        self.copied_leaf = None;
         if let Some(tail) = &mut self.tail {
             tail.is_published = true;
         }
@@ -128,7 +136,12 @@ impl FrameOwner {
             self.add_chunk();
         }
         self.bytes += PAGE_SIZE as u64;
-        self.free.pop().expect("a chunk was just added")
+        let frame = self.free.pop().expect("a chunk was just added");
+        // Otherwise the writes to the next frame would wait for memory.
+        if let Some(next) = self.free.last() {
+            Page::prefetch_whole(next.as_ptr());
+        }
+        frame
     }
 
     fn take_chunk(&mut self) -> Memory {
@@ -154,6 +167,7 @@ impl FrameOwner {
     /// Allocates a frame for a page that no reader can reach. The frame still contains the bytes of
     /// an earlier page.
     fn install(&mut self, id: PageId) -> &mut Page {
+        self.checksums.remove(id);
         let frame = self.take_frame();
         let old = self.entry(id).swap(frame.as_ptr(), Ordering::Release);
         assert!(!is_frame(old), "page {id} already has a frame");
@@ -177,6 +191,10 @@ impl FrameOwner {
         level: u8,
         id: PageId,
     ) -> Result<&mut Page, TreeError> {
+        if level == 0 {
+            self.checksum_copied_leaf(id);
+        }
+        self.checksums.remove(id);
         let txn = self.txn;
         let source: *const PageBytes = page::as_bytes(self.page(from, level)?);
         assert_ne!(from.id, id, "a page is copied to another one");
@@ -195,9 +213,33 @@ impl FrameOwner {
         Ok(page)
     }
 
+    /// Computes the checksum of the leaf that was copied before `next`. That leaf usually does not
+    /// change again. It is still in the processor's cache, and at the commit it would not be.
+    fn checksum_copied_leaf(&mut self, next: PageId) {
+        if let Some(id) = self.copied_leaf.replace(next)
+            && let Some(bytes) = self.frame_bytes(id)
+        {
+            let crc = crc32fast::hash(bytes);
+            self.checksums.insert(id, crc);
+        }
+    }
+
+    /// Returns the checksum of a page of the open transaction.
+    pub fn checksum(&self, id: PageId, level: u8) -> u32 {
+        let compute = || {
+            let page = self.own_page(id, level);
+            let page = page.expect("a page of the open transaction needs no check");
+            crc32fast::hash(page::as_bytes(page))
+        };
+        let crc = self.checksums.get(id).unwrap_or_else(compute);
+        debug_assert_eq!(crc, compute(), "page {id} changed after its checksum");
+        crc
+    }
+
     /// Returns a page of the open transaction for changing.
     #[inline]
     pub fn page_mut(&mut self, id: PageId) -> &mut Page {
+        self.checksums.remove(id);
         let at = self.entry(id).load(Ordering::Relaxed);
         if !is_frame(at) {
             return self.unspill(id);
@@ -433,7 +475,7 @@ impl FrameOwner {
         }
     }
 
-    /// Returns the bytes of an unpublished page's frame.
+    /// Returns the bytes of a page's frame, if it has one.
     pub fn frame_bytes(&self, id: PageId) -> Option<&PageBytes> {
         let at = self.entry(id).load(Ordering::Relaxed);
         if !is_frame(at) {
@@ -460,6 +502,14 @@ impl FrameOwner {
 impl PageSource for FrameOwner {
     #[inline(always)]
     fn page(&self, page: PagePointer, level: u8) -> Result<&Page, TreeError> {
+        // `Frames::page` prefetches from the map. That costs a walk of the processor's page tables
+        // each time if the page has a frame, as most pages of the writer do.
+        if page.id < self.frames.table().end()
+            && let Some(found) = self.frame_bytes(page.id).map(page::page_ref)
+            && found.level() == level
+        {
+            return Ok(found);
+        }
         // SAFETY: changing or dropping a frame needs `&mut self`, which nobody has while the
         // reference lives.
         unsafe { self.frames.page(page, level) }

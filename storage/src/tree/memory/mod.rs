@@ -15,6 +15,7 @@
 //! 3. The file's bytes of a page are written only while no reader can reach that page, or while it
 //!    has a frame.
 
+mod checksums;
 mod frame_owner;
 mod frames;
 mod page_table;
