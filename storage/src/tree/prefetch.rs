@@ -49,13 +49,13 @@ fn descend<'a>(
 /// The leaves of the keys that the writer is about to change, in the order of the changes.
 ///
 /// A change copies its whole leaf, which is rarely in the processor's cache. So each change
-/// prefetches the leaves of the next ones. The leaves are only hints: they may be out of date.
+/// prefetches the leaf of the next one. The leaves are only hints: they may be out of date.
 #[derive(Debug, Default)]
 pub struct NextLeaves {
     leaves: [Cell<PageId>; WARM_KEYS],
     /// Number of `leaves` that are set.
     count: Cell<usize>,
-    /// The index of the leaf to prefetch next. Invariant: at most `count`.
+    /// The index of the leaf to prefetch next.
     next: Cell<usize>,
 }
 
@@ -77,15 +77,14 @@ impl NextLeaves {
         self.prefetch_next(source);
     }
 
-    /// Prefetches the leaves of the next two changes. So each leaf is requested twice: a processor
-    /// drops prefetches while it waits for too many cache lines.
+    /// Prefetches the next leaf, if one is left.
     #[inline]
     pub(super) fn prefetch_next(&self, source: &impl PageSource) {
-        let (next, count) = (self.next.get(), self.count.get());
-        for leaf in &self.leaves[next..count.min(next + 2)] {
-            source.frames().prefetch_page(leaf.get());
+        let next = self.next.get();
+        if next < self.count.get() {
+            source.frames().prefetch_page(self.leaves[next].get());
+            self.next.set(next + 1);
         }
-        self.next.set(count.min(next + 1));
     }
 }
 
