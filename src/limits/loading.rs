@@ -1,8 +1,11 @@
 //! Pages of the tree that are not in memory.
 
-/// While all pages seem to be in memory, work is probed at most once in this time.
+/// While all pages seem to be in memory, samples of the work are probed, with this pause.
 pub const SAMPLE_MS: u64 = 1;
-/// Such a sample looks at this many pages at most.
+/// Samples that make no system call follow each other up to this number. Otherwise the first work of
+/// each turn would hide what follows it.
+pub const SAMPLES_IN_A_ROW: u8 = 4;
+/// A sample looks at this many pages at most.
 pub const SAMPLE_VISITS: u64 = 64;
 /// The pause after a sample for each system call that it has made: some hundred times its cost.
 pub const SAMPLE_PAUSE_US_PER_QUESTION: u64 = 200;
@@ -12,8 +15,14 @@ pub const PROBE_ALL_MS: u64 = 5_000;
 pub const PROBE_VISITS: u64 = 16_384;
 /// For how long a page that was in memory is assumed to stay there.
 pub const SEEN_PAGES_MS: u64 = 50;
-/// The number of runs of pages that are read together.
-pub const RANGES_PER_LOAD: usize = 4_096;
+/// A load takes no further work once it has this many pages.
+pub const PAGES_PER_LOAD: u64 = 4_096;
+/// The bytes of the reads that may wait for pages in a front; further ones block.
+pub const COLD_READ_BYTES: usize = 16 << 20;
 /// Work that has waited for this many loads goes on, and blocks if it must. A look-up needs one load
 /// for each level of a tree, and one at an old revision follows some tens of links.
 pub const LOADS_PER_WAIT: u8 = 64;
+/// The same for the lagging watches of a stream.
+pub const LOADS_PER_LAGGARD: u8 = 32;
+/// The same for live watches, for which the purge waits only a short time.
+pub const LOADS_PER_HEAD: u8 = 12;

@@ -99,11 +99,15 @@ impl<O: Copy> Watches<O> {
         let Some(from) = laggards.first().map(|watch| self.watch(*watch).next) else {
             return Ok(limits::WATCH_LAGGARDS_PER_SCAN);
         };
-        if sink.must_wait(NextRead::History(
-            from,
-            (read_limits.events, read_limits.bytes),
-        )) {
-            return Ok(self.wait_for_pages(stream));
+        let waits = std::mem::take(&mut self.streams[stream as usize].waits);
+        let may_wait = waits < limits::LOADS_PER_LAGGARD;
+        if may_wait
+            && sink.must_wait(NextRead::History(
+                from,
+                (read_limits.events, read_limits.bytes),
+            ))
+        {
+            return Ok(self.wait_for_pages(stream, waits + 1));
         }
         let read = match self.searchable_revision() == Some(from) {
             true => Ok(ReadResult::LargeRevision(from)),
@@ -118,8 +122,8 @@ impl<O: Copy> Watches<O> {
                         events.filter(|at| interest.matches_event(at.key, at.tombstone)),
                     )
                 };
-                if interest.prev_kv() && sink.must_wait(NextRead::Events(&previous)) {
-                    return Ok(self.wait_for_pages(stream));
+                if may_wait && interest.prev_kv() && sink.must_wait(NextRead::Events(&previous)) {
+                    return Ok(self.wait_for_pages(stream, waits + 1));
                 }
                 // Laggards that are further ahead wait until the others have reached them.
                 laggards.retain(|watch| {
@@ -153,8 +157,9 @@ impl<O: Copy> Watches<O> {
     }
 
     /// Sets a stream aside until [`Watches::pages_loaded`]; returns the cost of the probe, in events.
-    fn wait_for_pages(&mut self, stream: u32) -> usize {
-        self.streams[stream as usize].queued = true;
+    fn wait_for_pages(&mut self, stream: u32, waits: u8) -> usize {
+        let entry = &mut self.streams[stream as usize];
+        (entry.queued, entry.waits) = (true, waits);
         self.cold.push(stream);
         self.config.turn.events / 4
     }

@@ -106,6 +106,8 @@ pub(super) struct Stream<O> {
     pub ahead: usize,
     /// Whether the stream is in the queue of streams whose laggards can continue.
     pub queued: bool,
+    /// How often the laggards have waited for pages since their last events.
+    pub waits: u8,
     /// Whether the stream's laggards cannot continue, because some of them wait for a large
     /// revision.
     pub blocked: bool,
@@ -178,6 +180,8 @@ pub struct Watches<O> {
     pub(super) cold: Vec<u32>,
     /// Whether the head waits for pages.
     pub(super) is_head_cold: bool,
+    /// How often it has waited since it advanced.
+    pub(super) head_waits: u8,
     /// Streams with laggards at a revision that is too large for one turn.
     pub(super) large_revisions: VecDeque<WaitingStream>,
     /// The large revision that was examined last.
@@ -218,6 +222,7 @@ impl<O: Copy> Watches<O> {
             queue: VecDeque::new(),
             cold: Vec::new(),
             is_head_cold: false,
+            head_waits: 0,
             large_revisions: VecDeque::new(),
             runs: None,
             encoding: None,
@@ -306,6 +311,7 @@ impl<O: Copy> Watches<O> {
             lagging: 0,
             ahead: 0,
             queued: false,
+            waits: 0,
             blocked: false,
             progress_requested: false,
             progress_due: false,
@@ -506,7 +512,7 @@ impl<O: Copy> Watches<O> {
         let follows = self.live > 0 || !self.ahead.is_empty();
         !self.queue.is_empty()
             || !self.large_revisions.is_empty()
-            || !self.progress_requested.is_empty()
+            || !self.progress_requested.is_empty() && !self.is_head_cold
             || !self.closing.is_empty()
             || follows && !self.is_head_cold && self.head < self.newest_revision
             || self.reached().is_some()

@@ -4,6 +4,7 @@ use super::history::{self, HistoryRange, ReadLimits, ReadResult};
 use super::registry::{Demotion, Position, Watches};
 use super::sink::{EventBatch, NextRead, TooLarge, WatchSink, event_bytes};
 use crate::api::Event;
+use crate::limits;
 use quoin_storage::mvcc::{Error, Revision, View};
 use quoin_storage::tree::TreeRead;
 
@@ -215,10 +216,11 @@ impl<O: Copy> Watches<O> {
                 (deliveries.iter()).filter(|(group, _)| self.groups.interest(*group).prev_kv());
             history::previous(wanted.map(|(_, at)| &events[*at as usize]))
         };
-        if sink.must_wait(NextRead::Events(&previous)) {
-            self.is_head_cold = true;
+        if self.head_waits < limits::LOADS_PER_HEAD && sink.must_wait(NextRead::Events(&previous)) {
+            (self.is_head_cold, self.head_waits) = (true, self.head_waits + 1);
             return Ok(());
         }
+        self.head_waits = 0;
         assert!(through > self.head, "the head only advances");
         self.head = through;
         let mut result = Ok(());

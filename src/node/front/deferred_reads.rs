@@ -68,6 +68,10 @@ struct DeferredRead {
 }
 
 impl DeferredRead {
+    fn bytes(&self) -> usize {
+        size_of::<DeferredRead>() + self.body.len()
+    }
+
     /// Copies a read, and registers it as unanswered.
     fn new(
         client: &mut Client<'_>,
@@ -102,6 +106,9 @@ impl DeferredRead {
 pub struct DeferredReads {
     /// The reads that wait for pages, in the order of their loads.
     cold: VecDeque<DeferredRead>,
+    /// Their memory. One that is cancelled or overdue no longer counts for its client, but stays here
+    /// until its load ends.
+    cold_bytes: usize,
     /// The reads that wait for memory, each with the budget with which it is tried again. The other
     /// fields concern only these.
     queue: FairQueue<(DeferredRead, usize)>,
@@ -144,13 +151,16 @@ impl DeferredReads {
             &mut client.shared.loading,
             (turn.reader, client.shared.now_ns),
         );
-        // A read that is cancelled or overdue stays in the queue until its load ends.
-        if self.cold.len() < limits::REQUESTS.total
-            && loading.must_wait(&mut call.wait, at, |view| probes::request(view, request))
-        {
-            turn.cost += 4;
-            (self.cold).push_back(DeferredRead::new(client, pending, call, request)?);
-            return Ok(());
+        if self.cold_bytes < limits::COLD_READ_BYTES {
+            let is_cold =
+                loading.must_wait(&mut call.wait, at, |view| probes::request(view, request));
+            turn.charge_entries(loading.visits());
+            if is_cold {
+                let read = DeferredRead::new(client, pending, call, request)?;
+                (turn.cost, self.cold_bytes) = (turn.cost + 4, self.cold_bytes + read.bytes());
+                self.cold.push_back(read);
+                return Ok(());
+            }
         }
         let before = client.connection.output.len();
         let served = match request {
@@ -203,6 +213,7 @@ impl DeferredReads {
             && self.is_loaded(&clients.shared)
             && let Some(read) = self.cold.pop_front()
         {
+            self.cold_bytes -= read.bytes();
             turn.cost += 1;
             let Some((_, mut client)) = pending.complete(clients, read.waiter) else {
                 continue;

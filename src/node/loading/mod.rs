@@ -36,8 +36,13 @@ pub struct Loading {
     /// Until then all work is probed.
     probe_all_until_ns: u64,
     next_sample_ns: u64,
+    /// The samples since the last pause.
+    samples: u8,
     /// The pages for the next load.
     wanted: Vec<PageRange>,
+    wanted_pages: u64,
+    /// The number of pages that the last call of [`Loading::must_wait`] has looked at.
+    visits: u64,
     /// The numbers of the loads that have begun and ended last.
     begun: u64,
     ended: u64,
@@ -58,11 +63,17 @@ impl Loading {
         (reader, now_ns): (&Reader, u64),
         probe: impl Fn(&View<'_, Probe<'_>>),
     ) -> bool {
+        self.visits = 0;
         let must_wait = self.is_due(now_ns) && self.probe(wait, (reader, now_ns), &probe);
         if !must_wait {
             *wait = PageWait::default();
         }
         must_wait
+    }
+
+    /// Returns the number of pages that the last call of [`Loading::must_wait`] has looked at.
+    pub fn visits(&self) -> usize {
+        self.visits as usize
     }
 
     fn probe(
@@ -84,15 +95,20 @@ impl Loading {
         let Ok(horizon) = Horizon::decode(snapshot.user_data()) else {
             return false;
         };
-        let run = |visits_max| {
+        let mut run = |visits_max| {
             let probe = Probe::new(&snapshot, &self.seen, visits_max);
             look_up(&View::new(&probe, horizon));
+            self.visits += visits_max - probe.visits_left();
             (probe.questions(), probe.into_missing())
         };
         if now_ns >= self.probe_all_until_ns {
             let (questions, missing) = run(limits::SAMPLE_VISITS);
             let pause_ns = questions * limits::SAMPLE_PAUSE_US_PER_QUESTION * 1_000;
-            self.next_sample_ns = now_ns + pause_ns.max(limits::SAMPLE_MS * MS);
+            self.samples += 1;
+            if questions > 0 || self.samples == limits::SAMPLES_IN_A_ROW {
+                self.samples = 0;
+                self.next_sample_ns = now_ns + pause_ns.max(limits::SAMPLE_MS * MS);
+            }
             if missing.is_empty() {
                 return false;
             }
@@ -102,12 +118,13 @@ impl Loading {
             return false;
         }
         self.probe_all_until_ns = now_ns + limits::PROBE_ALL_MS * MS;
-        let room = limits::RANGES_PER_LOAD - self.wanted.len();
         // A load that has no room for these pages brings this work no closer to its end.
-        wait.loads += u8::from(room > 0 && self.has_ended(*wait));
+        if self.wanted_pages < limits::PAGES_PER_LOAD {
+            wait.loads += u8::from(self.has_ended(*wait));
+            self.wanted_pages += missing.iter().map(|range| range.len()).sum::<u64>();
+            self.wanted.append(&mut missing);
+        }
         wait.load = self.begun + 1;
-        missing.truncate(room);
-        self.wanted.append(&mut missing);
         true
     }
 
@@ -122,7 +139,7 @@ impl Loading {
         if self.wanted.is_empty() || self.begun > self.ended {
             return None;
         }
-        self.begun += 1;
+        (self.begun, self.wanted_pages) = (self.begun + 1, 0);
         let mut pages = std::mem::take(&mut self.wanted);
         pages.sort_unstable_by_key(|range| range.start);
         pages.dedup_by(|next, joined| {

@@ -24,6 +24,9 @@ const fn pages_ahead(tree: TreeId) -> u64 {
 /// How many pages a scan looks at to find these.
 const VISITS_AHEAD: u64 = 2048;
 
+/// A probe ends when it has found this many missing pages, so that one load stays short.
+const MISSING_PAGES_MAX: u64 = 1024;
+
 /// Pages that were in memory recently, so that the kernel need not be asked again.
 #[derive(Debug)]
 pub struct SeenPages {
@@ -74,6 +77,11 @@ impl<'s> Probe<'s> {
         }
     }
 
+    /// Returns how many more pages the probe may look at.
+    pub fn visits_left(&self) -> u64 {
+        self.visits_left.get()
+    }
+
     /// Returns how often the kernel was asked whether pages are in memory.
     pub fn questions(&self) -> u64 {
         self.questions.get()
@@ -86,6 +94,7 @@ impl<'s> Probe<'s> {
 
     fn check(&self, pages: PageRange) -> Result<(), TreeError> {
         let left = self.visits_left.get().checked_sub(1);
+        let left = left.filter(|_| self.missing_pages.get() < MISSING_PAGES_MAX);
         self.visits_left.set(left.ok_or(TreeError::NotLoaded)?);
         let (frames, last) = (self.frames(), PageId::new(pages.end.number() - 1));
         // Several values may begin in a page, so only the last page identifies what was seen.
@@ -109,7 +118,7 @@ impl<'s> Probe<'s> {
 
     /// Records the missing pages at the beginning of an interval, so that they are read together.
     fn look_ahead(&self, tree: TreeId, interval: Interval<'_>, mode: ScanMode) {
-        let missing_max = self.missing_pages.get() + pages_ahead(tree);
+        let missing_max = (self.missing_pages.get() + pages_ahead(tree)).min(MISSING_PAGES_MAX);
         let visits_min = self.visits_left.get().saturating_sub(VISITS_AHEAD);
         let goes_on =
             || self.missing_pages.get() < missing_max && self.visits_left.get() > visits_min;

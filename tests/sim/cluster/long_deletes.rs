@@ -1,4 +1,5 @@
-//! Deletes of many keys, which the members apply over several turns.
+//! Entries that are not applied at once: deletes of many keys, and writes to pages that are not in
+//! memory.
 
 use super::Cluster;
 use super::full_disk::delete_many;
@@ -55,4 +56,45 @@ fn leases_are_renewed_during_a_long_delete_unless_they_are_revoked_after_it() {
         leases(cluster) == 1 && cluster.agree()
     });
     assert_eq!(cluster.clients.renewed, renewed);
+}
+
+#[test]
+fn leases_are_renewed_while_entries_wait_for_pages() {
+    let (mut cluster, leader) = healthy(1);
+    cluster.clients.pause();
+    grant_lease(&mut cluster.members[leader], LEASE);
+    cluster.members[leader].put(1, 1);
+    let quiet_ns = cluster.now_ns + 2 * super::SECOND;
+    wait_for(&mut cluster, "the store is in its file", |cluster| {
+        let store = cluster.members[leader].replica().state_machine().store();
+        cluster.now_ns > quiet_ns && !store.changed() && !store.is_checkpointing()
+    });
+    let member = &mut cluster.members[leader];
+    member.disk.evict();
+    member.has_hung_tree = true;
+    member.put(1, 2);
+    let (revision, committed_ns) = (member.revision(), cluster.now_ns + super::SECOND / 5);
+    wait_for(&mut cluster, "the put is committed", |cluster| {
+        cluster.now_ns > committed_ns
+    });
+    cluster.members[leader].send(ReplicaInput::Leases(LeaseRequests {
+        keep_alives: vec![(WaiterId(1), LEASE)],
+        ..LeaseRequests::new(FrontId(0))
+    }));
+    wait_for(&mut cluster, "the lease is renewed", |cluster| {
+        !cluster.clients.renewed.is_empty()
+    });
+    assert_eq!(
+        cluster.leader(),
+        Some(leader),
+        "the renewal has waited for another leader"
+    );
+    assert_eq!(
+        cluster.members[leader].revision(),
+        revision,
+        "the put has not waited"
+    );
+    wait_for(&mut cluster, "the leader hands over", |cluster| {
+        cluster.leader().is_some_and(|next| next != leader)
+    });
 }

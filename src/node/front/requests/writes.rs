@@ -112,6 +112,7 @@ impl Writes {
             (turn.reader, client.shared.now_ns),
         );
         (client.shared.loading).must_wait(wait, at, |view| probes::request(view, request));
+        turn.charge_entries(client.shared.loading.visits());
         pending.propose_as(waiter, (kind, request), info.body);
         Ok(())
     }

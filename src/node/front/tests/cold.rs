@@ -184,3 +184,41 @@ fn a_read_goes_on_if_its_pages_cannot_be_loaded_or_do_not_stay() {
         assert_eq!(client.take(&mut bench).len(), 1);
     }
 }
+
+#[test]
+fn watches_go_on_if_their_pages_do_not_stay_and_do_not_spin_meanwhile() {
+    for (start, loads) in [
+        (0, limits::LOADS_PER_HEAD),
+        (2 + KEYS as i64, limits::LOADS_PER_LAGGARD),
+    ] {
+        let mut bench = Bench::cold();
+        let mut client = bench.connect();
+        if start == 0 {
+            client.watch_all(&mut bench, start);
+            bench.run_until_idle();
+        }
+        bench.publish(&key(7), b"new");
+        bench.later(limits::SAMPLE_MS);
+        bench.front.step(FrontInput::Published, bench.now_ns);
+        if start > 0 {
+            client.watch_all(&mut bench, start);
+        }
+        client.raw.watch(&WatchRequest::Progress, 1).unwrap();
+        client.send(&mut bench);
+        let (mut events, mut waited) = (Vec::new(), 0);
+        while events.is_empty() && waited <= loads {
+            bench.run_until_idle();
+            events = client.events(&mut bench);
+            if bench.front.begin_load().is_some() {
+                bench
+                    .front
+                    .step(FrontInput::PagesLoaded(true), bench.now_ns);
+                waited += 1;
+            }
+        }
+        assert!(
+            events == [true] && waited > 1,
+            "{start}: {waited} {events:?}"
+        );
+    }
+}

@@ -32,8 +32,6 @@ pub struct FrontWatches {
     pub published: bool,
     /// Whether watches were paused by the front's limit, not by their connection's.
     pub starved: bool,
-    /// The pages that watches wait for.
-    wait: crate::node::loading::PageWait,
     /// The state last reported to the replica.
     reported: WatchState,
     /// The newest compacted revision, whose purge may be waiting for this front.
@@ -56,7 +54,6 @@ impl FrontWatches {
             registry: Watches::new(config),
             published: false,
             starved: false,
-            wait: Default::default(),
             reported: WatchState { on: false, seen: 0 },
             compacted: -1,
             timed: None,

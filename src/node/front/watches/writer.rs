@@ -81,7 +81,7 @@ pub fn deliver(
     }
     let view = View::new(&snapshot, horizon);
     let mut writer = WatchWriter::new(clients, lock_workflows, buffers, &mut watches.starved);
-    writer.pages = Some((reader, &mut watches.wait));
+    writer.reader = Some(reader);
     let reported = watches.registry.turn(&view, &mut writer);
     let events = writer.events;
     buffers.shrink();
@@ -124,8 +124,8 @@ struct WatchWriter<'f> {
     buffers: &'f mut EventBuffers,
     /// See [`FrontWatches::starved`].
     starved: &'f mut bool,
-    /// The store, and the pages that the watches wait for; `None` if they read nothing.
-    pages: Option<(&'f Reader, &'f mut PageWait)>,
+    /// The store; `None` if the watches read nothing.
+    reader: Option<&'f Reader>,
     /// The number of events sent to watches.
     events: u64,
     /// Whether the events of the batch are already encoded in the native form.
@@ -146,7 +146,7 @@ impl<'f> WatchWriter<'f> {
             lock_workflows,
             buffers,
             starved,
-            pages: None,
+            reader: None,
             events: 0,
             native_encoded: false,
             etcd_encoded: false,
@@ -272,9 +272,11 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
     }
 
     fn must_wait(&mut self, read: NextRead<'_>) -> bool {
-        let (Some((reader, wait)), shared) = (&mut self.pages, &mut self.clients.shared) else {
+        let (Some(reader), shared) = (self.reader, &mut self.clients.shared) else {
             return false;
         };
+        // The watches look again after every load, and count their waits themselves.
+        let wait = &mut PageWait::default();
         (shared.loading).must_wait(wait, (reader, shared.now_ns), |view| match read {
             NextRead::History(from, most) => probes::history(view, Revision::first(from), most),
             NextRead::Events(list) => list().into_iter().for_each(|at| drop(view.event(at))),

@@ -73,13 +73,14 @@ impl Replica {
         });
     }
 
-    /// Replies to the renewals that need not wait for the command that is being applied.
+    /// Replies to the renewals that need not wait for the command that is being applied, or for the
+    /// entries that wait for pages.
     ///
     /// The deadlines already reflect all applied entries. They are not updated while a command is
     /// suspended, but the entries of a turn share one transaction, so the turn that suspends a
-    /// command applies nothing.
+    /// command, or begins to wait, applies nothing.
     fn renew_during_long_command(&mut self, now_ns: u64) {
-        if !self.applier.machine.is_paused() {
+        if !self.applier.machine.is_paused() && !self.applier.waits_for_pages() {
             return;
         }
         let leases = &mut self.leader_tasks.leases;
