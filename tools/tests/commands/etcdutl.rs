@@ -33,6 +33,11 @@ fn back_up_and_restore(server: &Path, ctl: &Path, utl: &Path, peer: &str) -> Str
         server.display()
     );
     let first = place.serve(&start);
+    // etcd stores its version some time after its start.
+    place.wait_for(
+        "$ctl endpoint status -w json",
+        r#""storageVersion":"3.7.0""#,
+    );
     place.run(&format!("{WRITES}; $ctl snapshot save backup.db"));
     place.kill(first);
     let status = place.run(STATUS);

@@ -148,8 +148,9 @@ impl PageFile for RealPageFile {
     }
 
     fn will_need(&self, offset: u64, len: u64) {
-        for start in (offset..offset + len).step_by(READ_BYTES) {
-            let piece = (offset + len - start).min(READ_BYTES as u64);
+        let end = offset.saturating_add(len);
+        for start in (offset..end).step_by(READ_BYTES) {
+            let piece = (end - start).min(READ_BYTES as u64);
             self.mapping.will_need(start, piece);
         }
     }
