@@ -7,8 +7,8 @@ use crate::apply::{Failure, member_record, roster_record};
 use crate::consensus::confchange::Membership;
 use crate::etcd::Member;
 use crate::node::peer::cluster_version::cluster_version;
-use quoin_storage::mvcc;
-use quoin_storage::tree::{TreeId, TreeRead};
+use quoin_storage::mvcc::{self, Meta};
+use quoin_storage::tree::{Reader, TreeId, TreeRead};
 
 /// The members according to one state of a store.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -47,6 +47,12 @@ impl Roster {
             voters: membership.roles.voters,
             removed: membership.removed,
         })
+    }
+
+    /// Like [`Roster::read`], from the newest published root.
+    pub fn read_newest(reader: &Reader, known: (u64, &[Member])) -> Result<Roster, Failure> {
+        let tree = reader.pin();
+        Roster::read(&tree, &Meta::decode(tree.user_data())?.conf_state, known)
     }
 
     /// Returns the member with this id.

@@ -78,13 +78,7 @@ impl MemberState {
         if self.config.has_no_store {
             return Ok(self.roster.clone());
         }
-        let tree = reader.pin();
-        let meta = Meta::decode(tree.user_data())?;
-        Roster::read(
-            &tree,
-            &meta.conf_state,
-            (self.config.member_id, &self.config.members),
-        )
+        Roster::read_newest(reader, (self.config.member_id, &self.config.members))
     }
 
     /// Returns whether the store has the entry of a first leader, so that the cluster exists.

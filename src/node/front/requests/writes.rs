@@ -17,7 +17,6 @@ use crate::node::peer::cluster_version::LONG_DELETES;
 use crate::propose::command::CommandKind;
 use crate::rng::Rng;
 use crate::wire;
-use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::Reader;
 
 /// The state with which a front proposes writes.
@@ -58,9 +57,7 @@ impl Writes {
         if !apply::deletes_intervals(txn) {
             return Ok(CommandKind::Txn);
         }
-        let tree = reader.pin();
-        let meta = Meta::decode(tree.user_data())?;
-        let roster = Roster::read(&tree, &meta.conf_state, (self.member_id, &self.members))?;
+        let roster = Roster::read_newest(reader, (self.member_id, &self.members))?;
         Ok(match roster.version >= LONG_DELETES {
             true => CommandKind::DeletingTxn,
             false => CommandKind::Txn,
