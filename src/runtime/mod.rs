@@ -36,6 +36,8 @@ mod process;
 #[cfg(feature = "server")]
 mod requirements;
 #[cfg(feature = "server")]
+mod ring;
+#[cfg(feature = "server")]
 pub mod server;
 #[cfg(feature = "server")]
 mod startup;

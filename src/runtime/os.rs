@@ -1,9 +1,9 @@
-//! System calls that the standard library does not offer. Contains all unsafe code of the runtime.
+//! System calls that the standard library does not offer. Contains all unsafe code of the runtime
+//! except that of `ring`.
 
-use rustix::thread::{CpuSet, Pid, gettid, sched_getaffinity, sched_setaffinity};
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, IntoRawFd};
-use std::sync::Arc;
+use std::os::fd::{AsFd, AsRawFd, FromRawFd};
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 use tokio::io::unix::AsyncFd;
 
@@ -26,7 +26,7 @@ pub fn reset_stop_signals() {
 /// only if that fails.
 pub fn run_again() -> io::Error {
     use std::os::unix::process::CommandExt as _;
-    // glommio accepts sockets that would survive, and their clients would hang.
+    // A socket that survived would leave its client waiting.
     let open = std::fs::read_dir("/proc/self/fd")
         .into_iter()
         .flatten()
@@ -44,10 +44,22 @@ pub fn run_again() -> io::Error {
     command.args(arguments).exec()
 }
 
-/// Borrows the descriptor of a socket whose type does not implement [`AsFd`].
-pub fn borrow_descriptor(socket: &impl AsRawFd) -> BorrowedFd<'_> {
-    // SAFETY: the descriptor is open for as long as `socket` is borrowed.
-    unsafe { BorrowedFd::borrow_raw(socket.as_raw_fd()) }
+/// Reads what a socket has received, without waiting; returns the number of bytes.
+pub fn receive_now(socket: &impl AsFd, bytes: &mut [u8]) -> io::Result<usize> {
+    let (descriptor, start) = (socket.as_fd().as_raw_fd(), bytes.as_mut_ptr().cast());
+    // SAFETY: the descriptor is open for as long as `socket` is borrowed, and the call writes at most
+    // `bytes.len()` bytes.
+    let count = unsafe { libc::recv(descriptor, start, bytes.len(), libc::MSG_DONTWAIT) };
+    usize::try_from(count).map_err(|_| io::Error::last_os_error())
+}
+
+/// Creates an eventfd.
+pub fn event_file() -> io::Result<std::fs::File> {
+    // SAFETY: plain integers.
+    let descriptor = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
+    check(descriptor)?;
+    // SAFETY: the descriptor is new, so nothing else owns it.
+    Ok(unsafe { std::fs::File::from_raw_fd(descriptor) })
 }
 
 /// Returns how many bytes a socket has accepted and the other side has not received yet.
@@ -148,39 +160,6 @@ pub fn pin_thread(cores: &[usize]) -> io::Result<()> {
         set.set(*core);
     }
     Ok(sched_setaffinity(None, &set)?)
-}
-
-/// A thread of this process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ThreadId(Pid);
-
-/// Returns the calling thread.
-pub fn current_thread() -> ThreadId {
-    ThreadId(gettid())
-}
-
-/// The signal of [`interrupt`]. Without a handler it is ignored and interrupts nothing.
-const INTERRUPT: libc::c_int = libc::SIGURG;
-
-/// Installs the handler that [`interrupt`] needs. The signal ends only waits; other system calls
-/// are restarted.
-pub fn accept_interrupts() -> io::Result<()> {
-    signal_hook::flag::register(INTERRUPT, Arc::default())?;
-    Ok(())
-}
-
-/// If another thread waits in the kernel, for io_uring or epoll, ends that wait.
-pub fn interrupt(thread: ThreadId) {
-    let thread = thread.0.as_raw_pid();
-    // SAFETY: only numbers are passed, and the signal has a handler or is ignored. If the thread has
-    // ended, the call fails.
-    unsafe { libc::syscall(libc::SYS_tgkill, libc::getpid(), thread, INTERRUPT) };
-}
-
-/// Gives a listening socket to the io_uring executor of this thread.
-pub fn listener_on_io_uring(socket: std::net::TcpListener) -> glommio::net::TcpListener {
-    // SAFETY: the descriptor is a listening socket, and its ownership is passed on here.
-    unsafe { FromRawFd::from_raw_fd(socket.into_raw_fd()) }
 }
 
 /// Gives a non-blocking listening socket to the epoll executor of this thread.

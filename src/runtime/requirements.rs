@@ -19,8 +19,8 @@ const LOCKED_BYTES_PER_EXECUTOR_MIN: u64 = 512 * 1024;
 /// The files that any server has open when it begins to serve, with some to spare for a long log
 /// and a few connections.
 const FILES: u64 = 48;
-/// The files of an executor: three rings and an eventfd. With epoll it has no more.
-const FILES_PER_EXECUTOR: u64 = 4;
+/// The files of an executor: four rings and two eventfds. With epoll it has no more.
+const FILES_PER_EXECUTOR: u64 = 6;
 /// The files of a listening address.
 const FILES_PER_ADDRESS: u64 = 2;
 

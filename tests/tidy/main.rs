@@ -79,8 +79,11 @@ const STORAGE_MAY_USE: &Directions = &[
 /// External crates that only a few places may use: the crate, and the path prefixes where it is
 /// allowed.
 const QUARANTINED: &[(&str, &[&str])] = &[
-    ("glommio", &["src/runtime/async_io/", "src/runtime/os.rs"]),
-    ("io_uring", &["storage/src/disk/ring.rs"]),
+    ("glommio", &["src/runtime/async_io/"]),
+    (
+        "io_uring",
+        &["storage/src/disk/ring.rs", "src/runtime/ring.rs"],
+    ),
     ("raft", &["src/consensus/"]),
     (
         "rustls",
@@ -149,6 +152,7 @@ const UNSAFE_HOMES: &[&str] = &[
     "storage/src/page/cast.rs",
     "storage/src/tree/memory/",
     "src/runtime/os.rs",
+    "src/runtime/ring.rs",
     "bench/",
 ];
 

@@ -24,6 +24,7 @@ left_out="
 storage/src/disk/mmap.rs: maps of files and the size of a file system (maps of memory are run)
 storage/src/disk/ring.rs: io_uring
 src/runtime/os.rs: calls of Linux
+src/runtime/ring.rs: io_uring
 bench/src/os.rs: calls of Linux
 bench/src/storage/lmdb.rs: LMDB, which is C
 "

@@ -1,13 +1,14 @@
 //! Executors, tasks, timers and sockets, over io_uring or epoll.
 //!
-//! A server chooses one [`IoBackend`] at its start: io_uring through glommio, or epoll through
-//! tokio where io_uring is forbidden. An [`executor`] runs the tasks of one thread, and everything
-//! that its tasks use from this module belongs to the same backend. No other module depends on the
-//! choice.
+//! A server chooses one [`IoBackend`] at its start: io_uring, with glommio and a `reactor`, or
+//! epoll through tokio where io_uring is forbidden. An [`executor`] runs the tasks of one thread,
+//! and everything that its tasks use from this module belongs to the same backend. No other module
+//! depends on the choice.
 
 #![forbid(unsafe_code)]
 
 pub mod executor;
+mod reactor;
 pub mod socket;
 pub mod task;
 pub mod timer;

@@ -1,15 +1,18 @@
 //! Tasks of the current thread's executor.
 
+use super::reactor::{helper, wakers};
 use super::{IoBackend, backend};
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex, mpsc};
-use std::task::{Poll, Waker};
+use std::task::Poll;
 use tokio::task::AbortHandle;
+
+pub use super::reactor::wakers::store_waker;
 
 /// Starts a task that runs until it completes.
 pub fn spawn(task: impl Future<Output = ()> + 'static) {
     match backend() {
-        IoBackend::IoUring => drop(glommio::spawn_local(task).detach()),
+        IoBackend::IoUring => drop(wakers::spawn(task).detach()),
         IoBackend::Epoll => drop(tokio::task::spawn_local(task)),
     }
 }
@@ -17,7 +20,7 @@ pub fn spawn(task: impl Future<Output = ()> + 'static) {
 /// Starts a task that is cancelled when the returned value is dropped.
 pub fn spawn_cancellable(task: impl Future<Output = ()> + 'static) -> Task {
     Task(match backend() {
-        IoBackend::IoUring => Inner::IoUring(glommio::spawn_local(task)),
+        IoBackend::IoUring => Inner::IoUring(wakers::spawn(task)),
         IoBackend::Epoll => Inner::Epoll(tokio::task::spawn_local(task).abort_handle()),
     })
 }
@@ -32,9 +35,10 @@ enum Inner {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        // A task of glommio is cancelled by dropping it.
-        if let Inner::Epoll(task) = self {
-            task.abort();
+        match self {
+            // A task of glommio is cancelled by dropping it, and then freed by the executor.
+            Inner::IoUring(_) => wakers::set_has_ready(),
+            Inner::Epoll(task) => task.abort(),
         }
     }
 }
@@ -52,20 +56,12 @@ pub async fn yield_now() {
     .await;
 }
 
-/// Stores the waker of the current task, which `slot` often contains already.
-pub fn store_waker(slot: &mut Option<Waker>, waker: &Waker) {
-    // `clone_from` copies nothing if both wake the same task.
-    slot.get_or_insert_with(|| waker.clone()).clone_from(waker);
-}
-
 /// Runs `run`, which may take long, on another thread, and returns its result. Dropping the
 /// returned future withdraws a function that has not begun, and frees its memory at once.
 pub async fn run_blocking<R: Send + 'static>(run: impl FnOnce() -> R + Send + 'static) -> R {
     // Only this future keeps the function alive until the other thread begins to run it.
     let function = Arc::new(Mutex::new(Some(run)));
     let waiting = Arc::downgrade(&function);
-    // The result has a channel of its own: glommio 0.9 never frees the result of a function whose
-    // future is dropped before it is ready.
     let (sender, result) = mpsc::sync_channel(1);
     let job = move || {
         let run = waiting
@@ -77,7 +73,7 @@ pub async fn run_blocking<R: Send + 'static>(run: impl FnOnce() -> R + Send + 's
         }
     };
     match backend() {
-        IoBackend::IoUring => glommio::executor().spawn_blocking(job).await,
+        IoBackend::IoUring => helper::run(job).await,
         IoBackend::Epoll => {
             let ended = tokio::task::spawn_blocking(job).await;
             ended.expect("the executor runs until the process ends, and a panic ends the process");

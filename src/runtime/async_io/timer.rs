@@ -1,5 +1,6 @@
 //! Timers, and waking a task that has more to do.
 
+use super::reactor::timers;
 use super::{IoBackend, backend};
 use std::pin::{Pin, pin};
 use std::task::Context;
@@ -8,9 +9,7 @@ use std::time::Duration;
 /// Waits for at least `duration`.
 pub async fn sleep(duration: Duration) {
     match backend() {
-        IoBackend::IoUring => {
-            glommio::timer::sleep(duration).await;
-        }
+        IoBackend::IoUring => timers::sleep(duration).await,
         IoBackend::Epoll => tokio::time::sleep(duration).await,
     }
 }
@@ -41,7 +40,6 @@ impl WakeAfterPoll {
             return wake_after_epoll(cx);
         }
         // With io_uring, even the shortest timer ends only after a poll.
-        let delay = delay.max(Duration::from_micros(1));
         let timer = self.0.insert(Box::pin(sleep(delay)));
         if timer.as_mut().poll(cx).is_ready() {
             cx.waker().wake_by_ref();

@@ -28,6 +28,7 @@ impl ClientSocket {
         let written = self.stream.poll_write(cx, bytes);
         match &written {
             Poll::Ready(written) => self.read |= written.as_ref().is_ok_and(|count| *count > 0),
+            Poll::Pending if !self.stream.is_full() => {}
             // The kernel accepts data in pieces of up to 64 KiB, so the socket of a slow client may
             // accept nothing for a minute although the client reads steadily.
             Poll::Pending => {

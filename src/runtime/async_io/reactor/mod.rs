@@ -1,0 +1,119 @@
+//! Wakes the tasks of a glommio executor: for sockets, for timers, and for other threads.
+//!
+//! The reactor is a task that is always ready, so it runs once in each round of the executor. It
+//! submits what the other tasks have queued, and sleeps on its ring when none of them is ready.
+//! glommio therefore never sleeps itself; see docs/decisions/socket-ring.md.
+
+pub mod helper;
+pub mod sockets;
+#[cfg(test)]
+mod tests;
+pub mod timers;
+pub mod wakers;
+
+use crate::runtime::ring::{Completion, Ring};
+use sockets::Sockets;
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::io;
+use std::os::fd::AsFd;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::{Duration, Instant};
+use wakers::Mailbox;
+
+/// The token of the poll for wake-ups from other threads.
+const MAILBOX: u32 = u32::MAX;
+/// Some kernels serve only 20 sockets in one call. After this many completions, more may wait.
+const FULL_BATCH: usize = 20;
+/// The calls in a row with which the reactor collects completions before the tasks run.
+const BATCHES_MAX: usize = 16;
+
+/// See the module.
+pub struct Reactor {
+    sockets: Rc<RefCell<Sockets>>,
+    mailbox: Arc<Mailbox>,
+    /// How long tasks may run before the sockets are polled.
+    preempt: Duration,
+    polled_at: Cell<Instant>,
+}
+
+impl Reactor {
+    /// Creates the reactor of the calling thread. Its helper thread runs on `helper_cores`.
+    pub fn install(
+        mut ring: Ring,
+        preempt: Duration,
+        helper_cores: Vec<usize>,
+    ) -> io::Result<Reactor> {
+        let mailbox = Mailbox::install()?;
+        ring.poll(MAILBOX, mailbox.as_fd(), libc::POLLIN, true);
+        helper::start(helper_cores)?;
+        Ok(Reactor {
+            sockets: Sockets::install(ring),
+            mailbox,
+            preempt,
+            polled_at: Cell::new(Instant::now()),
+        })
+    }
+
+    /// Starts `main` as a task, and wakes all tasks until it has completed.
+    pub async fn run(&self, main: impl Future<Output = ()> + 'static) {
+        let has_ended = Rc::new(Cell::new(false));
+        let end = Rc::clone(&has_ended);
+        let main = wakers::spawn(async move {
+            main.await;
+            end.set(true);
+        });
+        let (mut completions, mut woken) = (Vec::new(), Vec::new());
+        poll_fn(|cx| {
+            if has_ended.get() {
+                return Poll::Ready(());
+            }
+            self.poll(&mut completions, &mut woken);
+            woken.drain(..).for_each(Waker::wake);
+            self.mailbox.deliver();
+            // The tasks that are ready so far run before this one does again.
+            wakers::take_has_ready();
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await;
+        main.await;
+    }
+
+    /// Enters the ring if that is due, and adds the tasks that can continue to `woken`.
+    fn poll(&self, completions: &mut Vec<Completion>, woken: &mut Vec<Waker>) {
+        let mut sockets = self.sockets.borrow_mut();
+        let (is_idle, ring) = (!wakers::take_has_ready(), &mut sockets.ring);
+        if !is_idle && !ring.has_work() && self.polled_at.get().elapsed() < self.preempt {
+            return;
+        }
+        let mut collected = if is_idle && self.mailbox.begin_sleep() {
+            let collected = ring.enter(timers::time_to_next());
+            self.mailbox.end_sleep();
+            collected
+        } else {
+            ring.enter(Some(Duration::ZERO))
+        };
+        for _ in 1..BATCHES_MAX {
+            if collected < FULL_BATCH {
+                break;
+            }
+            collected = ring.enter(Some(Duration::ZERO));
+        }
+        ring.take_completions(completions);
+        for completion in completions.drain(..) {
+            match completion.token {
+                MAILBOX if completion.is_last => {
+                    (sockets.ring).poll(MAILBOX, self.mailbox.as_fd(), libc::POLLIN, true);
+                }
+                MAILBOX => {}
+                _ => woken.extend(sockets.complete(completion)),
+            }
+        }
+        let now = Instant::now();
+        self.polled_at.set(now);
+        timers::expire(now, woken);
+    }
+}
