@@ -21,8 +21,6 @@ struct Inner<T> {
     bytes: usize,
     /// Whether the receiver is gone. Items are then dropped.
     closed: bool,
-    /// How often the receiver has looked for items.
-    receives: u64,
     /// Whether a thread sleeps on `arrived`.
     sleeping: bool,
     /// The waker of the task that sleeps, if one does.
@@ -82,7 +80,6 @@ impl<T> Inner<T> {
     /// Moves all items to the end of `into`; returns whether there were any.
     fn drain(&mut self, into: &mut Vec<T>) -> bool {
         let any = !self.items.is_empty();
-        self.receives += 1;
         self.bytes = 0;
         into.extend(self.items.drain(..));
         any
@@ -101,7 +98,6 @@ pub fn bounded<T>(bounds: QueueBounds) -> (Sender<T>, Receiver<T>) {
             bounds,
             bytes: 0,
             closed: false,
-            receives: 0,
             sleeping: false,
             waker: None,
         }),
@@ -141,12 +137,6 @@ impl<T> Sender<T> {
     pub fn has_capacity(&self) -> bool {
         let inner = self.shared.lock();
         inner.closed || inner.has_capacity()
-    }
-
-    /// Returns how often the receiver has looked for items. If this number does not grow while an
-    /// item waits, the receiver is stuck.
-    pub fn receives(&self) -> u64 {
-        self.shared.lock().receives
     }
 
     /// Sends an item even if there is no room for requests. Call this only for replies, whose

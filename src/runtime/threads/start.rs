@@ -7,7 +7,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::data_dir::book_file::BookFile;
 use crate::runtime::notify;
 use crate::runtime::observability::metrics::Metrics;
-use crate::runtime::os::{self, ThreadId};
+use crate::runtime::os;
 use crate::runtime::peers::{self, PeerSenders};
 use crate::runtime::start_error::StartError;
 use crate::runtime::startup::Node;
@@ -79,7 +79,6 @@ pub fn start(
     start_log(node.log, receivers.log, &senders, placement, &metrics)?;
     let checkpoints = receivers.checkpoints;
     start_tree_threads(&node.tree, checkpoints, &senders, placement, &metrics)?;
-    os::accept_interrupts().map_err(StartError::system("a signal cannot be handled"))?;
     let mut running = Vec::new();
     let mut replica = Some(node.replica);
     let workers = placement.workers.iter().zip(&metrics.workers);
@@ -97,14 +96,10 @@ pub fn start(
             senders: senders.clone(),
             clock,
         };
-        let thread = start_worker(executor, parts)?;
-        running.push(RunningWorker {
-            inbox: sender,
-            thread,
-            receives: u64::MAX,
-        });
+        start_worker(executor, parts)?;
+        running.push(sender);
     }
-    start_thread("quoin-clock", &[], move || send_ticks(&mut running))?;
+    start_thread("quoin-clock", &[], move || send_ticks(&running))?;
     Ok(RunningThreads {
         events: receivers.events,
         replica: senders.replica,
@@ -155,21 +150,18 @@ fn create_queues(
     (senders, receivers)
 }
 
-/// Starts a worker on the executor that runs its event loop and the tasks of its connections. Returns
-/// the executor's thread.
-fn start_worker(executor: IdleExecutor, parts: WorkerParts) -> Result<ThreadId, StartError> {
+/// Starts a worker on the executor that runs its event loop and the tasks of its connections.
+fn start_worker(executor: IdleExecutor, parts: WorkerParts) -> Result<(), StartError> {
     let events = parts.senders.events.clone();
     let main = move || async move {
         os::prefer_short_slices(limits::WORKER_SLICE_NS);
         Worker::new(parts).run().await;
     };
     let executor = executor.run(main);
-    let thread = executor.thread();
     // An executor runs for the life of the process: if it ends, it has failed.
     start_thread("quoin-join", &[], move || {
         events.send(LifecycleEvent::Failed(executor.join()));
-    })?;
-    Ok(thread)
+    })
 }
 
 /// Starts the log thread, and its helper.
@@ -235,26 +227,13 @@ fn start_tree_threads(
     })
 }
 
-/// The data with which the clock thread drives a worker.
-struct RunningWorker {
-    inbox: Sender<WorkerInput>,
-    thread: ThreadId,
-    /// The value of [`Sender::receives`] at the last tick.
-    receives: u64,
-}
-
-/// Sends a tick to all workers, for the life of the process. Interrupts those that have not received
-/// the last one, because their executor may sleep although they are ready; see `Executor::thread`.
-fn send_ticks(workers: &mut [RunningWorker]) {
+/// Sends a tick to all workers, for the life of the process.
+fn send_ticks(inboxes: &[Sender<WorkerInput>]) {
     loop {
         thread::sleep(Duration::from_millis(limits::TICK_MS));
-        for worker in &mut *workers {
-            let receives = worker.inbox.receives();
-            if std::mem::replace(&mut worker.receives, receives) == receives {
-                os::interrupt(worker.thread);
-            }
+        for inbox in inboxes {
             // A worker whose inbox is full has enough ticks waiting.
-            let _ = worker.inbox.try_send(WorkerInput::Tick);
+            let _ = inbox.try_send(WorkerInput::Tick);
         }
     }
 }
