@@ -226,9 +226,14 @@ impl Ring {
         }
     }
 
+    /// Whether operations wait for the next [`Ring::enter`].
+    pub fn has_queued(&mut self) -> bool {
+        !self.ring.submission().is_empty()
+    }
+
     /// Whether operations are queued, or completions have not been taken.
     pub fn has_work(&mut self) -> bool {
-        !self.completed.is_empty() || !self.ring.submission().is_empty()
+        !self.completed.is_empty() || self.has_queued()
     }
 
     /// Begins all queued operations, and collects completions. If there are none, waits for one, for

@@ -2,7 +2,7 @@
 //!
 //! Each may be a TCP or a Unix socket, so only calls that work for both kinds are used.
 
-use super::reactor::sockets::RingSocket;
+use super::reactor::sockets::{RingSocket, Sockets};
 use super::{IoBackend, backend};
 use crate::runtime::os;
 use socket2::SockRef;
@@ -14,6 +14,14 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::unix::AsyncFd;
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+
+/// Begins the writes that tasks have queued for the next submission. A task calls this before work
+/// that may take long, so that responses do not wait for it.
+pub fn submit_writes() {
+    if backend() == IoBackend::IoUring {
+        Sockets::current().borrow_mut().submit();
+    }
+}
 
 /// A listening socket.
 pub enum AsyncListener {

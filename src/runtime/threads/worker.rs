@@ -11,6 +11,7 @@ use crate::limits;
 use crate::node::front::{Front, FrontConfig, FrontOutput, Notice};
 use crate::node::messages::{FrontId, FrontInput, ReplicaInput, ReplicaOutput};
 use crate::node::replica::Replica;
+use crate::runtime::async_io::socket;
 use crate::runtime::async_io::task::Task;
 use crate::runtime::async_io::timer::{WakeAfterPoll, wake_again};
 use crate::runtime::clock::Clock;
@@ -178,6 +179,7 @@ impl Worker {
             if let Some(context) = &self.front {
                 context.signal.begin_turn(cx);
             }
+            socket::submit_writes();
             self.inbox.take(&mut inputs);
             let unfinished = self.turn(&mut inputs);
             match unfinished.replica {

@@ -20,7 +20,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 /// When a socket has this many unread buffers, its receive is cancelled. Further data then waits in
-/// the kernel, which slows the client down.
+/// the kernel, which slows the client down. Until the cancellation takes effect, the socket may fill
+/// more buffers; the pool is the bound, and other sockets do without it when it is empty.
 const UNREAD_BUFFERS_MAX: usize = 8;
 /// With fewer free buffers no receive begins, because it would soon run out of them.
 const FREE_BUFFERS_MIN: usize = BUFFERS / 8;
@@ -126,8 +127,8 @@ impl State {
 }
 
 /// The ring, and the sockets that use it.
-pub(super) struct Sockets {
-    pub ring: Ring,
+pub(in crate::runtime::async_io) struct Sockets {
+    pub(super) ring: Ring,
     states: Slab<State>,
 }
 
@@ -144,6 +145,13 @@ impl Sockets {
     pub fn current() -> Rc<RefCell<Sockets>> {
         let current = CURRENT.with_borrow(Clone::clone);
         current.expect("the caller is a task of an io_uring executor")
+    }
+
+    /// Submits the queued operations. The reactor processes their completions in its next round.
+    pub fn submit(&mut self) {
+        if self.ring.has_queued() {
+            self.ring.enter(Some(Duration::ZERO));
+        }
     }
 
     /// Records a completion; returns the task that waits for it.
