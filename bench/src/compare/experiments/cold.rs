@@ -67,8 +67,14 @@ fn prepare_start(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
     Ok(Box::new(move || {
         store.restart_cold()?;
         let cold = store.read(protocol, setup.span)?;
-        store.warm_up()?;
-        let warm = store.read(protocol, setup.span)?;
+        // A store that does not fit into memory still has a rate after its start.
+        let warm = match store.warm_up() {
+            Ok(()) => store.read(protocol, setup.span)?,
+            Err(why) => {
+                eprintln!("{why}");
+                Figures::default()
+            }
+        };
         Ok(store.sample(cold, warm, "after a cold start"))
     }))
 }
