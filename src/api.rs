@@ -5,6 +5,7 @@
 //! transaction; an empty store is at revision 1.
 
 mod alarm;
+mod auth;
 mod deprecated;
 mod error;
 mod kv;
@@ -13,6 +14,7 @@ mod member;
 mod watch;
 
 pub use alarm::{Alarm, AlarmAction, AlarmKind, AlarmRequest, AlarmResponse};
+pub use auth::AuthError;
 pub use error::Error;
 pub use kv::{
     CompactRequest, Compare, CompareResult, CompareTarget, DeleteRangeRequest, DeleteRangeResponse,

@@ -52,6 +52,10 @@ pub mod consensus;
 
 #[cfg(feature = "data")]
 #[cfg_attr(not(clippy), doc(hidden))]
+pub mod auth;
+
+#[cfg(feature = "data")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod apply;
 
 #[cfg(feature = "server")]

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod auth;
 mod connections;
 mod flow;
 mod loading;
@@ -17,6 +18,7 @@ mod storage;
 mod time;
 mod watches;
 
+pub use auth::*;
 pub use connections::*;
 pub use flow::*;
 pub use loading::*;

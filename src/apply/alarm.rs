@@ -1,6 +1,6 @@
 //! Alarms: raising, clearing and enforcing them.
 //!
-//! Each alarm is an entry in the state tree. A byte of [`Meta::extra`] summarizes all alarms, so
+//! Each alarm is an entry in the state tree. The first byte of [`Meta::extra`] summarizes all alarms, so
 //! that the applier can check them quickly for each command.
 
 use super::failure::Failure;
@@ -76,7 +76,7 @@ pub(super) fn check_flags(tree: &impl TreeRead, meta: &Meta) -> Result<(), mvcc:
     let flags = codes.fold(0, |flags, code| flags | code);
     match meta.extra[..] {
         [] if flags == 0 => Ok(()),
-        [stored] if stored == flags => Ok(()),
+        [stored, ..] if stored == flags => Ok(()),
         _ => Err(mvcc::Error::corrupt(
             TreeId::State,
             b"(meta)",
@@ -137,7 +137,7 @@ fn list_or_change<T: TreeWrite>(
 /// with `NoSpace` writes that add data.
 #[inline]
 pub(super) fn check(meta: &Meta, request: &Request<'_>) -> Result<(), Error> {
-    if meta.extra.is_empty() {
+    if meta.extra.first().is_none_or(|flags| *flags == 0) {
         return Ok(());
     }
     let own = matches!(

@@ -30,7 +30,7 @@ impl Counts {
     #[inline]
     pub fn record(&mut self, request: &Request<'_>, outcome: &Outcome) {
         match (request, outcome) {
-            (_, Outcome::Failed { .. }) => {}
+            (_, Outcome::Failed { .. } | Outcome::Denied { .. }) => {}
             (Request::Put(put), _) => {
                 self.puts += 1;
                 self.put_bytes += (put.key.len() + put.value.len()) as u64;

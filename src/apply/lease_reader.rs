@@ -5,9 +5,11 @@ use super::failure::Failure;
 use super::range::limit;
 use super::response_limit::ResponseLimit;
 use crate::api::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse};
+use crate::auth::Rights;
 use quoin_storage::mvcc::{Revision, View, lease};
 use quoin_storage::tree::TreeRead;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Reads the response to a request about a lease. Between two parts nothing is pinned.
 #[derive(Debug)]
@@ -23,6 +25,7 @@ pub struct LeaseReader {
     next: Revision,
     start_revision: i64,
     response_limit: ResponseLimit,
+    rights: Option<Arc<Rights>>,
 }
 
 impl LeaseReader {
@@ -49,7 +52,14 @@ impl LeaseReader {
             next: Revision::first(start_revision + 1),
             start_revision,
             response_limit: ResponseLimit::new(budget),
+            rights: None,
         }
+    }
+
+    /// Leaves out the keys that this user may not read. Such keys can join the lease after the request
+    /// was checked.
+    pub fn for_user(self, rights: Option<Arc<Rights>>) -> LeaseReader {
+        LeaseReader { rights, ..self }
     }
 
     /// Continues to read, about `entries_max` more tree entries; returns whether everything has
@@ -134,7 +144,8 @@ impl LeaseReader {
             response.more = true;
             keys.pop_last();
         }
-        response.keys = keys.into_iter().collect();
+        let may_read = |key: &Vec<u8>| self.rights.as_ref().is_none_or(|of| of.may_read(key, b""));
+        response.keys = keys.into_iter().filter(may_read).collect();
         response
     }
 

@@ -9,7 +9,9 @@
 //! is disk space (see [`StateMachine`]).
 #![forbid(unsafe_code)]
 
+mod access;
 mod alarm;
+mod command;
 mod compaction_hash;
 mod counts;
 mod delete_range;
@@ -31,12 +33,14 @@ mod space_estimate;
 mod state_machine;
 mod store;
 mod txn;
+mod users;
 pub mod validate;
 
 #[cfg(test)]
 mod tests;
 
 pub use alarm::{alarms, is_raised};
+pub use command::{Action, Command, Origin};
 pub use compaction_hash::{CompactionHash, HashChange};
 pub use counts::Counts;
 pub use execute::execute;
@@ -50,8 +54,9 @@ pub use progress::CommandProgress;
 pub use range::{PairSize, RangeReader, RangeWalk, StopReason, key_only, range};
 pub use restore::{RestoreError, RestorePurpose, check_store, finish_restore, restore_batch};
 pub use space_estimate::{LargeChange, SpaceEstimate, large_changes};
-pub use state_machine::{BatchLimits, Command, Entry, ResponseBudget, StateMachine};
+pub use state_machine::{BatchLimits, Entry, ResponseBudget, StateMachine};
 pub use store::{Store, StoreTxn};
 pub use txn::{
     TxnReader, check_reads, deletes_intervals, has_intervals, is_read_only, is_serializable,
 };
+pub use users::change_users;

@@ -1,6 +1,6 @@
 //! The result of a command.
 
-use crate::api::{Error, Response};
+use crate::api::{AuthError, Error, Response};
 
 /// The result of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,4 +26,23 @@ pub enum Outcome {
         /// The reason.
         error: Error,
     },
+    /// The command was refused for its user, or a change of users or roles was refused.
+    Denied {
+        /// The store's revision.
+        revision: i64,
+        /// The reason.
+        error: AuthError,
+    },
+}
+
+impl Outcome {
+    /// Returns the store's revision after the command.
+    pub fn revision(&self) -> i64 {
+        match self {
+            Outcome::NoResponse { revision }
+            | Outcome::Done { revision, .. }
+            | Outcome::Failed { revision, .. }
+            | Outcome::Denied { revision, .. } => *revision,
+        }
+    }
 }

@@ -19,3 +19,9 @@ pub const HISTORY_STEPS: u64 = 8;
 pub const TXN_DEPTH_MAX: usize = 32;
 /// The longest TTL of a lease, in seconds, as in etcd.
 pub const LEASE_TTL_MAX_S: i64 = 9_000_000_000;
+
+/// The longest name of a user or a role, in bytes.
+pub const AUTH_NAME_BYTES_MAX: usize = 1024;
+
+/// The size beyond which no user, role or permission is added; see `auth::records::cost`.
+pub const AUTH_BYTES_MAX: usize = 16 << 20;

@@ -3,6 +3,7 @@
 
 use super::alarm;
 use super::replicated_limits::LEASE_TTL_MAX_S;
+use crate::auth::{AuthState, records};
 use crate::limits;
 use quoin_storage::mvcc::lease;
 use quoin_storage::mvcc::state::{self, StateKind};
@@ -153,7 +154,7 @@ pub fn check_store(tree: &impl TreeRead, meta: &Meta) -> Result<(), mvcc::Error>
     check_state(tree, meta)
 }
 
-/// Checks that leases and alarms are consistent with each other and with the rest of the state.
+/// Checks that leases, alarms, users and roles are consistent with each other and with the rest of the state.
 fn check_state(tree: &impl TreeRead, meta: &Meta) -> Result<(), mvcc::Error> {
     lease::check(tree)?;
     let mut too_long = None;
@@ -169,5 +170,6 @@ fn check_state(tree: &impl TreeRead, meta: &Meta) -> Result<(), mvcc::Error> {
             "a lease for longer than any may be granted",
         ));
     }
+    records::check(tree, AuthState::decode(&meta.extra)?)?;
     alarm::check_flags(tree, meta)
 }

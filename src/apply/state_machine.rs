@@ -1,5 +1,7 @@
 //! Applies committed log entries to the store, each exactly once, and returns the outcomes.
 
+use super::access;
+use super::command::{Action, Command};
 use super::compaction_hash::{CompactionHash, HashChange};
 use super::counts::Counts;
 use super::execute::execute;
@@ -10,8 +12,9 @@ use super::outcome::Outcome;
 use super::progress::CommandProgress;
 use super::space_estimate::{LargeChange, SpaceEstimate};
 use super::store::{Store, StoreTxn};
+use super::users::change_users;
 use crate::api::{GrantedLease, Request};
-use crate::propose::command::TxnBound;
+use crate::auth::RightsCache;
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::{self, Meta, Purger};
 use quoin_storage::page::{self, CACHE_LINE};
@@ -36,17 +39,6 @@ pub struct Entry<'e, W> {
     pub roster: Option<RosterChange>,
     /// The commands, in order.
     pub commands: Vec<Command<'e, W>>,
-}
-
-/// One command of an entry.
-#[derive(Debug, Clone)]
-pub struct Command<'e, W> {
-    /// Returned with the outcome; not used here.
-    pub waiter: W,
-    /// The request, decoded but not validated.
-    pub request: Request<'e>,
-    /// What counts against the limit of a transaction.
-    pub bound: TxnBound,
 }
 
 /// Limits on a transaction of the tree, and on a turn. The limits on commands and bytes are checked
@@ -116,6 +108,7 @@ pub struct StateMachine<S, W> {
     /// Changes of leases since they were last taken.
     lease_changes: Vec<LeaseChange>,
     counts: Counts,
+    rights: RightsCache,
 }
 
 /// A transaction of the tree that is not published yet. It spans several turns if one of its
@@ -165,6 +158,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             hash_change: |_, crc| (crc, 0),
             lease_changes: Vec::new(),
             counts: Counts::default(),
+            rights: RightsCache::default(),
         })
     }
 
@@ -289,30 +283,40 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
                 }
                 let Command {
                     waiter,
-                    request,
-                    bound,
+                    action,
+                    origin,
                 } = command;
-                let outcome = match *steps {
-                    0 => None,
-                    _ => execute(
-                        &mut txn,
-                        meta,
-                        (request, *bound),
-                        budget.budget_for(*waiter),
-                        &mut open.unfinished,
-                        steps,
-                    )?,
+                // A command that was suspended has been checked.
+                let refusal = match open.unfinished {
+                    None => access::refusal((&txn, meta), &mut self.rights, (action, origin))?,
+                    Some(_) => None,
+                };
+                let outcome = match (action, refusal) {
+                    _ if *steps == 0 => None,
+                    (_, Some(error)) => Some(Outcome::Denied {
+                        revision: meta.revision,
+                        error,
+                    }),
+                    (Action::Auth(change), None) => Some(change_users(&mut txn, meta, change)?),
+                    (Action::Store(request, bound), None) => {
+                        let (budget, unfinished) =
+                            (budget.budget_for(*waiter), &mut open.unfinished);
+                        execute(&mut txn, meta, (request, *bound), budget, unfinished, steps)?
+                    }
                 };
                 let Some(outcome) = outcome else {
                     txn.suspend();
                     return Ok(false);
                 };
                 *done += 1;
-                self.counts.record(request, &outcome);
-                if !matches!(outcome, Outcome::Failed { .. }) {
-                    append_changes(request, entry.index, &mut open.lease_changes);
+                let mut waits = false;
+                if let Action::Store(request, _) = action {
+                    self.counts.record(request, &outcome);
+                    if !matches!(outcome, Outcome::Failed { .. } | Outcome::Denied { .. }) {
+                        append_changes(request, entry.index, &mut open.lease_changes);
+                    }
+                    waits = waits_for_purge(request, &outcome) && meta.purge_pending();
                 }
-                let waits = waits_for_purge(request, &outcome) && meta.purge_pending();
                 match waits {
                     true => open.purging.push((*waiter, outcome)),
                     false => open.outcomes.push((*waiter, outcome)),
@@ -448,8 +452,9 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
 fn prefetch<W>(tree: &impl TreeRead, commands: &[Command<'_, W>]) {
     let mut keys: [&[u8]; WARM_KEYS] = [b""; WARM_KEYS];
     let mut found = 0;
-    for command in commands.iter().take(WARM_KEYS) {
-        keys[found] = match &command.request {
+    let next = commands.iter().take(WARM_KEYS);
+    for request in next.filter_map(|command| command.action.request()) {
+        keys[found] = match request {
             Request::Put(put) => {
                 let lines = put.value.chunks(CACHE_LINE).take(VALUE_LINES);
                 lines.for_each(|line| page::prefetch(line.as_ptr()));

@@ -178,6 +178,13 @@ pub fn election_status(error: Error) -> Status {
     Status::new(Code::Unknown, error.message())
 }
 
+/// Completes the key of a lock or a candidate. As in etcd, it ends with the lease in hexadecimal, and
+/// Go writes a negative number with a minus sign.
+pub fn append_lease(key: &mut Vec<u8>, lease: i64) {
+    let sign = if lease < 0 { "-" } else { "" };
+    key.extend_from_slice(format!("{sign}{:x}", lease.unsigned_abs()).as_bytes());
+}
+
 /// Another client leads.
 pub fn not_leader() -> Status {
     Status::new(Code::Unknown, "election: not leader")

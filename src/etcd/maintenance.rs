@@ -5,7 +5,7 @@ use super::member::{self, CLUSTER_MINOR_VERSION, CLUSTER_VERSION, MemberStatus, 
 use super::method::Method;
 use super::pb::{self, Fields, put_bytes, put_u64};
 use super::request::{DecodeError, numbers};
-use super::response::{encode_header_only, put_response};
+use super::response::put_response;
 use super::status::{Code, Status};
 use crate::api::{Alarm, Header};
 
@@ -39,11 +39,6 @@ pub fn respond(
         Method::Status => member::encode_status(header, context.status, context.alarms, out),
         // The server reclaims space while it runs, so there is nothing to do.
         Method::Defragment => put_response(out, None, |_| {}),
-        Method::AuthStatus => member::encode_auth_status(header, out),
-        // There are no users and no roles.
-        Method::AuthDisable | Method::UserList | Method::RoleList => {
-            encode_header_only(header, out);
-        }
         Method::HealthList => member::encode_health_list(out),
         // The runtime has replaced the request by the page, which only it can write.
         Method::MetricsPage | Method::PrefixesPage => {

@@ -108,14 +108,6 @@ pub fn encode_status(
     });
 }
 
-/// Responds to `AuthStatus`: authentication is disabled.
-pub fn encode_auth_status(header: &Header, out: &mut Vec<u8>) {
-    put_response(out, Some(header), |out| {
-        put_bool(out, 2, false);
-        put_u64(out, 3, 1);
-    });
-}
-
 /// The health of a service in `grpc.health.v1`. The only service is the server as a whole, whose
 /// name is empty. As in etcd, its health does not depend on the leader: otherwise, probes would
 /// restart the remaining members of a cluster that has lost its quorum.
@@ -187,8 +179,6 @@ mod tests {
 
     #[test]
     fn small_answers_are_what_etcd_writes() {
-        let auth = written(|out| encode_auth_status(&HEADER, out));
-        assert_eq!(auth, [SHORT_HEADER_BYTES, &[24, 1]].concat());
         let member_status = MemberStatus {
             total_bytes: 100 << 7,
             live_bytes: 80 << 7,

@@ -6,7 +6,6 @@ use super::status::{Code, Status};
 macro_rules! services {
     ($($service:literal {
         $($name:literal => $method:ident,)*
-        $(unsupported: $($unsupported:literal)*)?
     })*) => {
         /// A supported method.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -14,9 +13,9 @@ macro_rules! services {
             $($(#[doc = concat!("`", $service, "/", $name, "`")] $method,)*)*
         }
 
-        /// The services: name, supported methods, and those of etcd that are not supported.
-        const SERVICES: &[(&str, &[(&str, Method)], &[&str])] = &[
-            $(($service, &[$(($name, Method::$method)),*], &[$($($unsupported),*)?])),*
+        /// The services: name and methods.
+        const SERVICES: &[(&str, &[(&str, Method)])] = &[
+            $(($service, &[$(($name, Method::$method)),*])),*
         ];
 
         impl Method {
@@ -74,9 +73,19 @@ services! {
         "AuthDisable" => AuthDisable,
         "UserList" => UserList,
         "RoleList" => RoleList,
-        unsupported: "AuthEnable" "Authenticate" "UserAdd" "UserGet" "UserDelete"
-            "UserChangePassword" "UserGrantRole" "UserRevokeRole" "RoleAdd" "RoleGet" "RoleDelete"
-            "RoleGrantPermission" "RoleRevokePermission"
+        "AuthEnable" => AuthEnable,
+        "Authenticate" => Authenticate,
+        "UserAdd" => UserAdd,
+        "UserGet" => UserGet,
+        "UserDelete" => UserDelete,
+        "UserChangePassword" => UserChangePassword,
+        "UserGrantRole" => UserGrantRole,
+        "UserRevokeRole" => UserRevokeRole,
+        "RoleAdd" => RoleAdd,
+        "RoleGet" => RoleGet,
+        "RoleDelete" => RoleDelete,
+        "RoleGrantPermission" => RoleGrantPermission,
+        "RoleRevokePermission" => RoleRevokePermission,
     }
     "grpc.health.v1.Health" {
         "Check" => HealthCheck,
@@ -100,11 +109,22 @@ services! {
     }
 }
 
-/// Users and roles are not supported yet. Requests that concern them are answered as by an etcd
-/// with authentication disabled.
 const AUTH: &str = "etcdserverpb.Auth";
 
 impl Method {
+    /// Whether the method belongs to the Auth service.
+    pub fn is_auth(self) -> bool {
+        self.name().0 == AUTH
+    }
+
+    /// Whether the request may contain a password.
+    pub fn has_password(self) -> bool {
+        matches!(
+            self,
+            Method::Authenticate | Method::UserAdd | Method::UserChangePassword
+        )
+    }
+
     /// Whether the server keeps reading messages after the first. That includes `HealthWatch`,
     /// although its client may send only one: the server has to read a second message to refuse it.
     pub fn is_stream(self) -> bool {
@@ -137,6 +157,7 @@ impl Method {
     /// Whether a call may take long, so that the front must be notified when the client cancels it.
     pub fn is_long_running(self) -> bool {
         self.is_subscription()
+            || self.has_password()
             || matches!(
                 self,
                 Method::Lock
@@ -164,6 +185,17 @@ impl Method {
                 | Method::Campaign
                 | Method::Proclaim
                 | Method::Resign
+                | Method::AuthEnable
+                | Method::AuthDisable
+                | Method::UserAdd
+                | Method::UserDelete
+                | Method::UserChangePassword
+                | Method::UserGrantRole
+                | Method::UserRevokeRole
+                | Method::RoleAdd
+                | Method::RoleDelete
+                | Method::RoleGrantPermission
+                | Method::RoleRevokePermission
         )
     }
 
@@ -182,15 +214,11 @@ impl Method {
         let Some((service, method)) = parts else {
             return Err(unimplemented(format!("malformed method name: {path:?}")));
         };
-        let Some((_, served, known)) = SERVICES.iter().find(|(name, ..)| *name == service) else {
+        let Some((_, served)) = SERVICES.iter().find(|(name, ..)| *name == service) else {
             return Err(unimplemented(format!("unknown service {service}")));
         };
         match served.iter().find(|(name, _)| *name == method) {
             Some((_, found)) => Ok(*found),
-            None if service == AUTH && known.contains(&method) => Err(Status::new(
-                Code::FailedPrecondition,
-                "etcdserver: authentication is not enabled",
-            )),
             None => Err(unimplemented(format!(
                 "unknown method {method} for service {service}"
             ))),
@@ -336,7 +364,7 @@ mod tests {
             let known = SERVICES
                 .iter()
                 .find(|(known, ..)| known.rsplit('.').next() == Some(service));
-            let (_, served, _) = known.expect("a service");
+            let (_, served) = known.expect("a service");
             let is_served = served.iter().any(|(known, _)| *known == name);
             assert_eq!(is_served, !state.starts_with("not"), "{row}");
             listed.push((service, name));
@@ -348,12 +376,9 @@ mod tests {
         let mut of_code: Vec<_> = SERVICES
             .iter()
             .filter(|(service, ..)| !service.starts_with("quoin."))
-            .flat_map(|(service, served, known)| {
+            .flat_map(|(service, served)| {
                 let service = service.rsplit('.').next().unwrap_or_default();
-                let names = served.iter().map(|(name, _)| *name);
-                names
-                    .chain(known.iter().copied())
-                    .map(move |name| (service, name))
+                served.iter().map(move |(name, _)| (service, *name))
             })
             .collect();
         for names in [&mut listed, &mut of_code, &mut of_etcd] {

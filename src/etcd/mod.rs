@@ -46,5 +46,5 @@ pub use cluster::Member;
 pub use member::MemberStatus;
 pub use method::Method;
 pub use request::{DecodeError, DecodedRequest, decode};
-pub use response::{RangeEncoder, TooLong, encode_header_only, encode_response};
+pub use response::{RangeEncoder, TooLong, encode_header_only, encode_response, put_response};
 pub use status::{Code, Status, code_of};

@@ -27,11 +27,7 @@ pub fn encode_header_only(header: &Header, out: &mut Vec<u8>) {
 
 /// Appends a response: a header, if there is one, and what `write` adds.
 #[inline]
-pub(super) fn put_response(
-    out: &mut Vec<u8>,
-    header: Option<&Header>,
-    write: impl FnOnce(&mut Vec<u8>),
-) {
+pub fn put_response(out: &mut Vec<u8>, header: Option<&Header>, write: impl FnOnce(&mut Vec<u8>)) {
     let start = message::begin(out);
     if let Some(header) = header {
         put_message(out, 1, |out| put_header(out, header));

@@ -1,6 +1,6 @@
 //! The status of a failed call in gRPC: a code and a text.
 
-use crate::api::Error;
+use crate::api::{AuthError, Error};
 use std::borrow::Cow;
 
 /// gRPC's status codes.
@@ -86,6 +86,38 @@ impl Status {
 impl From<Error> for Status {
     fn from(error: Error) -> Status {
         Status::new(code_of(error), error.message())
+    }
+}
+
+impl From<AuthError> for Status {
+    fn from(error: AuthError) -> Status {
+        let code = match error {
+            AuthError::UserEmpty
+            | AuthError::RoleEmpty
+            | AuthError::OldRevision
+            | AuthError::LoginFailed
+            | AuthError::PermissionNotGiven
+            | AuthError::InvalidManagement
+            | AuthError::InvalidHash
+            | AuthError::NameTooLong => Code::InvalidArgument,
+            AuthError::NotEnabled
+            | AuthError::RootUserMissing
+            | AuthError::RootRoleMissing
+            | AuthError::UserExists
+            | AuthError::UserNotFound
+            | AuthError::RoleExists
+            | AuthError::RoleNotFound
+            | AuthError::RoleNotGranted
+            | AuthError::PermissionNotGranted
+            | AuthError::OldMember => Code::FailedPrecondition,
+            AuthError::InvalidToken => Code::Unauthenticated,
+            AuthError::PermissionDenied => Code::PermissionDenied,
+            AuthError::StoreFull => Code::ResourceExhausted,
+            AuthError::NoPassword | AuthError::VerifyOnly | AuthError::PasswordTooLong => {
+                Code::Unknown
+            }
+        };
+        Status::new(code, error.message())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::fatal::Fatal;
 use crate::api::Error;
+use crate::auth::passwords::PasswordResult;
 use crate::consensus::{MemberChange, RaftMessage};
 use crate::etcd::cluster::{MemberRefusal, MemberRequest};
 use crate::node::cluster::context::CallId;
@@ -372,7 +373,8 @@ pub enum FrontInput {
     Leases(LeaseResponses),
     /// The status of Raft. Every front receives it at the start and after each change.
     RaftStatus(RaftStatus),
-    /// A root with a newer revision or compaction was published; sent only to fronts with watches.
+    /// A root with a newer revision, compaction or auth store was published; sent only to fronts with
+    /// watches.
     Published,
     /// The purge is suspended for a bounded time, so the front can begin its snapshots.
     PurgeHeld,
@@ -383,6 +385,13 @@ pub enum FrontInput {
         /// The newest log entry that this member knows to be committed.
         commit_index: u64,
     },
+    /// From the worker, at the start and once a second: the time of day.
+    Time {
+        /// Milliseconds since 1970.
+        unix_ms: u64,
+    },
+    /// The password thread has finished the job that was begun last.
+    Password(PasswordResult),
     /// From the worker: time has passed, so check the deadlines.
     Tick,
     /// The load of pages that was begun last has ended; `false` if a page could not be read.

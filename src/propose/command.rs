@@ -32,7 +32,7 @@ mod builder;
 mod format;
 
 pub use self::batch::{Batch, Command, CommandError, Commands, fuzz_batch};
-pub use self::builder::{BatchBuilder, BatchFull, EncodedBatch};
+pub use self::builder::{BatchBuilder, BatchFull, EncodedBatch, stamped_bytes};
 pub use self::format::{
-    BATCH_HEADER, BatchId, COMMAND_HEADER, CommandKind, MAX_BODY, TxnBound, VERSION,
+    BATCH_HEADER, BatchId, COMMAND_HEADER, CommandKind, INTERNAL_FRONT, MAX_BODY, TxnBound, VERSION,
 };

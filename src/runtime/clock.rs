@@ -25,3 +25,9 @@ impl Clock {
         self.start.elapsed().as_nanos() as u64
     }
 }
+
+/// Returns the time of day, in milliseconds since 1970. Unlike a [`Clock`], it may jump.
+pub fn unix_ms() -> u64 {
+    let elapsed = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
+}

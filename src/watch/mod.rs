@@ -26,6 +26,7 @@ mod intervals;
 mod laggards;
 mod large_revisions;
 mod limits;
+mod listing;
 mod lists;
 mod progress;
 mod registry;

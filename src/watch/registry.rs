@@ -60,7 +60,7 @@ pub(super) struct Watch {
     /// The links in the list of watches at the same position.
     link: Link,
     /// The links in the list of watches of the same stream.
-    stream_link: Link,
+    pub stream_link: Link,
     pub position: Position,
     /// Whether the client requested progress notifications.
     pub progress: bool,

@@ -30,6 +30,8 @@ impl Features {
     pub const LEADER: Features = Features(1 << 2);
     /// The server may announce that it stops.
     pub const GOING_AWAY: Features = Features(1 << 3);
+    /// The client may log in.
+    pub const LOGIN: Features = Features(1 << 4);
     /// The features of clients and servers that do not negotiate. Each of them supports either all
     /// of these or none, so this set never changes.
     pub const IMPLIED: Features = Features::TIMEOUTS
@@ -37,7 +39,7 @@ impl Features {
         .union(Features::LEADER)
         .union(Features::GOING_AWAY);
     /// The features that this version supports.
-    pub const SUPPORTED: Features = Features::IMPLIED;
+    pub const SUPPORTED: Features = Features::IMPLIED.union(Features::LOGIN);
 
     /// Returns whether this set has every feature of `other`.
     pub const fn contains(self, other: Features) -> bool {
@@ -89,7 +91,8 @@ pub fn decode_negotiate_reply(frame: &[u8]) -> Result<Features, Malformed> {
     decode(frame, NEGOTIATE_REPLY, HEADER)
 }
 
-fn decode(frame: &[u8], kind: u8, features_at: usize) -> Result<Features, Malformed> {
+/// Returns the body of a whole frame, which must have this kind and no flags.
+pub(super) fn body_of(frame: &[u8], kind: u8) -> Result<&[u8], Malformed> {
     let parts = frame.split_first_chunk::<FRAME_HEADER_BYTES>();
     let (header, body) = parts.ok_or(Malformed::BadArchive)?;
     if header[KIND_AT] != kind {
@@ -98,6 +101,11 @@ fn decode(frame: &[u8], kind: u8, features_at: usize) -> Result<Features, Malfor
     if header[FLAGS_AT] != 0 {
         return Err(Malformed::UnknownFlags(u16::from(header[FLAGS_AT])));
     }
+    Ok(body)
+}
+
+fn decode(frame: &[u8], kind: u8, features_at: usize) -> Result<Features, Malformed> {
+    let body = body_of(frame, kind)?;
     // Later versions may append fields.
     let bits = body.get(features_at..).and_then(<[u8]>::first_chunk);
     let bits = bits.ok_or(Malformed::BadArchive)?;

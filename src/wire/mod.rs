@@ -11,6 +11,7 @@
 
 mod alarm;
 mod archive;
+mod auth;
 mod deprecated;
 mod features;
 mod frame;
@@ -32,6 +33,9 @@ mod view;
 mod watch;
 mod writer;
 
+pub use auth::{
+    Login, decode_login, decode_login_reply, encode_auth_error, encode_login, encode_login_reply,
+};
 #[doc(hidden)]
 pub use deprecated::*;
 pub use features::{

@@ -114,7 +114,13 @@ pub fn encode_malformed(header: &Header, malformed: Malformed, id: u64, out: &mu
     encode_refusal(header, malformed.code(), &malformed.to_string(), id, out);
 }
 
-fn encode_refusal(header: &Header, code: u16, message: &str, id: u64, out: &mut Vec<u8>) {
+pub(super) fn encode_refusal(
+    header: &Header,
+    code: u16,
+    message: &str,
+    id: u64,
+    out: &mut Vec<u8>,
+) {
     let start = frame::begin(out);
     let text = out.len();
     out.extend_from_slice(message.as_bytes());

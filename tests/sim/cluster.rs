@@ -52,6 +52,7 @@ mod order;
 
 mod replaced_entries;
 
+mod rights;
 mod scenarios;
 
 mod transfers;
@@ -76,6 +77,7 @@ use quoin::apply::{alarms, is_raised};
 use quoin::limits;
 use quoin::node::messages::ReplicaInput;
 use quoin::rng::Rng;
+use rights::RightsClients;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -100,6 +102,8 @@ struct Cluster {
     history: StoreHistory,
     /// Clients that watch; only in some runs, to save time.
     watches: Option<Watches>,
+    /// Clients whose rights change, in place of those that watch.
+    rights: Option<RightsClients>,
     /// Changes of the members, and snapshots; only in some runs.
     changes: Option<(Operator, Transfers)>,
     /// The loads of pages for which entries have waited; pages are evicted only in some runs.
@@ -156,6 +160,7 @@ impl Cluster {
             leaders: Leaders::default(),
             history: StoreHistory::default(),
             watches: None,
+            rights: None,
             changes: None,
             now_ns: SECOND,
             loads: 0,
@@ -237,6 +242,8 @@ impl Cluster {
         }
         if let Some(watches) = &mut self.watches {
             watches.run(member, outputs.watch_inputs, &mut self.rng);
+        } else if let Some(rights) = &mut self.rights {
+            rights.run(member, outputs.watch_inputs, self.now_ns, &mut self.rng);
         }
         self.clients.receive(member, outputs.inputs);
         if let Some((operator, _)) = &mut self.changes {

@@ -371,6 +371,8 @@ impl Simulation {
             FrontInput::Leases(answers) => panic!("nobody has asked: {answers:?}"),
             FrontInput::Stats { .. }
             | FrontInput::PagesLoaded(_)
+            | FrontInput::Time { .. }
+            | FrontInput::Password(_)
             | FrontInput::Tick
             | FrontInput::Stop => {
                 unreachable!("only workers send these")
@@ -395,7 +397,7 @@ impl Simulation {
             Outcome::Failed { error, .. } if error.has_unknown_outcome() => {
                 (OpState::Unknown, false)
             }
-            Outcome::Failed { .. } => (OpState::Refused, false),
+            Outcome::Failed { .. } | Outcome::Denied { .. } => (OpState::Refused, false),
         };
         self.update_trace(number as u64);
         self.journal.record_outcome(number, state, unchanged);

@@ -12,12 +12,15 @@ type Outcomes = Vec<(u64, Outcome)>;
 pub fn entries(history: &[Request<'static>], sizes: &[usize]) -> Vec<Entry<'static, u64>> {
     let mut commands = history.iter().enumerate().map(|(at, request)| Command {
         waiter: at as u64,
-        request: request.clone(),
-        bound: [
-            TxnBound::Nothing,
-            TxnBound::Reads,
-            TxnBound::ReadsAndDeletes,
-        ][at % 3],
+        origin: Origin::Unstamped,
+        action: Action::Store(
+            request.clone(),
+            [
+                TxnBound::Nothing,
+                TxnBound::Reads,
+                TxnBound::ReadsAndDeletes,
+            ][at % 3],
+        ),
     });
     let mut entries = Vec::new();
     for (at, size) in sizes.iter().cycle().enumerate() {

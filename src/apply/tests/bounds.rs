@@ -59,7 +59,9 @@ fn scans(count: usize) -> TxnRequest<'static> {
 /// Applies a command that is in the log.
 fn apply(server: &mut Server, txn: &TxnRequest<'static>, bound: TxnBound) -> Result<(), Error> {
     let mut entry = server.next_entry([Request::Txn(txn.clone())]);
-    entry.commands[0].bound = bound;
+    if let Action::Store(_, own) = &mut entry.commands[0].action {
+        *own = bound;
+    }
     let mut outcomes = Vec::new();
     let entries = [entry];
     while !server

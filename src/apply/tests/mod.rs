@@ -1,6 +1,7 @@
 //! Compares the engine (the module `apply`) with etcd's rules: each special case in a test of its
 //! own, and random histories against a model.
 
+mod access;
 mod admission;
 mod alarms;
 mod batches;
@@ -8,6 +9,7 @@ mod bounds;
 mod leases;
 mod members;
 mod model;
+mod permissions;
 mod random;
 mod reads;
 mod restored;
@@ -168,8 +170,8 @@ impl Server {
         let index = self.machine.meta().applied_index + 1;
         let commands = requests.into_iter().map(|request| Command {
             waiter: index,
-            request,
-            bound: TxnBound::ReadsAndDeletes,
+            action: super::Action::Store(request, TxnBound::ReadsAndDeletes),
+            origin: super::Origin::Unstamped,
         });
         Entry {
             index,
@@ -242,6 +244,7 @@ impl Server {
             }
             Outcome::Done { revision, response } => (Ok(*response), revision),
             Outcome::Failed { revision, error } => (Err(error), revision),
+            Outcome::Denied { error, .. } => panic!("{error}"),
         }
     }
 

@@ -24,10 +24,11 @@ const HEADER_BYTES: usize = 20;
 const PREFIX_BYTES_MAX: usize = 4 << 20;
 
 /// The replicated state that a backup does not contain.
-const KINDS: [StateKind; 3] = [
+const KINDS: [StateKind; 4] = [
     StateKind::COMPACTION_HASH,
     StateKind::MEMBER,
     StateKind::ROSTER,
+    StateKind::TOKEN_KEY,
 ];
 
 /// The bytes, and the number of changes, of one step of the sender.

@@ -1,6 +1,7 @@
 //! The settings of a front.
 #![forbid(unsafe_code)]
 
+use super::access::AuthConfig;
 use crate::apply::validate::Limits;
 use crate::etcd::Member;
 use crate::limits;
@@ -41,6 +42,8 @@ pub struct FrontConfig {
     pub members: Arc<[Member]>,
     /// Whether the member waits for a snapshot, and its store is only an empty stand-in.
     pub has_no_store: bool,
+    /// The settings for users.
+    pub auth: AuthConfig,
 }
 
 impl FrontConfig {

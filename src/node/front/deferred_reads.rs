@@ -5,6 +5,7 @@
 //! contains every write that the read had to see.
 #![forbid(unsafe_code)]
 
+use super::access::identity::Caller;
 use super::connections::clients::{Client, Clients, Shared};
 use super::fair_queue::FairQueue;
 use super::ids::ConnectionId;
@@ -12,17 +13,19 @@ use super::requests::pending::{Pending, RequestInfo, Waiter, encode_body};
 use super::requests::reads::Reads;
 use super::turn::TurnContext;
 use crate::api::{self, Request};
+use crate::auth::Class;
 use crate::limits;
 use crate::node::loading::{PageWait, probes};
 use crate::propose::waiters::WaiterId;
 use crate::wire::{self, Kind};
 use quoin_storage::tree::Reader;
 use std::collections::VecDeque;
+use std::rc::Rc;
 
 const MS: u64 = 1_000_000;
 
 /// The call of a read.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub struct ReadCall {
     /// The client's number for the request.
     number: u64,
@@ -32,6 +35,9 @@ pub struct ReadCall {
     /// How long the client waits, in milliseconds; 0 if the server's limit applies.
     timeout_ms: u16,
     wait: PageWait,
+    caller: Option<Rc<Caller>>,
+    /// Whether its permissions were checked by the root that it is about to read.
+    is_checked: bool,
 }
 
 impl ReadCall {
@@ -42,6 +48,8 @@ impl ReadCall {
             streamed,
             since_ns: now_ns,
             timeout_ms: info.timeout_ms,
+            caller: info.caller.cloned(),
+            is_checked: true,
             wait: PageWait::default(),
         }
     }
@@ -53,6 +61,8 @@ impl ReadCall {
             streamed,
             since_ns: waiter.since_ns,
             timeout_ms: waiter.timeout_ms,
+            caller: waiter.caller.clone(),
+            is_checked: false,
             wait: PageWait::default(),
         }
     }
@@ -82,10 +92,8 @@ impl DeferredRead {
         let mut body = Vec::new();
         let kind = encode_body(request, &mut body)?;
         let info = RequestInfo {
-            number: call.number,
-            bytes: body.len(),
             timeout_ms: call.timeout_ms,
-            body: None,
+            ..RequestInfo::new(call.number, body.len(), None)
         };
         let deadline_ns = match call.timeout_ms {
             0 => u64::MAX,
@@ -147,6 +155,13 @@ impl DeferredReads {
         (mut call, request): (ReadCall, &Request<'_>),
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
+        if !std::mem::take(&mut call.is_checked)
+            && let Err(refusal) =
+                (client.shared).check_again(call.caller.as_ref(), Class::of(request), turn)
+        {
+            client.deny(call.number, refusal);
+            return Ok(());
+        }
         let (loading, at) = (
             &mut client.shared.loading,
             (turn.reader, client.shared.now_ns),
@@ -215,19 +230,30 @@ impl DeferredReads {
         {
             self.cold_bytes -= read.bytes();
             turn.cost += 1;
-            let Some((_, mut client)) = pending.complete(clients, read.waiter) else {
-                continue;
-            };
-            client.count_answer(read.call.number, |client| {
-                let served = match wire::decode_request(read.kind, &read.body) {
-                    Ok(request) => {
-                        self.serve(client, (reads, pending), (read.call, &request), turn)
-                    }
-                    Err(_) => Err(api::Error::RequestTooLarge),
-                };
-                client.finish(read.call.number, served);
-            });
+            self.resume(clients, (reads, pending), (read, Ok(())), turn);
         }
+    }
+
+    /// Serves a read that has waited, unless its `verdict` is an error or its client has left.
+    fn resume(
+        &mut self,
+        clients: &mut Clients,
+        (reads, pending): (&mut Reads, &mut Pending),
+        (read, verdict): (DeferredRead, Result<(), api::Error>),
+        turn: &mut TurnContext<'_>,
+    ) {
+        let Some((_, mut client)) = pending.complete(clients, read.waiter) else {
+            return;
+        };
+        let number = read.call.number;
+        client.count_answer(number, |client| {
+            let served = verdict.and_then(|()| {
+                let request = wire::decode_request(read.kind, &read.body);
+                let request = request.map_err(|_| api::Error::RequestTooLarge)?;
+                self.serve(client, (reads, pending), (read.call, &request), turn)
+            });
+            client.finish(number, served);
+        });
     }
 
     /// Serves the reads for whose responses there is memory, within the limits of a turn. Refuses
@@ -262,19 +288,12 @@ impl DeferredReads {
             is_blocked = false;
             self.count -= 1;
             self.bytes -= read.body.len();
-            let Some((_, mut client)) = pending.complete(clients, read.waiter) else {
-                continue;
+            let verdict = match (lacks_memory, is_stopping) {
+                (false, _) => Ok(()),
+                (true, true) => Err(api::Error::Stopped),
+                (true, false) => Err(api::Error::TooManyRequests),
             };
-            client.count_answer(read.call.number, |client| {
-                let served = match wire::decode_request(read.kind, &read.body) {
-                    Ok(request) if !lacks_memory => {
-                        self.serve(client, (reads, pending), (read.call, &request), turn)
-                    }
-                    _ if is_stopping => Err(api::Error::Stopped),
-                    _ => Err(api::Error::TooManyRequests),
-                };
-                client.finish(read.call.number, served);
-            });
+            self.resume(clients, (reads, pending), (read, verdict), turn);
         }
         self.free_when_blocked = is_blocked.then(|| clients.shared.budgets.free_output_bytes());
     }

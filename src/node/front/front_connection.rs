@@ -1,6 +1,7 @@
 //! One connection of a front, as the runtime uses it.
 #![forbid(unsafe_code)]
 
+use super::access::identity::{Caller, Credentials, Freshness};
 use super::connections::call_response::CallResponses;
 use super::connections::clients::Client;
 use super::connections::connection::{HttpVersion, Phase, SocketAction};
@@ -9,6 +10,7 @@ use super::turn::TurnContext;
 use crate::etcd::Method;
 use crate::limits;
 use quoin_storage::tree::Reader;
+use std::net::SocketAddr;
 
 /// A connection of a front; see [`Front::connection`](super::Front::connection).
 pub struct FrontConnection<'f> {
@@ -23,6 +25,18 @@ impl FrontConnection<'_> {
     pub fn input_ended(&mut self) {
         self.client.connection.input_ended = true;
         self.client.mark_changed();
+    }
+
+    /// Records the client's address, for the stamps of its writes.
+    pub fn set_address(&mut self, address: Option<SocketAddr>) {
+        self.client.connection.identity.address = address;
+    }
+
+    /// Records the common name of the client's verified certificate. It is the user of requests without a
+    /// token.
+    pub fn set_common_name(&mut self, name: &str) {
+        self.client.connection.identity.certificate =
+            (!name.is_empty()).then(|| Caller::named(name));
     }
 
     /// Accepts only HTTP/1.1 on a new connection.
@@ -184,16 +198,29 @@ impl FrontConnection<'_> {
         !self.client.connection.is_full_for_streams()
     }
 
-    /// Serves a call of etcd's API on `stream`; [`FrontConnection::take_responses`] will return the
-    /// response. Returns the cost of the call within a turn; see [`limits::TURN_COST`].
-    pub fn call(&mut self, stream: u64, method: Method, message: &[u8], now_ns: u64) -> usize {
-        self.client.shared.now_ns = now_ns;
+    /// Serves a call of etcd's API: its stream, method and message. [`FrontConnection::take_responses`]
+    /// will return the response. Returns the cost of the call within a turn; see [`limits::TURN_COST`].
+    pub fn call_as(
+        &mut self,
+        credentials: Credentials<'_>,
+        call: (u64, Method, &[u8]),
+        now_ns: u64,
+    ) -> usize {
+        let client = &mut self.client;
+        client.shared.now_ns = now_ns;
         let mut turn = TurnContext::new(self.reader);
-        if !self.client.close_if_over_budget() {
-            let call = (stream, method, message);
-            self.router.serve_call(&mut self.client, call, &mut turn);
+        if !client.close_if_over_budget() {
+            let caller =
+                (client.shared.access).caller(&mut client.connection.identity, credentials);
+            let caller = (caller.as_ref(), Freshness::Unknown);
+            self.router.serve_call(client, call, caller, &mut turn);
         }
         turn.cost
+    }
+
+    /// Like [`FrontConnection::call_as`], for a call without a token.
+    pub fn call(&mut self, stream: u64, method: Method, message: &[u8], now_ns: u64) -> usize {
+        self.call_as(Credentials::Certificate, (stream, method, message), now_ns)
     }
 
     /// Produces more of a partial response (see
@@ -209,6 +236,7 @@ impl FrontConnection<'_> {
     /// lock workflow, and its request if that waits for the replica.
     pub fn end_call(&mut self, stream: u64) {
         let (client, router) = (&mut self.client, &mut *self.router);
+        router.auth.cancel(client, &mut router.pending, stream);
         let has_begun = router.reads.streams.cancel(client, stream);
         // Finding the request takes a pass over the requests of all clients, so it is skipped if
         // this client has none.

@@ -16,12 +16,16 @@
 //! a folder of its own and owns its state; the state of other parts is passed to its functions.
 #![forbid(unsafe_code)]
 
+mod access;
+mod auth_calls;
 mod config;
 mod connections;
 mod counts;
 mod deferred_reads;
 mod fair_queue;
 mod front_connection;
+mod gate;
+mod held_reads;
 mod ids;
 mod locks;
 mod member;
@@ -37,6 +41,7 @@ mod watches;
 #[cfg(test)]
 mod tests;
 
+use crate::auth::passwords::PasswordJob;
 use crate::etcd::http::MemberMetrics;
 use crate::limits;
 use crate::node::messages::{FrontInput, ReplicaInput};
@@ -47,6 +52,8 @@ use quoin_storage::tree::Reader;
 use router::Router;
 
 pub use crate::watch::WatchLimits;
+pub use access::AuthConfig;
+pub use access::identity::Credentials;
 pub use config::FrontConfig;
 pub use connections::call_response::{CallResponse, CallResponses};
 pub use connections::clients::Notice;
@@ -83,13 +90,15 @@ pub struct FrontOutput {
 impl Front {
     /// Creates a front that reads the store through `reader`.
     pub fn new(config: FrontConfig, reader: Reader, now_ns: u64) -> Front {
-        Front {
+        let mut front = Front {
             clients: Clients::new(&config, now_ns),
             connections_max: limits::CONNECTIONS_PER_FRONT,
             reader,
             router: Router::new(config, now_ns),
             next_scan_ns: now_ns,
-        }
+        };
+        front.clients.shared.access.may_stamp = front.router.member.supports_users(&front.reader);
+        front
     }
 
     // ---- connections
@@ -193,6 +202,10 @@ impl Front {
                 router.reads.streams.pages_loaded();
                 router.watches.registry.pages_loaded();
             }
+            FrontInput::Time { unix_ms } => clients.shared.access.set_time(unix_ms, now_ns),
+            FrontInput::Password(result) => {
+                (router.auth).end_job((clients, &mut router.pending), result)
+            }
             FrontInput::Tick => self.tick(),
             FrontInput::Stop => self.stop(),
         }
@@ -242,6 +255,13 @@ impl Front {
         self.clients.shared.loading.begin_load()
     }
 
+    /// Returns work for the password thread; [`FrontInput::Password`] reports the result. Call this in
+    /// each turn, before [`Front::end_turn`].
+    pub fn begin_password(&mut self) -> Option<PasswordJob> {
+        let router = &mut self.router;
+        (router.auth).begin_job((&mut self.clients, &mut router.pending), &self.reader)
+    }
+
     /// Returns whether there is work for another turn.
     pub fn has_work(&self) -> bool {
         let (shared, router) = (&self.clients.shared, &self.router);
@@ -275,6 +295,8 @@ impl Front {
         clients.shared.shrink_pool();
         router.locks.tick(now_ns);
         router.member.review(&mut router.pending, reader);
+        clients.shared.access.may_stamp = router.member.supports_users(reader);
+        clients.shared.access.tick(now_ns);
         (router.leader_transfers).notify(clients, router.member.raft.leader);
         // A client that reads nothing only costs memory. While there is enough memory, such a
         // client stays connected if it has watches, as in etcd.
@@ -318,6 +340,8 @@ impl Front {
             client.end_waiting();
             if client.connection.phase == Phase::Serving {
                 let mut unanswered = pending.remove(&client.id).unwrap_or_default();
+                // A frame that waits for a barrier has not been accepted.
+                unanswered.retain(|number| *number != 0);
                 unanswered.extend(client.connection.response_streams.calls());
                 router.stop_native(client, &unanswered);
             } else {

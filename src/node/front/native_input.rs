@@ -5,6 +5,7 @@
 use super::connections::clients::{Client, Notice};
 use super::connections::connection::{HttpVersion, Phase};
 use super::front_connection::FrontConnection;
+use super::gate::Served;
 use super::turn::TurnContext;
 use crate::api::{self, Request};
 use crate::limits;
@@ -191,6 +192,10 @@ impl FrontConnection<'_> {
             if self.client.close_if_over_budget() {
                 break;
             }
+            if self.client.connection.identity.is_paused {
+                self.client.connection.held = true;
+                break;
+            }
             if self.client.connection.is_full() || turn.cost >= limits::TURN_COST {
                 self.client.connection.held = true;
                 // A connection at one of its limits continues when a response has been sent; any
@@ -201,7 +206,7 @@ impl FrontConnection<'_> {
             if used >= warmed {
                 warmed = used + self.prefetch_keys(&bytes[used..], &mut turn);
             }
-            match decoder.decode(&bytes[used..]) {
+            let (served, consumed) = match decoder.decode(&bytes[used..]) {
                 Ok(Decoded::Frame { frame, .. })
                     if frame.kind != Kind::LeaseKeepAlive
                         && !self.has_room_for(frame.body.len()) =>
@@ -210,46 +215,91 @@ impl FrontConnection<'_> {
                     break;
                 }
                 Ok(Decoded::Frame { frame, consumed }) => {
-                    used += consumed;
-                    let features = &mut self.client.connection.features;
-                    if features.is_none() {
-                        *features = Features::implied_by(&frame);
-                    }
-                    if self.router.admission.stopping {
-                        turn.cost += 1 + consumed / 4096;
-                        self.router.hold_late_request(&mut self.client, &frame);
-                    } else {
-                        self.router.serve_frame(&mut self.client, &frame, &mut turn);
-                    }
+                    (self.serve_frame((&frame, consumed), &mut turn), consumed)
                 }
                 Ok(Decoded::NeedMore { .. }) => break,
                 Ok(Decoded::Unsupported { id, consumed, what }) => {
-                    self.serve_unsupported(id, &bytes[used..][..consumed], what);
-                    used += consumed;
                     turn.cost += 1 + consumed / 4096;
+                    (
+                        self.serve_unsupported((id, what), &bytes[used..][..consumed], &mut turn),
+                        consumed,
+                    )
                 }
-                Err(malformed) => self.router.refuse_malformed(&mut self.client, malformed),
+                Err(malformed) => {
+                    self.router.refuse_malformed(&mut self.client, malformed);
+                    break;
+                }
+            };
+            if served == Served::AfterBarrier {
+                self.router
+                    .hold_frames(&mut self.client, bytes.len() - used);
+                continue;
             }
+            used += consumed;
+            let (covered, _) = &mut self.client.connection.identity.covered;
+            *covered = covered.saturating_sub(consumed);
         }
         used
     }
 
-    /// Answers a frame that the frame decoder refuses because of `what`, which includes the frame
-    /// that negotiates.
+    /// Serves a frame that has this many bytes.
+    #[inline]
+    fn serve_frame(
+        &mut self,
+        (frame, bytes): (&wire::Frame<'_>, usize),
+        turn: &mut TurnContext<'_>,
+    ) -> Served {
+        let connection = &mut *self.client.connection;
+        if connection.features.is_none() {
+            connection.features = Features::implied_by(frame);
+        }
+        if self.router.admission.stopping {
+            turn.cost += 1 + bytes / 4096;
+            self.router.hold_late_request(&mut self.client, frame);
+            return Served::Yes;
+        }
+        let frame = (frame, connection.identity.freshness(bytes));
+        self.router.serve_frame(&mut self.client, frame, turn)
+    }
+
+    /// Answers a frame that the frame decoder refuses because of `what`, which includes the frames that
+    /// negotiate and log in.
     #[cold]
-    fn serve_unsupported(&mut self, id: u64, frame: &[u8], what: Malformed) {
-        match wire::decode_negotiate(frame) {
-            Ok(offered) => {
-                let agreed = offered.intersection(Features::SUPPORTED);
-                let header = self.client.shared.header;
-                self.client.write(|connection| {
+    fn serve_unsupported(
+        &mut self,
+        (id, what): (u64, Malformed),
+        frame: &[u8],
+        turn: &mut TurnContext<'_>,
+    ) -> Served {
+        let (client, unknown) = (&mut self.client, |error| {
+            matches!(error, Malformed::UnknownKind(_))
+        });
+        let may_log_in =
+            (client.connection.features).is_some_and(|agreed| agreed.contains(Features::LOGIN));
+        match (wire::decode_negotiate(frame), wire::decode_login(frame)) {
+            (Ok(offered), _) => {
+                let (agreed, header) = (
+                    offered.intersection(Features::SUPPORTED),
+                    client.shared.header,
+                );
+                client.write(|connection| {
                     connection.features = Some(agreed);
                     wire::encode_negotiate_reply(&header, agreed, id, &mut connection.output);
                 });
             }
-            Err(Malformed::UnknownKind(_)) => self.client.refuse_undecodable(id, what),
-            Err(malformed) => self.client.refuse_undecodable(id, malformed),
+            (_, Ok(login)) if may_log_in => {
+                let freshness = client.connection.identity.freshness(frame.len());
+                return self
+                    .router
+                    .serve_login(client, (id, login, freshness), turn);
+            }
+            (Err(malformed), _) if !unknown(malformed) => client.refuse_undecodable(id, malformed),
+            (_, Err(malformed)) if may_log_in && !unknown(malformed) => {
+                client.refuse_undecodable(id, malformed)
+            }
+            _ => client.refuse_undecodable(id, what),
         }
+        Served::Yes
     }
 
     /// Looks up the keys of the next few requests together, so that their memory is fetched in

@@ -1,7 +1,8 @@
-//! The path of a request through a front. Each request of each protocol is decoded, admitted, and
+//! The path of a request through a front. Each request that has passed the `gate` is
 //! dispatched to the part that serves it. The replies of the replica come back here.
 #![forbid(unsafe_code)]
 
+use super::auth_calls::AuthCalls;
 use super::config::FrontConfig;
 use super::connections::budget::Budgets;
 use super::connections::clients::{Client, Clients, Notice};
@@ -33,12 +34,13 @@ use crate::etcd::Method;
 use crate::etcd::range_chunks::range_stream_error;
 use crate::limits;
 use crate::node::messages::{Outcome, ReplicaInput, Reply};
-use crate::wire::{self, Frame, Malformed};
+use crate::wire::{self, Malformed};
 use quoin_storage::tree::Reader;
 
 /// The parts that serve requests.
 pub struct Router {
     pub admission: Admission,
+    pub auth: AuthCalls,
     pub member: MemberState,
     pub pending: Pending,
     pub leases: LeaseCalls,
@@ -59,6 +61,7 @@ impl Router {
     pub fn new(config: FrontConfig, now_ns: u64) -> Router {
         Router {
             admission: Admission::new(&config),
+            auth: AuthCalls::new(&config),
             pending: Pending::new(&config, now_ns),
             leases: LeaseCalls::new(config.front),
             reads: Reads::default(),
@@ -112,69 +115,8 @@ impl Router {
 
     // ---- requests
 
-    /// Serves a request of the native protocol.
-    pub fn serve_frame(
-        &mut self,
-        client: &mut Client<'_>,
-        frame: &Frame<'_>,
-        turn: &mut TurnContext<'_>,
-    ) {
-        self.counts.native += 1;
-        turn.cost += 1 + frame.body.len() / 4096;
-        let info = RequestInfo {
-            number: frame.id,
-            bytes: frame.body.len(),
-            timeout_ms: frame.timeout_ms,
-            body: Some(frame.body),
-        };
-        match Operation::from_frame(frame) {
-            Ok(operation) => self.serve(client, &info, &operation, turn),
-            Err(malformed) => client.refuse_undecodable(frame.id, malformed),
-        }
-    }
-
-    /// Serves a message of a call of etcd's API.
-    pub fn serve_call(
-        &mut self,
-        client: &mut Client<'_>,
-        (stream, method, message): (u64, Method, &[u8]),
-        turn: &mut TurnContext<'_>,
-    ) {
-        turn.cost += 1 + message.len() / 4096;
-        let info = RequestInfo {
-            number: stream,
-            bytes: message.len(),
-            // The runtime enforces the time limits of calls.
-            timeout_ms: 0,
-            body: None,
-        };
-        match Operation::from_call(method, message) {
-            Ok(Some(operation)) => self.serve(client, &info, &operation, turn),
-            Ok(None) => {}
-            Err(status) => client.close_call(stream, Some(status)),
-        }
-    }
-
-    /// Serves a request of any protocol, or refuses it.
-    fn serve(
-        &mut self,
-        client: &mut Client<'_>,
-        info: &RequestInfo<'_>,
-        operation: &Operation<'_>,
-        turn: &mut TurnContext<'_>,
-    ) {
-        if client.shared.prefix_counter.is_on() {
-            let (call, now_ns) = ((client.id, info.number), client.shared.now_ns);
-            (client.shared.prefix_counter).begin(call, operation, info.bytes, now_ns);
-        }
-        client.count_answer(info.number, |client| {
-            let admitted = self.admission.admit(operation);
-            let served = admitted.and_then(|()| self.dispatch(client, info, operation, turn));
-            client.finish(info.number, served);
-        });
-    }
-
-    fn dispatch(
+    /// Passes a request that has been admitted and permitted to the part that serves it.
+    pub(super) fn dispatch(
         &mut self,
         client: &mut Client<'_>,
         info: &RequestInfo<'_>,
@@ -185,7 +127,7 @@ impl Router {
         match operation {
             Operation::Store(call) => return self.access_store(client, info, call, turn),
             Operation::Watch(request) => {
-                return self.watches.serve(client, (number, request), turn);
+                return self.watches.serve(client, (info, request), turn);
             }
             Operation::Snapshot if self.pending.local_reads => {
                 return self.begin_snapshot(client, number, true);
@@ -208,7 +150,17 @@ impl Router {
                 let which = (*revision, *all);
                 return self.reads.streams.begin_hash(client, number, which, turn);
             }
-            Operation::Lock(request) => self.locks.add(client, (number, request), info.bytes),
+            Operation::Lock(request) => self.locks.add(client, info, request),
+            Operation::Auth(call) => {
+                let context = (self.member.supports_users(turn.reader), turn);
+                return self
+                    .auth
+                    .serve((client, &mut self.pending), (info, call), context);
+            }
+            Operation::UseToken => {
+                let header = client.shared.header;
+                client.write(|to| wire::encode_login_reply(&header, "", number, &mut to.output));
+            }
             Operation::ServerInfo(kind) => {
                 (self.member).send_server_info(client, (number, *kind), turn);
             }
@@ -295,7 +247,7 @@ impl Router {
 
     /// Serves a range or a read-only transaction, now or when there is memory for its response.
     #[inline]
-    fn read(
+    pub(super) fn read(
         &mut self,
         client: &mut Client<'_>,
         call: ReadCall,
@@ -336,23 +288,24 @@ impl Router {
     ) -> Result<(), api::Error> {
         let waiter = Waiter::new(client, info);
         let waiter = self.pending.add(client, waiter, deadline_ns)?;
-        self.pending.hold_read(HeldRead {
-            waiter,
-            kind,
-            body: Vec::new(),
-            streamed: false,
-        });
+        self.pending
+            .hold_read(HeldRead::new(waiter, kind, Vec::new()));
         Ok(())
     }
 
-    fn list_members(&self, client: &mut Client<'_>, stream: u64, turn: &TurnContext<'_>) {
+    pub(super) fn list_members(
+        &self,
+        client: &mut Client<'_>,
+        stream: u64,
+        turn: &TurnContext<'_>,
+    ) {
         (self.member).answer(client, (stream, Method::MemberList, &[]), turn.reader);
     }
 
     /// Begins a snapshot; `is_current` says whether the store contains every acknowledged write. If
     /// it may not, the snapshot is refused, unless there is no leader: this member may be the only
     /// one that is left, so old data is better than none.
-    fn begin_snapshot(
+    pub(super) fn begin_snapshot(
         &mut self,
         client: &mut Client<'_>,
         request: u64,
@@ -410,16 +363,12 @@ impl Router {
 
     /// Passes the reply to a write on to its client, or to its lock workflow.
     pub fn reply(&mut self, reply: Reply, clients: &mut Clients) {
-        let revision = match &reply.outcome {
-            Outcome::NoResponse { revision }
-            | Outcome::Done { revision, .. }
-            | Outcome::Failed { revision, .. } => *revision,
-        };
+        let revision = reply.outcome.revision();
         let header = clients.shared.header_at(revision);
         let Some(waiter) = (self.pending).take(reply.waiter, &mut clients.shared.budgets) else {
             return;
         };
-        let outcome = match waiter.no_space {
+        let outcome = match waiter.no_space && !matches!(reply.outcome, Outcome::Denied { .. }) {
             true => Outcome::Failed {
                 revision,
                 error: api::Error::NoSpace,
@@ -430,6 +379,7 @@ impl Router {
             let event = match outcome {
                 Outcome::Done { response, .. } => LockEvent::Done(revision, *response),
                 Outcome::Failed { error, .. } => LockEvent::Failed(error),
+                Outcome::Denied { error, .. } => LockEvent::Denied(error),
                 Outcome::NoResponse { .. } => {
                     LockEvent::Done(revision, api::Response::Put(Default::default()))
                 }
@@ -453,55 +403,10 @@ impl Router {
             Outcome::Failed { error, .. } => {
                 client.write(|connection| respond::refusal(connection, &header, error, request));
             }
-        });
-    }
-
-    /// Serves the reads whose barrier has succeeded, and refuses those whose barrier has failed.
-    /// All of them together may cost as much as one connection's requests in a turn; the rest
-    /// follows in the next turns.
-    pub fn serve_held_reads(&mut self, clients: &mut Clients, reader: &Reader) {
-        let turn = &mut TurnContext::new(reader);
-        while turn.cost < limits::TURN_COST
-            && let Some((held, ok)) = self.pending.next_released_read()
-        {
-            turn.cost += 1;
-            let budgets = &mut clients.shared.budgets;
-            let Some(waiter) = self.pending.take(held.waiter, budgets) else {
-                continue;
-            };
-            if let Some(lock_workflow) = waiter.lock_workflow {
-                let event = match ok {
-                    true => (self.locks).read(lock_workflow, &held.body, clients, reader),
-                    false => Some(LockEvent::Failed(api::Error::NoLeader)),
-                };
-                if let Some(event) = event {
-                    self.locks.workflows.push_event(lock_workflow, event);
-                }
-                continue;
+            Outcome::Denied { error, .. } => {
+                client.write(|connection| respond::denial(connection, &header, error, request));
             }
-            let Some(mut client) = waiter.finish(clients) else {
-                continue;
-            };
-            let number = waiter.request;
-            client.count_answer(number, |client| {
-                let served = match held.kind {
-                    HeldKind::Snapshot => self.begin_snapshot(client, number, ok),
-                    _ if !ok => Err(api::Error::NoLeader),
-                    HeldKind::Members => {
-                        self.list_members(client, number, turn);
-                        Ok(())
-                    }
-                    HeldKind::Keys(kind) => match wire::decode_request(kind, &held.body) {
-                        Ok(request) => {
-                            let call = ReadCall::after_barrier(&waiter, held.streamed);
-                            self.read(client, call, &request, turn)
-                        }
-                        Err(_) => Err(api::Error::NoLeader),
-                    },
-                };
-                client.finish(number, served);
-            });
-        }
+        });
     }
 
     /// Serves the deferred reads that need not wait any longer.

@@ -1,6 +1,7 @@
 //! The work for one connection in one turn, and its cost.
 #![forbid(unsafe_code)]
 
+use crate::auth::AuthState;
 use crate::limits;
 use quoin_storage::mvcc::{self, Horizon, View};
 use quoin_storage::tree::{Reader, Snapshot};
@@ -8,9 +9,9 @@ use quoin_storage::tree::{Reader, Snapshot};
 /// The work for one connection in one turn.
 pub struct TurnContext<'r> {
     pub reader: &'r Reader,
-    /// The newest root, pinned at the first read. All requests that will use it have arrived by
+    /// The newest root, pinned at the first check or read. All requests that will use it have arrived by
     /// then, so it contains every write that was acknowledged before they were sent.
-    pinned: Option<(Snapshot<'r>, Horizon)>,
+    pinned: Option<(Snapshot<'r>, Horizon, AuthState)>,
     /// See [`limits::TURN_COST`].
     pub cost: usize,
 }
@@ -26,15 +27,26 @@ impl<'r> TurnContext<'r> {
 
     /// Returns a view of the newest published root.
     pub fn view(&mut self) -> Result<View<'_, Snapshot<'r>>, mvcc::Error> {
+        let (snapshot, horizon, _) = self.pin()?;
+        Ok(View::new(snapshot, *horizon))
+    }
+
+    /// Returns the same root, and its summary of the auth store.
+    #[inline]
+    pub fn root(&mut self) -> Result<(&Snapshot<'r>, AuthState), mvcc::Error> {
+        let (snapshot, _, users) = self.pin()?;
+        Ok((snapshot, *users))
+    }
+
+    #[inline]
+    fn pin(&mut self) -> Result<&(Snapshot<'r>, Horizon, AuthState), mvcc::Error> {
         if self.pinned.is_none() {
             let snapshot = self.reader.pin();
             let horizon = Horizon::decode(snapshot.user_data())?;
-            self.pinned = Some((snapshot, horizon));
+            let users = AuthState::of_root(snapshot.user_data())?;
+            self.pinned = Some((snapshot, horizon, users));
         }
-        match &self.pinned {
-            Some((snapshot, horizon)) => Ok(View::new(snapshot, *horizon)),
-            None => unreachable!("pinned above"),
-        }
+        Ok(self.pinned.as_ref().expect("pinned above"))
     }
 
     /// Adds the cost of reading this many tree entries. A whole slice costs a quarter of

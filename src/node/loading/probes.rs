@@ -16,7 +16,8 @@ pub fn entries<W>(view: &ProbeView<'_, '_>, entries: &[Entry<'_, W>]) {
     // New events are appended here.
     let _ = view.event(Revision::first(view.horizon().revision + 1));
     let commands = entries.iter().flat_map(|entry| &entry.commands);
-    commands.for_each(|command| request(view, &command.request));
+    let requests = commands.filter_map(|command| command.action.request());
+    requests.for_each(|of| request(view, of));
 }
 
 /// Looks up what a request reads first, or changes first.

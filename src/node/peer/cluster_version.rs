@@ -25,6 +25,8 @@ pub const MEMBER_CHANGES: u8 = 3;
 
 /// The first cluster version in which a transaction may delete any number of keys.
 pub const LONG_DELETES: u8 = 3;
+/// The first cluster version with users, and with commands that say who has sent them.
+pub const USERS: u8 = 3;
 
 /// Returns the cluster version according to a store; `members` are the ids of all members. For a
 /// sole member it is [`SUPPORTED`].

@@ -3,11 +3,9 @@
 use super::config::ReplicaConfig;
 use crate::api::{AlarmAction, AlarmKind, AlarmRequest, Request};
 use crate::limits;
-use crate::propose::command::BatchBuilder;
+use crate::propose::command::{BatchBuilder, INTERNAL_FRONT};
 use bytes::Bytes;
 
-/// The front number in the ids of the replica's own batches; no front has this number.
-const INTERNAL_FRONT: u16 = u16::MAX;
 const _: () = assert!(limits::FRONTS_MAX < INTERNAL_FRONT);
 
 /// Collects the replica's own commands until they are proposed as one batch.

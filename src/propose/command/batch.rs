@@ -3,7 +3,7 @@
 use super::builder::{BatchBuilder, EncodedBatch};
 use super::format::{
     BATCH_HEADER, BOOT_AT, BatchId, COMMAND_HEADER, COUNT_AT, CommandKind, FRONT_AT, KIND_AT,
-    MAX_BODY, MEMBER_AT, SEQUENCE_AT, VERSION, WAITER_AT,
+    MAX_BODY, MEMBER_AT, SEQUENCE_AT, STAMP_HEADER, STAMPED, VERSION, WAITER_AT,
 };
 use crate::api::Request;
 use crate::propose::MemberRun;
@@ -19,13 +19,19 @@ pub struct Command<'a> {
     pub kind: CommandKind,
     /// The archive of the request, which is not validated yet.
     pub body: &'a [u8],
+    /// Who has sent the request, encoded and not validated yet; empty if the command does not say.
+    pub stamp: &'a [u8],
 }
 
 impl<'a> Command<'a> {
-    /// Decodes the request in place.
+    /// Decodes the request in place. A change of users or roles is no request.
     #[inline]
     pub fn request(&self) -> Result<Request<'a>, Malformed> {
-        wire::decode_request(self.kind.wire_kind(), self.body)
+        let kind = self.kind.wire_kind();
+        wire::decode_request(
+            kind.ok_or(Malformed::UnknownKind(self.kind as u8))?,
+            self.body,
+        )
     }
 }
 
@@ -146,7 +152,7 @@ impl<'a> Batch<'a> {
         kept.sequence = self.id.sequence;
         for command in self.commands().filter(|command| retain(command)) {
             // This builder has no limits, so it is never full.
-            let _ = kept.push(command.waiter, command.kind, command.body);
+            let _ = kept.push_stamped((command.waiter, command.stamp), command.kind, command.body);
         }
         kept.take()
     }
@@ -179,13 +185,15 @@ impl<'a> Iterator for Commands<'a> {
         // `Batch::decode` has checked these bytes, so none of these `?` ends the iteration early.
         // They are only there to rule out an index out of range.
         let (header, rest) = self.rest.split_at_checked(COMMAND_HEADER)?;
-        let kind = CommandKind::from_code(header[KIND_AT])?;
+        let kind = CommandKind::from_code(header[KIND_AT] & !STAMPED)?;
         let (body, rest) = rest.split_at_checked(u32_at(header, 0) as usize)?;
+        let (stamp, body) = split_stamp(header[KIND_AT], body)?;
         self.rest = rest;
         Some(Command {
             waiter: u64_at(header, WAITER_AT),
             kind,
             body,
+            stamp,
         })
     }
 }
@@ -227,7 +235,7 @@ fn check_command(bytes: &[u8], at: usize) -> Result<usize, CommandError> {
     if len as usize > MAX_BODY {
         return Err(CommandError::BodyTooLong { at, len });
     }
-    if CommandKind::from_code(header[KIND_AT]).is_none() {
+    if CommandKind::from_code(header[KIND_AT] & !STAMPED).is_none() {
         return Err(CommandError::UnknownKind {
             at,
             kind: header[KIND_AT],
@@ -237,7 +245,20 @@ fn check_command(bytes: &[u8], at: usize) -> Result<usize, CommandError> {
     if end > bytes.len() {
         return Err(truncated);
     }
+    split_stamp(header[KIND_AT], &bytes[at + COMMAND_HEADER..end]).ok_or(truncated)?;
     Ok(end)
+}
+
+/// Returns the stamp and the body in what follows the header of a command; `None` if the stamp that
+/// `kind` announces is empty or cut off.
+#[inline]
+fn split_stamp(kind: u8, content: &[u8]) -> Option<(&[u8], &[u8])> {
+    if kind & STAMPED == 0 {
+        return Some((&[], content));
+    }
+    let (len, rest) = content.split_first_chunk::<STAMP_HEADER>()?;
+    let parts = rest.split_at_checked(u16::from_le_bytes(*len).into());
+    parts.filter(|(stamp, _)| !stamp.is_empty())
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
@@ -311,7 +332,7 @@ mod tests {
             let kind = CommandKind::from_code(code).unwrap();
             assert_eq!(
                 (kind.wire_kind(), kind.txn_bound()),
-                (crate::wire::Kind::Txn, bound)
+                (Some(crate::wire::Kind::Txn), bound)
             );
         }
     }
@@ -341,7 +362,8 @@ mod tests {
             Command {
                 waiter: 1,
                 kind: CommandKind::Compact,
-                body: b""
+                body: b"",
+                stamp: b"",
             }
         );
         assert_eq!(commands.len(), 2);

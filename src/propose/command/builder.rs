@@ -2,7 +2,7 @@
 
 use super::format::{
     BATCH_HEADER, BOOT_AT, BatchId, COMMAND_HEADER, COUNT_AT, CommandKind, FRONT_AT, KIND_AT,
-    MAX_BODY, MEMBER_AT, SEQUENCE_AT, VERSION, WAITER_AT,
+    MAX_BODY, MEMBER_AT, SEQUENCE_AT, STAMP_HEADER, STAMPED, VERSION, WAITER_AT,
 };
 use crate::api::Request;
 use crate::propose::MemberRun;
@@ -48,6 +48,14 @@ pub struct EncodedBatch {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchFull;
 
+/// Returns the bytes that a stamp adds to its command.
+pub fn stamped_bytes(stamp: &[u8]) -> usize {
+    match stamp.len() {
+        0 => 0,
+        len => STAMP_HEADER + len,
+    }
+}
+
 impl BatchBuilder {
     /// Creates a builder for one front in one run of a member. A batch contains at most
     /// `max_commands` commands, and at most `max_bytes` bytes unless it is a single command.
@@ -75,6 +83,17 @@ impl BatchBuilder {
     /// If the body is longer than [`MAX_BODY`]; fronts refuse such requests much earlier.
     #[inline]
     pub fn push(&mut self, waiter: u64, kind: CommandKind, body: &[u8]) -> Result<(), BatchFull> {
+        self.push_stamped((waiter, &[]), kind, body)
+    }
+
+    /// Like [`BatchBuilder::push`], for a waiter and the stamp of its command, which may be empty.
+    #[inline]
+    pub fn push_stamped(
+        &mut self,
+        waiter: (u64, &[u8]),
+        kind: CommandKind,
+        body: &[u8],
+    ) -> Result<(), BatchFull> {
         self.push_header(waiter, kind, body.len())?;
         self.bytes.extend_from_slice(body);
         Ok(())
@@ -93,20 +112,20 @@ impl BatchBuilder {
         body: Option<&[u8]>,
     ) -> Result<(), BatchFull> {
         let kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
-        self.push_request_as(waiter, (kind, request), body)
+        self.push_request_as((waiter, &[]), (kind, request), body)
     }
 
-    /// Like [`BatchBuilder::push_request`], for a request that has several kinds of commands.
+    /// Like [`BatchBuilder::push_request`], with a stamp and a choice of the kind of command.
     #[inline]
     pub fn push_request_as(
         &mut self,
-        waiter: u64,
+        waiter: (u64, &[u8]),
         (kind, request): (CommandKind, &Request<'_>),
         body: Option<&[u8]>,
     ) -> Result<(), BatchFull> {
-        debug_assert_eq!(kind.wire_kind(), wire::request_kind(request));
+        debug_assert_eq!(kind.wire_kind(), Some(wire::request_kind(request)));
         if let Some(body) = body {
-            return self.push(waiter, kind, body);
+            return self.push_stamped(waiter, kind, body);
         }
         let body_bytes = wire::body_bytes(request).expect("the length was checked");
         self.push_header(waiter, kind, body_bytes)?;
@@ -117,14 +136,15 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Adds the header of a command whose body follows.
+    /// Adds the header and the stamp of a command whose body follows.
     #[inline]
     fn push_header(
         &mut self,
-        waiter: u64,
+        (waiter, stamp): (u64, &[u8]),
         kind: CommandKind,
         body_bytes: usize,
     ) -> Result<(), BatchFull> {
+        let body_bytes = body_bytes + stamped_bytes(stamp);
         assert!(body_bytes <= MAX_BODY, "a body of {body_bytes} bytes");
         let grown = self.bytes.len() + COMMAND_HEADER + body_bytes;
         if self.count == 0 {
@@ -134,9 +154,14 @@ impl BatchBuilder {
         }
         let mut header = [0; COMMAND_HEADER];
         header[..KIND_AT].copy_from_slice(&(body_bytes as u32).to_le_bytes());
-        header[KIND_AT] = kind as u8;
+        header[KIND_AT] = kind as u8 | if stamp.is_empty() { 0 } else { STAMPED };
         header[WAITER_AT..].copy_from_slice(&waiter.to_le_bytes());
         self.bytes.extend_from_slice(&header);
+        if !stamp.is_empty() {
+            let len = u16::try_from(stamp.len()).expect("the names of users are short");
+            self.bytes.extend(len.to_le_bytes());
+            self.bytes.extend_from_slice(stamp);
+        }
         self.count += 1;
         self.longest_command = self.longest_command.max(body_bytes);
         Ok(())

@@ -16,6 +16,14 @@ pub const COMMAND_HEADER: usize = WAITER_AT + 8;
 /// be configured with.
 pub const MAX_BODY: usize = 1 << 28;
 
+/// The front number in the ids of the batches that a replica proposes itself; no front has it.
+pub const INTERNAL_FRONT: u16 = u16::MAX;
+
+/// The bit in a command's kind which says that a stamp, with its length, precedes the body.
+pub(super) const STAMPED: u8 = 0x80;
+/// The size of the length of a stamp.
+pub(super) const STAMP_HEADER: usize = 2;
+
 pub(super) const FRONT_AT: usize = 2;
 pub(super) const COUNT_AT: usize = FRONT_AT + 2;
 pub(super) const MEMBER_AT: usize = COUNT_AT + 4;
@@ -36,6 +44,8 @@ macro_rules! command_kinds {
         #[repr(u8)]
         pub enum CommandKind {
             $($(#[$doc])* $kind = $code,)*
+            /// Change users or roles. No frame has such a body.
+            Auth = 13,
         }
 
         impl CommandKind {
@@ -43,14 +53,16 @@ macro_rules! command_kinds {
             pub fn from_code(code: u8) -> Option<CommandKind> {
                 match code {
                     $($code => Some(CommandKind::$kind),)*
+                    13 => Some(CommandKind::Auth),
                     _ => None,
                 }
             }
 
-            /// Returns the kind of frame that has the same body.
-            pub fn wire_kind(self) -> Kind {
+            /// Returns the kind of frame that has the same body, if there is one.
+            pub fn wire_kind(self) -> Option<Kind> {
                 match self {
-                    $(CommandKind::$kind => $wire,)*
+                    $(CommandKind::$kind => Some($wire),)*
+                    CommandKind::Auth => None,
                 }
             }
 

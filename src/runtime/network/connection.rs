@@ -3,6 +3,7 @@
 
 use crate::etcd::{Method, pb};
 use crate::limits;
+use crate::node::front::Credentials;
 use crate::node::front::{CallResponses, ConnectionId, FrontConnection, SocketAction};
 use crate::runtime::network::front_context::FrontContext;
 use crate::runtime::network::listen::ListenerKind;
@@ -67,17 +68,26 @@ impl ConnectionHandle {
 
     /// Passes a message of the call `number` to the front; returns its cost, as counted for
     /// [`limits::TURN_COST`].
-    pub fn call(&self, number: u64, method: Method, message: &[u8], now_ns: u64) -> usize {
+    pub fn call(
+        &self,
+        by: Credentials<'_>,
+        (number, method, message): (u64, Method, &[u8]),
+        now_ns: u64,
+    ) -> usize {
         self.context.begin_http_request();
         let text = match method {
             Method::MetricsPage => self.context.metrics_text(),
             Method::PrefixesPage => self.context.prefixes_text(),
-            _ => return self.with_front(|front| front.call(number, method, message, now_ns)),
+            _ => {
+                return self
+                    .with_front(|front| front.call_as(by, (number, method, message), now_ns));
+            }
         };
         // The page passes through the front, so that it is admitted and counted like any response.
         let mut page = Vec::new();
         pb::put_bytes(&mut page, 2, text.as_bytes());
-        self.with_front(|front| front.call(number, method, &page, now_ns)) + limits::TURN_COST
+        self.with_front(|front| front.call_as(by, (number, method, &page), now_ns))
+            + limits::TURN_COST
     }
 
     /// Whether the front accepts a message of `bytes` now. A lease must not expire because of the

@@ -173,10 +173,11 @@ impl FrontContext {
         let (now_ns, mut front) = (self.clock.now_ns(), self.front.borrow_mut());
         front.limit_connections(per_front);
         let connected = front.connect(peer.map(|peer| peer.ip()), now_ns);
-        if transport.listener_kind.is_http_only()
-            && let Some(mut connection) = connected.and_then(|id| front.connection(id))
-        {
-            connection.require_http1();
+        if let Some(mut connection) = connected.and_then(|id| front.connection(id)) {
+            connection.set_address(peer);
+            if transport.listener_kind.is_http_only() {
+                connection.require_http1();
+            }
         }
         if front.has_work() {
             // The turn also closes the connection that this one replaces, if there is one.

@@ -21,5 +21,6 @@ pub mod listen;
 mod native;
 pub mod serve;
 pub mod tls;
+mod token;
 mod transport;
 mod wake_timers;

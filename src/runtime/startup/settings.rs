@@ -3,7 +3,9 @@
 use super::member::OpenedMember;
 use super::store::Store;
 use crate::apply::validate;
+use crate::auth::tokens::Secret;
 use crate::consensus::bootstrap_log;
+use crate::node::front::AuthConfig;
 use crate::node::front::{FrontConfig, WatchLimits};
 use crate::node::messages::{ClusterId, FrontId};
 use crate::node::replica::ReplicaConfig;
@@ -46,7 +48,16 @@ pub fn front(
         election_ns: config.election_ms * 1_000_000,
         members: member.book.get().members.into(),
         has_no_store: store.missing.is_some(),
+        auth: AuthConfig::new(secret()?),
     })
+}
+
+fn secret() -> Result<Secret, StartError> {
+    let mut bytes = [0; 32];
+    for part in bytes.chunks_mut(size_of::<u64>()) {
+        part.copy_from_slice(&ids::random()?.to_le_bytes());
+    }
+    Ok(Secret(bytes))
 }
 
 pub fn replica(

@@ -13,6 +13,7 @@ mod log_jobs_thread;
 mod log_thread;
 mod lone_writer;
 pub mod messages;
+mod password_thread;
 pub mod placement;
 pub mod queue;
 mod replica_link;

@@ -1,6 +1,7 @@
 //! Starts all threads of a server, and connects them with queues.
 
 use super::load_thread::LoadThread;
+use super::password_thread;
 use crate::limits;
 use crate::node::front::FrontConfig;
 use crate::node::messages::{FrontInput, ReplicaInput};
@@ -23,7 +24,7 @@ use crate::runtime::threads::placement::Placement;
 use crate::runtime::threads::queue::{self, QueueBounds, Receiver, Sender};
 use crate::runtime::threads::scrub_thread::ScrubThread;
 use crate::runtime::threads::spawn::start_thread;
-use crate::runtime::threads::worker::{Loaders, Worker, WorkerParts};
+use crate::runtime::threads::worker::{Helpers, Worker, WorkerParts};
 use quoin_storage::log::LogWriter;
 use quoin_storage::tree::TreeHandle;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -89,7 +90,7 @@ pub fn start(
     for (((worker, counters), (sender, inbox)), executor) in workers.zip(inboxes).zip(executors) {
         let has = (worker.front.is_some(), replica.is_some());
         let parts = WorkerParts {
-            loaders: start_loaders(has, (&node.tree, &sender), placement, &metrics)?,
+            helpers: start_helpers(has, (&node.tree, &sender), placement, &metrics)?,
             front: worker.front.map(|front| FrontConfig {
                 front,
                 ..node.front.clone()
@@ -172,12 +173,12 @@ fn start_worker(executor: IdleExecutor, parts: WorkerParts) -> Result<(), StartE
 
 /// Starts a thread that loads pages for each part of a worker. They are separate, so that writes do
 /// not wait for the pages of reads.
-fn start_loaders(
+fn start_helpers(
     (has_front, has_replica): (bool, bool),
     (tree, worker): (&TreeHandle, &Sender<WorkerInput>),
     placement: &Placement,
     metrics: &Arc<Metrics>,
-) -> Result<Loaders, StartError> {
+) -> Result<Helpers, StartError> {
     let start = |is_needed: bool, ended| {
         let thread = LoadThread {
             file: tree.page_file(),
@@ -187,7 +188,9 @@ fn start_loaders(
         };
         (is_needed.then(|| thread.start(&placement.background_cores))).transpose()
     };
-    Ok(Loaders {
+    let passwords = || password_thread::start(worker.clone(), &placement.background_cores);
+    Ok(Helpers {
+        passwords: has_front.then(passwords).transpose()?,
         front: start(has_front, |ok| {
             WorkerInput::Front(FrontInput::PagesLoaded(ok))
         })?,

@@ -7,6 +7,7 @@
 //! one message to each other worker, one wake-up to each connection that has something to send.
 
 use super::queue::Sender;
+use crate::auth::passwords::PasswordJob;
 use crate::limits;
 use crate::node::front::{Front, FrontConfig, FrontOutput, Notice};
 use crate::node::messages::{FrontId, FrontInput, ReplicaInput, ReplicaOutput};
@@ -56,12 +57,14 @@ pub struct WorkerParts {
     /// The messages from other threads.
     pub inbox: Receiver<WorkerInput>,
     pub senders: ThreadSenders,
-    pub loaders: Loaders,
+    pub helpers: Helpers,
     pub clock: Clock,
 }
 
-/// The queues of the threads that load pages for the parts that a worker has.
-pub struct Loaders {
+/// The queues of the threads that help the parts of a worker.
+pub struct Helpers {
+    pub passwords: Option<Sender<PasswordJob>>,
+    /// These two load pages.
     pub front: Option<Sender<Vec<PageRange>>>,
     pub replica: Option<Sender<Vec<PageRange>>>,
 }
@@ -73,7 +76,7 @@ pub struct Worker {
     replica: ReplicaLink,
     inbox: Receiver<WorkerInput>,
     senders: ThreadSenders,
-    loaders: Loaders,
+    helpers: Helpers,
     clock: Clock,
     /// The tree file, whose size is reported as the size of the store.
     file: Arc<dyn PageFile>,
@@ -134,7 +137,7 @@ impl Worker {
             replica,
             inbox: parts.inbox,
             senders: parts.senders,
-            loaders: parts.loaders,
+            helpers: parts.helpers,
             clock: parts.clock,
             file: parts.tree.page_file(),
             metrics,
@@ -154,9 +157,15 @@ impl Worker {
         worker
     }
 
-    /// Reports the size of the store, which is the tree file plus the dirty pages, and the commit
-    /// index to the front.
+    /// Reports the size of the store, which is the tree file plus the dirty pages, the commit index
+    /// and the time of day to the front.
     fn send_stats(&self) {
+        if let Some(context) = &self.front {
+            let input = FrontInput::Time {
+                unix_ms: crate::runtime::clock::unix_ms(),
+            };
+            (context.front.borrow_mut()).step(input, self.clock.now_ns());
+        }
         if let (Some(context), Ok(bytes)) = (&self.front, self.file.allocated_bytes()) {
             let replica = self.metrics.replica();
             let input = FrontInput::Stats {
@@ -220,13 +229,13 @@ impl Worker {
 
     /// Asks for the pages that the work of this turn has found missing.
     fn begin_loads(&self) {
-        if let (Some(context), Some(loader)) = (&self.front, &self.loaders.front)
+        if let (Some(context), Some(loader)) = (&self.front, &self.helpers.front)
             && let Some(pages) = context.front.borrow_mut().begin_load()
         {
             loader.send(pages);
         }
         if let (ReplicaLink::Local { replica, .. }, Some(loader)) =
-            (&self.replica, &self.loaders.replica)
+            (&self.replica, &self.helpers.replica)
             && let Some(pages) = replica.borrow_mut().begin_load()
         {
             loader.send(pages);
@@ -431,6 +440,9 @@ impl Worker {
             return false;
         };
         let (mut front, output) = (context.front.borrow_mut(), &mut self.front_output);
+        if let (Some(job), Some(passwords)) = (front.begin_password(), &self.helpers.passwords) {
+            passwords.send(job);
+        }
         front.end_turn(now_ns, output);
         if let Some(since_ns) = output.delivered_since_ns {
             let took_ns = self.clock.now_ns().saturating_sub(since_ns);

@@ -198,6 +198,29 @@ pub fn keys(
     )
 }
 
+/// Returns the first key of a lease that is not before `from`.
+pub fn first_key(tree: &impl TreeRead, id: i64, from: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+    let (prefix, from, mut first) = (id.to_be_bytes(), key_name(id, from), None);
+    state::scan_from(
+        tree,
+        StateKind::LEASE_KEY,
+        &from,
+        &prefix,
+        &mut |name, _| {
+            first = Some(name[prefix.len()..].to_vec());
+            false
+        },
+    )?;
+    Ok(first)
+}
+
+/// Visits the keys of all leases, until `visit` returns `false`.
+pub fn all_keys(tree: &impl TreeRead, visit: &mut dyn FnMut(&[u8]) -> bool) -> Result<(), Error> {
+    state::scan(tree, StateKind::LEASE_KEY, b"", &mut |name, _| {
+        visit(name.get(size_of::<i64>()..).unwrap_or_default())
+    })
+}
+
 /// Checks that the leases to which keys are attached exist, and that no lease has the id 0, which
 /// means "none".
 pub fn check(tree: &impl TreeRead) -> Result<(), Error> {

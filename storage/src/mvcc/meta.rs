@@ -12,8 +12,11 @@ use rkyv::rancor::Failure;
 
 /// The first bytes of the record.
 const MAGIC: [u8; 4] = *b"qnMV";
-/// The format version that this module writes.
+/// The format version of a store that has never had a user or a role.
 const FORMAT: u32 = 2;
+/// The format version of all other stores, in which [`Meta::extra`] has more than one byte. The
+/// layout is the same; the number keeps out releases that would serve without checking permissions.
+const FORMAT_WITH_USERS: u32 = 3;
 const HEADER: usize = 8;
 
 /// Maximum length of [`Meta::conf_state`] in bytes.
@@ -150,6 +153,14 @@ impl Meta {
         Ok(meta)
     }
 
+    /// Returns [`Meta::extra`] of the user data of a tree, without decoding the rest.
+    pub fn extra_of(user_data: &[u8]) -> Result<&[u8], Error> {
+        match user_data {
+            [] => Ok(&[]),
+            _ => Ok(&access(user_data)?.extra),
+        }
+    }
+
     /// Returns whether the invariants hold. They do not hold while a snapshot is being restored.
     pub(super) fn is_consistent(&self) -> bool {
         self.revision >= 1
@@ -169,7 +180,11 @@ impl Meta {
         let archive = rkyv::to_bytes::<Failure>(self).expect("encoding needs nothing but memory");
         let mut user_data = Vec::with_capacity(HEADER + archive.len());
         user_data.extend_from_slice(&MAGIC);
-        user_data.extend_from_slice(&FORMAT.to_le_bytes());
+        let format = match self.extra.len() {
+            0 | 1 => FORMAT,
+            _ => FORMAT_WITH_USERS,
+        };
+        user_data.extend_from_slice(&format.to_le_bytes());
         user_data.extend_from_slice(&archive);
         user_data
     }
@@ -210,7 +225,7 @@ fn access(user_data: &[u8]) -> Result<&ArchivedMeta, Error> {
         return Err(corrupt("not quoin's"));
     }
     let version = u32::from_le_bytes(version.try_into().expect("four bytes are left"));
-    if version != FORMAT {
+    if version != FORMAT && version != FORMAT_WITH_USERS {
         return Err(Error::UnknownFormat { version });
     }
     let meta = rkyv::access::<ArchivedMeta, Failure>(archive)

@@ -26,6 +26,10 @@ impl StateKind {
     /// What changes of the membership have decided about each member, by its id; under the empty
     /// name, the lowest version that the cluster may have.
     pub const ROSTER: StateKind = StateKind(7);
+    /// Users and roles, each under a letter for its kind and its name.
+    pub const AUTH: StateKind = StateKind(8);
+    /// Under the empty name, the key that signs tokens. Backups leave it out.
+    pub const TOKEN_KEY: StateKind = StateKind(9);
 
     pub(super) fn key(self, name: &[u8]) -> Vec<u8> {
         let mut key = Vec::with_capacity(1 + name.len());

@@ -382,7 +382,7 @@ impl Clients {
                 other => panic!("nobody has asked for {other:?}"),
             },
             Reported::Failed { error, .. } if error.has_unknown_outcome() => Outcome::Unknown,
-            Reported::Failed { .. } => Outcome::Refused,
+            Reported::Failed { .. } | Reported::Denied { .. } => Outcome::Refused,
         };
         self.end(number, outcome);
     }

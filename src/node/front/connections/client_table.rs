@@ -93,7 +93,7 @@ impl ClientTable {
 
 /// Returns the part of an address that distinguishes clients: one IPv6 client controls its whole
 /// network.
-fn client_network(address: IpAddr) -> IpAddr {
+pub fn client_network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & NETWORK_BITS).into(),
         address => address,

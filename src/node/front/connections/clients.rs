@@ -11,16 +11,21 @@ use super::respond;
 use super::waiting::WaitingConnections;
 use crate::api;
 use crate::apply::Failure;
+use crate::auth::Class;
 use crate::etcd::Status;
 use crate::limits;
+use crate::node::front::access::check::{Access, Clearance, Moment, Refusal};
+use crate::node::front::access::identity::Caller;
 use crate::node::front::config::FrontConfig;
 use crate::node::front::ids::ConnectionId;
 use crate::node::front::requests::prefix_counts::PrefixCounter;
+use crate::node::front::turn::TurnContext;
 use crate::node::loading::Loading;
 use crate::wire::{self, Malformed, SniffedProtocol};
 use core::net::IpAddr;
 use quoin_storage::mvcc;
 use slab::Slab;
+use std::rc::Rc;
 
 /// An event for the server's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +57,7 @@ pub struct Shared {
     pub request_limit_ns: u64,
     /// The header of responses; its revision is the newest one seen.
     pub header: api::Header,
+    pub access: Access,
     pub budgets: Budgets,
     pub waiting: WaitingConnections,
     /// The pages that requests wait for.
@@ -94,6 +100,7 @@ impl Clients {
                     revision: 1,
                     raft_term: 0,
                 },
+                access: Access::new(&config.auth),
                 budgets: Budgets::default(),
                 waiting: WaitingConnections::default(),
                 message_bytes_max: config.message_bytes_max(),
@@ -215,6 +222,18 @@ impl Shared {
         }
     }
 
+    /// Checks a request that was permitted at its arrival again, by the root of this turn.
+    #[inline]
+    pub fn check_again(
+        &mut self,
+        caller: Option<&Rc<Caller>>,
+        class: Class<'_>,
+        turn: &mut TurnContext<'_>,
+    ) -> Result<Clearance, Refusal> {
+        self.access
+            .check(turn.root()?, (caller, Moment::Later), class)
+    }
+
     /// Returns the error for the client of a failed read. Damage is logged once per
     /// [`limits::DAMAGE_NOTICE_MS`] at most, because every read of a damaged page finds it again.
     pub fn report_failure(&mut self, failure: &Failure) -> api::Error {
@@ -333,6 +352,22 @@ impl Client<'_> {
     pub fn refuse(&mut self, request: u64, error: api::Error) {
         let header = self.shared.header;
         self.write(|connection| respond::refusal(connection, &header, error, request));
+    }
+
+    /// Answers a request that has failed the check of permissions, or a call of the Auth service that is
+    /// refused.
+    #[cold]
+    pub fn deny(&mut self, request: u64, refusal: Refusal) {
+        let header = self.shared.header;
+        match refusal {
+            Refusal::Denied(error) => {
+                self.write(|connection| respond::denial(connection, &header, error, request))
+            }
+            Refusal::Damaged(error) => {
+                let error = self.shared.report_damage(error);
+                self.refuse(request, error);
+            }
+        }
     }
 
     /// Answers a native request that this version cannot decode. A newer client finds out in this

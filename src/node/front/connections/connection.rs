@@ -5,11 +5,13 @@ use super::call_response::CallResponse;
 use super::client_table::ClientKey;
 use super::waiting::FlowState;
 use crate::limits;
+use crate::node::front::access::identity::{Caller, Identity};
 use crate::node::front::ids::LockWorkflowId;
 use crate::node::front::response_streams::task::ConnectionStreams;
 use crate::watch::StreamId;
 use crate::wire::Features;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 /// The runtime's next step with a connection's socket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,9 +76,13 @@ pub struct HttpCalls {
 }
 
 /// A watch stream of a connection.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub struct WatchStream {
     pub id: StreamId,
+    /// Who has created its newest watch. All of them need this caller's permissions.
+    pub caller: Option<Rc<Caller>>,
+    /// The revision of the auth store by which all its watches were permitted; 0 if there is none.
+    pub permitted_at: u64,
     /// Whether the client has stopped reading; nothing more is written to the stream until the
     /// client continues.
     pub stalled: bool,
@@ -89,6 +95,7 @@ pub struct Connection {
     /// The position of this connection among those of the same address.
     pub client_key: ClientKey,
     pub phase: Phase,
+    pub identity: Identity,
     /// The features of the native protocol that the connection may use; `None` until the client has
     /// negotiated them, or has used one of [`Features::IMPLIED`].
     pub features: Option<Features>,
@@ -138,6 +145,7 @@ impl Connection {
             generation,
             client_key,
             phase: Phase::Preamble,
+            identity: Identity::default(),
             features: None,
             input: Vec::new(),
             flow: FlowState::default(),

@@ -43,6 +43,32 @@ pub fn refusal(connection: &mut Connection, header: &api::Header, error: api::Er
     }
 }
 
+/// Writes the response to a request that is refused for its user.
+pub fn denial(
+    connection: &mut Connection,
+    header: &api::Header,
+    error: api::AuthError,
+    request: u64,
+) {
+    if connection.calls.is_some() {
+        close(connection, request, Some(error.into()));
+    } else {
+        wire::encode_auth_error(header, error, request, &mut connection.output);
+    }
+}
+
+/// Returns the reason for which a watch is refused or cancelled for its user. Over gRPC it has the form
+/// in which Go prints a status, because etcd's clients compare it with that to renew their token.
+pub fn watch_denial(connection: &Connection, error: api::AuthError) -> String {
+    match connection.calls {
+        Some(_) => format!(
+            "rpc error: code = {:?} desc = {error}",
+            Status::from(error).code
+        ),
+        None => error.message().to_owned(),
+    }
+}
+
 /// Completes the response to a call.
 pub fn close(connection: &mut Connection, stream: u64, refused: Option<Status>) {
     push(connection, stream, refused, (false, false));

@@ -6,18 +6,21 @@ pub mod key_ages;
 pub mod registry;
 pub mod workflow;
 
+use super::access::check::{Clearance, Refusal};
 use super::connections::clients::{Client, Clients};
 use super::connections::respond;
 use super::ids::{LockWorkflowId, WatchOwner};
 use super::read_revisions::ReadRevisions;
 use super::requests::admission::Admission;
 use super::requests::operation::{Operation, StoreCall};
+use super::requests::pending::RequestInfo;
 use super::requests::pending::{HeldKind, HeldRead, Pending, Waiter, encode_body};
 use super::requests::writes::Writes;
 use super::turn::TurnContext;
 use super::watches::FrontWatches;
 use crate::api::{self, Header, OwnedKeyValue, RangeResponse, Request, Response, WatchCreate};
 use crate::apply::{self, Failure, validate};
+use crate::auth::{Class, Stamp};
 use crate::etcd::election::{
     ElectionRequest, LeaderKey, election_status, encode_campaign_response, encode_leader_response,
     encode_lock_response,
@@ -57,9 +60,10 @@ impl Locks {
     pub fn add(
         &mut self,
         client: &mut Client<'_>,
-        (stream, request): (u64, &ElectionRequest<'_>),
-        bytes: usize,
+        info: &RequestInfo<'_>,
+        request: &ElectionRequest<'_>,
     ) {
+        let (stream, bytes) = (info.number, info.bytes);
         let own = client.connection.lock_workflows.len();
         let calls = client
             .shared
@@ -71,7 +75,9 @@ impl Locks {
             let status = election_status(api::Error::TooManyRequests);
             return client.close_call(stream, Some(status));
         }
-        let lock_workflow = LockWorkflow::new(client.id, stream, request, bytes);
+        let mut lock_workflow = LockWorkflow::new(client.id, stream, request, bytes);
+        lock_workflow.caller = info.caller.cloned();
+        lock_workflow.address = client.connection.identity.address;
         let id = self.workflows.add(lock_workflow);
         client.connection.lock_workflows.insert(stream, id);
         self.workflows.push_event(id, LockEvent::Begin);
@@ -208,7 +214,7 @@ impl Locks {
         match sent {
             Ok(None) => None,
             Ok(Some(body)) => self.read(id, &body, context.clients, context.reader),
-            Err(error) => Some(LockEvent::Failed(error)),
+            Err(event) => Some(event),
         }
     }
 
@@ -226,6 +232,10 @@ impl Locks {
         };
         let by_age = range.sort_target == api::SortTarget::Create;
         let mut turn = TurnContext::new(reader);
+        let (lock_workflow, request) = (self.workflows.get(id)?, Request::Range(range.clone()));
+        if let Err(event) = check(lock_workflow, &request, clients, &mut turn) {
+            return Some(event);
+        }
         let read = turn.view().map_err(Failure::from).and_then(|view| {
             let mut response = RangeResponse::default();
             if !by_age {
@@ -292,7 +302,9 @@ impl Locks {
             ..WatchCreate::default()
         };
         context.watches.close(client.connection, owner.stream);
-        let created = (context.watches).create(&mut client, owner, &create, newest);
+        // The root may be newer than the one that was checked, so the watch counts as unchecked.
+        let by = (lock_workflow.caller.as_ref(), 0);
+        let created = (context.watches).create(&mut client, (owner, by), &create, newest);
         created.map_err(|_| api::Error::TooManyRequests).map(|_| ())
     }
 }
@@ -327,6 +339,25 @@ fn encode_answer(
     message
 }
 
+/// Checks a request of a workflow. The deletion of its own key needs no permission, because others would
+/// wait behind that key.
+fn check(
+    lock_workflow: &LockWorkflow,
+    request: &Request<'_>,
+    clients: &mut Clients,
+    turn: &mut TurnContext<'_>,
+) -> Result<Clearance, LockEvent> {
+    if lock_workflow.is_deleting_key() {
+        return Ok(Clearance::default());
+    }
+    let checked =
+        (clients.shared).check_again(lock_workflow.caller.as_ref(), Class::of(request), turn);
+    checked.map_err(|refusal| match refusal {
+        Refusal::Denied(error) => LockEvent::Denied(error),
+        Refusal::Damaged(error) => clients.shared.report_damage(error).into(),
+    })
+}
+
 /// Proposes a workflow's write, or lets its read wait for a barrier. If the read needs none,
 /// returns its body.
 fn send_store_op(
@@ -334,7 +365,7 @@ fn send_store_op(
     lock_workflow: &LockWorkflow,
     store_op: StoreOp,
     context: &mut LockContext<'_>,
-) -> Result<Option<Vec<u8>>, api::Error> {
+) -> Result<Option<Vec<u8>>, LockEvent> {
     let end = lock_workflow.prefix_end();
     let request = match lock_workflow.request(store_op, &end) {
         Request::LeaseGrant(open) => Request::LeaseGrant(context.writes.complete_grant(&open)),
@@ -344,8 +375,20 @@ fn send_store_op(
     let kind = encode_body(&request, &mut body)?;
     let operation = Operation::Store(StoreCall::from(request.clone()));
     context.admission.admit(&operation)?;
-    if body.len() > limits::COMMAND_BYTES_MAX {
-        return Err(api::Error::RequestTooLarge);
+    let clearance = check(
+        lock_workflow,
+        &request,
+        context.clients,
+        &mut TurnContext::new(context.reader),
+    )?;
+    let (shared, caller) = (&context.clients.shared, lock_workflow.caller.as_ref());
+    let user = caller.and_then(|caller| caller.user()).unwrap_or_default();
+    let stamp = match lock_workflow.is_deleting_key() {
+        true => (shared.access).own_stamp(&user, lock_workflow.address, shared.now_ns),
+        false => (shared.access).stamp((&clearance, caller), lock_workflow.address, shared.now_ns),
+    };
+    if body.len() + stamp.map_or(0, Stamp::command_bytes) > limits::COMMAND_BYTES_MAX {
+        return Err(api::Error::RequestTooLarge.into());
     }
     let command = CommandKind::from_wire(kind);
     if command.is_none() && context.pending.local_reads {
@@ -356,6 +399,8 @@ fn send_store_op(
     let shared = &mut context.clients.shared;
     let waiter = Waiter {
         timeout_ms: 0,
+        caller: None,
+        pauses_input: false,
         connection: lock_workflow.connection,
         request: lock_workflow.call,
         bytes: body.len(),
@@ -370,14 +415,11 @@ fn send_store_op(
     let held = lock_workflow.bytes;
     let waiter = (context.pending).insert(&mut shared.budgets, waiter, held, deadline_ns)?;
     match command {
-        Some(_) if fits => (context.pending).propose(waiter, &request, Some(&body)),
-        Some(_) => quota.raise_alarm(context.pending, waiter),
-        None => context.pending.hold_read(HeldRead {
-            waiter,
-            kind: HeldKind::Keys(kind),
-            body,
-            streamed: false,
-        }),
+        Some(_) if fits => (context.pending).propose((waiter, stamp), &request, Some(&body)),
+        Some(_) => quota.raise_alarm(context.pending, (waiter, stamp)),
+        None => context
+            .pending
+            .hold_read(HeldRead::new(waiter, HeldKind::Keys(kind), body)),
     }
     Ok(None)
 }

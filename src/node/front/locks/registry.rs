@@ -98,6 +98,15 @@ impl LockWorkflows {
         }
     }
 
+    /// Reports that a workflow's watch was cancelled for its user. If the watch has reported a change
+    /// already, the request that follows from it is refused instead.
+    pub fn deny_watch(&mut self, id: LockWorkflowId, error: crate::api::AuthError) {
+        let is_first = |of: &mut LockWorkflow| !std::mem::replace(&mut of.ignores_events, true);
+        if self.get(id).is_some_and(is_first) {
+            self.push_event(id, LockEvent::Denied(error));
+        }
+    }
+
     /// Removes and returns all workflows, without deleting their keys.
     pub fn end(&mut self) -> impl Iterator<Item = LockWorkflow> + use<> {
         self.events = FairQueue::default();

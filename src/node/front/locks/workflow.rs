@@ -15,7 +15,10 @@ use crate::etcd::Status;
 use crate::etcd::election::{
     ElectionRequest, election_status, no_leader, not_leader, session_expired,
 };
+use crate::node::front::access::identity::Caller;
 use crate::node::front::ids::ConnectionId;
+use std::net::SocketAddr;
+use std::rc::Rc;
 
 /// The kind of call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,12 +83,20 @@ pub enum LockEvent {
     Done(i64, Response),
     /// The store refused a [`StoreOp`].
     Failed(api::Error),
+    /// The user lacks a permission for a [`StoreOp`] or for the watch.
+    Denied(api::AuthError),
     /// The watched key was deleted.
     Changed,
     /// The first key under the name was created, at that revision.
     KeyCreated(Vec<u8>, i64),
     /// The client has cancelled the call.
     Cancelled,
+}
+
+impl From<api::Error> for LockEvent {
+    fn from(error: api::Error) -> LockEvent {
+        LockEvent::Failed(error)
+    }
 }
 
 /// The next action of the workflow.
@@ -113,6 +124,9 @@ pub struct LockWorkflow {
     pub connection: ConnectionId,
     pub call: u64,
     pub call_kind: CallKind,
+    /// Who has made the call, and from where.
+    pub caller: Option<Rc<Caller>>,
+    pub address: Option<SocketAddr>,
     /// The length of the name at the start of `key`; a slash follows it.
     name_bytes: usize,
     /// The call's key, once the lease is known.
@@ -130,7 +144,7 @@ pub struct LockWorkflow {
     /// Whether the call had to wait for an older key.
     waited: bool,
     /// Why the call has failed.
-    failure: Option<api::Error>,
+    failure: Option<Status>,
     /// Whether the client has cancelled the call.
     cancelled: bool,
     /// Whether a change of the watched key is waiting to be processed; later events are then
@@ -179,6 +193,8 @@ impl LockWorkflow {
             connection,
             call,
             call_kind,
+            caller: None,
+            address: None,
             name_bytes: name.len(),
             key,
             lease,
@@ -283,7 +299,13 @@ impl LockWorkflow {
                 }
             }
             LockEvent::Done(revision, response) => self.done(revision, response),
-            LockEvent::Failed(error) => self.failed(error),
+            LockEvent::Failed(error) => self.failed(election_status(error)),
+            // A candidate who may not lead must not stay in line.
+            LockEvent::Denied(error) if self.waited && !self.is_deleting_key() => {
+                self.failure.get_or_insert(error.into());
+                self.delete_key()
+            }
+            LockEvent::Denied(error) => self.failed(error.into()),
             LockEvent::Changed if self.state == State::Watching => {
                 self.ignores_events = false;
                 self.search()
@@ -313,11 +335,7 @@ impl LockWorkflow {
     fn create_key(&mut self) -> Action {
         self.state = State::CreatingKey;
         self.key.truncate(self.name_bytes + 1);
-        // As in etcd, the key ends with the lease in hexadecimal. Go writes a negative number with
-        // a minus sign.
-        let sign = if self.lease < 0 { "-" } else { "" };
-        let digits = format!("{sign}{:x}", self.lease.unsigned_abs());
-        self.key.extend_from_slice(digits.as_bytes());
+        crate::etcd::election::append_lease(&mut self.key, self.lease);
         Action::Execute(StoreOp::CreateKey)
     }
 
@@ -431,7 +449,7 @@ impl LockWorkflow {
         }
     }
 
-    fn failed(&mut self, error: api::Error) -> Action {
+    fn failed(&mut self, error: Status) -> Action {
         self.failure.get_or_insert(error);
         match (self.state, self.call_kind) {
             // As in etcd, a leader that cannot update its value resigns, and a candidate whose call
@@ -461,8 +479,8 @@ impl LockWorkflow {
     /// Ends the call. If it has failed, its client receives the error only now: it may repeat the
     /// call at once, and a delete that is still under way would end what the repetition acquires.
     fn end(&self) -> Action {
-        match self.failure {
-            Some(error) if !self.cancelled => Action::Refuse(election_status(error)),
+        match &self.failure {
+            Some(error) if !self.cancelled => Action::Refuse(error.clone()),
             _ => Action::End,
         }
     }

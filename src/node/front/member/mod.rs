@@ -20,6 +20,7 @@ use crate::etcd::{Code, MemberStatus, Method, Status};
 use crate::limits;
 use crate::node::cluster::roster::Roster;
 use crate::node::messages::{FrontId, RaftStatus};
+use crate::node::peer::cluster_version::USERS;
 use crate::propose::waiters::WaiterId;
 use crate::wire::{self, Kind};
 use quoin_storage::mvcc::{Horizon, Meta, View};
@@ -79,6 +80,12 @@ impl MemberState {
             return Ok(self.roster.clone());
         }
         Roster::read_newest(reader, (self.config.member_id, &self.config.members))
+    }
+
+    /// Returns whether all members understand changes of users, and stamps.
+    pub fn supports_users(&self, reader: &Reader) -> bool {
+        self.roster(reader)
+            .is_ok_and(|roster| roster.version >= USERS)
     }
 
     /// Returns whether the store has the entry of a first leader, so that the cluster exists.
@@ -202,7 +209,7 @@ impl MemberState {
                 record: &record,
             });
             // If the command is lost, the next call of this function proposes it again.
-            pending.propose(WaiterId::NONE, &request, None);
+            pending.propose((WaiterId::NONE, None), &request, None);
         }
     }
 

@@ -27,12 +27,7 @@ impl Admission {
 
     /// Admits or refuses a request, judging by the request alone. All API requests of clients pass
     /// through here, whatever their protocol, and so do the requests to the store that the lock
-    /// service makes for them. A permission check, an audit record or a limit on the rate of
-    /// requests belongs here. If it depends on the client, add the `ConnectionId` as a parameter:
-    /// it is `client.id` in `Router::serve`, and `lock_workflow.connection` in `send_store_op`.
-    ///
-    /// Pages such as `/metrics` do not pass through here; docs/ARCHITECTURE.md says where to check
-    /// requests for them.
+    /// service makes for them. The check of permissions follows; see `Router::serve`.
     pub fn admit(&self, operation: &Operation<'_>) -> Result<(), api::Error> {
         if self.stopping {
             return Err(api::Error::Stopped);

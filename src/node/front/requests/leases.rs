@@ -6,6 +6,7 @@
 use super::pending::{Pending, RequestInfo, Waiter};
 use crate::api::{self, LeaseKeepAliveResponse, Request, Response};
 use crate::apply::{Failure, LeaseReader};
+use crate::auth::Class;
 use crate::limits;
 use crate::node::front::connections::clients::{Client, Clients};
 use crate::node::front::connections::respond;
@@ -105,7 +106,7 @@ impl LeaseCalls {
         }
         for (request, ttl) in responses.times {
             if let Some((waiter, mut client)) = pending.complete(clients, request.waiter) {
-                let asked = (waiter.request, &waiter.body[..], ttl);
+                let asked = (&waiter, ttl);
                 let served = answer_time_to_live(&mut client, streams, asked, reader);
                 client.finish(waiter.request, served);
             }
@@ -118,6 +119,15 @@ impl LeaseCalls {
             let leases = Rc::new(RefCell::new(leases));
             for waiter in responses.lists {
                 if let Some((waiter, mut client)) = pending.complete(clients, waiter) {
+                    let (caller, turn) = (waiter.caller.as_ref(), &mut TurnContext::new(reader));
+                    if let Err(refusal) =
+                        client
+                            .shared
+                            .check_again(caller, Class::of(&Request::Leases), turn)
+                    {
+                        client.deny(waiter.request, refusal);
+                        continue;
+                    }
                     self.list = Rc::downgrade(&leases);
                     let served =
                         answer_list(&mut client, streams, waiter.request, &leases, revision);
@@ -138,17 +148,28 @@ impl LeaseCalls {
 fn answer_time_to_live(
     client: &mut Client<'_>,
     streams: &mut ResponseStreams,
-    (number, body, ttl): (u64, &[u8], i64),
+    (waiter, ttl): (&Waiter, i64),
     reader: &Reader,
 ) -> Result<(), api::Error> {
-    let Ok(Request::LeaseTimeToLive(request)) = wire::decode_request(Kind::LeaseTimeToLive, body)
-    else {
+    let (number, asked) = (
+        waiter.request,
+        wire::decode_request(Kind::LeaseTimeToLive, &waiter.body),
+    );
+    let Ok(asked @ Request::LeaseTimeToLive(request)) = &asked else {
         unreachable!("the body was read when it came");
     };
     let budget = client.response_budget().min(limits::TXN_RESPONSE_BYTES_MAX);
     let mut turn = TurnContext::new(reader);
+    let clearance =
+        match (client.shared).check_again(waiter.caller.as_ref(), Class::of(asked), &mut turn) {
+            Ok(clearance) => clearance,
+            Err(refusal) => {
+                client.deny(number, refusal);
+                return Ok(());
+            }
+        };
     let begun = turn.view().map_err(Failure::from).and_then(|view| {
-        let mut parts = LeaseReader::new(&view, &request, ttl, budget);
+        let mut parts = LeaseReader::new(&view, request, ttl, budget).for_user(clearance.rights);
         let whole = !request.keys && parts.step(&view, 1)?;
         Ok((view.horizon().revision, parts, whole))
     });

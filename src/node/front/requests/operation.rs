@@ -2,6 +2,9 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{Error, Request, WatchRequest};
+use crate::apply;
+use crate::auth::calls::AuthCall;
+use crate::auth::{Class, Subject};
 use crate::etcd::cluster::MemberRequest;
 use crate::etcd::election::{ElectionRequest, decode_election};
 use crate::etcd::member::Health;
@@ -32,6 +35,10 @@ pub enum Operation<'a> {
     ListMembers(bool),
     /// A call that changes the members.
     ChangeMembers(MemberRequest),
+    /// A call of the Auth service, or a native login with a password.
+    Auth(AuthCall<'a>),
+    /// A native login with a token, which is the request's caller.
+    UseToken,
     /// Another call about the member or its cluster, with its message.
     Member(Method, &'a [u8]),
 }
@@ -56,6 +63,44 @@ impl<'a> From<Request<'a>> for StoreCall<'a> {
 }
 
 impl<'a> Operation<'a> {
+    /// Returns who may request this. No arm here or below is a wildcard, so a new operation or method
+    /// does not compile before it has a class.
+    #[inline]
+    pub fn class(&self) -> Class<'_> {
+        match self {
+            Operation::Store(call) => Class::of(&call.request),
+            Operation::Watch(WatchRequest::Create(create)) => Class::Keys(Subject::Watch(create)),
+            Operation::Lock(request) => Class::Keys(Subject::Lock(request)),
+            Operation::Auth(call) => call.class(),
+            // These reveal no more than the header of a refusal, or concern the client's own requests.
+            Operation::ServerInfo(_)
+            | Operation::WatchHealth(_)
+            | Operation::Cancel
+            | Operation::Watch(
+                WatchRequest::Cancel { .. } | WatchRequest::Progress | WatchRequest::Close,
+            ) => Class::Public,
+            Operation::ListMembers(_) | Operation::UseToken => Class::User,
+            Operation::MoveLeader(_)
+            | Operation::Snapshot
+            | Operation::Hash { .. }
+            | Operation::ChangeMembers(_) => Class::Root,
+            Operation::Member(method, _) => class_of(*method),
+        }
+    }
+
+    /// Returns whether this cannot succeed on a member without a leader.
+    pub fn needs_leader(&self) -> bool {
+        match self {
+            Operation::Store(call) => match &call.request {
+                Request::Range(range) => !range.serializable,
+                Request::Txn(txn) => !(apply::is_read_only(txn) && apply::is_serializable(txn)),
+                _ => true,
+            },
+            Operation::Lock(_) | Operation::Auth(_) => true,
+            _ => false,
+        }
+    }
+
     /// Decodes a frame of the native protocol.
     pub fn from_frame(frame: &Frame<'a>) -> Result<Operation<'a>, Malformed> {
         let kind = frame.kind;
@@ -82,6 +127,9 @@ impl<'a> Operation<'a> {
     /// Decodes the message of a call of etcd's API; `None` for a message that is ignored, as in
     /// etcd.
     pub fn from_call(method: Method, message: &'a [u8]) -> Result<Option<Operation<'a>>, Status> {
+        if let Some(call) = AuthCall::decode(method, message)? {
+            return Ok(Some(Operation::Auth(call)));
+        }
         let malformed = |error| DecodeError::Malformed(error).on(method);
         Ok(Some(match method {
             Method::Watch => {
@@ -127,5 +175,26 @@ impl<'a> Operation<'a> {
                 None => Operation::Member(method, message),
             },
         }))
+    }
+}
+
+/// Returns who may call a method that is an [`Operation::Member`].
+fn class_of(method: Method) -> Class<'static> {
+    use Method::*;
+    match method {
+        HealthCheck | HealthList | MetricsPage => Class::Public,
+        Status => Class::User,
+        PrefixesPage => Class::Keys(Subject::AnyKey),
+        Defragment | Downgrade => Class::Root,
+        // These are decoded to other operations, which have their own classes.
+        Range | RangeStream | Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke
+        | LeaseKeepAlive | LeaseTimeToLive | LeaseLeases | Watch | MemberList | MemberAdd
+        | MemberRemove | MemberUpdate | MemberPromote | Alarm | Hash | HashKv | Snapshot
+        | MoveLeader | HealthWatch | Lock | Unlock | Campaign | Proclaim | Leader | Observe
+        | Resign | AuthStatus | AuthDisable | UserList | RoleList | AuthEnable | Authenticate
+        | UserAdd | UserGet | UserDelete | UserChangePassword | UserGrantRole | UserRevokeRole
+        | RoleAdd | RoleGet | RoleDelete | RoleGrantPermission | RoleRevokePermission => {
+            Class::Root
+        }
     }
 }

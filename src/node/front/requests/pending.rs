@@ -4,7 +4,10 @@
 
 use crate::api::{self, Request};
 use crate::apply::large_changes;
+use crate::auth::{Change, Stamp};
+use crate::etcd::Method;
 use crate::limits;
+use crate::node::front::access::identity::Caller;
 use crate::node::front::config::FrontConfig;
 use crate::node::front::connections::budget::Budgets;
 use crate::node::front::connections::clients::{Client, Clients, Shared};
@@ -12,12 +15,14 @@ use crate::node::front::fair_queue::FairQueue;
 use crate::node::front::ids::{ConnectionId, LockWorkflowId};
 use crate::node::messages::{FrontId, Replies, Reply};
 use crate::propose::MemberRun;
-use crate::propose::command::{BatchBuilder, CommandKind, EncodedBatch};
+use crate::propose::command::{BatchBuilder, BatchFull, CommandKind, EncodedBatch};
 use crate::propose::waiters::{WaiterId, Waiters};
 use crate::wire::{self, Kind};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
 
 /// A request as it arrived.
+#[derive(Clone, Copy)]
 pub struct RequestInfo<'a> {
     /// The client's number for the request.
     pub number: u64,
@@ -27,9 +32,25 @@ pub struct RequestInfo<'a> {
     pub timeout_ms: u16,
     /// The request's body as the log stores it, if it arrived in that form.
     pub body: Option<&'a [u8]>,
+    /// Who has sent the request, if anyone has said so.
+    pub caller: Option<&'a Rc<Caller>>,
+    /// The stamp for a write, once the request has been admitted, if it needs one.
+    pub stamp: Option<Stamp<'a>>,
 }
 
-impl RequestInfo<'_> {
+impl<'a> RequestInfo<'a> {
+    /// Describes a request without a timeout of its own, which has not arrived in the form of the log.
+    pub fn new(number: u64, bytes: usize, caller: Option<&'a Rc<Caller>>) -> RequestInfo<'a> {
+        RequestInfo {
+            number,
+            bytes,
+            timeout_ms: 0,
+            body: None,
+            caller,
+            stamp: None,
+        }
+    }
+
     /// Returns the request's body in the form that the log stores.
     pub fn copy_body(&self, request: &Request<'_>) -> Result<Vec<u8>, api::Error> {
         let mut copy = Vec::new();
@@ -85,6 +106,10 @@ pub struct Waiter {
     pub since_ns: u64,
     /// See [`RequestInfo::timeout_ms`].
     pub timeout_ms: u16,
+    /// See [`RequestInfo::caller`].
+    pub caller: Option<Rc<Caller>>,
+    /// Whether the later frames of a native connection wait for this request.
+    pub pauses_input: bool,
     /// The encoded request, if it is needed for the response.
     pub body: Vec<u8>,
 }
@@ -102,6 +127,8 @@ impl Waiter {
             no_space: false,
             since_ns: client.shared.now_ns,
             timeout_ms: info.timeout_ms,
+            caller: info.caller.cloned(),
+            pauses_input: false,
             body: Vec::new(),
         }
     }
@@ -118,6 +145,7 @@ impl Waiter {
     pub fn finish<'c>(&self, clients: &'c mut Clients) -> Option<Client<'c>> {
         let mut client = clients.get(self.connection)?;
         client.connection.reserved -= self.response_bytes;
+        client.connection.identity.is_paused &= !self.pauses_input;
         client.finish_request(self.bytes);
         Some(client)
     }
@@ -132,6 +160,10 @@ pub enum HeldKind {
     Snapshot,
     /// The list of members.
     Members,
+    /// The newest users and roles, to judge a call of this method whose message is the body.
+    Call(Method),
+    /// The same, for this many bytes of native frames, which wait in the connection's input.
+    Frames(usize),
 }
 
 /// A read that waits for its barrier.
@@ -145,6 +177,16 @@ pub struct HeldRead {
 }
 
 impl HeldRead {
+    /// Describes a read whose response is not a stream.
+    pub fn new(waiter: WaiterId, kind: HeldKind, body: Vec<u8>) -> HeldRead {
+        HeldRead {
+            waiter,
+            kind,
+            body,
+            streamed: false,
+        }
+    }
+
     /// Returns the bytes of memory that the read uses while it waits.
     fn memory(&self) -> usize {
         self.body.len() + size_of::<HeldRead>()
@@ -156,6 +198,8 @@ pub struct Pending {
     pub front: FrontId,
     waiters: Waiters<Waiter>,
     batch: BatchBuilder,
+    /// A buffer for the stamp of a command.
+    stamp: Vec<u8>,
     /// See [`EncodedBatch::may_change_much`].
     may_change_much: bool,
     full_batches: VecDeque<EncodedBatch>,
@@ -198,6 +242,7 @@ impl Pending {
                 limits::BATCH_BYTES_MAX,
                 limits::BATCH_COMMANDS_MAX as u32,
             ),
+            stamp: Vec::new(),
             may_change_much: false,
             full_batches: VecDeque::new(),
             full_bytes: 0,
@@ -229,6 +274,11 @@ impl Pending {
     }
 
     // ---- waiters
+
+    /// Returns whether a waiter has not been answered yet.
+    pub fn is_waiting(&self, id: WaiterId) -> bool {
+        self.waiters.get(id).is_some()
+    }
 
     /// Returns the clients' numbers of the unanswered requests, by connection.
     pub fn requests(&self) -> BTreeMap<ConnectionId, Vec<u64>> {
@@ -364,7 +414,12 @@ impl Pending {
 
     /// Adds a write to the batch of this turn. `body` is the request in the form that the log
     /// stores, if the caller has it.
-    pub fn propose(&mut self, waiter: WaiterId, request: &Request<'_>, body: Option<&[u8]>) {
+    pub fn propose(
+        &mut self,
+        waiter: (WaiterId, Option<Stamp<'_>>),
+        request: &Request<'_>,
+        body: Option<&[u8]>,
+    ) {
         let kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
         self.propose_as(waiter, (kind, request), body);
     }
@@ -372,19 +427,36 @@ impl Pending {
     /// Like [`Pending::propose`], for a request that has several kinds of commands.
     pub fn propose_as(
         &mut self,
-        waiter: WaiterId,
+        (waiter, stamp): (WaiterId, Option<Stamp<'_>>),
         (kind, request): (CommandKind, &Request<'_>),
         body: Option<&[u8]>,
     ) {
-        if (self.batch.push_request_as(waiter.0, (kind, request), body)).is_err() {
+        let mut encoded = std::mem::take(&mut self.stamp);
+        encoded.clear();
+        stamp.inspect(|stamp| stamp.encode(&mut encoded));
+        self.push(|batch| batch.push_request_as((waiter.0, &encoded), (kind, request), body));
+        self.stamp = encoded;
+        self.may_change_much |= !large_changes(request).is_empty();
+    }
+
+    /// Adds a change of users or roles to the batch of this turn, with its encoded stamp.
+    pub fn propose_change(&mut self, (waiter, stamp): (WaiterId, &[u8]), change: &Change) {
+        let body = change.encode();
+        self.push(|batch| batch.push_stamped((waiter.0, stamp), CommandKind::Auth, &body));
+    }
+
+    #[inline]
+    fn push(&mut self, push: impl Fn(&mut BatchBuilder) -> Result<(), BatchFull>) {
+        if push(&mut self.batch).is_err() {
             if let Some(full) = self.close_batch() {
                 self.full_bytes += full.bytes.len();
                 self.full_batches.push_back(full);
             }
-            let pushed = self.batch.push_request_as(waiter.0, (kind, request), body);
-            assert!(pushed.is_ok(), "an empty batch takes any command");
+            assert!(
+                push(&mut self.batch).is_ok(),
+                "an empty batch takes any command"
+            );
         }
-        self.may_change_much |= !large_changes(request).is_empty();
     }
 
     fn close_batch(&mut self) -> Option<EncodedBatch> {

@@ -9,6 +9,7 @@
 use super::pending::Pending;
 use crate::api::{self, AlarmAction, AlarmKind, AlarmRequest, Request};
 use crate::apply::is_raised;
+use crate::auth::Stamp;
 use crate::limits;
 use crate::node::front::config::FrontConfig;
 use crate::propose::waiters::WaiterId;
@@ -72,8 +73,8 @@ impl Quota {
         }
     }
 
-    /// Proposes to raise the alarm, in place of the write of this waiter.
-    pub fn raise_alarm(&self, pending: &mut Pending, waiter: WaiterId) {
+    /// Proposes to raise the alarm, in place of the write with this waiter and stamp.
+    pub fn raise_alarm(&self, pending: &mut Pending, waiter: (WaiterId, Option<Stamp<'_>>)) {
         let request = Request::Alarm(AlarmRequest {
             action: AlarmAction::Activate,
             member_id: self.member_id,

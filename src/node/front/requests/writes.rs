@@ -6,6 +6,7 @@ use super::quota::Quota;
 use super::response_size;
 use crate::api::{self, LeaseGrantRequest, Request, TxnRequest};
 use crate::apply::{self, Failure, validate};
+use crate::auth::Stamp;
 use crate::etcd::Member;
 use crate::limits;
 use crate::node::cluster::roster::Roster;
@@ -91,7 +92,7 @@ impl Writes {
         if validate::adds_data(request) && !self.quota.fits(info.bytes, turn.reader)? {
             waiter.no_space = true;
             let waiter = pending.add(client, waiter, deadline_ns)?;
-            self.quota.raise_alarm(pending, waiter);
+            self.quota.raise_alarm(pending, (waiter, info.stamp));
             return Ok(());
         }
         waiter.response_bytes = response_size::reserve(client, request, turn)?;
@@ -99,7 +100,9 @@ impl Writes {
             Some(body) => Ok(body.len()),
             None => wire::body_bytes(request),
         };
-        if !body_bytes.is_ok_and(|bytes| bytes <= limits::COMMAND_BYTES_MAX) {
+        if !body_bytes.is_ok_and(|bytes| {
+            bytes + info.stamp.map_or(0, Stamp::command_bytes) <= limits::COMMAND_BYTES_MAX
+        }) {
             return Err(api::Error::RequestTooLarge);
         }
         let waiter = pending.add(client, waiter, deadline_ns)?;
@@ -110,7 +113,7 @@ impl Writes {
         );
         (client.shared.loading).must_wait(wait, at, |view| probes::request(view, request));
         turn.charge_entries(client.shared.loading.visits());
-        pending.propose_as(waiter, (kind, request), info.body);
+        pending.propose_as((waiter, info.stamp), (kind, request), info.body);
         Ok(())
     }
 }

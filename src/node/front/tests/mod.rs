@@ -1,6 +1,7 @@
 //! Tests of a front alone: they pass in bytes, inspect the resulting bytes and batches, and control
 //! the clock.
 
+mod access;
 mod budget;
 mod calls;
 mod cold;
@@ -84,6 +85,7 @@ impl Bench {
             election_ns: 1_000 * MS,
             members: Arc::default(),
             has_no_store: false,
+            auth: super::AuthConfig::new(crate::auth::tokens::Secret([7; 32])),
         };
         change(&mut config);
         let mut bench = Bench {

@@ -2,18 +2,23 @@
 //! replica. [`writer`] delivers the events.
 #![forbid(unsafe_code)]
 
+mod review;
 pub mod writer;
 
+use super::access::identity::Caller;
 use super::config::FrontConfig;
 use super::connections::clients::Client;
 use super::connections::connection::{Connection, WatchStream};
 use super::connections::respond;
 use super::ids::WatchOwner;
+use super::requests::pending::RequestInfo;
 use super::turn::TurnContext;
 use crate::api::{self, WatchCreate, WatchRefusal, WatchRequest};
 use crate::limits;
 use crate::watch::{WatchConfig, WatchTurnLimits, Watches};
 use crate::wire;
+use review::Review;
+use std::rc::Rc;
 
 /// The state of a front's watches, as reported to the replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +44,7 @@ pub struct FrontWatches {
     /// The current measurement of how long the events of a new root take to reach the live watches:
     /// when the root was published, and its revision once that has been read.
     pub timed: Option<(u64, Option<i64>)>,
+    review: Review,
 }
 
 impl FrontWatches {
@@ -57,6 +63,7 @@ impl FrontWatches {
             reported: WatchState { on: false, seen: 0 },
             compacted: -1,
             timed: None,
+            review: Review::default(),
         }
     }
 
@@ -66,7 +73,7 @@ impl FrontWatches {
 
     /// Returns whether there may be something to deliver.
     pub fn has_events(&self) -> bool {
-        self.published || self.registry.has_work()
+        self.published || self.review.has_work() || self.registry.has_work()
     }
 
     /// Returns the state to report to the replica, if it has changed.
@@ -109,21 +116,22 @@ impl FrontWatches {
     pub fn serve(
         &mut self,
         client: &mut Client<'_>,
-        (number, request): (u64, &WatchRequest<'_>),
+        (info, request): (&RequestInfo<'_>, &WatchRequest<'_>),
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
-        let view = turn.view();
+        let (number, view) = (info.number, turn.view());
         let view = view.map_err(|error| client.shared.report_damage(error))?;
         let revision = view.horizon().revision;
         let header = client.shared.header_at(revision);
         match (request, client.connection.stream(number)) {
             (WatchRequest::Create(create), _) => {
+                let by = (info.caller, info.stamp.map_or(0, |stamp| stamp.revision));
                 let owner = WatchOwner {
                     connection: client.id,
                     stream: number,
                     lock_workflow: None,
                 };
-                let (watch, reason) = match self.create(client, owner, create, revision) {
+                let (watch, reason) = match self.create(client, (owner, by), create, revision) {
                     Ok(watch) => (watch, ""),
                     Err(refusal) => (-1, refusal.reason()),
                 };
@@ -151,24 +159,47 @@ impl FrontWatches {
     }
 
     /// Creates a watch on the stream of `owner`, which is opened if it does not exist. `revision`
-    /// is the store's current revision.
+    /// is the store's current revision. The watch is for `caller`, and was permitted by the revision
+    /// `permitted_at` of the auth store; 0 if it was not checked.
     pub fn create(
         &mut self,
         client: &mut Client<'_>,
-        owner: WatchOwner,
+        (owner, (caller, permitted_at)): (WatchOwner, (Option<&Rc<Caller>>, u64)),
         create: &WatchCreate<'_>,
         revision: i64,
     ) -> Result<i64, WatchRefusal> {
         let streams = &mut client.connection.streams;
-        let id = match streams.get(&owner.stream) {
-            Some(stream) => stream.id,
-            None if streams.len() >= limits::WATCH_STREAMS_PER_CONNECTION => {
+        let is_full = streams.len() >= limits::WATCH_STREAMS_PER_CONNECTION;
+        let id = match streams.get_mut(&owner.stream) {
+            Some(stream) => {
+                let user = |caller: Option<&Rc<Caller>>| caller.and_then(|caller| caller.user());
+                if permitted_at != 0 && user(stream.caller.as_ref()) != user(caller) {
+                    // A native connection has logged in as another user.
+                    stream.permitted_at = 0;
+                    self.review.add(client.id, owner.stream);
+                }
+                stream.caller = caller.cloned();
+                stream.id
+            }
+            None if is_full => {
                 return Err(WatchRefusal::TooMany);
             }
             None => {
                 let beside = streams.values().next().map(|open| open.id);
                 let id = self.registry.open(owner, beside)?;
-                streams.insert(owner.stream, WatchStream { id, stalled: false });
+                let (caller, stalled) = (caller.cloned(), false);
+                streams.insert(
+                    owner.stream,
+                    WatchStream {
+                        id,
+                        caller,
+                        permitted_at,
+                        stalled,
+                    },
+                );
+                if owner.lock_workflow.is_some() {
+                    self.review.add(client.id, owner.stream);
+                }
                 id
             }
         };

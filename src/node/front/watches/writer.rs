@@ -3,6 +3,7 @@
 
 use super::{FrontWatches, output_budget};
 use crate::api::{self, Event, WatchRefusal};
+use crate::auth::AuthState;
 use crate::etcd;
 use crate::limits;
 use crate::node::front::connections::clients::Clients;
@@ -75,6 +76,24 @@ pub fn deliver(
             return 0;
         }
     };
+    let reviewed = AuthState::of_root(snapshot.user_data()).and_then(|state| {
+        (watches.review).run(
+            (&snapshot, state),
+            (&mut watches.registry, lock_workflows),
+            clients,
+        )
+    });
+    match reviewed {
+        Ok(true) => {}
+        Ok(false) => {
+            watches.published = true;
+            return 0;
+        }
+        Err(error) => {
+            clients.shared.report_damage(error);
+            return 0;
+        }
+    }
     watches.compacted = watches.compacted.max(horizon.compacted);
     if let Some((_, revision @ None)) = &mut watches.timed {
         *revision = Some(horizon.revision);

@@ -117,7 +117,7 @@ impl EntryQueue {
             entries.push(entry.decode()?);
         }
         let commands = entries.iter().flat_map(|entry| &entry.commands);
-        let requests = commands.map(|command| &command.request);
+        let requests = commands.filter_map(|command| command.action.request());
         if let Some(request) = requests.max_by_key(|request| estimated_cost(request)) {
             request_summary::describe_command(&mut self.costliest_request, request);
         }
@@ -152,16 +152,15 @@ impl QueuedEntry {
             bytes = data.len();
             commands.reserve_exact(batch.count() as usize);
             for (at, command) in batch.commands().enumerate() {
-                let request = command.request();
-                let request = request.map_err(|error| Fatal::Command { index, at, error })?;
+                let malformed = |error| Fatal::Command { index, at, error };
                 let waiter = ReplyTarget {
                     front: self.front,
                     waiter: WaiterId(command.waiter),
                 };
                 commands.push(apply::Command {
                     waiter,
-                    request,
-                    bound: command.kind.txn_bound(),
+                    action: apply::Action::decode(&command).map_err(malformed)?,
+                    origin: apply::Origin::decode(batch.id(), &command).map_err(malformed)?,
                 });
             }
         }

@@ -11,6 +11,7 @@
 //!
 //! The purge also waits while a snapshot is sent to another member, however long that takes.
 
+use crate::auth::AuthState;
 use crate::limits;
 use crate::node::messages::{FrontId, FrontInput, ReplicaOutput};
 use quoin_storage::mvcc::Horizon;
@@ -21,8 +22,11 @@ pub struct FrontReaders {
     /// For each front with watches, the revision up to which its live watches have received their
     /// events.
     seen: Vec<Option<i64>>,
-    /// Whether a front has started to watch and has not been notified of the newest root.
-    has_new_watches: bool,
+    /// The state of users and roles that the fronts know of.
+    users: AuthState,
+    /// Whether the fronts are notified even without a new revision: one has started to watch, or
+    /// watches may have lost their permissions.
+    must_notify: bool,
     /// The revision and the compacted revision that the fronts were last notified of.
     notified: (i64, i64),
     /// The end of the wait for watches; `None` while the purge need not wait for them.
@@ -46,7 +50,8 @@ impl FrontReaders {
     pub fn new(fronts: u16) -> FrontReaders {
         FrontReaders {
             seen: vec![None; usize::from(fronts)],
-            has_new_watches: false,
+            users: AuthState::default(),
+            must_notify: false,
             notified: (0, -1),
             watches_until: None,
             held: vec![false; usize::from(fronts)],
@@ -61,9 +66,14 @@ impl FrontReaders {
     /// Records whether a front has watches, and which revision they have reached.
     pub fn set_watch_state(&mut self, front: FrontId, on: bool, seen: i64) {
         if let Some(slot) = self.seen.get_mut(usize::from(front.0)) {
-            self.has_new_watches |= on && slot.is_none();
+            self.must_notify |= on && slot.is_none();
             *slot = on.then_some(seen);
         }
+    }
+
+    /// Records the state of users and roles in the newest root.
+    pub fn set_users(&mut self, users: AuthState) {
+        self.must_notify |= std::mem::replace(&mut self.users, users) != users;
     }
 
     /// Reports a newer root to the fronts that have watches. When a purge is done, also notifies
@@ -78,11 +88,11 @@ impl FrontReaders {
             }
         }
         let now = (horizon.revision, horizon.compacted);
-        if self.notified == now && !self.has_new_watches {
+        if self.notified == now && !self.must_notify {
             return;
         }
         self.notified = now;
-        self.has_new_watches = false;
+        self.must_notify = false;
         for (front, seen) in (0u16..).zip(&self.seen) {
             if seen.is_some() {
                 out.push(ReplicaOutput::Front(FrontId(front), FrontInput::Published));

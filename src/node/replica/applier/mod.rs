@@ -24,6 +24,7 @@ use self::trial::FittingCommands;
 use super::config::ReplicaConfig;
 use crate::api::Error;
 use crate::apply::{Outcome, RosterChange, Store};
+use crate::auth::AuthState;
 use crate::consensus::{Committed, RaftCore, RecoveredLog};
 use crate::limits;
 use crate::node::fatal::Fatal;
@@ -180,6 +181,9 @@ impl Applier {
     /// Reports a newer root to the fronts that have watches.
     pub fn notify_fronts(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         let horizon = self.machine.meta().horizon();
+        // A damaged summary stops the next command.
+        let users = AuthState::decode(&self.machine.meta().extra).unwrap_or_default();
+        self.readers.set_users(users);
         self.readers.notify_fronts(&horizon, now_ns, out);
     }
 

@@ -1,7 +1,7 @@
 //! Tries commands on the store without keeping their changes.
 
 use super::reply_target::TreeStateMachine;
-use crate::apply::{Failure, Store, execute};
+use crate::apply::{Action, Failure, Store, change_users, execute};
 use crate::node::fatal::Fatal;
 use crate::propose::command::Batch;
 use bytes::Bytes;
@@ -39,9 +39,15 @@ pub fn count_fitting<'b>(
         // A command that cannot be decoded is reported when it is applied.
         let commands = Batch::decode(batch).ok();
         for command in commands.iter().flat_map(Batch::commands) {
-            if let Ok(request) = command.request() {
-                let (command, mut left) = ((&request, command.kind.txn_bound()), steps_max);
-                match execute(&mut txn, &mut meta, command, &mut 0, &mut None, &mut left) {
+            if let Ok(action) = Action::decode(&command) {
+                let (txn, meta, mut left) = (&mut txn, &mut meta, steps_max);
+                let outcome = match &action {
+                    Action::Store(request, bound) => {
+                        execute(txn, meta, (request, *bound), &mut 0, &mut None, &mut left)
+                    }
+                    Action::Auth(change) => change_users(txn, meta, change).map(Some),
+                };
+                match outcome {
                     Ok(Some(_)) => steps += steps_max - left,
                     // `None`: the command takes too many steps for a trial. `Refused`: there is not
                     // enough space for it.

@@ -8,10 +8,10 @@
 //! applied at most once.
 
 use crate::api::Error;
-use crate::apply::large_changes;
+use crate::apply::{Action, Origin};
 use crate::node::messages::ForwardedWrites;
 use crate::propose::MemberRun;
-use crate::propose::command::{Batch, BatchId, EncodedBatch};
+use crate::propose::command::{Batch, BatchId, EncodedBatch, stamped_bytes};
 use std::collections::BTreeMap;
 
 /// The maximum number of fronts of other members that may write in one term. The fronts of a
@@ -68,8 +68,9 @@ pub fn check(writes: ForwardedWrites) -> Option<EncodedBatch> {
     let (id, count) = (batch.id(), batch.count());
     let (mut longest_command, mut may_change_much) = (0, false);
     for command in batch.commands() {
-        longest_command = longest_command.max(command.body.len());
-        may_change_much |= !large_changes(&command.request().ok()?).is_empty();
+        Origin::decode(id, &command).ok()?;
+        longest_command = longest_command.max(command.body.len() + stamped_bytes(command.stamp));
+        may_change_much |= !Action::decode(&command).ok()?.large_changes().is_empty();
     }
     (id == writes.id).then_some(EncodedBatch {
         id,

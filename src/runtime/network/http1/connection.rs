@@ -3,6 +3,7 @@
 
 use crate::etcd::timeout::{self, NO_DEADLINE_NS};
 use crate::etcd::{Method, Status, message};
+use crate::node::front::Credentials;
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::http_io::HttpSocket;
 use crate::runtime::network::http_io::in_flight::InFlightBytes;
@@ -144,8 +145,8 @@ impl Http1Connection {
     /// Passes a call to the front and waits for the response until the deadline.
     pub async fn call(
         self: &Rc<Self>,
-        method: Method,
-        message: &[u8],
+        by: Credentials<'_>,
+        (method, message): (Method, &[u8]),
         deadline_ns: u64,
     ) -> Result<ResponseStart, Status> {
         if self.is_past_deadline(deadline_ns) {
@@ -153,7 +154,7 @@ impl Http1Connection {
         }
         let number = self.add_call();
         let now_ns = self.handle.now_ns();
-        self.handle.call(number, method, message, now_ns);
+        self.handle.call(by, (number, method, message), now_ns);
         self.take_responses();
         let response = poll_fn(|_| match self.next_response(number) {
             Some(response) => Poll::Ready(Some(response)),

@@ -88,7 +88,13 @@ async fn call(
     counters.received.add(1);
     conn.handle.context.counters.clients[metadata.version][0].add(1);
     let began_ns = conn.handle.now_ns();
-    let response = conn.call(*method, &message, deadline_ns).await;
+    let response = conn
+        .call(
+            metadata.token.credentials(),
+            (*method, &message),
+            deadline_ns,
+        )
+        .await;
     let code = response
         .as_ref()
         .err()

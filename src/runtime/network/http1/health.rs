@@ -5,6 +5,7 @@ use super::connection::Http1Connection;
 use crate::etcd::http::{self as pages, Check};
 use crate::etcd::timeout::NO_DEADLINE_NS;
 use crate::etcd::{MemberStatus, Method};
+use crate::node::front::Credentials;
 use crate::sync::lock;
 use http::Response;
 use std::rc::Rc;
@@ -95,7 +96,14 @@ async fn read(conn: &Rc<Http1Connection>, serializable: bool) -> Result<(), Stri
         // Field 7: serializable.
         message.extend_from_slice(&[0x38, 1]);
     }
-    match conn.call(Method::Range, &message, NO_DEADLINE_NS).await {
+    match conn
+        .call(
+            Credentials::Server,
+            (Method::Range, &message),
+            NO_DEADLINE_NS,
+        )
+        .await
+    {
         Ok(_) => Ok(()),
         Err(status) => Err(status.message.into_owned()),
     }

@@ -9,6 +9,7 @@ use crate::etcd::json::Splitter;
 use crate::etcd::json::schema::GatewayCall;
 use crate::etcd::{Code, Method, Status, message, timeout};
 use crate::limits;
+use crate::runtime::network::token::CallToken;
 use crate::runtime::observability::metrics::MethodMetrics;
 use bytes::Bytes;
 use http_body::Body as _;
@@ -29,6 +30,7 @@ pub struct JsonLines {
     deadline_ns: u64,
     /// Whether the stream ends when the cluster has had no leader for a while.
     requires_leader: bool,
+    token: CallToken,
     /// The request body, until it ends.
     body: Option<Incoming>,
     text: Splitter,
@@ -71,6 +73,7 @@ impl JsonLines {
             number: conn.add_call(),
             deadline_ns,
             requires_leader: metadata.requires_leader,
+            token: metadata.token.clone(),
             body: Some(body),
             text: Splitter::default(),
             kept: 0,
@@ -268,7 +271,11 @@ impl JsonLines {
         self.unanswered += usize::from(method.has_response_per_message());
         self.counters().received.add(1);
         let now_ns = self.conn.handle.now_ns();
-        self.conn.handle.call(self.number, method, &message, now_ns);
+        self.conn.handle.call(
+            self.token.credentials(),
+            (self.number, method, &message),
+            now_ns,
+        );
         Ok(())
     }
 

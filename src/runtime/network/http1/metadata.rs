@@ -4,18 +4,20 @@
 use crate::api;
 use crate::etcd::Status;
 use crate::runtime::network::connection::ConnectionHandle;
+use crate::runtime::network::token::CallToken;
 use crate::runtime::observability::metrics::client_version_index;
 use http::HeaderValue;
 use http::request::Parts;
 
 /// The metadata that has an effect on a call.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct Metadata {
     /// Whether the call is refused without a leader, and a stream ends when there has been none for a
     /// while.
     pub requires_leader: bool,
     /// The client's version, as an index for the metrics.
     pub version: usize,
+    pub token: CallToken,
 }
 
 impl Metadata {
@@ -26,13 +28,14 @@ impl Metadata {
             values.find(|value| value.iter().all(|byte| (b' '..=b'~').contains(byte)))
         };
         Metadata {
+            token: CallToken::of_http1(&head.headers),
             requires_leader: first("grpc-metadata-hasleader") == Some(b"true"),
             version: client_version_index(first("grpc-metadata-client-api-version")),
         }
     }
 
     /// Returns the error for a new call that requires a leader while there is none.
-    pub fn check_leader(self, handle: &ConnectionHandle) -> Result<(), Status> {
+    pub fn check_leader(&self, handle: &ConnectionHandle) -> Result<(), Status> {
         match self.requires_leader && !handle.has_leader() {
             true => Err(api::Error::NoLeader.into()),
             false => Ok(()),

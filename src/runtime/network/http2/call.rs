@@ -5,6 +5,7 @@ use super::stream::{ContentType, Incoming, Outgoing};
 use crate::etcd::{Code, Method};
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::http_io::HttpSocket;
+use crate::runtime::network::token::CallToken;
 use crate::runtime::observability::slow_requests::{LoggedRequest, SlowCall};
 use bytes::Bytes;
 use h2::server::SendResponse;
@@ -16,6 +17,7 @@ pub struct Call {
     /// half is the call's key.
     pub number: u64,
     pub method: Method,
+    pub token: CallToken,
     pub began_ns: u64,
     pub content_type: ContentType,
     pub deadline_ns: u64,

@@ -72,6 +72,7 @@ impl Http2Connection {
             requires_leader,
             timeout_ns,
             content_type,
+            token,
         } = match headers {
             Ok(headers) => headers,
             Err(rejection) => return rejection.send(&mut respond),
@@ -99,6 +100,7 @@ impl Http2Connection {
         entry.insert(Call {
             number: u64::from(self.generation) << 32 | key as u64,
             method,
+            token,
             began_ns: now_ns,
             deadline_ns,
             requires_leader,
@@ -329,7 +331,9 @@ impl Http2Connection {
         let counters = &self.handle.context.counters;
         counters.received_bytes.add(message.len() as u64);
         counters.calls(method).received.add(1);
-        *cost += self.handle.call(number, method, message, now_ns);
+        *cost += self
+            .handle
+            .call(call.token.credentials(), (number, method, message), now_ns);
         if !method.is_stream() {
             if self.must_detect_reset(method) {
                 self.detect_reset(key);

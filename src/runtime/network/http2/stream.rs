@@ -2,6 +2,7 @@
 
 use crate::etcd::message::{self, Parsed};
 use crate::etcd::{Code, Method, Status, timeout};
+use crate::runtime::network::token::CallToken;
 use crate::runtime::observability::metrics::client_version_index;
 use bytes::{Buf as _, Bytes};
 use h2::server::SendResponse;
@@ -31,6 +32,7 @@ pub struct CallHeaders {
     /// The time limit, if there is one.
     pub timeout_ns: Option<u64>,
     pub content_type: ContentType,
+    pub token: CallToken,
 }
 
 /// The content type of a call, which its response repeats; `None` means plain `application/grpc`.
@@ -151,6 +153,7 @@ fn read_call(head: &request::Parts, has_leader: bool) -> Result<CallHeaders, Sta
         requires_leader,
         timeout_ns: None,
         content_type: None,
+        token: CallToken::of_grpc(&head.headers),
     })
 }
 

@@ -23,7 +23,7 @@
 
 use super::{Proposals, SpaceWait};
 use crate::api::{AlarmKind, Error};
-use crate::apply::{is_raised, validate};
+use crate::apply::{Action, is_raised};
 use crate::consensus::RaftCore;
 use crate::limits;
 use crate::node::fatal::Fatal;
@@ -258,9 +258,8 @@ impl Proposals {
         batch: InFlightBatch,
         applier: &mut Applier,
     ) -> Option<InFlightBatch> {
-        let frees_space = |command: &Command<'_>| {
-            (command.request()).is_ok_and(|request| !validate::adds_data(&request))
-        };
+        let frees_space =
+            |command: &Command<'_>| Action::decode(command).is_ok_and(|action| !action.adds_data());
         let is_foreign = self.front(batch.id).is_none();
         if is_foreign && is_raised(applier.meta(), AlarmKind::NoSpace) {
             let mut commands = Batch::decode(&batch.bytes).ok()?.commands();

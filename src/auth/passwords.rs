@@ -1,0 +1,76 @@
+//! The work with a password, which takes about a tenth of a second and so never runs on a worker.
+
+use super::tokens::{Login, Tokens};
+use crate::api::AuthError;
+use std::sync::Arc;
+
+/// The longest password. bcrypt would ignore the rest of a longer one.
+pub const PASSWORD_BYTES_MAX: usize = 72;
+/// The costs that bcrypt supports. Each step doubles the time.
+pub const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
+/// The cost unless the operator chooses another.
+pub const COST_DEFAULT: u32 = 10;
+
+/// A piece of work for the password thread. Its result depends on nothing else.
+#[expect(missing_docs, reason = "the names say it")]
+pub enum PasswordJob {
+    /// Hashes a new password; `cost` is one of [`COSTS`].
+    Hash {
+        password: Vec<u8>,
+        cost: u32,
+        salt: [u8; 16],
+    },
+    /// Compares a password with a hash, and issues a token if they match.
+    Login {
+        password: Vec<u8>,
+        hash: Vec<u8>,
+        login: Login,
+        tokens: Arc<Tokens>,
+    },
+}
+
+/// The result of a [`PasswordJob`]: a hash or a token, or why there is none.
+pub struct PasswordResult(pub Result<String, AuthError>);
+
+impl std::fmt::Debug for PasswordResult {
+    /// Leaves out the hash or token.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.as_ref().map(|_| ()).fmt(f)
+    }
+}
+
+impl PasswordJob {
+    /// Does the work.
+    pub fn run(self) -> PasswordResult {
+        PasswordResult(match self {
+            PasswordJob::Hash {
+                password,
+                cost,
+                salt,
+            } => hash(&password, cost, salt),
+            PasswordJob::Login {
+                password,
+                hash,
+                login,
+                tokens,
+            } => match matches(&password, &hash) {
+                true => tokens.issue(&login),
+                false => Err(AuthError::LoginFailed),
+            },
+        })
+    }
+}
+
+fn hash(password: &[u8], cost: u32, salt: [u8; 16]) -> Result<String, AuthError> {
+    if password.len() > PASSWORD_BYTES_MAX {
+        return Err(AuthError::PasswordTooLong);
+    }
+    let parts = bcrypt::hash_with_salt(password, cost, salt).expect("the cost was checked");
+    // This is the version that etcd writes.
+    Ok(parts.format_for_version(bcrypt::Version::TwoA))
+}
+
+fn matches(password: &[u8], hash: &[u8]) -> bool {
+    let verify = |hash| bcrypt::verify(password, hash).unwrap_or(false);
+    password.len() <= PASSWORD_BYTES_MAX && str::from_utf8(hash).is_ok_and(verify)
+}

@@ -1,0 +1,305 @@
+//! The check of permissions. Every verdict of a front comes from [`Access::check`].
+
+use super::AuthConfig;
+use super::identity::{Caller, Credentials, Identity, Known, Proof};
+use crate::api::{AuthError, Request};
+use crate::apply::replicated_limits::AUTH_NAME_BYTES_MAX;
+use crate::auth::tokens::{Claims, Tokens};
+use crate::auth::{AuthState, Class, Rights, RightsCache, Stamp, Subject, records};
+use crate::limits;
+use quoin_storage::mvcc;
+use quoin_storage::tree::TreeRead;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+
+const MS: u64 = 1_000_000;
+/// The memory that a known token needs besides its bytes and the user's name.
+const TOKEN_COST: usize = 256;
+
+/// Why a request is not served.
+#[derive(Debug)]
+pub enum Refusal {
+    /// The caller may not make it.
+    Denied(AuthError),
+    /// The store is damaged.
+    Damaged(mvcc::Error),
+}
+
+impl From<AuthError> for Refusal {
+    fn from(error: AuthError) -> Refusal {
+        Refusal::Denied(error)
+    }
+}
+
+impl From<mvcc::Error> for Refusal {
+    fn from(error: mvcc::Error) -> Refusal {
+        Refusal::Damaged(error)
+    }
+}
+
+/// When a request is checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Moment {
+    /// It has just arrived, at this time of the front's clock.
+    Arrival(u64),
+    /// It was admitted earlier, and continues. Its token may expire meanwhile, but its user may not lose
+    /// a right, or get another password.
+    Later,
+}
+
+/// The result of a check that has passed.
+#[derive(Debug, Clone, Default)]
+pub struct Clearance {
+    /// The user's rights; `None` if nothing had to be checked.
+    pub rights: Option<Arc<Rights>>,
+    /// The revision of the auth store by which the request was judged; 0 if it was not.
+    pub revision: u64,
+}
+
+/// A front's state for checks.
+pub struct Access {
+    tokens: Arc<Tokens>,
+    rights: RightsCache,
+    /// The callers of valid tokens, so that all connections share the time of their last use.
+    callers: BTreeMap<Rc<[u8]>, Rc<Caller>>,
+    caller_bytes: usize,
+    next_scan_ns: u64,
+    /// The time in milliseconds since 1970 at which the front's clock showed 0.
+    origin_ms: u64,
+    wants_stamps: bool,
+    /// Whether all members understand stamps.
+    pub may_stamp: bool,
+}
+
+impl Access {
+    pub fn new(config: &AuthConfig) -> Access {
+        Access {
+            tokens: Arc::clone(&config.tokens),
+            rights: RightsCache::default(),
+            callers: BTreeMap::new(),
+            caller_bytes: 0,
+            next_scan_ns: 0,
+            origin_ms: 0,
+            wants_stamps: config.stamps_always,
+            may_stamp: false,
+        }
+    }
+
+    /// Records the time of day.
+    pub fn set_time(&mut self, unix_ms: u64, now_ns: u64) {
+        self.origin_ms = unix_ms.saturating_sub(now_ns / MS);
+    }
+
+    /// Converts a time of the front's clock to milliseconds since 1970.
+    pub fn unix_ms(&self, now_ns: u64) -> u64 {
+        self.origin_ms + now_ns / MS
+    }
+
+    /// Returns the caller of a request with these credentials. Nothing is verified yet.
+    #[inline]
+    pub fn caller(
+        &self,
+        identity: &mut Identity,
+        credentials: Credentials<'_>,
+    ) -> Option<Rc<Caller>> {
+        let token = match credentials {
+            Credentials::None => return None,
+            Credentials::Certificate => return identity.certificate.clone(),
+            Credentials::Server => return Some(Caller::new(Proof::Server)),
+            Credentials::Token(token) if token.len() > limits::TOKEN_BYTES_MAX => b"",
+            Credentials::Token(token) => token,
+        };
+        let is_same =
+            |last: &Rc<Caller>| matches!(&last.proof, Proof::Token(last) if **last == *token);
+        if !identity.token.as_ref().is_some_and(is_same) {
+            let known = self.callers.get(token).cloned();
+            identity.token = Some(known.unwrap_or_else(|| Caller::new(Proof::Token(token.into()))));
+        }
+        identity.token.clone()
+    }
+
+    /// Judges a request of this class by `root`: a tree, and its summary of the auth store.
+    #[inline]
+    pub fn check(
+        &mut self,
+        root: (&impl TreeRead, AuthState),
+        (caller, moment): (Option<&Rc<Caller>>, Moment),
+        class: Class<'_>,
+    ) -> Result<Clearance, Refusal> {
+        let (tree, state) = root;
+        if !state.is_enabled || matches!(class, Class::Public) {
+            return Ok(Clearance::default());
+        }
+        let caller = caller.ok_or(AuthError::UserEmpty)?;
+        let known = &mut *caller.known.borrow_mut();
+        let rights = match &caller.proof {
+            Proof::Server => return Ok(Clearance::default()),
+            Proof::Name(name) => self.rights_of(root, name, &mut known.rights)?,
+            Proof::Token(token) => {
+                self.verify(root, (caller, token, known), moment)?;
+                let (_, claims) = known.claims.as_ref().ok_or(AuthError::InvalidToken)?;
+                let rights = self.rights_of(root, &claims.user, &mut known.rights)?;
+                check_age((claims, &rights), (state, moment), class)?;
+                rights
+            }
+        };
+        match rights.refusal(tree, class)? {
+            Some(error) => Err(error.into()),
+            None => Ok(Clearance {
+                rights: Some(rights),
+                revision: state.revision,
+            }),
+        }
+    }
+
+    #[inline]
+    fn rights_of(
+        &mut self,
+        root: (&impl TreeRead, AuthState),
+        user: &str,
+        known: &mut Option<(AuthState, std::sync::Weak<Rights>)>,
+    ) -> Result<Arc<Rights>, Refusal> {
+        let current = known.as_ref().filter(|(state, _)| *state == root.1);
+        if let Some(rights) = current.and_then(|(_, rights)| rights.upgrade()) {
+            return Ok(rights);
+        }
+        if user.len() > AUTH_NAME_BYTES_MAX {
+            return Err(AuthError::NameTooLong.into());
+        }
+        let rights = self.rights.get(root, user)?;
+        *known = Some((root.1, Arc::downgrade(&rights)));
+        Ok(rights)
+    }
+
+    /// Checks that a token is genuine and, for a new request, has not expired; extends its life.
+    #[inline]
+    fn verify(
+        &mut self,
+        (tree, state): (&impl TreeRead, AuthState),
+        (caller, token, known): (&Rc<Caller>, &Rc<[u8]>, &mut Known),
+        moment: Moment,
+    ) -> Result<(), Refusal> {
+        // The key changes only together with the state.
+        let is_verified = |(at, _): &(AuthState, Claims)| *at == state || moment == Moment::Later;
+        if !known.claims.as_ref().is_some_and(is_verified) {
+            let claims = self.tokens.verify(token, records::token_key(tree)?);
+            let mut claims = claims.ok_or(AuthError::InvalidToken)?;
+            let extended_ms = known.claims.as_ref().map_or(0, |(_, old)| old.expires_ms);
+            claims.expires_ms = claims.expires_ms.max(extended_ms);
+            known.claims = Some((state, claims));
+            if self.caller_bytes < limits::KNOWN_TOKEN_BYTES && !self.callers.contains_key(token) {
+                self.caller_bytes += token_cost(token);
+                self.callers.insert(Rc::clone(token), Rc::clone(caller));
+            }
+        }
+        if let (Moment::Arrival(now_ns), Some((_, claims))) = (moment, &mut known.claims) {
+            let now_ms = self.unix_ms(now_ns);
+            if now_ms >= claims.expires_ms {
+                return Err(AuthError::InvalidToken.into());
+            }
+            claims.expires_ms = claims
+                .expires_ms
+                .max(now_ms.saturating_add(claims.renewal_ms));
+        }
+        Ok(())
+    }
+
+    /// Returns the stamp for a write that has this clearance, if it needs one.
+    #[inline]
+    pub fn stamp<'p>(
+        &self,
+        (clearance, caller): (&'p Clearance, Option<&'p Rc<Caller>>),
+        address: Option<SocketAddr>,
+        now_ns: u64,
+    ) -> Option<Stamp<'p>> {
+        let user = match (&clearance.rights, caller.map(|caller| &caller.proof)) {
+            (Some(rights), _) => &rights.user,
+            _ if !(self.wants_stamps && self.may_stamp) => return None,
+            (None, Some(Proof::Name(name))) if name.len() <= AUTH_NAME_BYTES_MAX => name,
+            (None, _) => "",
+        };
+        let (revision, unix_ms) = (clearance.revision, self.unix_ms(now_ns));
+        Some(Stamp {
+            user,
+            revision,
+            is_by_member: false,
+            unix_ms,
+            address,
+        })
+    }
+
+    /// Returns the stamp for a write that the member makes on its own, in the course of a user's call.
+    pub fn own_stamp<'u>(
+        &self,
+        user: &'u str,
+        address: Option<SocketAddr>,
+        now_ns: u64,
+    ) -> Option<Stamp<'u>> {
+        let user = if user.len() <= AUTH_NAME_BYTES_MAX {
+            user
+        } else {
+            ""
+        };
+        let unix_ms = self.unix_ms(now_ns);
+        self.may_stamp.then_some(Stamp {
+            user,
+            revision: 0,
+            is_by_member: true,
+            unix_ms,
+            address,
+        })
+    }
+
+    /// Forgets the tokens that have expired.
+    pub fn tick(&mut self, now_ns: u64) {
+        if now_ns < self.next_scan_ns {
+            return;
+        }
+        self.next_scan_ns = now_ns + limits::TOKEN_SCAN_MS * MS;
+        let now_ms = self.unix_ms(now_ns);
+        // Tokens without an end would stay for ever, so a full table keeps only those in use.
+        let is_full = self.caller_bytes >= limits::KNOWN_TOKEN_BYTES;
+        self.callers.retain(|_, caller| {
+            let known = caller.known.borrow();
+            let is_valid = (known.claims.as_ref()).is_some_and(|(_, of)| now_ms < of.expires_ms);
+            is_valid && (!is_full || Rc::strong_count(caller) > 1)
+        });
+        self.caller_bytes = self.callers.keys().map(|token| token_cost(token)).sum();
+    }
+}
+
+/// Returns the memory of a known token. The name in its claims is shorter than the token.
+fn token_cost(token: &[u8]) -> usize {
+    TOKEN_COST + 2 * token.len()
+}
+
+/// Checks that nothing has happened since the login which ends a token.
+#[inline]
+fn check_age(
+    (claims, rights): (&Claims, &Rights),
+    (state, moment): (AuthState, Moment),
+    class: Class<'_>,
+) -> Result<(), AuthError> {
+    let is_old = claims.revision < state.revision;
+    let is_revoked = claims.revision < rights.password_revision || !rights.exists && is_old;
+    if !claims.is_tied_to_revision {
+        return match is_revoked || !rights.exists {
+            true => Err(AuthError::InvalidToken),
+            false => Ok(()),
+        };
+    }
+    // Leases are spared, so that no change of another user interrupts their renewal.
+    let names_keys = match class {
+        Class::Keys(Subject::Store(request)) => matches!(
+            request,
+            Request::Range(_) | Request::Put(_) | Request::DeleteRange(_) | Request::Txn(_)
+        ),
+        class => matches!(class, Class::Keys(_)),
+    };
+    match is_revoked || is_old && names_keys && moment != Moment::Later {
+        true => Err(AuthError::OldRevision),
+        false => Ok(()),
+    }
+}

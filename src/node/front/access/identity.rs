@@ -1,0 +1,131 @@
+//! What clients have shown to prove who they are.
+//!
+//! A proof belongs to a request, not to its connection: gRPC sends a token with each call. It is kept as
+//! it came, because authentication may be enabled while the request waits.
+
+use crate::auth::tokens::Claims;
+use crate::auth::{AuthState, Rights};
+use crate::propose::waiters::WaiterId;
+use std::cell::RefCell;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Weak;
+
+/// The proof that comes with a call of etcd's API.
+#[derive(Clone, Copy)]
+pub enum Credentials<'a> {
+    /// There is none, and the connection's certificate does not count.
+    None,
+    /// The certificate of the connection, if it has one.
+    Certificate,
+    /// A token.
+    Token(&'a [u8]),
+    /// The server itself reads, to check its health. The client never sees the result.
+    Server,
+}
+
+pub(super) enum Proof {
+    Token(Rc<[u8]>),
+    /// The common name of a verified certificate.
+    Name(String),
+    Server,
+}
+
+/// The author of requests: a proof, and what the front has found out about it.
+pub struct Caller {
+    pub(super) proof: Proof,
+    pub(super) known: RefCell<Known>,
+}
+
+/// The results of earlier checks, each with the state of the auth store for which it holds.
+#[derive(Default)]
+pub(super) struct Known {
+    pub claims: Option<(AuthState, Claims)>,
+    /// The front's cache owns the rights, so that idle callers keep no memory.
+    pub rights: Option<(AuthState, Weak<Rights>)>,
+}
+
+impl Caller {
+    pub(super) fn new(proof: Proof) -> Rc<Caller> {
+        let known = RefCell::default();
+        Rc::new(Caller { proof, known })
+    }
+
+    /// Returns the caller for whom a verified certificate with this common name stands.
+    pub fn named(common_name: &str) -> Rc<Caller> {
+        Caller::new(Proof::Name(common_name.to_owned()))
+    }
+
+    /// Returns the user that the proof names, as far as that is known to be genuine.
+    pub fn user(&self) -> Option<String> {
+        match &self.proof {
+            Proof::Name(name) => Some(name.clone()),
+            Proof::Token(_) => Some(self.known.borrow().claims.as_ref()?.1.user.clone()),
+            Proof::Server => None,
+        }
+    }
+}
+
+impl std::fmt::Debug for Caller {
+    /// Leaves out the token.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Caller").field(&self.user()).finish()
+    }
+}
+
+/// What is known about the age of the published root when a request is served.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Freshness {
+    /// The request has not waited for a barrier.
+    #[default]
+    Unknown,
+    /// The root contains every change that was acknowledged before the request arrived.
+    Current,
+    /// The barrier has failed, so nothing newer is to be had.
+    Unconfirmed,
+}
+
+impl Freshness {
+    /// Returns the freshness after a barrier that has succeeded if `ok`.
+    pub fn after_barrier(ok: bool) -> Freshness {
+        match ok {
+            true => Freshness::Current,
+            false => Freshness::Unconfirmed,
+        }
+    }
+}
+
+/// What a connection knows about its client.
+#[derive(Debug, Default)]
+pub struct Identity {
+    /// The client's address; `None` for a Unix socket.
+    pub address: Option<SocketAddr>,
+    /// The caller of requests without a token.
+    pub certificate: Option<Rc<Caller>>,
+    /// The caller of the last token. On a native connection, it makes all later requests.
+    pub token: Option<Rc<Caller>>,
+    /// Whether the frames of a native connection wait, for a login or for a barrier. They keep their
+    /// order in this way.
+    pub is_paused: bool,
+    /// The number of unserved bytes of frames that arrived before the last such barrier, and its result.
+    pub covered: (usize, Freshness),
+    /// The last message of a watch stream that had to wait for a barrier. While it does, so do later ones.
+    pub held_watch: Option<WaiterId>,
+}
+
+impl Identity {
+    /// Returns the caller of a native request.
+    #[inline]
+    pub fn native_caller(&self) -> Option<Rc<Caller>> {
+        self.token.as_ref().or(self.certificate.as_ref()).cloned()
+    }
+
+    /// Returns the freshness for the next native frame.
+    #[inline]
+    pub fn freshness(&self, frame_bytes: usize) -> Freshness {
+        match self.covered {
+            (bytes, freshness) if frame_bytes <= bytes => freshness,
+            _ => Freshness::Unknown,
+        }
+    }
+}

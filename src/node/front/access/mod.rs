@@ -1,0 +1,37 @@
+//! Who has sent a request, and whether they may. docs/decisions/access.md has the reasons.
+//!
+//! `check` judges a request by the root that it reads. `identity` is what a connection knows about its
+//! client. `passwords` has the calls that wait for the password thread.
+
+pub mod check;
+pub mod identity;
+pub mod passwords;
+mod turns;
+
+use crate::auth::tokens::{Secret, Tokens};
+use std::sync::Arc;
+
+/// The settings of a front for users.
+#[derive(Debug, Clone)]
+pub struct AuthConfig {
+    /// The kind of tokens.
+    pub tokens: Arc<Tokens>,
+    /// The cost of new password hashes; one of [`COSTS`](crate::auth::passwords::COSTS).
+    pub bcrypt_cost: u32,
+    /// New for each run, and unknown outside of the process.
+    pub secret: Secret,
+    /// Whether writes say who has sent them even while authentication is disabled.
+    pub stamps_always: bool,
+}
+
+impl AuthConfig {
+    /// Returns the default settings.
+    pub fn new(secret: Secret) -> AuthConfig {
+        AuthConfig {
+            tokens: Arc::new(Tokens::Simple(300_000)),
+            bcrypt_cost: crate::auth::passwords::COST_DEFAULT,
+            secret,
+            stamps_always: false,
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! The calls that wait for the front's password thread, which works for one of them at a time.
+
+use super::AuthConfig;
+use super::turns::Turns;
+use crate::api::AuthError;
+use crate::auth::passwords::PasswordJob;
+use crate::auth::records::{self, Record};
+use crate::auth::tokens::Login;
+use crate::auth::{AuthState, Change, User};
+use crate::limits;
+use crate::node::front::ids::ConnectionId;
+use crate::propose::FrontId;
+use crate::propose::waiters::WaiterId;
+use quoin_storage::mvcc;
+use quoin_storage::tree::TreeRead;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// Distinguish what is derived from the secret.
+const SALT: u64 = 1;
+const KEY: u64 = 2;
+
+/// What a password is for.
+pub enum Purpose {
+    /// A login of this user.
+    Login(String),
+    /// This change, which is proposed with this stamp when it has the hash.
+    Change(Change, Vec<u8>),
+}
+
+/// A call with a password.
+pub struct PasswordCall {
+    pub waiter: WaiterId,
+    /// The connection, and the client's number for the call.
+    pub call: (ConnectionId, u64),
+    pub password: Vec<u8>,
+    pub purpose: Purpose,
+}
+
+/// The next step of a call.
+pub enum Step {
+    /// The password thread has to do this.
+    Work(PasswordJob),
+    /// The login needs the cluster's key for tokens, and there is none.
+    LacksKey,
+    /// The login fails.
+    Refused(AuthError),
+}
+
+/// The calls of a front; see the module.
+pub struct Passwords {
+    config: AuthConfig,
+    front: FrontId,
+    waiting: Turns<PasswordCall>,
+    /// The call whose turn it is. It has been handed to the thread if `is_running`.
+    pub current: Option<PasswordCall>,
+    pub is_running: bool,
+    /// The time before which the key is not proposed again.
+    pub next_key_ns: u64,
+    jobs: u64,
+}
+
+impl Passwords {
+    pub fn new(config: &AuthConfig, front: FrontId) -> Passwords {
+        Passwords {
+            config: config.clone(),
+            front,
+            waiting: Turns::default(),
+            current: None,
+            is_running: false,
+            next_key_ns: 0,
+            jobs: 0,
+        }
+    }
+
+    /// Returns whether another call of this address may wait.
+    pub fn has_room(&self, address: Option<IpAddr>) -> bool {
+        self.waiting.len() < limits::PASSWORDS_WAITING
+            && self.waiting.len_of(address) < limits::PASSWORDS_WAITING_PER_ADDRESS
+    }
+
+    pub fn add(&mut self, address: Option<IpAddr>, call: PasswordCall) {
+        let user = match &call.purpose {
+            Purpose::Login(user) => user.clone(),
+            // Changes take turns with the logins, as if they were those of one more user.
+            Purpose::Change(..) => String::new(),
+        };
+        self.waiting.push((address, &user), call);
+    }
+
+    /// Removes a call that has not had its turn; returns its waiter.
+    pub fn cancel(
+        &mut self,
+        address: Option<IpAddr>,
+        call: (ConnectionId, u64),
+    ) -> Option<WaiterId> {
+        Some(self.waiting.remove(address, |of| of.call == call)?.waiter)
+    }
+
+    /// Returns the call for which the thread can work now.
+    pub fn take_next(&mut self) -> Option<PasswordCall> {
+        match self.is_running {
+            true => None,
+            false => self.current.take().or_else(|| self.waiting.pop()),
+        }
+    }
+
+    /// Returns the next step of a call according to a root. `unix_ms` is the time.
+    pub fn step(
+        &mut self,
+        call: &PasswordCall,
+        (tree, state): (&impl TreeRead, AuthState),
+        unix_ms: u64,
+    ) -> Result<Step, mvcc::Error> {
+        self.jobs += 1;
+        let password = call.password.clone();
+        let random = self
+            .config
+            .secret
+            .derive([SALT, self.front.0.into(), self.jobs]);
+        let (salt, cost) = (
+            std::array::from_fn(|at| random[at]),
+            self.config.bcrypt_cost,
+        );
+        let Purpose::Login(user) = &call.purpose else {
+            return Ok(Step::Work(PasswordJob::Hash {
+                password,
+                cost,
+                salt,
+            }));
+        };
+        let hash = match password_hash((tree, state), user)? {
+            Ok(hash) => hash,
+            Err(error) => return Ok(Step::Refused(error)),
+        };
+        let key = records::token_key(tree)?;
+        if key.is_none() && self.config.tokens.need_key() {
+            return Ok(Step::LacksKey);
+        }
+        let login = Login {
+            user: user.clone(),
+            revision: state.revision,
+            unix_ms,
+            key: key.unwrap_or_default().to_vec(),
+            nonce: u64::from_le_bytes(std::array::from_fn(|at| random[at])),
+        };
+        let tokens = Arc::clone(&self.config.tokens);
+        Ok(Step::Work(PasswordJob::Login {
+            password,
+            hash,
+            login,
+            tokens,
+        }))
+    }
+
+    /// Returns the change that gives the cluster a key for tokens. After authentication was disabled, the
+    /// revision is another one, and so is the key.
+    pub fn new_key(&self, state: AuthState) -> Change {
+        Change::SetTokenKey(self.config.secret.derive([KEY, 0, state.revision]).to_vec())
+    }
+}
+
+/// Returns the hash of a user's password, or why the user cannot log in with any.
+pub fn password_hash(
+    (tree, state): (&impl TreeRead, AuthState),
+    user: &str,
+) -> Result<Result<Vec<u8>, AuthError>, mvcc::Error> {
+    if !state.is_enabled {
+        return Ok(Err(AuthError::NotEnabled));
+    }
+    Ok(match User::get(tree, user)? {
+        Some(user) if user.has_no_password => Err(AuthError::NoPassword),
+        Some(user) => Ok(user.hash),
+        None => Err(AuthError::LoginFailed),
+    })
+}

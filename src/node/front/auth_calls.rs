@@ -1,0 +1,298 @@
+//! Serves the calls of the Auth service, and the logins of native connections.
+
+use super::access::check::Refusal;
+use super::access::identity::Credentials;
+use super::access::passwords::{self, PasswordCall, Passwords, Purpose, Step};
+use super::connections::client_table::client_network;
+use super::connections::clients::{Client, Clients};
+use super::connections::respond;
+use super::ids::ConnectionId;
+use super::requests::pending::{Pending, RequestInfo, Waiter};
+use super::turn::TurnContext;
+use crate::api::{self, AuthError};
+use crate::apply::replicated_limits::AUTH_NAME_BYTES_MAX;
+use crate::auth::calls::{self, AuthCall, Query};
+use crate::auth::passwords::{PASSWORD_BYTES_MAX, PasswordJob, PasswordResult};
+use crate::auth::{Change, Stamp};
+use crate::limits;
+use crate::node::front::FrontConfig;
+use crate::propose::waiters::WaiterId;
+use crate::wire;
+use quoin_storage::tree::Reader;
+use std::net::IpAddr;
+
+const MS: u64 = 1_000_000;
+
+/// The state of these calls; see the module.
+pub struct AuthCalls {
+    passwords: Passwords,
+}
+
+/// Returns the address by which a client takes turns.
+fn address(client: &Client<'_>) -> Option<IpAddr> {
+    let address = client.connection.identity.address;
+    address.map(|address| client_network(address.ip()))
+}
+
+impl AuthCalls {
+    pub fn new(config: &FrontConfig) -> AuthCalls {
+        AuthCalls {
+            passwords: Passwords::new(&config.auth, config.front),
+        }
+    }
+
+    /// Serves a call that has been admitted. `may_change` says whether all members support users.
+    pub fn serve(
+        &mut self,
+        (client, pending): (&mut Client<'_>, &mut Pending),
+        (info, call): (&RequestInfo<'_>, &AuthCall<'_>),
+        (may_change, turn): (bool, &mut TurnContext<'_>),
+    ) -> Result<(), api::Error> {
+        let refusal = match call {
+            AuthCall::Query(query) => match answer(client, info.number, *query, turn) {
+                Ok(()) => return Ok(()),
+                Err(refusal) => refusal,
+            },
+            AuthCall::Login { user, password } => {
+                let login = (*user, *password);
+                return self.log_in((client, pending), (info, login), turn);
+            }
+            AuthCall::Invalid(error) => (*error).into(),
+            // There is nothing to disable, and older members would not understand the command.
+            AuthCall::Change(Change::Disable, _) if !may_change => {
+                let header = client.shared.header;
+                client.write(|connection| respond::put(connection, &header, info.number));
+                return Ok(());
+            }
+            AuthCall::Change(..) if !may_change => AuthError::OldMember.into(),
+            AuthCall::Change(_, Some(password)) if password.len() > PASSWORD_BYTES_MAX => {
+                AuthError::PasswordTooLong.into()
+            }
+            AuthCall::Change(change, password) => {
+                return self.change((client, pending), info, (change, *password));
+            }
+        };
+        client.deny(info.number, refusal);
+        Ok(())
+    }
+
+    fn change(
+        &mut self,
+        (client, pending): (&mut Client<'_>, &mut Pending),
+        info: &RequestInfo<'_>,
+        (change, password): (&Change, Option<&[u8]>),
+    ) -> Result<(), api::Error> {
+        // The change is never much longer than its request.
+        if info.bytes > limits::REQUEST_BYTES_DEFAULT {
+            return Err(api::Error::RequestTooLarge);
+        }
+        let mut stamp = Vec::new();
+        info.stamp.inspect(|of| of.encode(&mut stamp));
+        if let Some(password) = password {
+            let purpose = Purpose::Change(change.clone(), stamp);
+            return self.queue((client, pending), info, (password, purpose));
+        }
+        let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
+        let waiter = pending.add(client, Waiter::new(client, info), deadline_ns)?;
+        pending.propose_change((waiter, &stamp), change);
+        Ok(())
+    }
+
+    fn log_in(
+        &mut self,
+        (client, pending): (&mut Client<'_>, &mut Pending),
+        (info, (user, password)): (&RequestInfo<'_>, (&str, &[u8])),
+        turn: &mut TurnContext<'_>,
+    ) -> Result<(), api::Error> {
+        if client.connection.calls.is_none() {
+            // Unless the login succeeds, later requests must not run as an earlier user.
+            let identity = &mut client.connection.identity;
+            client
+                .shared
+                .access
+                .caller(identity, Credentials::Token(b""));
+        }
+        let hash = turn
+            .root()
+            .and_then(|root| passwords::password_hash(root, user));
+        let is_short = user.len() <= AUTH_NAME_BYTES_MAX && password.len() <= PASSWORD_BYTES_MAX;
+        let error = match hash.map_err(|error| client.shared.report_damage(error))? {
+            Ok(_) if is_short => {
+                let purpose = Purpose::Login(user.to_owned());
+                self.queue((client, pending), info, (password, purpose))?;
+                client.connection.identity.is_paused = client.connection.calls.is_none();
+                return Ok(());
+            }
+            Ok(_) => AuthError::LoginFailed,
+            Err(error) => error,
+        };
+        end_login(client, (info.number, user), Err(error.into()));
+        Ok(())
+    }
+
+    fn queue(
+        &mut self,
+        (client, pending): (&mut Client<'_>, &mut Pending),
+        info: &RequestInfo<'_>,
+        (password, purpose): (&[u8], Purpose),
+    ) -> Result<(), api::Error> {
+        if !self.passwords.has_room(address(client)) {
+            return Err(api::Error::TooManyRequests);
+        }
+        let deadline_ns = client.shared.now_ns + limits::PASSWORD_WAIT_MS * MS;
+        let waiter = Waiter {
+            pauses_input: client.connection.calls.is_none(),
+            ..Waiter::new(client, info)
+        };
+        let call = PasswordCall {
+            waiter: pending.add(client, waiter, deadline_ns)?,
+            call: (client.id, info.number),
+            password: password.to_vec(),
+            purpose,
+        };
+        self.passwords.add(address(client), call);
+        Ok(())
+    }
+
+    /// Drops a call that its client has given up, unless it has had its turn.
+    pub fn cancel(&mut self, client: &mut Client<'_>, pending: &mut Pending, number: u64) {
+        let call: (ConnectionId, u64) = (client.id, number);
+        if let Some(waiter) = self.passwords.cancel(address(client), call)
+            && let Some(waiter) = pending.take(waiter, &mut client.shared.budgets)
+        {
+            client.finish_request(waiter.bytes);
+        }
+    }
+
+    /// Returns the next work for the password thread, if that is idle. Answers the calls that turn out to
+    /// need none.
+    pub fn begin_job(
+        &mut self,
+        (clients, pending): (&mut Clients, &mut Pending),
+        reader: &Reader,
+    ) -> Option<PasswordJob> {
+        // Each round ends a call, or the loop.
+        while let Some(call) = self.passwords.take_next() {
+            if !pending.is_waiting(call.waiter) || clients.get(call.call.0).is_none() {
+                pending.complete(clients, call.waiter);
+                continue;
+            }
+            let (turn, now_ns) = (&mut TurnContext::new(reader), clients.shared.now_ns);
+            let unix_ms = clients.shared.access.unix_ms(now_ns);
+            let step = turn
+                .root()
+                .and_then(|root| Ok((self.passwords.step(&call, root, unix_ms)?, root.1)));
+            let refusal = match step {
+                Ok((Step::Work(job), _)) => {
+                    (self.passwords.current, self.passwords.is_running) = (Some(call), true);
+                    return Some(job);
+                }
+                Ok((Step::LacksKey, state)) => {
+                    // The proposal may be lost, so it is repeated while a login waits.
+                    if now_ns >= self.passwords.next_key_ns {
+                        self.passwords.next_key_ns = now_ns + limits::DEADLINE_SCAN_MS * MS;
+                        let mut stamp = Vec::new();
+                        Stamp {
+                            is_by_member: true,
+                            unix_ms,
+                            ..Stamp::default()
+                        }
+                        .encode(&mut stamp);
+                        pending.propose_change(
+                            (WaiterId::NONE, &stamp),
+                            &self.passwords.new_key(state),
+                        );
+                    }
+                    self.passwords.current = Some(call);
+                    return None;
+                }
+                Ok((Step::Refused(error), _)) => error.into(),
+                Err(error) => error.into(),
+            };
+            finish((clients, pending), call, Err(refusal));
+        }
+        None
+    }
+
+    /// Continues the call for which the password thread has worked.
+    pub fn end_job(&mut self, parts: (&mut Clients, &mut Pending), result: PasswordResult) {
+        assert!(
+            std::mem::take(&mut self.passwords.is_running),
+            "a result follows a job"
+        );
+        let call = self.passwords.current.take().expect("a job has a call");
+        finish(parts, call, result.0.map_err(Refusal::from));
+    }
+}
+
+/// Answers a login with its token, or proposes a change with its hash.
+fn finish(
+    (clients, pending): (&mut Clients, &mut Pending),
+    call: PasswordCall,
+    result: Result<String, Refusal>,
+) {
+    let (user, result) = match (call.purpose, result) {
+        (Purpose::Change(mut change, stamp), Ok(new)) if pending.is_waiting(call.waiter) => {
+            if let Change::AddUser {
+                hash: Some(hash), ..
+            }
+            | Change::SetPassword { hash, .. } = &mut change
+            {
+                *hash = new.into_bytes();
+            }
+            return pending.propose_change((call.waiter, &stamp), &change);
+        }
+        (Purpose::Change(..), result) => (None, result),
+        (Purpose::Login(user), result) => (Some(user), result),
+    };
+    let Some((waiter, mut client)) = pending.complete(clients, call.waiter) else {
+        return;
+    };
+    match (user, result) {
+        (Some(user), result) => end_login(&mut client, (waiter.request, &user), result),
+        (None, Err(refusal)) => client.deny(waiter.request, refusal),
+        (None, Ok(_)) => unreachable!("a change that waits is proposed"),
+    }
+}
+
+/// Answers a login with a password.
+fn end_login(
+    client: &mut Client<'_>,
+    (number, _user): (u64, &str),
+    token: Result<String, Refusal>,
+) {
+    let token = match token {
+        Ok(token) => token,
+        Err(refusal) => return client.deny(number, refusal),
+    };
+    let header = client.shared.header;
+    if client.connection.calls.is_none() {
+        let identity = &mut client.connection.identity;
+        (client.shared.access).caller(identity, Credentials::Token(token.as_bytes()));
+    }
+    client.write(|connection| {
+        match connection.calls {
+            Some(_) => calls::encode_token(&header, &token, &mut connection.output),
+            None => wire::encode_login_reply(&header, &token, number, &mut connection.output),
+        }
+        respond::close(connection, number, None);
+    });
+}
+
+fn answer(
+    client: &mut Client<'_>,
+    number: u64,
+    query: Query<'_>,
+    turn: &mut TurnContext<'_>,
+) -> Result<(), Refusal> {
+    let header = client.shared.header_at(turn.view()?.horizon().revision);
+    let response = query.answer(turn.root()?, &header)??;
+    turn.cost += response.len() / 256;
+    if response.len() > client.response_budget() {
+        client.refuse(number, api::Error::TooManyRequests);
+    } else {
+        client.send(&response);
+        respond::close(client.connection, number, None);
+    }
+    Ok(())
+}

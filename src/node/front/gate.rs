@@ -1,0 +1,237 @@
+//! The way into a front. Each request of each protocol is decoded, admitted and checked here, before the
+//! router dispatches it.
+//!
+//! A member may be behind the others. So before it refuses a request, and before it does anything that
+//! the log does not check again, the request waits for a read barrier and then comes here once more.
+
+use super::access::check::{Clearance, Moment, Refusal};
+use super::access::identity::{Caller, Credentials, Freshness};
+use super::connections::clients::Client;
+use super::connections::respond;
+use super::requests::operation::Operation;
+use super::requests::pending::{HeldKind, HeldRead, RequestInfo, Waiter};
+use super::router::Router;
+use super::turn::TurnContext;
+use crate::api::{self, WatchRequest};
+use crate::auth::Class;
+use crate::auth::calls::AuthCall;
+use crate::etcd::Method;
+use crate::wire::{Frame, Login};
+use std::rc::Rc;
+
+/// Whether a request has been dealt with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[must_use]
+pub enum Served {
+    /// It is answered, or will be.
+    Yes,
+    /// It has had no effect, and has to be served again after a barrier.
+    AfterBarrier,
+}
+
+impl Router {
+    /// Serves a request of the native protocol.
+    pub fn serve_frame(
+        &mut self,
+        client: &mut Client<'_>,
+        (frame, freshness): (&Frame<'_>, Freshness),
+        turn: &mut TurnContext<'_>,
+    ) -> Served {
+        turn.cost += 1 + frame.body.len() / 4096;
+        let caller = client.connection.identity.native_caller();
+        let info = RequestInfo {
+            number: frame.id,
+            bytes: frame.body.len(),
+            timeout_ms: frame.timeout_ms,
+            body: Some(frame.body),
+            caller: caller.as_ref(),
+            stamp: None,
+        };
+        let served = match Operation::from_frame(frame) {
+            Ok(operation) => self.serve(client, (info, freshness), &operation, turn),
+            Err(malformed) => {
+                client.refuse_undecodable(frame.id, malformed);
+                Served::Yes
+            }
+        };
+        self.counts.native += u64::from(served == Served::Yes);
+        served
+    }
+
+    /// Serves the frame with which a native client logs in.
+    pub fn serve_login(
+        &mut self,
+        client: &mut Client<'_>,
+        (number, login, freshness): (u64, Login<'_>, Freshness),
+        turn: &mut TurnContext<'_>,
+    ) -> Served {
+        let (operation, credentials) = match login {
+            Login::Password(user, password) => (
+                Operation::Auth(AuthCall::Login { user, password }),
+                Credentials::None,
+            ),
+            Login::Token(token) => (Operation::UseToken, Credentials::Token(token)),
+        };
+        let caller = (client.shared.access).caller(&mut client.connection.identity, credentials);
+        let info = RequestInfo::new(number, 0, caller.as_ref());
+        self.serve(client, (info, freshness), &operation, turn)
+    }
+
+    /// Lets the next `bytes` of a native connection's frames wait for a barrier.
+    pub fn hold_frames(&mut self, client: &mut Client<'_>, bytes: usize) {
+        // No frame has the id 0, and without a deadline only the barrier ends the pause.
+        let waiter = Waiter {
+            pauses_input: true,
+            outlives_call: true,
+            ..Waiter::new(client, &RequestInfo::new(0, 0, None))
+        };
+        match self.pending.add(client, waiter, u64::MAX) {
+            Ok(waiter) => {
+                client.connection.identity.is_paused = true;
+                self.pending
+                    .hold_read(HeldRead::new(waiter, HeldKind::Frames(bytes), Vec::new()));
+            }
+            Err(_) => client.connection.identity.covered = (bytes, Freshness::Unconfirmed),
+        }
+    }
+
+    /// Serves a message of a call of etcd's API.
+    pub fn serve_call(
+        &mut self,
+        client: &mut Client<'_>,
+        (stream, method, message): (u64, Method, &[u8]),
+        (caller, freshness): (Option<&Rc<Caller>>, Freshness),
+        turn: &mut TurnContext<'_>,
+    ) {
+        turn.cost += 1 + message.len() / 4096;
+        // The runtime enforces the time limits of calls.
+        let info = RequestInfo::new(stream, message.len(), caller);
+        let operation = match Operation::from_call(method, message) {
+            Ok(Some(operation)) => operation,
+            Ok(None) => return,
+            Err(status) => return client.close_call(stream, Some(status)),
+        };
+        let earlier = client.connection.identity.held_watch;
+        let would_overtake = method == Method::Watch
+            && freshness == Freshness::Unknown
+            && earlier.is_some_and(|earlier| self.pending.is_waiting(earlier));
+        if !would_overtake && self.serve(client, (info, freshness), &operation, turn) == Served::Yes
+        {
+            return;
+        }
+        let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
+        match self
+            .pending
+            .add(client, Waiter::new(client, &info), deadline_ns)
+        {
+            Ok(waiter) => {
+                if method == Method::Watch {
+                    client.connection.identity.held_watch = Some(waiter);
+                }
+                self.pending.hold_read(HeldRead::new(
+                    waiter,
+                    HeldKind::Call(method),
+                    message.to_vec(),
+                ));
+            }
+            Err(error) => client.refuse(stream, error),
+        }
+    }
+
+    /// Serves a request of any protocol, or refuses it.
+    #[inline]
+    fn serve(
+        &mut self,
+        client: &mut Client<'_>,
+        (info, mut freshness): (RequestInfo<'_>, Freshness),
+        operation: &Operation<'_>,
+        turn: &mut TurnContext<'_>,
+    ) -> Served {
+        if self.pending.local_reads {
+            freshness = Freshness::Current;
+        }
+        let mut admitted = self.admission.admit(operation);
+        if admitted.is_ok() && freshness != Freshness::Current && self.needs_newest(operation, turn)
+        {
+            match (freshness, operation) {
+                (Freshness::Unknown, _) => return Served::AfterBarrier,
+                // The token permits no more than this member's state does, and a backup of the last
+                // member needs one.
+                (_, Operation::Auth(AuthCall::Login { .. })) => {}
+                _ => admitted = Err(api::Error::NoLeader),
+            }
+        }
+        let (access, now_ns) = (&mut client.shared.access, client.shared.now_ns);
+        let checked = match operation.class() {
+            _ if admitted.is_err() => Ok(Clearance::default()),
+            // These work even if the store is damaged.
+            Class::Public => Ok(Clearance::default()),
+            class => turn
+                .root()
+                .map_err(Refusal::from)
+                .and_then(|root| access.check(root, (info.caller, Moment::Arrival(now_ns)), class)),
+        };
+        let clearance = match checked {
+            Ok(clearance) => clearance,
+            Err(Refusal::Denied(_))
+                if freshness == Freshness::Unknown
+                    && (self.member.has_leader() || operation.needs_leader()) =>
+            {
+                return Served::AfterBarrier;
+            }
+            // Another member may know better, and the request would fail here anyway.
+            Err(Refusal::Denied(_))
+                if freshness == Freshness::Unconfirmed && operation.needs_leader() =>
+            {
+                admitted = Err(api::Error::NoLeader);
+                Clearance::default()
+            }
+            Err(refusal) => {
+                // A signature may have been verified in vain.
+                turn.cost += 16;
+                deny(client, (info.number, operation), refusal);
+                return Served::Yes;
+            }
+        };
+        let address = client.connection.identity.address;
+        let stamp = access.stamp((&clearance, info.caller), address, now_ns);
+        let info = RequestInfo { stamp, ..info };
+        if client.shared.prefix_counter.is_on() {
+            let call = (client.id, info.number);
+            (client.shared.prefix_counter).begin(call, operation, info.bytes, now_ns);
+        }
+        client.count_answer(info.number, |client| {
+            let served = admitted.and_then(|()| self.dispatch(client, &info, operation, turn));
+            client.finish(info.number, served);
+        });
+        Served::Yes
+    }
+
+    /// Returns whether an operation must not be served by old users and roles: it reads them, or it changes
+    /// the cluster without a command that is checked again when it is applied.
+    #[inline]
+    fn needs_newest(&self, operation: &Operation<'_>, turn: &mut TurnContext<'_>) -> bool {
+        match operation {
+            Operation::Auth(call) => matches!(call, AuthCall::Login { .. } | AuthCall::Query(_)),
+            // Without users, these calls have more precise errors for a lost quorum.
+            Operation::ChangeMembers(_) | Operation::MoveLeader(_) => {
+                turn.root().is_ok_and(|(_, state)| state.revision > 1)
+            }
+            _ => false,
+        }
+    }
+}
+
+/// Refuses a request for its user. The stream of a watch stays open.
+#[cold]
+fn deny(client: &mut Client<'_>, (number, operation): (u64, &Operation<'_>), refusal: Refusal) {
+    let (Operation::Watch(WatchRequest::Create(_)), Refusal::Denied(error)) = (operation, &refusal)
+    else {
+        return client.deny(number, refusal);
+    };
+    let (header, reason) = (
+        client.shared.header,
+        respond::watch_denial(client.connection, *error),
+    );
+    client.write(|connection| respond::watch_created(connection, &header, (number, -1), &reason));
+}

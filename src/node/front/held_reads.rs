@@ -1,0 +1,86 @@
+//! Continues the requests whose read barrier has ended. Each is checked again, by the root that it reads.
+
+use super::access::identity::Freshness;
+use super::connections::clients::{Client, Clients};
+use super::deferred_reads::ReadCall;
+use super::locks::workflow::LockEvent;
+use super::requests::pending::{HeldKind, HeldRead, Waiter};
+use super::router::Router;
+use super::turn::TurnContext;
+use crate::api;
+use crate::auth::Class;
+use crate::limits;
+use crate::wire;
+use quoin_storage::tree::Reader;
+
+impl Router {
+    /// Serves the reads whose barrier has succeeded, and refuses those whose barrier has failed.
+    /// All of them together may cost as much as one connection's requests in a turn; the rest
+    /// follows in the next turns.
+    pub fn serve_held_reads(&mut self, clients: &mut Clients, reader: &Reader) {
+        let turn = &mut TurnContext::new(reader);
+        while turn.cost < limits::TURN_COST
+            && let Some((held, ok)) = self.pending.next_released_read()
+        {
+            turn.cost += 1;
+            let budgets = &mut clients.shared.budgets;
+            let Some(waiter) = self.pending.take(held.waiter, budgets) else {
+                continue;
+            };
+            if let Some(lock_workflow) = waiter.lock_workflow {
+                let event = match ok {
+                    true => (self.locks).read(lock_workflow, &held.body, clients, reader),
+                    false => Some(LockEvent::Failed(api::Error::NoLeader)),
+                };
+                if let Some(event) = event {
+                    self.locks.workflows.push_event(lock_workflow, event);
+                }
+            } else if let Some(mut client) = waiter.finish(clients) {
+                self.serve_held(&mut client, (&held, &waiter, ok), turn);
+            }
+        }
+    }
+
+    fn serve_held(
+        &mut self,
+        client: &mut Client<'_>,
+        (held, waiter, ok): (&HeldRead, &Waiter, bool),
+        turn: &mut TurnContext<'_>,
+    ) {
+        let (number, caller) = (waiter.request, waiter.caller.as_ref());
+        let freshness = Freshness::after_barrier(ok);
+        match held.kind {
+            HeldKind::Call(method) => {
+                self.serve_call(
+                    client,
+                    (number, method, &held.body),
+                    (caller, freshness),
+                    turn,
+                );
+            }
+            HeldKind::Frames(bytes) => client.connection.identity.covered = (bytes, freshness),
+            HeldKind::Snapshot => match client.shared.check_again(caller, Class::Root, turn) {
+                Ok(_) => {
+                    let begun = self.begin_snapshot(client, number, ok);
+                    client.finish(number, begun);
+                }
+                Err(refusal) => client.deny(number, refusal),
+            },
+            HeldKind::Members if !ok => client.refuse(number, api::Error::NoLeader),
+            HeldKind::Members => match client.shared.check_again(caller, Class::User, turn) {
+                Ok(_) => self.list_members(client, number, turn),
+                Err(refusal) => client.deny(number, refusal),
+            },
+            HeldKind::Keys(kind) => client.count_answer(number, |client| {
+                let served = match wire::decode_request(kind, &held.body) {
+                    Ok(request) if ok => {
+                        let call = ReadCall::after_barrier(waiter, held.streamed);
+                        self.read(client, call, &request, turn)
+                    }
+                    _ => Err(api::Error::NoLeader),
+                };
+                client.finish(number, served);
+            }),
+        }
+    }
+}

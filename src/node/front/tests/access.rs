@@ -1,0 +1,305 @@
+//! Permissions on a member that is behind, and while they change.
+
+use super::*;
+use crate::api::{AuthError, WatchCreate, WatchRequest};
+use crate::apply::change_users;
+use crate::auth::{Change, Permission};
+use crate::etcd::{Method, Status, pb};
+use crate::node::front::{CallResponse, Credentials};
+
+impl Bench {
+    /// Publishes a change of users and roles, as the replica would.
+    fn change_users(&mut self, change: Change) {
+        let mut meta = Meta::decode(self.writer.user_data()).unwrap();
+        let mut txn = self.writer.begin();
+        let outcome = change_users(&mut txn, &mut meta, &change).unwrap();
+        assert!(matches!(outcome, Outcome::NoResponse { .. }), "{outcome:?}");
+        txn.commit(&meta.encode());
+        self.front.step(FrontInput::Published, self.now_ns);
+    }
+
+    /// Grants or revokes the permission of the user `app` for a key.
+    fn permit(&mut self, key: &[u8], is_granted: bool) {
+        let (role, kind) = ("app".to_owned(), Permission::READ_WRITE);
+        let permission = Permission {
+            kind,
+            key: key.to_vec(),
+            range_end: Vec::new(),
+        };
+        self.change_users(match is_granted {
+            true => Change::Grant { role, permission },
+            false => Change::Revoke { role, permission },
+        });
+    }
+
+    /// Creates a front with authentication. The user `app` has the password `secret`, and the key `own`.
+    fn guarded() -> Bench {
+        let mut bench = Bench::new();
+        for name in ["root", "app"] {
+            let hash = bcrypt::hash_with_salt("secret", 4, [0; 16])
+                .unwrap()
+                .to_string();
+            bench.change_users(Change::AddUser {
+                user: name.into(),
+                hash: Some(hash.into()),
+            });
+            bench.change_users(Change::AddRole { role: name.into() });
+            bench.change_users(Change::GrantRole {
+                user: name.into(),
+                role: name.into(),
+            });
+        }
+        bench.permit(b"own", true);
+        bench.change_users(Change::Enable);
+        bench.change_users(Change::SetTokenKey(vec![1; 32]));
+        bench
+    }
+
+    fn become_follower(&mut self) {
+        self.set_local_reads(false);
+        self.set_leader(9);
+    }
+
+    fn connect_app(&mut self) -> Client {
+        let client = self.connect();
+        self.front
+            .connection(client.id)
+            .unwrap()
+            .set_common_name("app");
+        client
+    }
+
+    fn pass_barrier(&mut self, ok: bool) {
+        let token = self
+            .front
+            .take_barrier()
+            .expect("a request waits for a barrier");
+        self.end_barrier(token, ok);
+        self.turn();
+    }
+
+    /// Returns the responses to the calls of a connection.
+    fn results(&mut self, id: ConnectionId) -> Vec<Result<Vec<u8>, Status>> {
+        let responses = self.front.take_responses(id);
+        self.front.sent(id, responses.bytes.len(), self.now_ns);
+        let result = |(call, message): (CallResponse, bytes::Bytes)| {
+            call.refused.map_or_else(|| Ok(message[5..].to_vec()), Err)
+        };
+        responses.into_messages().map(result).collect()
+    }
+
+    fn log_in(&mut self, id: ConnectionId) -> Vec<u8> {
+        self.front.call(
+            id,
+            1,
+            Method::Authenticate,
+            b"\x0a\x03app\x12\x06secret",
+            self.now_ns,
+        );
+        let job = self.front.begin_password().unwrap();
+        self.front
+            .step(FrontInput::Password(job.run()), self.now_ns);
+        field(&self.results(id).remove(0).unwrap(), 2)
+            .unwrap()
+            .bytes()
+            .unwrap()
+            .to_vec()
+    }
+
+    fn get_with(&mut self, id: ConnectionId, token: &[u8]) -> Result<(), Status> {
+        let call = (2, Method::Range, &b"\x0a\x03own"[..]);
+        self.front
+            .connection(id)
+            .unwrap()
+            .call_as(Credentials::Token(token), call, self.now_ns);
+        self.results(id).remove(0).map(drop)
+    }
+}
+
+fn field(message: &[u8], wanted: u32) -> Option<pb::Value<'_>> {
+    let mut fields = pb::Fields::of(message);
+    let mut all = std::iter::from_fn(|| fields.field().unwrap());
+    all.find(|(number, _)| *number == wanted)
+        .map(|(_, value)| value)
+}
+
+/// Returns the ids of the replies, each with its error if it is refused for its user.
+fn denials(client: &mut Client, bench: &mut Bench) -> Vec<(u64, Option<AuthError>)> {
+    let mut replies = Vec::new();
+    let read = client.read(bench, usize::MAX, |reply| match reply.body {
+        wire::Reply::Refused(refusal) => {
+            replies.push((reply.id, AuthError::from_code(refusal.code)))
+        }
+        _ => replies.push((reply.id, None)),
+    });
+    read.unwrap();
+    replies
+}
+
+#[test]
+fn a_follower_catches_up_before_it_refuses_and_the_writes_keep_their_order() {
+    let mut bench = Bench::guarded();
+    bench.become_follower();
+    let mut client = bench.connect_app();
+    for (id, key) in (1..).zip([&b"new"[..], b"own", b"never", b"never", b"own"]) {
+        client.put(key, id);
+    }
+    client.send(&mut bench);
+    assert!(bench.batches().is_empty());
+    bench.permit(b"new", true);
+    bench.pass_barrier(true);
+    let batches = bench.batches();
+    assert_eq!(
+        bench.front.take_barrier(),
+        None,
+        "one barrier serves for all that had arrived"
+    );
+    bench.answer(&batches);
+    let denied = Some(AuthError::PermissionDenied);
+    let expected = [(3, denied), (4, denied), (1, None), (2, None), (5, None)];
+    assert_eq!(denials(&mut client, &mut bench), expected);
+
+    client.put(b"never", 6);
+    client.send(&mut bench);
+    bench.pass_barrier(false);
+    assert_eq!(
+        client.take(&mut bench),
+        [(6, format!("{:?}", Some(Error::NoLeader)))]
+    );
+    assert_eq!(bench.front.waiting(), (0, 0));
+}
+
+#[test]
+fn a_read_is_judged_by_the_root_that_it_reads() {
+    let mut bench = Bench::guarded();
+    bench.become_follower();
+    let mut client = bench.connect_app();
+    client.get(b"own", 1);
+    client.send(&mut bench);
+    bench.permit(b"own", false);
+    bench.pass_barrier(true);
+    assert_eq!(
+        denials(&mut client, &mut bench),
+        [(1, Some(AuthError::PermissionDenied))]
+    );
+
+    bench.change_users(Change::Disable);
+    let mut anonymous = bench.connect();
+    anonymous.get(b"own", 1);
+    anonymous.send(&mut bench);
+    bench.change_users(Change::Enable);
+    bench.pass_barrier(true);
+    assert_eq!(
+        denials(&mut anonymous, &mut bench),
+        [(1, Some(AuthError::UserEmpty))]
+    );
+}
+
+#[test]
+fn no_event_reaches_a_watch_after_its_right_is_gone_however_many_watches_there_are() {
+    let mut bench = Bench::guarded();
+    bench.permit(b"kept", true);
+    let (mut client, count) = (bench.connect_app(), 2 * limits::WATCH_REVIEWS_PER_TURN);
+    let (mut events, mut cancelled) = (Vec::new(), 0);
+    let mut settle = |bench: &mut Bench, client: &mut Client| {
+        for _ in 0..100 {
+            bench.turn();
+            let read = client.read(bench, usize::MAX, |reply| {
+                let text = format!("{:?}", reply.body);
+                cancelled += usize::from(text.contains("permission denied"));
+                events.extend(text.starts_with("WatchEvents").then_some(reply.id));
+            });
+            read.unwrap();
+        }
+    };
+    for number in 0..=count {
+        let (stream, key) = if number == 0 {
+            (1, &b"kept"[..])
+        } else {
+            (2, &b"own"[..])
+        };
+        let create = WatchCreate {
+            key,
+            ..WatchCreate::default()
+        };
+        client
+            .raw
+            .watch(&WatchRequest::Create(create), stream)
+            .unwrap();
+    }
+    client.send(&mut bench);
+    settle(&mut bench, &mut client);
+    bench.permit(b"own", false);
+    bench.publish(b"own", b"secret");
+    bench.publish(b"kept", b"value");
+    settle(&mut bench, &mut client);
+    assert_eq!((events, cancelled), (vec![1], count));
+}
+
+#[test]
+fn the_messages_of_a_watch_stream_keep_their_order_while_one_waits() {
+    let mut bench = Bench::guarded();
+    bench.become_follower();
+    let id = bench.front.connect_http(None, 0).unwrap();
+    bench.front.connection(id).unwrap().set_common_name("app");
+    for message in [b"\x0a\x05\x0a\x03not", b"\x0a\x05\x0a\x03own"] {
+        bench.front.call(id, 1, Method::Watch, message, 0);
+    }
+    assert!(bench.results(id).is_empty());
+    bench.pass_barrier(true);
+    let responses: Vec<_> = bench.results(id).into_iter().map(Result::unwrap).collect();
+    let reasons: Vec<_> = responses.iter().map(|message| field(message, 6)).collect();
+    let denied = b"rpc error: code = PermissionDenied desc = etcdserver: permission denied";
+    assert_eq!(reasons, [Some(pb::Value::Bytes(denied)), None]);
+}
+
+#[test]
+fn a_token_lives_while_any_connection_uses_it_and_ends_with_the_password() {
+    let mut bench = Bench::guarded();
+    let [first, second] = [(); 2].map(|()| bench.front.connect_http(None, 0).unwrap());
+    let (used, idle) = (bench.log_in(first), bench.log_in(first));
+    let invalid = Err(Status::from(AuthError::InvalidToken));
+    for _ in 0..3 {
+        bench.later(200_000);
+        assert_eq!(bench.get_with(first, &used), Ok(()));
+    }
+    assert_eq!(bench.get_with(second, &idle), invalid);
+    bench.permit(b"other", true);
+    assert_eq!(bench.get_with(second, &used), Ok(()));
+    for at in 0..used.len() {
+        let mut forged = used.clone();
+        forged[at] = if forged[at] == b'A' { b'B' } else { b'A' };
+        assert_eq!(bench.get_with(second, &forged), invalid, "byte {at}");
+    }
+    bench.change_users(Change::SetPassword {
+        user: "app".into(),
+        hash: Vec::new(),
+    });
+    assert_eq!(bench.get_with(first, &used), invalid);
+}
+
+#[test]
+fn logins_beyond_the_budget_of_an_address_are_refused_and_cancelled_ones_make_room() {
+    let mut bench = Bench::guarded();
+    let id = bench.front.connect_http(None, 0).unwrap();
+    let most = limits::PASSWORDS_WAITING_PER_ADDRESS as u64;
+    let log_in = |bench: &mut Bench, stream| {
+        bench
+            .front
+            .call(id, stream, Method::Authenticate, b"\x0a\x03app\x12\x01x", 0);
+        bench.results(id)
+    };
+    assert!((0..most).all(|stream| log_in(&mut bench, stream).is_empty()));
+    assert_eq!(
+        log_in(&mut bench, most),
+        [Err(Error::TooManyRequests.into())]
+    );
+    bench.front.end_call(id, 7);
+    assert!(log_in(&mut bench, most + 1).is_empty());
+    bench.front.disconnect(id);
+    assert!(
+        bench.front.begin_password().is_none(),
+        "nobody waits for these"
+    );
+    assert_eq!(bench.front.waiting(), (0, 0));
+}

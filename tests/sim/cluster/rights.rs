@@ -1,0 +1,370 @@
+//! Rights change while clients use them through the real fronts, leaders change, and members join and
+//! fetch snapshots. [`ledger`] has the rules.
+
+mod ledger;
+
+use super::member::Member;
+use super::scenarios::wait_for;
+use super::{Cluster, order};
+use crate::watching::front_config;
+use crate::{MS, SECOND, budget, number};
+use ledger::{APP, AdminCall, Counts, GRANT_CALLS, Ledger, Right, key, message};
+use quoin::auth::tokens::Tokens;
+use quoin::etcd::{Method, Status, pb};
+use quoin::node::front::{ConnectionId, Credentials, Front, FrontOutput};
+use quoin::node::messages::{FrontId, FrontInput};
+use quoin::rng::Rng;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Instant;
+
+/// How long the administrator waits for a response.
+const PATIENCE: u64 = 3 * SECOND;
+
+/// What a call is for; most name a right.
+#[derive(Debug, Clone, Copy)]
+enum Call {
+    Admin,
+    Login,
+    /// A put of the user.
+    Write(usize),
+    /// A put of root, which the user may see or not.
+    Marker,
+    Read(usize),
+    SerializableRead(usize),
+    Watch(usize),
+}
+
+/// The front of one process, with a connection for root and one for the user.
+struct Site {
+    process: order::Front,
+    front: Front,
+    connections: [ConnectionId; 2],
+    /// The calls by their streams, each with the time at which it began.
+    calls: BTreeMap<u64, (Call, u64)>,
+}
+
+impl Site {
+    fn new(member: &Member) -> Option<Site> {
+        let (process, now_ns) = (member.front(), member.clock_ns);
+        let mut config = front_config(FrontId(1), process, process.1);
+        config.auth.bcrypt_cost = 4;
+        config.auth.secret.0[..8].copy_from_slice(&process.0.to_le_bytes());
+        // The clocks of the members differ by many minutes.
+        config.auth.tokens = Arc::new(Tokens::Simple(u64::MAX));
+        let mut front = Front::new(config, member.node.as_ref()?.another_reader(), now_ns);
+        let connections = ["root", APP].map(|name| {
+            let id = front.connect(None, now_ns).expect("it has room");
+            let mut connection = front.connection(id).expect("it is new");
+            connection.require_http1();
+            connection.set_common_name(name);
+            id
+        });
+        Some(Site {
+            process,
+            front,
+            connections,
+            calls: BTreeMap::new(),
+        })
+    }
+
+    fn turn(&mut self, member: &mut Member, inputs: Vec<FrontInput>) {
+        let (front, now_ns) = (&mut self.front, member.clock_ns);
+        for input in inputs.into_iter().chain([FrontInput::Tick]) {
+            front.step(input, now_ns);
+        }
+        front.begin_turn(now_ns);
+        while let Some(message) = front.take_message() {
+            member.send(message);
+        }
+        if let Some(job) = front.begin_password() {
+            front.step(FrontInput::Password(job.run()), now_ns);
+        }
+        front.end_turn(now_ns, &mut FrontOutput::default());
+        if let (Some(pages), Some(node)) = (front.begin_load(), &member.node) {
+            front.step(FrontInput::PagesLoaded(node.load(&pages)), now_ns);
+        }
+    }
+
+    fn take_responses(&mut self, now_ns: u64) -> Vec<(u64, Result<Vec<u8>, Status>)> {
+        let mut all = Vec::new();
+        for id in self.connections {
+            let mut connection = self.front.connection(id).expect("it stays");
+            let responses = connection.take_responses();
+            connection.sent(responses.bytes.len(), now_ns);
+            for (response, message) in responses.into_messages() {
+                all.push((
+                    response.stream,
+                    response
+                        .refused
+                        .map_or_else(|| Ok(message[5..].to_vec()), Err),
+                ));
+            }
+        }
+        all
+    }
+}
+
+/// The administrator, and the user's clients.
+#[derive(Default)]
+pub struct RightsClients {
+    sites: BTreeMap<usize, Site>,
+    ledger: Ledger,
+    setup: VecDeque<AdminCall>,
+    /// The stream of the administrator's call, and when it began.
+    admin: Option<(u64, u64)>,
+    token: Option<Vec<u8>>,
+    streams: u64,
+}
+
+impl RightsClients {
+    /// Runs the front of a member, to which the replica has sent `inputs`.
+    pub fn run(
+        &mut self,
+        member: &mut Member,
+        inputs: Vec<FrontInput>,
+        now_ns: u64,
+        rng: &mut Rng,
+    ) {
+        let site = self.sites.remove(&member.place);
+        let site = site.filter(|site| member.is_up() && site.process == member.front());
+        let Some(mut site) = site.or_else(|| Site::new(member)) else {
+            return;
+        };
+        site.turn(member, inputs);
+        for (stream, result) in site.take_responses(member.clock_ns) {
+            self.receive(&mut site, (stream, result), now_ns);
+        }
+        if self
+            .admin
+            .take_if(|(_, begun_ns)| now_ns > *begun_ns + PATIENCE)
+            .is_some()
+        {
+            self.repeat();
+        }
+        if let Some((call, method, message)) = self.choose(now_ns, rng) {
+            self.streams += 1;
+            if let Call::Admin = call {
+                self.admin = Some((self.streams, now_ns));
+            }
+            site.calls.insert(self.streams, (call, now_ns));
+            let is_user = !matches!(call, Call::Admin | Call::Marker);
+            let token = self.token.as_deref().filter(|_| is_user && rng.one_in(2));
+            let credentials = token.map_or(Credentials::Certificate, Credentials::Token);
+            let mut connection = site
+                .front
+                .connection(site.connections[usize::from(is_user)])
+                .expect("it stays");
+            connection.call_as(
+                credentials,
+                (self.streams, method, &message),
+                member.clock_ns,
+            );
+        }
+        self.sites.insert(member.place, site);
+    }
+
+    fn choose(&mut self, now_ns: u64, rng: &mut Rng) -> Option<(Call, Method, Vec<u8>)> {
+        if self.admin.is_none() && rng.one_in(20) {
+            let (method, message) = self
+                .setup
+                .front()
+                .cloned()
+                .unwrap_or_else(|| self.next_change(now_ns));
+            return Some((Call::Admin, method, message));
+        }
+        let newest = self.ledger.rights.len().checked_sub(1)?;
+        let right = newest.saturating_sub(rng.below(3) as usize);
+        let (key, value) = (key(right), self.ledger.puts_ns.len().to_le_bytes());
+        let mut put = || {
+            self.ledger.puts_ns.push(now_ns);
+            message(&[&key, &value])
+        };
+        Some(match rng.below(200) {
+            0..10 => (Call::Write(right), Method::Put, put()),
+            10..20 => (Call::Marker, Method::Put, put()),
+            20..30 => (Call::Read(right), Method::Range, message(&[&key])),
+            30..40 => (
+                Call::SerializableRead(right),
+                Method::Range,
+                [&message(&[&key])[..], &[0x38, 1]].concat(),
+            ),
+            40..42 => (
+                Call::Watch(right),
+                Method::Watch,
+                message(&[&message(&[&key])]),
+            ),
+            42 if rng.one_in(10) => (
+                Call::Login,
+                Method::Authenticate,
+                message(&[APP.as_bytes(), b"secret"]),
+            ),
+            _ => return None,
+        })
+    }
+
+    /// Returns the next call in the life of the newest right, or the first of a new one.
+    fn next_change(&mut self, now_ns: u64) -> AdminCall {
+        let rights = &mut self.ledger.rights;
+        if rights.last().is_none_or(|right| right.removed_ns.is_some()) {
+            rights.push(Right::default());
+        }
+        let at = rights.len() - 1;
+        if rights[at].done == GRANT_CALLS {
+            rights[at].removal_begun_ns.get_or_insert(now_ns);
+        }
+        ledger::admin_call(at, rights[at].done)
+    }
+
+    /// Records that the administrator's call has to be made again.
+    fn repeat(&mut self) {
+        if let Some(right) = self.ledger.rights.last_mut() {
+            right.may_return |= right.done < GRANT_CALLS;
+        }
+    }
+
+    fn receive(
+        &mut self,
+        site: &mut Site,
+        (stream, result): (u64, Result<Vec<u8>, Status>),
+        now_ns: u64,
+    ) {
+        let Some(&(call, begun_ns)) = site.calls.get(&stream) else {
+            return;
+        };
+        let response = result.as_deref().unwrap_or_default();
+        let mut is_complete = true;
+        match call {
+            Call::Admin
+                if self
+                    .admin
+                    .take_if(|(current, _)| *current == stream)
+                    .is_none() => {}
+            Call::Admin if !ledger::is_done(&result) => self.repeat(),
+            Call::Admin if self.setup.pop_front().is_some() => {}
+            Call::Admin => {
+                let right = self
+                    .ledger
+                    .rights
+                    .last_mut()
+                    .expect("the call is about one");
+                right.done += 1;
+                right.granted_ns = right
+                    .granted_ns
+                    .or((right.done == GRANT_CALLS).then_some(now_ns));
+                right.removed_ns = (right.done > GRANT_CALLS).then_some(now_ns);
+            }
+            Call::Login => {
+                self.token = fields(response, 2)
+                    .next()
+                    .map(<[u8]>::to_vec)
+                    .or(self.token.take())
+            }
+            Call::Marker => {}
+            Call::Write(right) => self.ledger.check_call(right, begun_ns, &result),
+            Call::Read(right) | Call::SerializableRead(right) => {
+                if let Call::Read(_) = call {
+                    self.ledger.check_call(right, begun_ns, &result);
+                }
+                let values = fields(response, 2).flat_map(|pair| fields(pair, 5));
+                values.for_each(|value| self.ledger.check_value(right, value));
+            }
+            Call::Watch(right) => {
+                let pairs = fields(response, 11).flat_map(|event| fields(event, 2));
+                pairs
+                    .flat_map(|pair| fields(pair, 5))
+                    .for_each(|value| self.ledger.check_value(right, value));
+                let has_ended = fields(response, 6).next().is_some();
+                self.ledger.counts.ended_watches +=
+                    u64::from(has_ended && now_ns > begun_ns + 100 * MS);
+                is_complete = has_ended || result.is_err();
+                if is_complete {
+                    site.front
+                        .connection(site.connections[1])
+                        .expect("it stays")
+                        .end_call(stream);
+                }
+            }
+        }
+        if is_complete {
+            site.calls.remove(&stream);
+        }
+    }
+}
+
+/// Returns the bytes of each occurrence of a field.
+fn fields(message: &[u8], wanted: u32) -> impl Iterator<Item = &[u8]> {
+    let mut fields = pb::Fields::of(message);
+    let all = std::iter::from_fn(move || fields.field().expect("a valid message"));
+    all.filter_map(move |(number, value)| value.bytes().filter(|_| number == wanted))
+}
+
+/// Runs a seed. Returns the counts, and the numbers of terms and of snapshots.
+fn run(seed: u64) -> (Counts, usize, u64) {
+    let mut cluster = Cluster::varied(2 * seed + 1);
+    cluster.members.iter_mut().for_each(Member::heal);
+    // The other clients have no users.
+    cluster.clients.pause();
+    cluster.watches = None;
+    cluster.rights = Some(RightsClients {
+        setup: ledger::setup().into(),
+        ..RightsClients::default()
+    });
+    while cluster.now_ns < 60 * SECOND {
+        cluster.step();
+    }
+    cluster
+        .faults
+        .end(&mut cluster.members, &mut cluster.network);
+    let (operator, transfers) = cluster.changes.as_mut().expect("the seed is odd");
+    operator.has_left = true;
+    let snapshots = transfers.count;
+    let counts = |cluster: &Cluster| cluster.rights.as_ref().expect("it was set").ledger.counts;
+    let before = counts(&cluster);
+    wait_for(
+        &mut cluster,
+        "rights are granted and removed again",
+        |cluster| {
+            counts(cluster).permitted > before.permitted && counts(cluster).denied > before.denied
+        },
+    );
+    (counts(&cluster), cluster.leaders.terms(), snapshots)
+}
+
+#[test]
+fn a_removed_right_is_gone_on_every_member() {
+    if let Some(seed) = number("QUOIN_SIM_SEED") {
+        return println!("{:?}", run(seed));
+    }
+    let (first, begun) = (number("QUOIN_SIM_FIRST_SEED").unwrap_or(0), Instant::now());
+    let (mut seed, mut sums) = (first, [0; 7]);
+    while seed < first + 8 || begun.elapsed() < budget() / 3 {
+        let Ok((counts, terms, snapshots)) = std::panic::catch_unwind(|| run(seed)) else {
+            panic!(
+                "run it alone with QUOIN_SIM_SEED={seed} cargo test --all-features --test sim removed_right"
+            );
+        };
+        let Counts {
+            permitted,
+            denied,
+            overtaken,
+            values,
+            ended_watches,
+        } = counts;
+        let added = [
+            permitted,
+            denied,
+            overtaken,
+            values,
+            ended_watches,
+            terms as u64,
+            snapshots,
+        ];
+        (seed, sums) = (seed + 1, std::array::from_fn(|at| sums[at] + added[at]));
+    }
+    println!(
+        "{} clusters; permitted, denied, overtaken, values, ended watches, terms, snapshots: {sums:?}",
+        seed - first
+    );
+    assert!(sums.iter().all(|sum| *sum > 0), "{sums:?}");
+}
