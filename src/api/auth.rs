@@ -92,6 +92,14 @@ impl AuthError {
         Self::ALL.iter().copied().find(|error| error.code() == code)
     }
 
+    /// Returns the error with that text, which may be the reason for the end of a watch.
+    pub fn from_message(message: &str) -> Option<AuthError> {
+        Self::ALL
+            .iter()
+            .copied()
+            .find(|error| error.message() == message)
+    }
+
     /// Returns whether the request may succeed after a new login.
     pub fn needs_login(self) -> bool {
         matches!(

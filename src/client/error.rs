@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::raw::ConnectionError;
-use crate::api;
+use crate::api::{self, AuthError};
 use crate::transport::TlsRefusal;
 use crate::wire::{HelloStatus, Malformed, Refusal, Unencodable};
 
@@ -16,7 +16,8 @@ use crate::wire::{HelloStatus, Malformed, Refusal, Unencodable};
 pub enum ClientError {
     /// The server refused the request; it had no effect.
     Refused(api::Error),
-    /// The server refused the request for a reason that was added after this version of the client.
+    /// The server refused the request for its user (see [`ClientError::auth_error`]), or for a reason that
+    /// was added after this version of the client.
     RefusedOther {
         /// The number of the reason.
         code: u16,
@@ -88,6 +89,23 @@ impl ClientError {
         ClientError::Closed {
             code: error.code(),
             message: error.message().to_owned(),
+        }
+    }
+
+    /// Creates the error of a request that is refused for its user.
+    pub(super) fn denied(error: AuthError) -> ClientError {
+        ClientError::RefusedOther {
+            code: error.code(),
+            message: error.message().to_owned(),
+        }
+    }
+
+    /// Returns why the server has refused the client's user, password or token, or that it needs one. The
+    /// request has then had no effect.
+    pub fn auth_error(&self) -> Option<AuthError> {
+        match self.root() {
+            ClientError::RefusedOther { code, .. } => AuthError::from_code(*code),
+            _ => None,
         }
     }
 
@@ -224,6 +242,9 @@ impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ClientError::Refused(error) => write!(f, "{error}"),
+            ClientError::RefusedOther { message, .. } if self.auth_error().is_some() => {
+                f.write_str(message)
+            }
             ClientError::RefusedOther { code, message } => write!(f, "{message} ({code:#06x})"),
             ClientError::OutcomeUnknown { cause } => {
                 write!(f, "it is unknown whether the write took place: {cause}")

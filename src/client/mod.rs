@@ -21,7 +21,8 @@
 //! ```
 //!
 //! With the feature `tls`, [`Client::with_security`] encrypts the connections; `TlsOptions` has an
-//! example.
+//! example. If the servers have authentication enabled, give the client a user with
+//! [`Security::with_user`].
 //!
 //! A call waits for a connection until its deadline, so it survives a restart of the server. The
 //! first failed attempt is logged at once, as a warning through the `log` crate. The final error
@@ -69,6 +70,9 @@ pub use deprecated::*;
 pub use error::{ClientError, Unreachable};
 pub use options::ClientOptions;
 pub use security::Security;
+// For quoin-bench, which has an event loop of its own.
+#[doc(hidden)]
+pub use shared::{Account, ConnectionLogin};
 pub use shared::{ClientResponse, LeaseLost, RangePages, WatchEnd, WatchId, WatchMessage};
 #[cfg(feature = "tls")]
 pub use tls::TlsOptions;

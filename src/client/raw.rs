@@ -29,8 +29,8 @@ use std::fmt;
 
 use crate::api::{Header, Request, WatchRequest};
 use crate::wire::{
-    self, Decoded, FRAME_HEADER_BYTES, Features, FrameDecoder, HelloStatus, Malformed, Reply,
-    SERVER_PREAMBLE_BYTES, ServerHello, Unencodable,
+    self, Decoded, FRAME_HEADER_BYTES, Features, FrameDecoder, HelloStatus, Login, Malformed,
+    Reply, SERVER_PREAMBLE_BYTES, ServerHello, Unencodable,
 };
 
 /// The id of the frame that negotiates. Its reply precedes all others, so a request may have the same
@@ -121,7 +121,6 @@ pub struct RawReply<'a> {
 }
 
 /// The receiving half of a connection: a buffer, and the replies in it.
-#[derive(Debug)]
 pub struct Receiver {
     decoder: FrameDecoder,
     read_bytes: usize,
@@ -135,6 +134,19 @@ pub struct Receiver {
     filled: usize,
     /// The length of the frame at `read`, as far as it is known.
     wanted: usize,
+    /// The token in the last reply to a login.
+    token: Vec<u8>,
+}
+
+impl fmt::Debug for Receiver {
+    /// Leaves out the received bytes, which may contain a token.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Receiver")
+            .field("hello", &self.hello)
+            .field("features", &self.features)
+            .field("unread_bytes", &(self.filled - self.read))
+            .finish_non_exhaustive()
+    }
 }
 
 impl Receiver {
@@ -149,6 +161,7 @@ impl Receiver {
             read: 0,
             filled: 0,
             wanted: SERVER_PREAMBLE_BYTES,
+            token: Vec::new(),
         }
     }
 
@@ -267,6 +280,12 @@ impl Receiver {
         Ok(true)
     }
 
+    /// Removes and returns the token in the last reply to a login. It is empty if that login has used a
+    /// token.
+    pub fn take_token(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.token)
+    }
+
     /// Returns the next complete reply. After an error the connection cannot be used any more.
     #[inline]
     pub fn next_reply(&mut self) -> Result<Option<RawReply<'_>>, ConnectionError> {
@@ -289,7 +308,18 @@ impl Receiver {
                 Decoded::Unsupported {
                     id: 0, consumed, ..
                 } => self.read += consumed,
-                Decoded::Unsupported { what, .. } => return Err(what.into()),
+                Decoded::Unsupported { id, consumed, what } => {
+                    let frame = &self.input[self.read..][..consumed];
+                    let header = wire::decode_login_reply_header(frame).map_err(|_| what)?;
+                    self.token = wire::decode_login_reply(frame)?.to_vec();
+                    self.read += consumed;
+                    self.wanted = FRAME_HEADER_BYTES;
+                    return Ok(Some(RawReply {
+                        id,
+                        header,
+                        body: Reply::Ping,
+                    }));
+                }
             }
         };
         let (header, body) = wire::decode_reply(&frame)?;
@@ -305,13 +335,23 @@ impl Receiver {
 }
 
 /// A connection without its socket: the send buffer and the receive buffer.
-#[derive(Debug)]
 pub struct Connection {
     receiver: Receiver,
     in_flight: usize,
     /// The bytes before `out_sent` have been sent.
     out: Vec<u8>,
     out_sent: usize,
+}
+
+impl fmt::Debug for Connection {
+    /// Leaves out the bytes to send, which may contain a password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection")
+            .field("receiver", &self.receiver)
+            .field("in_flight", &self.in_flight)
+            .field("unsent_bytes", &self.to_send().len())
+            .finish_non_exhaustive()
+    }
 }
 
 impl Connection {
@@ -380,6 +420,25 @@ impl Connection {
     pub fn status(&mut self, id: u64) {
         wire::encode_status(id, &mut self.out);
         self.in_flight += 1;
+    }
+
+    /// Encodes a request for the leader's id.
+    pub(super) fn leader(&mut self, id: u64) {
+        wire::encode_leader(id, &mut self.out);
+        self.in_flight += 1;
+    }
+
+    /// Encodes a login, which applies to all later requests; the connection needs [`Features::LOGIN`].
+    /// Success is reported as [`Reply::Ping`], and [`Connection::take_token`] then returns the token.
+    pub fn login(&mut self, login: Login<'_>, id: u64) -> Result<(), Unencodable> {
+        wire::encode_login(login, id, &mut self.out)?;
+        self.in_flight += 1;
+        Ok(())
+    }
+
+    /// See [`Receiver::take_token`].
+    pub fn take_token(&mut self) -> Vec<u8> {
+        self.receiver.take_token()
     }
 
     /// Encodes a request of a watch stream, whose id must be neither 0 nor that of a request in

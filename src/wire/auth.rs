@@ -2,7 +2,7 @@
 //! [`Kind`](super::Kind).
 
 use super::features::body_of;
-use super::header::write_header;
+use super::header::{decode_header, write_header};
 use super::layout::HEADER;
 use super::{Malformed, frame, reply};
 use crate::api::{AuthError, Header};
@@ -81,6 +81,12 @@ pub fn encode_login_reply(header: &Header, token: &str, id: u64, out: &mut Vec<u
 pub fn decode_login_reply(frame: &[u8]) -> Result<&[u8], Malformed> {
     let token = body_of(frame, LOGIN_REPLY)?.get(HEADER..);
     token.ok_or(Malformed::BadArchive)
+}
+
+/// Like [`decode_login_reply`], but returns the header.
+pub fn decode_login_reply_header(frame: &[u8]) -> Result<Header, Malformed> {
+    let header = body_of(frame, LOGIN_REPLY)?.get(..HEADER);
+    decode_header(header.ok_or(Malformed::BadArchive)?)
 }
 
 /// Appends the refusal of a request for its user.

@@ -34,7 +34,8 @@ mod watch;
 mod writer;
 
 pub use auth::{
-    Login, decode_login, decode_login_reply, encode_auth_error, encode_login, encode_login_reply,
+    Login, decode_login, decode_login_reply, decode_login_reply_header, encode_auth_error,
+    encode_login, encode_login_reply,
 };
 #[doc(hidden)]
 pub use deprecated::*;

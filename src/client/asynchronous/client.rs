@@ -106,7 +106,7 @@ impl Pool<SharedSlot> {
                 Step::Connect(address, limit) => (address, limit),
             };
             let _opening = Opening(shared);
-            let opened = Connection::open(&address, &self.options, &self.connector, limit)
+            let opened = Connection::open(&address, self, limit)
                 .await
                 .map_err(|error| error.at(&address));
             let mut slot = lock(&shared.slot);

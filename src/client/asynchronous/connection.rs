@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 
 use crate::client::shared::{
-    Call, ClientResponse, PooledConnection, ReceivedReply, Requests, ResponseBody, Waiter,
+    Call, ClientResponse, Pool, PooledConnection, ReceivedReply, Requests, ResponseBody, Waiter,
     cannot_negotiate,
 };
 use crate::client::{ClientError, ClientOptions, raw::Receiver};
@@ -88,17 +88,17 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resul
 }
 
 impl Connection {
-    pub async fn open(
+    pub async fn open<S>(
         address: &Arc<str>,
-        options: &ClientOptions,
-        connector: &Connector,
+        pool: &Pool<S>,
         limit: Instant,
     ) -> Result<Connection, ClientError> {
+        let (options, connector, account) = (&pool.options, &pool.connector, pool.account.as_ref());
         let (stream, receiver) =
             timeout_at(limit.into(), handshake(address, options, connector, limit))
                 .await
                 .unwrap_or_else(|_| Err(ClientError::io(io::ErrorKind::TimedOut)))?;
-        let requests = Requests::new(address, &receiver, Instant::now(), options);
+        let requests = Requests::new(address, &receiver, account, Instant::now(), options);
         let permits = requests.in_flight_max.min(Semaphore::MAX_PERMITS);
         let shared = Arc::new(Shared {
             requests,
@@ -141,8 +141,7 @@ impl Connection {
             result_sender,
             _permit: permit,
         };
-        let time = deadline.saturating_duration_since(queued_at);
-        let id = lock(&requests.pending).push(call, time, waiter)?;
+        let id = lock(&requests.pending).push(call, queued_at, deadline, waiter)?;
         self.shared.wake_writer.notify_one();
         let write = call.is_write();
         let unanswered = CancelOnDrop(&self.shared, id);

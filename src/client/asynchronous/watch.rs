@@ -9,7 +9,7 @@ use tokio::time::{sleep_until, timeout_at};
 use super::connection::handshake;
 use crate::api::WatchCreate;
 use crate::client::shared::{
-    WatchConnection, WatchId, WatchMessage, WatchSession, Watches, time_after,
+    Account, WatchConnection, WatchId, WatchMessage, WatchSession, Watches, time_after,
 };
 use crate::client::{ClientError, ClientOptions};
 use crate::transport::{AsyncStream, Connector};
@@ -22,6 +22,9 @@ use crate::transport::{AsyncStream, Connector};
 ///
 /// Once in every [`ClientOptions::deadline`], the stream checks that its server has a leader. If
 /// not, it changes to the next server.
+///
+/// A watch continues when the client's token expires. If its user loses the permission to read its keys, or
+/// gets another password, it ends with a reason that [`crate::client::WatchEnd::auth_error`] returns.
 #[derive(Debug)]
 pub struct WatchStream {
     session: WatchSession<AsyncStream>,
@@ -32,9 +35,10 @@ impl WatchStream {
         addresses: &Arc<[Arc<str>]>,
         options: ClientOptions,
         connector: Connector,
+        account: Option<Arc<Account>>,
     ) -> WatchStream {
         WatchStream {
-            session: WatchSession::new(addresses, options, connector),
+            session: WatchSession::new(addresses, options, connector, account),
         }
     }
 

@@ -8,8 +8,8 @@ use super::connection::{Connection, PendingRequest};
 use super::watch::BlockingWatchStream;
 use crate::api;
 use crate::client::shared::{
-    Call, ClientResponse, Dialer, Pool, RangePages, ResponseBody, Slot, Step, client_methods,
-    content, time_after,
+    Call, ClientResponse, Dialer, Pool, PooledConnection, RangePages, ResponseBody, Slot, Step,
+    client_methods, content, time_after,
 };
 use crate::client::{ClientError, ClientOptions, Security};
 use crate::sync::lock;
@@ -34,6 +34,10 @@ impl BlockingClient {
     /// to the leader. A submitted request is never sent again: if the server stops before it
     /// executes the request, [`PendingRequest::wait`] returns [`ClientError::NotSent`].
     ///
+    /// A client with a password checks its token before the first request after a pause, which takes a round
+    /// trip. A token that is in use can still end, for example a JWT. The requests in flight then fail with
+    /// an error that [needs a login](api::AuthError::needs_login), and the client logs in before the next one.
+    ///
     /// If the client leaves a server that fails, a request may take effect before those that were
     /// submitted earlier and are still in flight.
     pub fn submit(&self, request: &api::Request<'_>) -> Result<PendingRequest, ClientError> {
@@ -43,10 +47,33 @@ impl BlockingClient {
             // A submitted request has only one attempt, so it avoids a server that has refused
             // others for lack of a leader.
             let connection = self.pool.connection(&call, true, deadline)?;
+            self.renew_idle_token(&connection, deadline);
             match connection.submit(&call, deadline) {
                 Err(error) if self.pool.may_retry(&call, &error) && Instant::now() < deadline => {}
                 result => return result,
             }
+        }
+    }
+
+    /// Replaces the token if it has expired while nothing was submitted. A submitted request cannot be
+    /// repeated instead, because it would take effect after later ones.
+    fn renew_idle_token(&self, connection: &Arc<Connection>, deadline: Instant) {
+        let mut pending = lock(&connection.requests().pending);
+        if !pending
+            .login
+            .as_mut()
+            .is_some_and(|login| login.record_use(Instant::now()))
+        {
+            return;
+        }
+        drop(pending);
+        // Every user may list the alarms. After any other error, the submitted request reports its own.
+        let alarms = api::Request::Alarm(api::AlarmRequest::default());
+        let mut logins = 0;
+        while let Err(error) = Arc::clone(connection).call(&Call::Request(&alarms), deadline)
+            && self.pool.may_log_in(&error, logins)
+        {
+            logins += 1;
         }
     }
 }
@@ -108,8 +135,8 @@ impl Pool<SharedSlot> {
                 Step::Connect(address, limit) => (address, limit),
             };
             drop(slot);
-            let opened = Connection::open(&address, &self.options, &self.connector, limit)
-                .map_err(|error| error.at(&address));
+            let opened =
+                Connection::open(&address, self, limit).map_err(|error| error.at(&address));
             let mut slot = lock(&shared.slot);
             slot.opening = false;
             shared.opened.notify_all();

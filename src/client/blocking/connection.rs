@@ -1,5 +1,6 @@
 //! One connection of the blocking client, and the thread that reads it.
 
+use std::fmt;
 use std::io::{self, Read};
 use std::net::Shutdown;
 use std::sync::mpsc::{Receiver as ResultReceiver, RecvTimeoutError, SyncSender, sync_channel};
@@ -9,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::api::Response;
 use crate::client::shared::{
-    Call, ClientResponse, PooledConnection, ReceivedReply, Requests, ResponseBody, Waiter,
+    Call, ClientResponse, Pool, PooledConnection, ReceivedReply, Requests, ResponseBody, Waiter,
     cannot_negotiate, content,
 };
 use crate::client::{ClientError, ClientOptions, raw::Receiver};
@@ -26,7 +27,6 @@ pub struct Connection {
     reader: Option<JoinHandle<()>>,
 }
 
-#[derive(Debug)]
 struct Shared {
     stream: BlockingStream,
     requests: Requests<WaitingThread>,
@@ -35,6 +35,16 @@ struct Shared {
     /// Held by the thread that writes; other threads leave their requests to it. Guards the buffer
     /// that is being written.
     writing: Mutex<Vec<u8>>,
+}
+
+impl fmt::Debug for Shared {
+    /// Leaves out the buffer, which may contain a password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Shared")
+            .field("stream", &self.stream)
+            .field("requests", &self.requests)
+            .finish_non_exhaustive()
+    }
 }
 
 type WaitingThread = SyncSender<Result<ReceivedReply, ClientError>>;
@@ -136,17 +146,17 @@ fn greet(
 }
 
 impl Connection {
-    pub fn open(
+    pub fn open<S>(
         address: &Arc<str>,
-        options: &ClientOptions,
-        connector: &Connector,
+        pool: &Pool<S>,
         limit: Instant,
     ) -> Result<Connection, ClientError> {
+        let (options, connector, account) = (&pool.options, &pool.connector, pool.account.as_ref());
         let (stream, receiver) = handshake(address, options, connector, limit)?;
         stream.socket().set_read_timeout(None)?;
         let shared = Arc::new(Shared {
             stream,
-            requests: Requests::new(address, &receiver, Instant::now(), options),
+            requests: Requests::new(address, &receiver, account, Instant::now(), options),
             capacity_freed: Condvar::new(),
             writing: Mutex::default(),
         });
@@ -194,8 +204,7 @@ impl Connection {
             let waited = self.shared.capacity_freed.wait_timeout(pending, left);
             pending = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
-        let time = deadline.saturating_duration_since(queued_at);
-        let id = pending.push(call, time, result_sender)?;
+        let id = pending.push(call, queued_at, deadline, result_sender)?;
         let gathered = pending.queued() >= GATHERED_BYTES;
         drop(pending);
         if gathered {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::connection::handshake;
 use crate::api::WatchCreate;
 use crate::client::shared::{
-    WatchConnection, WatchId, WatchMessage, WatchSession, Watches, time_after,
+    Account, WatchConnection, WatchId, WatchMessage, WatchSession, Watches, time_after,
 };
 use crate::client::{ClientError, ClientOptions};
 use crate::transport::{BlockingStream, Connector};
@@ -25,9 +25,10 @@ impl BlockingWatchStream {
         addresses: &Arc<[Arc<str>]>,
         options: ClientOptions,
         connector: Connector,
+        account: Option<Arc<Account>>,
     ) -> Self {
         BlockingWatchStream {
-            session: WatchSession::new(addresses, options, connector),
+            session: WatchSession::new(addresses, options, connector, account),
         }
     }
 
@@ -124,5 +125,5 @@ fn exchange(
     let read = stream.read(buffers.space());
     connection.record_read(read, Instant::now(), options)?;
     // The application may not wait for another exchange.
-    connection.interpret(watches, options)
+    connection.interpret(watches, Instant::now(), options)
 }

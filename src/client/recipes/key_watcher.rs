@@ -2,7 +2,7 @@
 
 use super::error::RecipeError;
 use super::retry::{backoff, is_temporary};
-use crate::api::{Error, WatchCreate};
+use crate::api::{AuthError, Error, WatchCreate};
 use crate::client::{Client, ClientError, WatchEnd, WatchId, WatchMessage, WatchStream};
 
 /// Waits for events. Each call may wait for events of other keys; all calls use one connection.
@@ -13,6 +13,9 @@ pub(super) struct KeyWatcher {
 
 /// Converts the server's reason for ending a watch into an error.
 pub(super) fn refusal(reason: String) -> ClientError {
+    if let Some(error) = AuthError::from_message(&reason) {
+        return ClientError::denied(error);
+    }
     match Error::ALL.iter().find(|error| error.message() == reason) {
         Some(error) => ClientError::Refused(*error),
         None => ClientError::RefusedOther {

@@ -1,6 +1,6 @@
 //! The calls that a client sends, and the conversion of replies into responses.
 
-use crate::api::{AlarmAction, Error, Header, Request, RequestOp, Response, TxnRequest};
+use crate::api::{AlarmAction, AuthError, Error, Header, Request, RequestOp, Response, TxnRequest};
 use crate::client::{ClientError, raw::RawReply};
 use crate::wire::{self, Reply, Unencodable};
 
@@ -115,6 +115,17 @@ impl ReceivedReply {
             Err(ClientError::Refused(error)) => Some(error),
             _ => None,
         }
+    }
+
+    /// Returns whether the request was refused for lack of a valid token.
+    pub fn needs_login(&self) -> bool {
+        let error = self.body.as_ref().err().and_then(ClientError::auth_error);
+        error.is_some_and(AuthError::needs_login)
+    }
+
+    /// Replaces the reply by an error.
+    pub fn fail(&mut self, error: ClientError) {
+        self.body = Err(error);
     }
 
     /// Turns the reply into the result of the request.

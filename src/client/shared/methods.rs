@@ -27,16 +27,17 @@ macro_rules! client_methods {
             $Client::with_security(endpoints, options, &Security::default())
         }
 
-        /// Like [`Self::new`], but protects the connections. With TLS, endpoints may also begin
-        /// with `https://` or `unixs://`, and only `http://` and `unix://` are without it.
+        /// Like [`Self::new`], with TLS, a user, or both. With TLS, endpoints may also begin with
+        /// `https://` or `unixs://`, and only `http://` and `unix://` are without it.
         pub fn with_security<E: AsRef<str>>(
             endpoints: impl IntoIterator<Item = E>,
             options: ClientOptions,
             security: &Security,
         ) -> $Client {
+            let account = security.account();
             $Client {
                 deadline: options.deadline,
-                pool: Arc::new(Pool::new(endpoints, options, security.into())),
+                pool: Arc::new(Pool::new(endpoints, options, security.into(), account)),
             }
         }
 
@@ -44,7 +45,8 @@ macro_rules! client_methods {
         /// yet.
         pub fn watch_stream(&self) -> $WatchStream {
             let pool = &self.pool;
-            $WatchStream::new(&pool.addresses, pool.options.clone(), pool.connector.clone())
+            let (options, connector) = (pool.options.clone(), pool.connector.clone());
+            $WatchStream::new(&pool.addresses, options, connector, pool.account.clone())
         }
 
         /// Returns a client that shares these connections but has another deadline for each
@@ -64,6 +66,7 @@ macro_rules! client_methods {
             // A read that may not be repeated has only one attempt. So it avoids a server that has
             // refused others for lack of a leader.
             let mut refused = !call.is_write() && !self.pool.options.retry_reads;
+            let mut logins = 0;
             loop {
                 let connection = self.pool.connection(&call, refused, deadline)$($await)*?;
                 match connection.call(&call, deadline)$($await)* {
@@ -71,6 +74,11 @@ macro_rules! client_methods {
                         if self.pool.may_retry(&call, &error) && Instant::now() < deadline =>
                     {
                         refused = true;
+                    }
+                    Err(error)
+                        if self.pool.may_log_in(&error, logins) && Instant::now() < deadline =>
+                    {
+                        logins += 1;
                     }
                     result => return result,
                 }
@@ -94,8 +102,7 @@ macro_rules! client_methods {
                 let Ok(address) = lock(&slot.slot).dialer.next_address() else {
                     return;
                 };
-                let opened =
-                    Connection::open(&address, &pool.options, &pool.connector, limit())$($await)*;
+                let opened = Connection::open(&address, &pool, limit())$($await)*;
                 if let Ok(leader) = opened.map(Arc::new)
                     && Self::leads(&leader, limit())$($await)*
                 {

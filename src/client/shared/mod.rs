@@ -5,7 +5,9 @@
 
 mod calls;
 mod dialer;
+mod leader_check;
 mod lease;
+mod login;
 mod methods;
 mod negotiation;
 mod pool;
@@ -18,6 +20,7 @@ mod watches;
 pub use calls::{Call, ClientResponse, ReceivedReply, ResponseBody};
 pub use dialer::Dialer;
 pub use lease::{LeaseLost, Schedule, unconfirmed};
+pub use login::{Account, ConnectionLogin, Credentials};
 pub(crate) use methods::{client_methods, content};
 pub use negotiation::cannot_negotiate;
 pub use pool::{Pool, PooledConnection, Slot, Step};

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::calls::Call;
 use super::dialer::Dialer;
+use super::login::Account;
 use super::requests::{Failure, Requests, Waiter};
 use super::time_after::time_after;
 use crate::api::Error;
@@ -31,6 +32,8 @@ pub struct Pool<S> {
     pub addresses: Arc<[Arc<str>]>,
     pub options: ClientOptions,
     pub connector: Connector,
+    /// `None` if the client never logs in.
+    pub account: Option<Arc<Account>>,
     slots: Vec<Arc<S>>,
     next: AtomicUsize,
 }
@@ -40,6 +43,7 @@ impl<S: From<Dialer>> Pool<S> {
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
         connector: Connector,
+        account: Option<Arc<Account>>,
     ) -> Pool<S> {
         let lists: Vec<E> = endpoints.into_iter().collect();
         let endpoints = lists.iter().flat_map(|list| split_endpoints(list.as_ref()));
@@ -52,12 +56,20 @@ impl<S: From<Dialer>> Pool<S> {
             addresses,
             options,
             connector,
+            account,
         }
     }
 
     /// Returns the slots in turn.
     pub fn next_slot(&self) -> &Arc<S> {
         &self.slots[self.next.fetch_add(1, Ordering::Relaxed) % self.slots.len()]
+    }
+
+    /// Whether a call that has been repeated `repetitions` times for lack of a valid token may be sent
+    /// again after this error. The connection logs in first.
+    pub fn may_log_in(&self, error: &ClientError, repetitions: u32) -> bool {
+        let denial = self.account.as_ref().zip(error.auth_error());
+        denial.is_some_and(|(account, error)| account.may_repeat(error, repetitions))
     }
 
     /// Whether a call that failed on its connection may be sent again on another one.

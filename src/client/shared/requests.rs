@@ -1,12 +1,14 @@
 //! The requests of one connection that wait to be sent or answered.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use super::calls::{Call, ReceivedReply};
+use super::login::{Account, ConnectionLogin, LOGIN_ID};
 use crate::api::Error;
 use crate::client::{ClientError, ClientOptions, raw::Receiver};
 use crate::sync::lock;
@@ -56,6 +58,7 @@ impl<W: Waiter> Requests<W> {
     pub fn new(
         address: &Arc<str>,
         receiver: &Receiver,
+        account: Option<&Arc<Account>>,
         now: Instant,
         options: &ClientOptions,
     ) -> Requests<W> {
@@ -65,6 +68,7 @@ impl<W: Waiter> Requests<W> {
             out: Vec::new(),
             frame_bytes_max: hello.map_or(0, |hello| hello.frame_bytes_max as usize),
             features: receiver.features(),
+            login: ConnectionLogin::new(account, receiver.features()),
             batch: 0,
             slots: Vec::new(),
             free: Vec::new(),
@@ -168,10 +172,15 @@ impl<W: Waiter> Requests<W> {
             let mut pending = lock(&self.pending);
             pending.last_received = now;
             pending.silent_since = None;
-            for (id, reply) in replies {
+            for (id, mut reply) in replies {
+                if let (LOGIN_ID, Some(login)) = (id, &mut pending.login) {
+                    login.record_reply(reply.result(false).map(|_| receiver.take_token()), now);
+                    continue;
+                }
                 let Some(waiting) = pending.take(id) else {
                     continue;
                 };
+                pending.record_denial(&mut reply);
                 let error = |refusal| Some(ClientError::Refused(refusal).at(&self.address));
                 match reply.refusal() {
                     // The caller stopped waiting, so the request may have failed only because its
@@ -246,7 +255,6 @@ impl<W: Waiter> Requests<W> {
 }
 
 /// The queued and the unanswered requests. Each has a waiter `W`, which receives the outcome.
-#[derive(Debug)]
 pub struct Pending<W> {
     /// Encoded requests that have not been passed to the system yet.
     out: Vec<u8>,
@@ -254,6 +262,8 @@ pub struct Pending<W> {
     frame_bytes_max: usize,
     /// The features of the protocol that the server supports.
     features: Features,
+    /// `None` if the connection never logs in.
+    pub login: Option<ConnectionLogin>,
     /// The number of the batch that is being collected in `out`; all earlier batches may have been
     /// sent.
     batch: u64,
@@ -273,14 +283,22 @@ pub struct Pending<W> {
     no_leader: Option<ClientError>,
 }
 
-#[derive(Debug)]
+impl<W> fmt::Debug for Pending<W> {
+    /// Leaves out the queued bytes, which may contain a password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pending")
+            .field("in_flight", &self.in_flight())
+            .field("refusal", &self.refusal())
+            .finish_non_exhaustive()
+    }
+}
+
 struct Slot<W> {
     /// Part of the id, so that a late or repeated reply never matches another request.
     generation: u32,
     waiting: Option<Waiting<W>>,
 }
 
-#[derive(Debug)]
 struct Waiting<W> {
     waiter: W,
     write: bool,
@@ -333,13 +351,35 @@ impl<W> Pending<W> {
         waiters
     }
 
-    /// Queues a request whose reply is expected within `time`, and returns its id.
-    pub fn push(&mut self, call: &Call<'_>, time: Duration, waiter: W) -> Result<u64, ClientError> {
+    /// If a request was refused for lack of a valid token, prepares the next login. If that is because a
+    /// login has failed, its error replaces the reply.
+    fn record_denial(&mut self, reply: &mut ReceivedReply) {
+        if let Some(login) = &mut self.login
+            && reply.needs_login()
+            && let Some(error) = login.record_refusal()
+        {
+            reply.fail(error);
+        }
+    }
+
+    /// Queues a request whose reply is expected by `deadline`, after a login if it needs one. Returns its id.
+    pub fn push(
+        &mut self,
+        call: &Call<'_>,
+        now: Instant,
+        deadline: Instant,
+        waiter: W,
+    ) -> Result<u64, ClientError> {
         if let Some(refusal) = self.refusal() {
             return Err(refusal.clone().not_sent());
         }
         if matches!(call, Call::Leader) && !self.features.contains(Features::LEADER) {
             return Err(ClientError::Refused(Error::Unimplemented));
+        }
+        if let (Call::Request(_), Some(login)) = (call, &mut self.login) {
+            login.send_if_due(now, |login| {
+                wire::encode_login(login, LOGIN_ID, &mut self.out)
+            })?;
         }
         let slot = match self.free.pop() {
             Some(slot) => slot,
@@ -358,6 +398,7 @@ impl<W> Pending<W> {
         entry.generation = entry.generation.wrapping_add(1).max(1);
         let id = request_id(entry.generation, slot);
         let start = self.out.len();
+        let time = deadline.saturating_duration_since(now);
         // 0 stands for no timeout, and is also sent if the timeout is too long for the field.
         let timeout_ms = match self.features.contains(Features::TIMEOUTS) {
             true => u16::try_from(time.as_millis() + 1).unwrap_or(0),
@@ -450,7 +491,13 @@ mod tests {
     fn idle(term: u64) -> Requests<()> {
         let options = ClientOptions::default();
         let receiver = Receiver::new(&options.buffers);
-        let requests = Requests::new(&"server:1".into(), &receiver, Instant::now(), &options);
+        let requests = Requests::new(
+            &"server:1".into(),
+            &receiver,
+            None,
+            Instant::now(),
+            &options,
+        );
         requests.term.store(term, Ordering::Relaxed);
         lock(&requests.pending).frame_bytes_max = 1 << 10;
         requests
@@ -464,7 +511,8 @@ mod tests {
         lock(&stopping.pending).retire(&[], &ClientError::stopping());
         assert!(!idle(1).retire_for(&stopping), "the leader stops");
         let busy = idle(1);
-        let send = |call: &Call<'_>| lock(&busy.pending).push(call, Duration::ZERO, ());
+        let now = Instant::now();
+        let send = |call: &Call<'_>| lock(&busy.pending).push(call, now, now, ());
         send(&Call::Ping).expect("it is short");
         let grant = Request::LeaseGrant(LeaseGrantRequest { ttl: 1, id: 0 });
         let write = send(&Call::Request(&grant)).expect("it is short");

@@ -14,9 +14,10 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::dialer::Dialer;
+use super::login::{Account, ConnectionLogin};
 use super::time_after::time_after;
 use super::watches::Watches;
 use crate::client::{
@@ -25,11 +26,15 @@ use crate::client::{
 };
 use crate::transport::Connector;
 
+/// How often a stream looks for the token that another connection is about to receive.
+const TOKEN_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 /// The watches of a stream, and its connection over a socket `S`.
 #[derive(Debug)]
 pub struct WatchSession<S> {
     pub options: ClientOptions,
     pub connector: Connector,
+    account: Option<Arc<Account>>,
     pub watches: Watches,
     pub dialer: Dialer,
     pub connection: Option<WatchConnection<S>>,
@@ -59,10 +64,12 @@ impl<S> WatchSession<S> {
         addresses: &Arc<[Arc<str>]>,
         options: ClientOptions,
         connector: Connector,
+        account: Option<Arc<Account>>,
     ) -> WatchSession<S> {
         WatchSession {
             options,
             connector,
+            account,
             watches: Watches::default(),
             dialer: Dialer::new(addresses),
             connection: None,
@@ -82,6 +89,7 @@ impl<S> WatchSession<S> {
         let (socket, receiver) = opened.inspect_err(|error| {
             self.failure.get_or_insert_with(|| error.clone());
         })?;
+        let login = ConnectionLogin::new(self.account.as_ref(), receiver.features());
         self.connection = Some(WatchConnection {
             address,
             socket,
@@ -91,7 +99,7 @@ impl<S> WatchSession<S> {
             is_silent: false,
             served: false,
         });
-        self.watches.connected();
+        self.watches.connected(login);
         Ok(())
     }
 
@@ -113,9 +121,10 @@ impl<S> WatchConnection<S> {
     pub fn interpret(
         &mut self,
         watches: &mut Watches,
+        now: Instant,
         options: &ClientOptions,
     ) -> Result<(), ClientError> {
-        self.served |= watches.take(&mut self.buffers, options.buffers.reply_bytes_max)?;
+        self.served |= watches.take(&mut self.buffers, options.buffers.reply_bytes_max, now)?;
         Ok(())
     }
 
@@ -127,24 +136,31 @@ impl<S> WatchConnection<S> {
         now: Instant,
         options: &ClientOptions,
     ) -> Result<Option<Instant>, ClientError> {
-        self.interpret(watches, options)?;
+        self.interpret(watches, now, options)?;
         if watches.has_message() {
             return Ok(None);
         }
-        if self.buffers.to_send().is_empty() {
-            watches.send(&mut self.buffers)?;
+        let waits_for_token = watches.waits_for_token(now);
+        if self.buffers.to_send().is_empty() && !waits_for_token {
+            watches.send(&mut self.buffers, now)?;
         }
         if !self.is_silent && now.saturating_duration_since(self.last_received) >= options.deadline
         {
             self.is_silent = true;
             self.last_received = now;
         }
-        if now.saturating_duration_since(self.last_check) >= options.deadline {
+        let check_interval = watches.check.interval(options.deadline);
+        if now.saturating_duration_since(self.last_check) >= check_interval {
             self.last_check = now;
-            watches.check_server(&mut self.buffers)?;
+            watches.check.send(&mut self.buffers)?;
         }
-        let last = self.last_received.min(self.last_check);
-        Ok(Some(time_after(last, options.deadline)))
+        if waits_for_token {
+            return Ok(Some(now + TOKEN_POLL_INTERVAL));
+        }
+        let next_check = time_after(self.last_check, check_interval);
+        Ok(Some(
+            next_check.min(time_after(self.last_received, options.deadline)),
+        ))
     }
 
     /// Returns an error if the server has sent nothing for too long. Call this only after an
@@ -197,6 +213,7 @@ mod tests {
                 &[address.clone()].into(),
                 options.clone(),
                 Connector::default(),
+                None,
             );
             let opened = Ok(((), Receiver::new(&options.buffers)));
             let opened = session.record_attempt(address.clone(), opened, now);

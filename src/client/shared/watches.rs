@@ -2,8 +2,11 @@
 //! server's replies are interpreted.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Instant;
 
-use crate::api::{Error, OwnedEvent, RangeRequest, Request, WatchCreate, WatchRequest};
+use super::leader_check::{CHECK_ID, LeaderCheck};
+use super::login::{ConnectionLogin, LOGIN_ID};
+use crate::api::{AuthError, Error, OwnedEvent, WatchCreate, WatchRequest};
 use crate::client::{
     ClientError,
     raw::{Connection, RawReply},
@@ -12,8 +15,6 @@ use crate::wire::{Reply, Unencodable};
 
 /// The id of the connection's only watch stream.
 const STREAM: u64 = 1;
-/// The id of the reads that check whether the server has a leader.
-const CHECK: u64 = 2;
 /// The maximum number of watches that are requested before the server has answered. It is small
 /// enough that client and server never both wait for the other to read.
 const REQUESTED_MAX: usize = 256;
@@ -76,6 +77,16 @@ pub enum WatchEnd {
     },
 }
 
+impl WatchEnd {
+    /// Returns why the server has refused or ended the watch for its user, if it has.
+    pub fn auth_error(&self) -> Option<AuthError> {
+        match self {
+            WatchEnd::Refused { reason } => AuthError::from_message(reason),
+            _ => None,
+        }
+    }
+}
+
 /// A watch as the user created it, and its progress.
 #[derive(Debug)]
 struct Entry {
@@ -94,6 +105,8 @@ struct Entry {
     cancelled: bool,
     /// The first fragments of a revision whose remaining events have not arrived yet.
     fragments: Vec<OwnedEvent>,
+    /// How often the watch has been requested again for lack of a valid token, since it was last confirmed.
+    logins: u32,
 }
 
 /// The watches of a stream; see the module.
@@ -108,8 +121,9 @@ pub struct Watches {
     /// Watches that were requested on this connection and are still to be cancelled.
     to_cancel: Vec<i64>,
     request_progress: bool,
-    /// Whether the server has not answered the last check yet.
-    checking: bool,
+    pub check: LeaderCheck,
+    /// `None` if this connection never logs in.
+    login: Option<ConnectionLogin>,
     undelivered: VecDeque<WatchMessage>,
     /// The size of the held fragments in bytes.
     fragment_bytes: usize,
@@ -136,6 +150,7 @@ impl Watches {
             active: false,
             cancelled: false,
             fragments: Vec::new(),
+            logins: 0,
         };
         self.entries.insert(id, entry);
         self.to_request.push_back(id);
@@ -162,14 +177,15 @@ impl Watches {
     }
 
     /// Records that a connection was opened: all watches must be requested again.
-    pub fn connected(&mut self) {
+    pub fn connected(&mut self, login: Option<ConnectionLogin>) {
         self.to_cancel.clear();
         let cancelled = self.entries.iter().filter(|(_, entry)| entry.cancelled);
         for id in cancelled.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.end(id, WatchEnd::Cancelled);
         }
         self.requested.clear();
-        self.checking = false;
+        self.check = LeaderCheck::new(login.is_some());
+        self.login = login;
         self.to_request = self.entries.keys().copied().collect();
         self.fragment_bytes = 0;
         for entry in self.entries.values_mut() {
@@ -178,8 +194,22 @@ impl Watches {
         }
     }
 
+    /// Returns whether the watches to request should wait for the token of another connection.
+    pub fn waits_for_token(&self, now: Instant) -> bool {
+        !self.to_request.is_empty()
+            && self
+                .login
+                .as_ref()
+                .is_some_and(|login| login.should_wait(now))
+    }
+
     /// Queues the requests that can be sent now.
-    pub fn send(&mut self, connection: &mut Connection) -> Result<(), Unencodable> {
+    pub fn send(&mut self, connection: &mut Connection, now: Instant) -> Result<(), Unencodable> {
+        if let Some(login) = &mut self.login
+            && !self.to_request.is_empty()
+        {
+            login.send_if_due(now, |login| connection.login(login, LOGIN_ID))?;
+        }
         while self.requested.len() < REQUESTED_MAX
             && let Some(id) = self.to_request.pop_front()
         {
@@ -203,20 +233,6 @@ impl Watches {
             connection.watch(&WatchRequest::Progress, STREAM)?;
         }
         Ok(())
-    }
-
-    /// Sends a read that only a server with a leader can serve, unless one is still unanswered.
-    /// Watches receive nothing from a server that is cut off from the leader.
-    pub fn check_server(&mut self, connection: &mut Connection) -> Result<(), Unencodable> {
-        if std::mem::replace(&mut self.checking, true) {
-            return Ok(());
-        }
-        let read = RangeRequest {
-            key: &[0],
-            count_only: true,
-            ..RangeRequest::default()
-        };
-        connection.request(&Request::Range(read), CHECK)
     }
 
     pub fn next_message(&mut self) -> Option<WatchMessage> {
@@ -249,13 +265,24 @@ impl Watches {
         &mut self,
         connection: &mut Connection,
         fragment_bytes_max: usize,
+        now: Instant,
     ) -> Result<bool, ClientError> {
         let mut received = false;
         while !self.has_message()
             && let Some(reply) = connection.next_reply()?
         {
             received = true;
-            self.handle_reply(&reply, fragment_bytes_max)?;
+            match (reply.id, &mut self.login) {
+                (LOGIN_ID, Some(login)) => {
+                    let token = match &reply.body {
+                        Reply::Refused(refusal) => Err(refusal.into()),
+                        _ => Ok(connection.take_token()),
+                    };
+                    login.record_reply(token, now);
+                }
+                (CHECK_ID, _) => self.check.record_reply(&reply.body)?,
+                _ => self.handle_reply(&reply, fragment_bytes_max)?,
+            }
         }
         Ok(received)
     }
@@ -268,7 +295,9 @@ impl Watches {
         fragment_bytes_max: usize,
     ) -> Result<(), ClientError> {
         match &reply.body {
-            _ if reply.id != STREAM => self.handle_other_reply(reply),
+            Reply::GoingAway { .. } => Err(ClientError::stopping()),
+            Reply::Refused(refusal) => Err(refusal.into()),
+            _ if reply.id != STREAM => Err(ClientError::WrongReply),
             Reply::WatchCreated { watch_id, reason } => {
                 let id = self.requested.pop_front().ok_or(ClientError::WrongReply)?;
                 self.created(id, *watch_id, reason, reply.header.revision)
@@ -298,37 +327,46 @@ impl Watches {
             } => {
                 let reason = match (*compact_revision, *reason) {
                     (0, "") => WatchEnd::Cancelled,
-                    (0, reason) => WatchEnd::Refused {
-                        reason: reason.to_owned(),
-                    },
+                    (0, reason) => return self.refused(*watch_id, reason),
                     (revision, _) => WatchEnd::Compacted { revision },
                 };
                 self.end(*watch_id, reason);
                 Ok(())
             }
-            _ => self.handle_other_reply(reply),
+            _ => Err(ClientError::WrongReply),
         }
     }
 
-    /// Processes a reply that is no message of a watch. An error ends the connection.
-    fn handle_other_reply(&mut self, reply: &RawReply<'_>) -> Result<(), ClientError> {
-        let is_check = reply.id == CHECK;
-        if is_check {
-            self.checking = false;
-        }
-        match &reply.body {
-            Reply::GoingAway { .. } => Err(ClientError::stopping()),
-            Reply::Refused(refusal) => {
-                let error = ClientError::from(refusal);
-                // A server that is merely busy still delivers events.
-                match is_check && !error.needs_another_connection() {
-                    true => Ok(()),
-                    false => Err(error),
+    /// Ends a watch that the server has refused or cancelled, or requests it again if a login may help. An
+    /// error ends the connection.
+    fn refused(&mut self, id: i64, reason: &str) -> Result<(), ClientError> {
+        let mut reason = reason.to_owned();
+        if let Some(error) = AuthError::from_message(&reason).filter(|error| error.needs_login())
+            && let Some(login) = &mut self.login
+            && let Some(entry) = self.entries.get_mut(&id)
+        {
+            match login.record_refusal() {
+                _ if entry.cancelled => {
+                    self.end(id, WatchEnd::Cancelled);
+                    return Ok(());
                 }
+                // The password has not been checked, so the watch may continue on another connection.
+                Some(failure) if failure.auth_error().is_none() => {
+                    return Err(failure.root().clone());
+                }
+                Some(failure) => reason = failure.to_string(),
+                None if login.account().may_repeat(error, entry.logins) => {
+                    entry.logins += 1;
+                    entry.active = false;
+                    self.fragment_bytes -= bytes(&std::mem::take(&mut entry.fragments));
+                    self.to_request.push_back(id);
+                    return Ok(());
+                }
+                None => {}
             }
-            _ if is_check => Ok(()),
-            _ => Err(ClientError::WrongReply),
         }
+        self.end(id, WatchEnd::Refused { reason });
+        Ok(())
     }
 
     fn created(
@@ -339,15 +377,14 @@ impl Watches {
         revision: i64,
     ) -> Result<(), ClientError> {
         if confirmed_id == -1 {
-            let reason = reason.to_owned();
-            self.end(id, WatchEnd::Refused { reason });
-            return Ok(());
+            return self.refused(id, reason);
         }
         if confirmed_id != id {
             return Err(ClientError::WrongReply);
         }
         if let Some(entry) = self.entries.get_mut(&id) {
             entry.active = true;
+            entry.logins = 0;
             if entry.next == 0 {
                 entry.next = revision + 1;
             }

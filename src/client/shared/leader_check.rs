@@ -1,0 +1,79 @@
+//! Checks that the server of a watch stream has a leader. Watches receive nothing from a server that is cut
+//! off from it.
+
+use std::time::Duration;
+
+use crate::api::{Error, RangeRequest, Request};
+use crate::client::{ClientError, raw::Connection};
+use crate::wire::{Reply, Unencodable};
+
+/// The id of the checks.
+pub const CHECK_ID: u64 = 2;
+
+/// The checks of one connection.
+#[derive(Debug, Default)]
+pub struct LeaderCheck {
+    /// Whether the server has not answered the last check yet.
+    is_unanswered: bool,
+    /// Whether the check asks for the leader's id. Otherwise it is a read that needs a leader, which all
+    /// releases support, but which a user may not be permitted.
+    asks_for_leader: bool,
+    /// Whether the server has named no leader in its last reply.
+    lacks_leader: bool,
+}
+
+impl LeaderCheck {
+    /// Creates the state of a new connection.
+    pub fn new(has_user: bool) -> LeaderCheck {
+        LeaderCheck {
+            asks_for_leader: has_user,
+            ..LeaderCheck::default()
+        }
+    }
+
+    /// Returns the time from the last check to the next one.
+    pub fn interval(&self, usual: Duration) -> Duration {
+        match self.lacks_leader {
+            true => usual / 3,
+            false => usual,
+        }
+    }
+
+    /// Sends a check, unless one is still unanswered.
+    pub fn send(&mut self, connection: &mut Connection) -> Result<(), Unencodable> {
+        if std::mem::replace(&mut self.is_unanswered, true) {
+            return Ok(());
+        }
+        if self.asks_for_leader {
+            connection.leader(CHECK_ID);
+            return Ok(());
+        }
+        let read = RangeRequest {
+            key: &[0],
+            count_only: true,
+            ..RangeRequest::default()
+        };
+        connection.request(&Request::Range(read), CHECK_ID)
+    }
+
+    /// Processes the reply to a check. An error ends the connection.
+    pub fn record_reply(&mut self, reply: &Reply<'_>) -> Result<(), ClientError> {
+        self.is_unanswered = false;
+        // One reply without a leader may be due to a short election.
+        let lacked_leader =
+            std::mem::replace(&mut self.lacks_leader, matches!(reply, Reply::Leader(0)));
+        match reply {
+            Reply::Leader(0) if lacked_leader => Err(ClientError::Refused(Error::NoLeader)),
+            Reply::Refused(refusal) => {
+                let error = ClientError::from(refusal);
+                self.asks_for_leader |= error.auth_error().is_some();
+                // A server that is merely busy still delivers events.
+                match error.needs_another_connection() {
+                    true => Err(error),
+                    false => Ok(()),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+}
