@@ -7,10 +7,14 @@
 #[path = "../support/server.rs"]
 mod server;
 
+#[path = "../support/app_user.rs"]
+mod app_user;
+
 #[path = "../support/skip.rs"]
 mod skip;
 
 mod faults;
 mod native;
 mod recipes;
+mod users;
 mod watch;

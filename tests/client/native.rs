@@ -509,11 +509,13 @@ fn the_python_client_agrees() {
         return;
     };
     assert!(version.status.success());
-    let server = server::start();
+    let (server, with_users) = (server::start(), server::start_with(&["--bcrypt-cost=4"]));
+    crate::app_user::enable(with_users.address);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/python/test_protocol.py");
     let output = Command::new("python3")
         .args(["-B", script])
         .env("QUOIN_ADDRESS", server.address.to_string())
+        .env("QUOIN_USERS_ADDRESS", with_users.address.to_string())
         .output()
         .expect("python3 runs");
     let said = String::from_utf8_lossy(&output.stderr);

@@ -17,7 +17,9 @@ BODY_MAX = 1 << 30
 
 RANGE, PUT, DELETE_RANGE, TXN, COMPACT, PING, STATUS = 1, 2, 3, 4, 5, 0x10, 0x11
 ALARM, CANCEL, NEGOTIATE, LEADER = 0x12, 0x13, 0x14, 0x40
+LOGIN = 0x15
 FEATURES = 0b1111
+FEATURE_LOGIN = 0b10000
 GET, ACTIVATE, DEACTIVATE = range(3)
 NO_ALARM, NO_SPACE, CORRUPT = range(3)
 WATCH_CREATE, WATCH_CANCEL, WATCH_PROGRESS, WATCH_CLOSE = range(0x20, 0x24)
@@ -128,6 +130,14 @@ class Leader:
 @dataclass
 class Negotiate:
     features: int
+
+
+@dataclass
+class Login:
+    """Logs in with a user and a password, or with a token if there is no user."""
+
+    user: Optional[str]
+    secret: bytes = field(repr=False)
 
 
 @dataclass
@@ -337,6 +347,11 @@ class NegotiateReply:
 
 
 @dataclass
+class LoginReply:
+    token: bytes = field(repr=False)
+
+
+@dataclass
 class ErrorReply:
     code: int
     message: str
@@ -428,6 +443,9 @@ def body_of(request):
         kind = LEADER
     elif isinstance(request, Negotiate):
         return NEGOTIATE, struct.pack("<Q", request.features)
+    elif isinstance(request, Login):
+        user = (request.user or "").encode()
+        return LOGIN, struct.pack("<BH", request.user is None, len(user)) + user + request.secret
     elif isinstance(request, Cancel):
         kind = CANCEL
     elif isinstance(request, WatchCreate):
@@ -634,6 +652,10 @@ RESULT_BYTES = {
 
 def read_body(kind, body, with_header=True):
     """Returns the header (or None) and the result of a reply."""
+    if kind == LOGIN | REPLY:
+        if len(body) < 32:
+            raise ProtocolError("the body is shorter than a header")
+        return Header(*struct.unpack_from("<QQqQ", body)), LoginReply(body[32:])
     if kind not in RESULT_BYTES:
         raise ProtocolError(f"unknown kind {kind:#x}")
     size = RESULT_BYTES[kind] + (32 if with_header else 0)

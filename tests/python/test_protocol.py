@@ -1,5 +1,5 @@
 """Checks quoin_client.py against the golden vectors of docs/PROTOCOL.md and, if QUOIN_ADDRESS
-names a running, empty server, against that server.
+names a running, empty server, against that server. QUOIN_USERS_ADDRESS names one for `Logins`.
 
     python3 tests/python/test_protocol.py
     QUOIN_ADDRESS=127.0.0.1:2379 python3 tests/python/test_protocol.py
@@ -39,6 +39,8 @@ from quoin_client import (
     LeasesReply,
     LeaseTimeToLive,
     LeaseTimeToLiveReply,
+    Login,
+    LoginReply,
     Pair,
     Ping,
     Put,
@@ -112,6 +114,8 @@ REQUESTS = {
     "status": (7, Status()),
     "leader": (15, Leader()),
     "negotiate": (16, Negotiate(quoin.FEATURES)),
+    "login": (17, Login("app", b"secret")),
+    "login-with-token": (18, Login(None, b"abc.def")),
     "cancel": (2, Cancel()),
     "watch-create": (
         8,
@@ -139,6 +143,8 @@ REPLIES = {
     "status-reply": (7, StatusReply("0.1.0")),
     "leader-reply": (15, LeaderReply(HEADER.member_id)),
     "negotiate-reply": (16, NegotiateReply(quoin.FEATURES)),
+    "login-reply": (17, LoginReply(b"abc.def")),
+    "auth-error-reply": (1, ErrorReply(259, "etcdserver: permission denied")),
     "watch-created": (8, WatchCreated(9, "")),
     "watch-refused": (8, WatchCreated(-1, "mvcc: watcher range is empty")),
     "watch-cancelled": (8, WatchCancelled(9, 40, "")),
@@ -218,6 +224,7 @@ class Vectors(unittest.TestCase):
 
 
 ADDRESS = os.environ.get("QUOIN_ADDRESS")
+USERS_ADDRESS = os.environ.get("QUOIN_USERS_ADDRESS")
 
 
 @unittest.skipUnless(ADDRESS, "QUOIN_ADDRESS names no server")
@@ -431,6 +438,45 @@ class LiveServer(unittest.TestCase):
         with socket.create_connection((host, int(port)), 10) as other:
             other.sendall(b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n")
             self.assertTrue(other.recv(64).startswith(b"HTTP/1.1 "))
+
+
+class Logins(unittest.TestCase):
+    """Tests a server on which the user `app` with the password `secret` may use `app/`."""
+
+    def setUp(self):
+        if not USERS_ADDRESS:
+            self.skipTest("QUOIN_USERS_ADDRESS names no server")
+        self.client = self.connect()
+
+    def connect(self):
+        client = quoin.Client(USERS_ADDRESS, timeout=60.0)
+        self.addCleanup(client.close)
+        return client
+
+    def codes(self, *requests):
+        """Sends the requests at once, and returns the code of each error, or 0."""
+        return [getattr(result, "code", 0) for _, result in self.client.pipeline(requests)]
+
+    def test_without_the_feature_requests_are_refused_one_by_one(self):
+        requests = (Put(b"app/k"), Range(b"app/k"), Login("app", b"secret"), Ping())
+        self.assertEqual(self.codes(*requests), [256, 256, 19, 0])
+        _, created = self.client.told(self.client.watch(WatchCreate(b"app/k")))
+        self.assertEqual(created, WatchCreated(-1, "etcdserver: user name is empty"))
+
+    def test_each_request_has_the_user_of_the_login_before_it(self):
+        self.client.call(Negotiate(quoin.FEATURE_LOGIN))
+        put, right, wrong = Put(b"app/k"), Login("app", b"secret"), Login("app", b"wrong")
+        codes = self.codes(put, right, put, Put(b"other"), wrong, put, right, put)
+        self.assertEqual(codes, [256, 0, 0, 259, 260, 257, 0, 0])
+
+    def test_a_token_works_on_another_connection(self):
+        other = self.connect()
+        for client in (self.client, other):
+            client.call(Negotiate(quoin.FEATURE_LOGIN))
+        _, reply = other.call(Login("app", b"secret"))
+        self.assertEqual(self.client.call(Login(None, reply.token))[1], LoginReply(b""))
+        put = Put(b"app/k")
+        self.assertEqual(self.codes(put, Login(None, b"wrong"), put), [0, 257, 257])
 
 
 if __name__ == "__main__":

@@ -6,7 +6,7 @@ use super::bytes::only_frame;
 use super::samples::HEADER;
 use super::watches;
 use crate::api::{
-    Alarm, AlarmAction, AlarmKind, AlarmRequest, AlarmResponse, CompactRequest, Compare,
+    Alarm, AlarmAction, AlarmKind, AlarmRequest, AlarmResponse, AuthError, CompactRequest, Compare,
     CompareResult, CompareTarget, DeleteRangeRequest, DeleteRangeResponse, Error,
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseRevokeRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LeasesResponse,
@@ -14,8 +14,8 @@ use crate::api::{
     Response, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
 use crate::wire::{
-    self, FrameDecoder, HelloStatus, Malformed, ServerHello, encode_request, encode_response,
-    encode_watch,
+    self, FrameDecoder, HelloStatus, Login, Malformed, ServerHello, encode_request,
+    encode_response, encode_watch,
 };
 
 const LEASE: i64 = 0x0102_0304_0506_0708;
@@ -306,7 +306,58 @@ fn ours() -> BTreeMap<String, Vec<u8>> {
     add("connection-error", &|out| {
         wire::encode_malformed(&HEADER, Malformed::BadCrc, 0, out)
     });
+    ours.extend(login_frames());
     ours
+}
+
+const LOGINS: [(&str, u64, Login<'static>); 2] = [
+    ("login", 17, Login::Password("app", b"secret")),
+    ("login-with-token", 18, Login::Token(b"abc.def")),
+];
+
+fn login_frames() -> BTreeMap<String, Vec<u8>> {
+    let mut frames = BTreeMap::<String, Vec<u8>>::new();
+    for (name, id, login) in LOGINS {
+        wire::encode_login(login, id, frames.entry(name.into()).or_default()).expect("small");
+    }
+    let reply = frames.entry("login-reply".into()).or_default();
+    wire::encode_login_reply(&HEADER, "abc.def", 17, reply);
+    let refusal = frames.entry("auth-error-reply".into()).or_default();
+    wire::encode_auth_error(&HEADER, AuthError::PermissionDenied, 1, refusal);
+    frames
+}
+
+#[test]
+fn the_logins_of_the_page_are_read_back() {
+    let page = page();
+    for (name, _, login) in LOGINS {
+        assert_eq!(wire::decode_login(&page[name]), Ok(login));
+    }
+    let reply = &page["login-reply"];
+    assert_eq!(wire::decode_login_reply(reply), Ok(&b"abc.def"[..]));
+    assert_eq!(wire::decode_login_reply_header(reply), Ok(HEADER));
+    let short = &reply[..wire::FRAME_HEADER_BYTES + 31];
+    assert_eq!(wire::decode_login_reply(short), Err(Malformed::BadArchive));
+    assert_eq!(
+        wire::decode_login_reply_header(short),
+        Err(Malformed::BadArchive)
+    );
+}
+
+#[test]
+fn invalid_logins_are_refused() {
+    let header = &page()["login"][..wire::FRAME_HEADER_BYTES];
+    for (body, error) in [
+        (&b"\0\0"[..], Malformed::BadArchive),
+        (b"\0\x04\0app", Malformed::BadArchive),
+        (b"\0\x01\0\xff", Malformed::BadValue("user")),
+        (b"\x01\x01\0a", Malformed::BadValue("user")),
+        (b"\x02\0\0", Malformed::BadValue("method")),
+    ] {
+        assert_eq!(wire::decode_login(&[header, body].concat()), Err(error));
+    }
+    let (long, mut out) = (vec![0; 1 << 16], Vec::new());
+    assert!(wire::encode_login(Login::Token(&long), 1, &mut out).is_err() && out.is_empty());
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -358,6 +409,12 @@ fn the_page_lists_every_error_and_every_malformation() {
             "no"
         };
         let row = format!("| {} | `{}` | {unknown} |", error.code(), error.message());
+        assert!(page.contains(&row), "missing: {row}");
+    }
+    // The others answer only calls of the Auth service.
+    let is_native = |error: &&AuthError| error.code() <= 263 || **error == AuthError::NameTooLong;
+    for error in AuthError::ALL.iter().filter(is_native) {
+        let row = format!("| {} | `{error}` |", error.code());
         assert!(page.contains(&row), "missing: {row}");
     }
     let malformed = [

@@ -138,3 +138,17 @@ fn an_abandoned_request_is_cancelled_only_if_the_server_supports_it() {
         });
     }
 }
+
+#[test]
+fn a_server_without_users_receives_no_login() {
+    let (address, _) = server(vec![Box::new(|peer: &mut Peer| {
+        answer_offer(peer, |header, id, out| {
+            wire::encode_error(header, Error::Unimplemented, id, out);
+        });
+        report_timeouts(peer);
+    })]);
+    let security = quoin::client::Security::default().with_user("app", "secret");
+    let client = BlockingClient::with_security([address.to_string()], options(), &security);
+    let written = client.put("k", "v").expect("a write");
+    assert_eq!(written.header.revision, 1);
+}
