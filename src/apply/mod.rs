@@ -11,6 +11,7 @@
 
 mod access;
 mod alarm;
+mod audit;
 mod command;
 mod compaction_hash;
 mod counts;
@@ -33,6 +34,7 @@ mod space_estimate;
 mod state_machine;
 mod store;
 mod txn;
+mod user_check;
 mod users;
 pub mod validate;
 

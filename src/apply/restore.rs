@@ -3,7 +3,8 @@
 
 use super::alarm;
 use super::replicated_limits::LEASE_TTL_MAX_S;
-use crate::auth::{AuthState, records};
+use super::user_check::{check_record, check_users};
+use crate::auth::AuthState;
 use crate::limits;
 use quoin_storage::mvcc::lease;
 use quoin_storage::mvcc::state::{self, StateKind};
@@ -82,6 +83,11 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
     purpose: RestorePurpose,
 ) -> Result<bool, RestoreError> {
     let (mut bytes, mut records) = (0, 0);
+    let summary =
+        AuthState::decode(reader.header().extra()).map_err(|_| SnapshotError::Damaged {
+            at: 0,
+            what: "the header's summary of users and roles is invalid".to_owned(),
+        })?;
     while bytes < BATCH_BYTES && records < BATCH_RECORDS {
         records += 1;
         let problem = match reader.next_record()? {
@@ -100,6 +106,10 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
                 state::put(tree, StateKind::ALARM, name, b"")?;
                 let unknown = alarm::read_name(name).is_err();
                 unknown.then(|| format!("an alarm of the unknown kind {}", name[0]))
+            }
+            Some(SnapshotRecord::Auth { name, value }) => {
+                bytes += name.len() + value.len();
+                restore_user_or_role((tree, summary), name, value)?
             }
             Some(SnapshotRecord::Event(mut event)) => {
                 if purpose == RestorePurpose::Check {
@@ -121,6 +131,22 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
         }
     }
     Ok(true)
+}
+
+/// Stores a user or a role, or returns what is wrong with it.
+fn restore_user_or_role(
+    (tree, summary): (&mut impl TreeWrite, AuthState),
+    name: &[u8],
+    value: &[u8],
+) -> Result<Option<String>, mvcc::Error> {
+    match check_record((&*tree, summary), name, value) {
+        Ok(()) => state::put(tree, StateKind::AUTH, name, value).map(|()| None),
+        Err(mvcc::Error::Corrupt { key, what, .. }) => Ok(Some(format!(
+            "the record \"{}\": {what}",
+            key.escape_ascii()
+        ))),
+        Err(error) => Err(error),
+    }
 }
 
 /// Completes a store that contains all records: sets its revision to the snapshot's plus `bump`,
@@ -148,13 +174,14 @@ pub fn finish_restore<T: TreeRead, R: Read>(
     Ok(())
 }
 
-/// Checks a whole store: its history (see [`mvcc::check`]), leases and alarms.
+/// Checks a whole store: its history (see [`mvcc::check`]), leases, alarms, users and roles.
 pub fn check_store(tree: &impl TreeRead, meta: &Meta) -> Result<(), mvcc::Error> {
     mvcc::check(tree, meta)?;
     check_state(tree, meta)
 }
 
-/// Checks that leases, alarms, users and roles are consistent with each other and with the rest of the state.
+/// Checks that leases, alarms, users and roles are consistent with each other and with the rest of the
+/// state.
 fn check_state(tree: &impl TreeRead, meta: &Meta) -> Result<(), mvcc::Error> {
     lease::check(tree)?;
     let mut too_long = None;
@@ -170,6 +197,6 @@ fn check_state(tree: &impl TreeRead, meta: &Meta) -> Result<(), mvcc::Error> {
             "a lease for longer than any may be granted",
         ));
     }
-    records::check(tree, AuthState::decode(&meta.extra)?)?;
+    check_users(tree, AuthState::decode(&meta.extra)?)?;
     alarm::check_flags(tree, meta)
 }

@@ -216,9 +216,7 @@ impl<T: TreeWrite> Editor<'_, T> {
     }
 
     fn grant(&mut self, name: &str, permission: &Permission) -> Result<(), Stop> {
-        let Permission { key, range_end, .. } = permission;
-        let has_keys = !key.is_empty() && (matches!(range_end[..], [] | [0]) || key < range_end);
-        refuse_if(!has_keys, AuthError::InvalidManagement)?;
+        refuse_if(!permission.has_keys(), AuthError::InvalidManagement)?;
         let mut role = self.role(name)?;
         match position(&role, permission) {
             Some(at) => {
@@ -228,7 +226,9 @@ impl<T: TreeWrite> Editor<'_, T> {
                 }
             }
             None => {
-                let at = role.permissions.partition_point(|own| own.key <= *key);
+                let at = role
+                    .permissions
+                    .partition_point(|own| own.key <= permission.key);
                 role.permissions.insert(at, permission.clone());
             }
         }

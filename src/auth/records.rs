@@ -1,6 +1,5 @@
 //! Users and roles as the state tree stores them; docs/FORMAT.md describes the bytes.
 
-use super::AuthState;
 use crate::etcd::pb::{self, Fields, Value};
 use quoin_storage::mvcc::Error;
 use quoin_storage::mvcc::state::{self, StateKind};
@@ -9,7 +8,7 @@ use quoin_storage::tree::{TreeId, TreeRead};
 /// What a record counts besides its bytes.
 const RECORD_COST: usize = 64;
 
-/// Returns what a record counts in [`AuthState::bytes`]. `key` is its name in the state tree.
+/// Returns what a record counts in [`AuthState::bytes`](super::AuthState::bytes). `key` is its name in the state tree.
 pub fn cost(key: &[u8], value: &[u8]) -> usize {
     RECORD_COST + key.len() + value.len()
 }
@@ -136,6 +135,12 @@ impl Permission {
     /// The kind that permits both.
     pub const READ_WRITE: i32 = 2;
 
+    /// Returns whether the permission covers any key.
+    pub fn has_keys(&self) -> bool {
+        let Permission { key, range_end, .. } = self;
+        !key.is_empty() && (matches!(range_end[..], [] | [0]) || key < range_end)
+    }
+
     /// Appends the permission as a field, in the form of etcd's message `authpb.Permission`.
     pub fn put(&self, field: u32, out: &mut Vec<u8>) {
         pb::put_message(out, field, |out| {
@@ -201,30 +206,4 @@ impl Record for Role {
 /// Returns the key that signs tokens, if there is one.
 pub fn token_key(tree: &impl TreeRead) -> Result<Option<&[u8]>, Error> {
     state::get(tree, StateKind::TOKEN_KEY, b"")
-}
-
-/// Checks that all records are valid, and match the summary.
-pub fn check(tree: &impl TreeRead, summary: AuthState) -> Result<(), Error> {
-    let (mut bytes, mut checked) = (0, Ok(()));
-    state::scan(tree, StateKind::AUTH, b"", &mut |key, value| {
-        let again = match key.split_first() {
-            Some((_, name)) if name.is_empty() || str::from_utf8(name).is_err() => None,
-            Some((&User::LETTER, _)) => User::decode(value).map(|user| user.encode()),
-            Some((&Role::LETTER, _)) => Role::decode(value).map(|role| role.encode()),
-            _ => None,
-        };
-        if again.as_deref() != Some(value) {
-            checked = Err(damaged(key));
-        }
-        bytes += cost(key, value);
-        checked.is_ok()
-    })?;
-    checked?;
-    let root = User::get(tree, super::ROOT)?;
-    let has_root = root.is_some_and(|root| root.roles.iter().any(|role| role == super::ROOT));
-    if bytes != summary.bytes as usize || summary.is_enabled && !has_root {
-        let what = "the store's summary of users and roles does not match them";
-        return Err(Error::corrupt(TreeId::State, b"(meta)", what));
-    }
-    Ok(())
 }

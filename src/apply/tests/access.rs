@@ -134,7 +134,7 @@ fn a_write_fails_if_its_own_user_has_lost_something_since_the_check() {
         assert_eq!(server.write_as(a, put(b"a", 0)), OLD, "{change:?}");
         assert_eq!(server.revision(), revision);
         assert_eq!(server.write_as(b, put(b"b", 0)), Ok(()), "{change:?}");
-        records::check(&server.machine.store().tree, server.users()).unwrap();
+        check_store(&server.machine.store().tree, server.machine.meta()).unwrap();
     }
 }
 
@@ -217,7 +217,7 @@ fn a_full_auth_store_takes_nothing_new_but_lets_rights_be_removed() {
         .change(Change::DeleteRole { role: "a".into() })
         .unwrap();
     server.change(grant("b", 0, &long(1))).unwrap();
-    records::check(&server.machine.store().tree, server.users()).unwrap();
+    check_store(&server.machine.store().tree, server.machine.meta()).unwrap();
 }
 
 #[test]

@@ -4,6 +4,7 @@
 mod access;
 mod admission;
 mod alarms;
+mod audit;
 mod batches;
 mod bounds;
 mod leases;
@@ -13,6 +14,7 @@ mod permissions;
 mod random;
 mod reads;
 mod restored;
+mod restored_users;
 mod space;
 mod tree_file;
 mod writes;

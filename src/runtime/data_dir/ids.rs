@@ -42,8 +42,15 @@ pub fn cluster_id(members: &[u64], restored_state: u64) -> u64 {
 
 /// Identifies the state that the members of a restored cluster begin with: the checksum of the
 /// snapshot, and the changes that were made to it. Never 0.
-pub fn restored_state_id(snapshot: u64, bump_revision: i64, mark_compacted: bool) -> u64 {
-    let numbers = [snapshot, bump_revision as u64, mark_compacted.into()];
+pub fn restored_state_id(
+    snapshot: u64,
+    bump_revision: i64,
+    mark_compacted: bool,
+    disable_auth: bool,
+) -> u64 {
+    let mut numbers = vec![snapshot, bump_revision as u64, mark_compacted.into()];
+    // Without this option, the id is the one that releases without it compute.
+    numbers.extend(disable_auth.then_some(1));
     hash_numbers(&numbers).max(1)
 }
 
@@ -77,10 +84,11 @@ mod tests {
     fn a_restored_cluster_differs_from_the_old_one_and_from_other_restores() {
         let states = [
             0,
-            restored_state_id(7, 0, false),
-            restored_state_id(8, 0, false),
-            restored_state_id(7, 1, false),
-            restored_state_id(7, 0, true),
+            restored_state_id(7, 0, false, false),
+            restored_state_id(8, 0, false, false),
+            restored_state_id(7, 1, false, false),
+            restored_state_id(7, 0, true, false),
+            restored_state_id(7, 0, false, true),
         ];
         let ids: BTreeSet<u64> = states.map(|state| cluster_id(&[1, 2], state)).into();
         assert_eq!(ids.len(), states.len());

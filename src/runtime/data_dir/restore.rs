@@ -1,6 +1,7 @@
 //! Creates a data directory from a snapshot.
 
 use crate::apply::{self, RestorePurpose};
+use crate::auth::Change;
 use crate::limits;
 use crate::runtime::data_dir::ids;
 use crate::runtime::data_dir::{DataDir, Identity, MEMBERS, TREE};
@@ -24,6 +25,8 @@ pub struct RestoreOptions {
     /// Whether everything before the newest revision is marked as compacted, so that watches must
     /// start again.
     pub mark_compacted: bool,
+    /// Whether authentication is disabled in the new store. Users and roles stay.
+    pub disable_auth: bool,
     /// The peer URLs of the new member, from which its id is computed.
     pub peer_urls: Vec<String>,
     /// The peer URLs of the other members of the new cluster.
@@ -39,6 +42,7 @@ impl Default for RestoreOptions {
         RestoreOptions {
             bump_revision: 0,
             mark_compacted: false,
+            disable_auth: false,
             peer_urls: vec!["http://localhost:2380".to_owned()],
             other_members: Vec::new(),
             initial_cluster: String::new(),
@@ -150,7 +154,7 @@ fn write_identity(
     let mut restored_state = 0;
     if !options.other_members.is_empty() {
         let (bump, marks) = (options.bump_revision, options.mark_compacted);
-        restored_state = ids::restored_state_id(snapshot, bump, marks);
+        restored_state = ids::restored_state_id(snapshot, bump, marks, options.disable_auth);
         // Store the list of members, so that the server needs no --initial-cluster, as with etcd.
         let members = format!("{}\n{}", options.initial_cluster, options.cluster_token);
         let written = disk.write_small(MEMBERS, members.as_bytes());
@@ -211,6 +215,10 @@ fn write_tree<R: Read>(
         if !more {
             let revisions = (options.bump_revision, options.mark_compacted);
             apply::finish_restore(&txn, &mut meta, reader, revisions)?;
+            if options.disable_auth {
+                apply::change_users(&mut txn, &mut meta, &Change::Disable)
+                    .map_err(StartError::from)?;
+            }
         }
         txn.commit(&meta.encode());
         if writer.unflushed_bytes() >= limits::UNFLUSHED_BYTES_CHECKPOINT {

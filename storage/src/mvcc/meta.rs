@@ -24,6 +24,19 @@ pub const CONF_STATE_MAX: usize = 512;
 /// Maximum length of [`Meta::extra`] in bytes.
 pub const EXTRA_MAX: usize = 256;
 
+/// Returns the summary of users and roles in [`Meta::extra`], which follows the flags of the alarms. It
+/// is empty if the store has never had either, and changes whenever one of them does.
+pub fn users_summary(extra: &[u8]) -> &[u8] {
+    extra.get(1..).unwrap_or_default()
+}
+
+fn format_for(extra: &[u8]) -> u32 {
+    match users_summary(extra) {
+        [] => FORMAT,
+        _ => FORMAT_WITH_USERS,
+    }
+}
+
 /// The position of the store in history and in the log.
 ///
 /// The revision is stored explicitly: it must not fall when a compaction has removed the newest
@@ -180,11 +193,7 @@ impl Meta {
         let archive = rkyv::to_bytes::<Failure>(self).expect("encoding needs nothing but memory");
         let mut user_data = Vec::with_capacity(HEADER + archive.len());
         user_data.extend_from_slice(&MAGIC);
-        let format = match self.extra.len() {
-            0 | 1 => FORMAT,
-            _ => FORMAT_WITH_USERS,
-        };
-        user_data.extend_from_slice(&format.to_le_bytes());
+        user_data.extend_from_slice(&format_for(&self.extra).to_le_bytes());
         user_data.extend_from_slice(&archive);
         user_data
     }
@@ -233,6 +242,9 @@ fn access(user_data: &[u8]) -> Result<&ArchivedMeta, Error> {
     let len = size_of::<ArchivedMeta>() + meta.conf_state.len() + meta.extra.len();
     if len != archive.len() {
         return Err(corrupt("bytes that belong to nothing"));
+    }
+    if version != format_for(&meta.extra) {
+        return Err(corrupt("a format that does not match the summary of users"));
     }
     Ok(meta)
 }

@@ -42,7 +42,7 @@ pub use count::KeyCounter;
 pub use error::Error;
 pub use event::{Event, KeyMetadata, KeyValue};
 pub use find::warm_keys;
-pub use meta::{CONF_STATE_MAX, EXTRA_MAX, Horizon, Meta};
+pub use meta::{CONF_STATE_MAX, EXTRA_MAX, Horizon, Meta, users_summary};
 pub use read::{ScanItem, View};
 pub use revision::{REVISION_MAX, Revision};
 pub use space_estimate::{interval_delete_bytes, kept_value_bytes, lease_delete_bytes};

@@ -1,10 +1,14 @@
 //! The format of a snapshot file: its sizes, and its header.
 
-use crate::mvcc::REVISION_MAX;
+use crate::mvcc::{REVISION_MAX, users_summary};
 
-/// The format version that this program writes. It reads format 1, too, in which leases lack
-/// [`LeaseRecord::granted_at`](crate::mvcc::lease::LeaseRecord::granted_at).
+/// The format version for a store that has never had a user or a role. This program reads format 1,
+/// too, in which leases lack [`LeaseRecord::granted_at`](crate::mvcc::lease::LeaseRecord::granted_at).
 pub const FORMAT: u32 = 2;
+
+/// The format version for all other stores. Releases without users refuse it, so that they cannot
+/// restore the keys and serve them to everybody.
+pub const FORMAT_WITH_USERS: u32 = 3;
 
 /// Bytes of records in one block; the last block may hold fewer.
 pub const BLOCK_BYTES: usize = 64 << 10;
@@ -19,6 +23,8 @@ pub(super) const FILE_UNIT: u64 = 512;
 pub(super) const LEASE_BYTES: usize = 32;
 const LEASE_BYTES_1: usize = 24;
 pub(super) const ALARM_BYTES: usize = 9;
+/// Length of a user or a role without its name and value.
+pub(super) const AUTH_BYTES: usize = 8;
 /// Length of an event without its key and value.
 pub(super) const EVENT_BYTES: usize = 45;
 
@@ -47,7 +53,7 @@ const EXTRA_BYTES_MAX: usize = 24;
 /// Metadata of a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SnapshotHeader {
-    /// The format version, at most [`FORMAT`].
+    /// The format version, at most [`FORMAT_WITH_USERS`].
     pub format: u32,
     /// The newest revision.
     pub revision: i64,
@@ -59,6 +65,8 @@ pub struct SnapshotHeader {
     pub leases: u64,
     /// Number of alarms.
     pub alarms: u64,
+    /// Number of users and roles.
+    pub auth_records: u64,
     /// Total length of all records in bytes.
     pub record_bytes: u64,
     /// The cluster from which the snapshot was taken.
@@ -122,6 +130,7 @@ impl SnapshotHeader {
             place.copy_from_slice(&number.to_le_bytes());
         }
         bytes[80..80 + EXTRA_BYTES_MAX].copy_from_slice(&self.extra);
+        bytes[104..112].copy_from_slice(&self.auth_records.to_le_bytes());
         let crc = crc32fast::hash(&bytes[..HEADER_BYTES - 4]);
         bytes[HEADER_BYTES - 4..].copy_from_slice(&crc.to_le_bytes());
         bytes
@@ -139,9 +148,9 @@ impl SnapshotHeader {
         let word =
             |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
         let format = word(8);
-        if !(1..=FORMAT).contains(&format) {
+        if !(1..=FORMAT_WITH_USERS).contains(&format) {
             return Err(format!(
-                "it has format {format}, and this program reads 1 to {FORMAT}"
+                "it has format {format}, and this program reads 1 to {FORMAT_WITH_USERS}"
             ));
         }
         let number = |at: usize| u64::from(word(at)) | u64::from(word(at + 4)) << 32;
@@ -154,13 +163,17 @@ impl SnapshotHeader {
             events: number(32),
             leases: number(40),
             alarms: number(48),
+            auth_records: number(104),
             record_bytes: number(56),
             cluster_id: number(64),
             member_id: number(72),
             extra,
             extra_len: u8::try_from(word(12)).unwrap_or(u8::MAX),
         };
+        let has_users = !users_summary(header.extra()).is_empty();
         let fits = header.revision >= 1
+            && has_users == (format == FORMAT_WITH_USERS)
+            && (has_users || header.auth_records == 0)
             && (-1..=header.revision).contains(&header.compacted)
             && usize::from(header.extra_len) <= EXTRA_BYTES_MAX
             && header.record_bytes < 1 << 60;

@@ -1,16 +1,18 @@
-//! Encodes a store as one stream of bytes: its leases, its alarms, and all retained history up to
-//! one revision. docs/FORMAT.md describes every byte.
+//! Encodes a store as one stream of bytes: its leases, alarms, users and roles, and all retained
+//! history up to one revision. docs/FORMAT.md describes every byte.
 //!
 //! Writing and reading a snapshot each take one pass over the data, with bounded memory. The length
 //! is known before the first event is read, because the store records the total size of its events.
 #![forbid(unsafe_code)]
 
+mod auth_copy;
 mod format;
 mod read;
 #[cfg(test)]
 pub(crate) mod tests;
 mod write;
 
-pub use format::{BLOCK_BYTES, FORMAT, HEADER_BYTES, SnapshotHeader};
+pub use auth_copy::AuthCopy;
+pub use format::{BLOCK_BYTES, FORMAT, FORMAT_WITH_USERS, HEADER_BYTES, SnapshotHeader};
 pub use read::{SnapshotError, SnapshotReader, SnapshotRecord};
 pub use write::SnapshotWriter;

@@ -2,7 +2,7 @@
 //! allocated only for data that was actually read.
 
 use super::format::{
-    ALARM_BYTES, BLOCK_BYTES, BLOCK_HEADER, EVENT_BYTES, HEADER_BYTES, PAIR_BYTES_MAX,
+    ALARM_BYTES, AUTH_BYTES, BLOCK_BYTES, BLOCK_HEADER, EVENT_BYTES, HEADER_BYTES, PAIR_BYTES_MAX,
     SnapshotHeader, TOMBSTONE, block_crc,
 };
 use crate::mvcc::lease::LeaseRecord;
@@ -49,6 +49,13 @@ pub enum SnapshotRecord<'a> {
     },
     /// An alarm, by its name.
     Alarm(&'a [u8]),
+    /// A user or a role, whose bytes are not checked yet.
+    Auth {
+        /// Its name in the state tree.
+        name: &'a [u8],
+        /// Its value there.
+        value: &'a [u8],
+    },
     /// A change. Its link to the previous change of the key is not included.
     Event(Event<'a>),
 }
@@ -69,9 +76,11 @@ pub struct SnapshotReader<R> {
     left: u64,
     leases: u64,
     alarms: u64,
+    auth_records: u64,
     events: u64,
     last_lease: Option<i64>,
     last_alarm: Option<[u8; ALARM_BYTES]>,
+    last_auth: Vec<u8>,
     last: Revision,
 }
 
@@ -93,9 +102,11 @@ impl<R: Read> SnapshotReader<R> {
             left: header.record_bytes,
             leases: 0,
             alarms: 0,
+            auth_records: 0,
             events: 0,
             last_lease: None,
             last_alarm: None,
+            last_auth: Vec::new(),
             last: Revision::NONE,
         })
     }
@@ -137,6 +148,11 @@ impl<R: Read> SnapshotReader<R> {
             self.alarms += 1;
             return self.alarm().map(Some);
         }
+        if self.auth_records < self.header.auth_records {
+            self.fill_buffer(AUTH_BYTES)?;
+            self.auth_records += 1;
+            return self.user_or_role().map(Some);
+        }
         if self.events < self.header.events {
             self.fill_buffer(EVENT_BYTES)?;
             self.events += 1;
@@ -177,6 +193,25 @@ impl<R: Read> SnapshotReader<R> {
         }
         let name = self.last_alarm.insert(name);
         Ok(SnapshotRecord::Alarm(name))
+    }
+
+    fn user_or_role(&mut self) -> Result<SnapshotRecord<'_>, SnapshotError> {
+        let (number, head) = (self.auth_records, self.take(AUTH_BYTES));
+        let (name_len, value_len) = (word(head, 0) as usize, word(head, 4) as usize);
+        if name_len as u64 + value_len as u64 > PAIR_BYTES_MAX {
+            return Err(self.damaged(format!("user or role {number} has an impossible length")));
+        }
+        self.fill_buffer(name_len + value_len)?;
+        let name = self.take(name_len).to_vec();
+        if name <= self.last_auth {
+            return Err(self.damaged(format!("user or role {number} is out of order")));
+        }
+        self.last_auth = name;
+        self.used += value_len;
+        Ok(SnapshotRecord::Auth {
+            name: &self.last_auth,
+            value: &self.buffer[self.used - value_len..self.used],
+        })
     }
 
     fn event(&mut self) -> Result<SnapshotRecord<'_>, SnapshotError> {

@@ -8,6 +8,18 @@ use crate::mvcc::{Event, Meta, Revision, View, WriteTxn, compact, compact_step, 
 use crate::tree::model::ModelTree;
 use proptest::prelude::*;
 
+const TOKEN_KEY: &[u8] = b"signs tokens";
+
+fn users(tree: &ModelTree) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let mut found = Vec::new();
+    state::scan(tree, StateKind::AUTH, b"", &mut |name, value| {
+        found.push((name.to_vec(), value.to_vec()));
+        true
+    })
+    .unwrap();
+    found
+}
+
 /// Returns a store with every kind of record that a snapshot can contain.
 fn store() -> (ModelTree, Meta) {
     let (mut tree, mut meta) = (ModelTree::new(), Meta::default());
@@ -24,7 +36,11 @@ fn store() -> (ModelTree, Meta) {
         b"",
     )
     .unwrap();
-    meta.extra = vec![1];
+    meta.extra = vec![1, 7];
+    for (name, bytes) in [("rlong", 70_000), ("rshort", 0), ("uname", 90)] {
+        state::put(&mut tree, StateKind::AUTH, name.as_bytes(), &vec![9; bytes]).unwrap();
+    }
+    state::put(&mut tree, StateKind::TOKEN_KEY, b"", TOKEN_KEY).unwrap();
     for n in 0..40u8 {
         let mut txn = WriteTxn::begin(&mut tree, &mut meta);
         let lease = if n % 7 == 0 { 77 } else { 0 };
@@ -66,10 +82,13 @@ pub fn restored(file: &[u8]) -> Result<(ModelTree, Meta, Vec<Vec<u8>>), Snapshot
                 lease::grant(&mut tree, &mut meta, id, &record).unwrap();
             }
             SnapshotRecord::Alarm(name) => alarms.push(name.to_vec()),
+            SnapshotRecord::Auth { name, value } => {
+                state::put(&mut tree, StateKind::AUTH, name, value).unwrap();
+            }
             SnapshotRecord::Event(event) => restore_event(&mut tree, &mut meta, &event).unwrap(),
         }
     }
-    meta.revision = header.revision;
+    (meta.revision, meta.extra) = (header.revision, header.extra().to_vec());
     Ok((tree, meta, alarms))
 }
 
@@ -104,6 +123,11 @@ fn a_restored_store_has_the_same_history() {
     let (other, other_meta, alarms) = restored(&file).unwrap();
     assert_eq!(history(&other, &other_meta), history(&tree, &meta));
     assert_eq!(alarms, [[1, 0, 0, 0, 0, 0, 0, 0, 2]]);
+    assert_eq!(
+        (users(&other), &other_meta.extra),
+        (users(&tree), &meta.extra)
+    );
+    assert!(!file.windows(TOKEN_KEY.len()).any(|part| part == TOKEN_KEY));
     assert_eq!(
         (
             other_meta.revision,
@@ -215,6 +239,132 @@ fn the_format_is_what_it_was() {
     assert_eq!(history(&old, &old_meta), history(&tree, &meta));
     let granted_at = lease::get(&old, 5).unwrap().unwrap().granted_at;
     assert_eq!(granted_at, 0);
+}
+
+/// Returns the bytes of a file without keys, which has `count` users and roles in `records`.
+fn golden_with_users(format: u8, extra: &[u8], count: u8, records: &[u8]) -> Vec<u8> {
+    let mut file = b"quoinsnp".to_vec();
+    file.extend([format, 0, 0, 0, extra.len() as u8, 0, 0, 0]);
+    for number in [1, u64::MAX, 0, 0, 0, records.len() as u64, 3, 4] {
+        file.extend(number.to_le_bytes());
+    }
+    file.extend(extra);
+    file.resize(104, 0);
+    file.push(count);
+    file.resize(124, 0);
+    file.extend(crc32fast::hash(&file).to_le_bytes());
+    file.extend((records.len() as u32).to_le_bytes());
+    file.extend(crc32fast::hash(&[&[0; 8], records].concat()).to_le_bytes());
+    file.extend(records);
+    file.resize(512, 0);
+    file
+}
+
+const ROLE: &[u8] = b"\x02\0\0\0\0\0\0\0ra";
+const USER: &[u8] = b"\x03\0\0\0\x04\0\0\0ubo\x20\x02\x28\x02";
+const EXTRA: &[u8] = b"\0\0\x03\0\0\0\0\0\0\0\x89\0\0\0";
+
+#[test]
+fn a_store_with_users_has_format_3() {
+    let (mut tree, mut meta) = (ModelTree::new(), Meta::default());
+    state::put(&mut tree, StateKind::AUTH, b"ra", b"").unwrap();
+    state::put(&mut tree, StateKind::AUTH, b"ubo", b"\x20\x02\x28\x02").unwrap();
+    let without_summary = SnapshotWriter::begin(&tree, &meta, 3, 4);
+    assert!(without_summary.is_err(), "format 2 would drop them");
+    meta.extra = EXTRA.to_vec();
+    let file = golden_with_users(3, EXTRA, 2, &[ROLE, USER].concat());
+    assert_eq!(written(&tree, &meta), file);
+    assert_eq!(restored(&file).unwrap().0, tree);
+    // The revision of the auth store must not begin again after the last user is deleted.
+    assert_eq!(written(&ModelTree::new(), &meta)[8], 3);
+}
+
+#[test]
+fn users_that_do_not_fit_the_header_or_each_other_are_refused() {
+    let (both, reversed) = ([ROLE, USER].concat(), [USER, ROLE].concat());
+    for (file, expected) in [
+        (golden_with_users(4, EXTRA, 2, &both), "format 4"),
+        (golden_with_users(2, EXTRA, 2, &both), "contradict"),
+        (golden_with_users(2, b"\0", 2, &both), "contradict"),
+        (golden_with_users(3, b"\0", 2, &both), "contradict"),
+        (golden_with_users(3, EXTRA, 1, &both), "more records"),
+        (golden_with_users(3, EXTRA, 3, &both), "in the middle"),
+        (
+            golden_with_users(3, EXTRA, 2, &reversed),
+            "role 2 is out of order",
+        ),
+        (
+            golden_with_users(3, EXTRA, 2, &ROLE.repeat(2)),
+            "role 2 is out of order",
+        ),
+        (
+            golden_with_users(3, EXTRA, 1, &[0; 8]),
+            "role 1 is out of order",
+        ),
+        (
+            golden_with_users(3, EXTRA, 1, &[0xff; 8]),
+            "role 1 has an impossible length",
+        ),
+    ] {
+        let error = restored(&file).unwrap_err().to_string();
+        assert!(error.contains(expected), "{expected}: {error}");
+    }
+}
+
+/// Gives each of 1000 users the value `version`.
+fn change_users(tree: &mut ModelTree, meta: &mut Meta, version: u8) {
+    for number in 0..1_000u16 {
+        state::put(tree, StateKind::AUTH, &number.to_be_bytes(), &[version]).unwrap();
+    }
+    meta.extra = vec![0, version];
+}
+
+#[test]
+fn users_are_copied_in_slices() {
+    let (mut tree, mut meta) = (ModelTree::new(), Meta::default());
+    change_users(&mut tree, &mut meta, 1);
+    // A record has 11 bytes.
+    for (slice, expected) in [((usize::MAX, 100), 10), ((550, usize::MAX), 20)] {
+        let mut copy = AuthCopy::default();
+        let slices = (1..).find(|_| copy.step(&tree, &meta, slice).unwrap());
+        assert_eq!((slices, copy.records), (Some(expected), 1_000));
+    }
+}
+
+#[test]
+fn users_that_change_all_the_time_are_saved_as_they_were_at_one_moment() {
+    let (mut tree, mut meta) = (ModelTree::new(), Meta::default());
+    let (mut copy, mut version) = (AuthCopy::default(), 0);
+    loop {
+        version += 1;
+        change_users(&mut tree, &mut meta, version);
+        if copy.step(&tree, &meta, (usize::MAX, 10)).unwrap() {
+            break;
+        }
+    }
+    assert_eq!(version, 8, "the eighth slice has up to 1280 records");
+    let expected = (users(&tree), meta.extra.clone());
+    let mut writer = SnapshotWriter::begin_with(copy, &tree, &meta, (3, 4)).unwrap();
+    change_users(&mut tree, &mut meta, 0);
+    let (view, mut file) = (View::new(&tree, meta.horizon()), Vec::new());
+    while writer.remaining() > 0 {
+        writer.step(&view, &meta, (1, 3), &mut file).unwrap();
+    }
+    let (other, other_meta, _) = restored(&file).unwrap();
+    assert_eq!((users(&other), other_meta.extra), expected);
+}
+
+#[test]
+fn a_long_role_is_written_in_several_steps() {
+    let (mut tree, mut meta) = (ModelTree::new(), Meta::default());
+    state::put(&mut tree, StateKind::AUTH, b"ra", &vec![1; 9 * BLOCK_BYTES]).unwrap();
+    meta.extra = EXTRA.to_vec();
+    let mut writer = SnapshotWriter::begin(&tree, &meta, 3, 4).unwrap();
+    while writer.remaining() > 0 {
+        let (view, mut part) = (View::new(&tree, meta.horizon()), Vec::new());
+        writer.step(&view, &meta, (1, 3), &mut part).unwrap();
+        assert!(part.len() < 2 * BLOCK_BYTES, "{}", part.len());
+    }
 }
 
 proptest! {

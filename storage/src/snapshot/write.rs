@@ -1,23 +1,27 @@
 //! Writes a snapshot in slices.
 
+use super::auth_copy::AuthCopy;
 use super::format::{
-    ALARM_BYTES, BLOCK_BYTES, BLOCK_HEADER, EVENT_BYTES, FORMAT, LEASE_BYTES, SnapshotHeader,
-    TOMBSTONE, block_crc,
+    ALARM_BYTES, BLOCK_BYTES, BLOCK_HEADER, EVENT_BYTES, FORMAT, FORMAT_WITH_USERS, LEASE_BYTES,
+    SnapshotHeader, TOMBSTONE, block_crc,
 };
 use crate::mvcc::lease::{self, LEASE_COST, LeaseRecord};
 use crate::mvcc::state::{self, StateKind};
-use crate::mvcc::{EVENT_COST, Error, Event, Meta, Revision, View};
+use crate::mvcc::{EVENT_COST, Error, Event, Meta, Revision, View, users_summary};
 use crate::tree::{Interval, TreeId, TreeRead};
+use std::collections::VecDeque;
 
 /// A snapshot that is being written.
 ///
-/// It holds a position in the store's history, and copies of the leases and alarms from the time
-/// when it began. The store may change meanwhile, but nothing may be purged: each step checks that.
+/// It holds a position in the store's history, and copies of the leases, alarms, users and roles from
+/// the time when it began. The store may change meanwhile, but nothing may be purged: each step checks
+/// that.
 #[derive(Debug)]
 pub struct SnapshotWriter {
     header: SnapshotHeader,
     leases: std::vec::IntoIter<(i64, LeaseRecord)>,
     alarms: std::vec::IntoIter<Vec<u8>>,
+    users: VecDeque<Vec<u8>>,
     next: Option<Revision>,
     /// Records that do not fill a block yet.
     pending: Vec<u8>,
@@ -35,6 +39,29 @@ impl SnapshotWriter {
         cluster_id: u64,
         member_id: u64,
     ) -> Result<SnapshotWriter, Error> {
+        SnapshotWriter::begin_with(AuthCopy::default(), tree, meta, (cluster_id, member_id))
+    }
+
+    /// Like [`SnapshotWriter::begin`], for a caller that has copied users and roles in slices. Whatever
+    /// the copy lacks is copied at once.
+    pub fn begin_with<T: TreeRead>(
+        mut users: AuthCopy,
+        tree: &T,
+        meta: &Meta,
+        (cluster_id, member_id): (u64, u64),
+    ) -> Result<SnapshotWriter, Error> {
+        users.step(tree, meta, (usize::MAX, usize::MAX))?;
+        let format = match (users_summary(&meta.extra), users.records) {
+            ([], 0) => FORMAT,
+            ([], _) => {
+                return Err(Error::corrupt(
+                    TreeId::State,
+                    b"",
+                    "users without a summary",
+                ));
+            }
+            _ => FORMAT_WITH_USERS,
+        };
         let mut leases = Vec::new();
         lease::all(tree, &mut |id, record| leases.push((id, record)))?;
         let mut alarms = Vec::new();
@@ -51,13 +78,15 @@ impl SnapshotWriter {
         let contents = meta.live_bytes.checked_sub(costs);
         let contents = contents.ok_or_else(size_mismatch)?;
         let mut header = SnapshotHeader {
-            format: FORMAT,
+            format,
             revision: meta.revision,
             compacted: meta.compacted,
             events,
             leases: lease_count,
             alarms: alarm_count,
+            auth_records: users.records,
             record_bytes: contents
+                + users.bytes
                 + events * EVENT_BYTES as u64
                 + lease_count * LEASE_BYTES as u64
                 + alarm_count * ALARM_BYTES as u64,
@@ -72,6 +101,7 @@ impl SnapshotWriter {
             header,
             leases: leases.into_iter(),
             alarms: alarms.into_iter(),
+            users: users.pieces,
             next: Some(Revision::NONE),
             pending: Vec::new(),
             block: 0,
@@ -128,6 +158,11 @@ impl SnapshotWriter {
             && let Some(name) = self.alarms.next()
         {
             self.pending.extend_from_slice(&name);
+        }
+        while self.pending.len() < enough
+            && let Some(piece) = self.users.pop_front()
+        {
+            self.pending.extend_from_slice(&piece);
         }
         if self.pending.len() < enough
             && let Some(from) = self.next

@@ -1,6 +1,7 @@
 //! `snapshot`: saves a backup of a running server, and checks and restores it.
 
 use crate::context::{Context, GlobalFlags};
+use crate::data::part_file::PartFile;
 use crate::data::snapshots::{self, RestoreArgs};
 use crate::error::{CommandError, exit, exit_code, failed};
 use crate::output::Format;
@@ -75,25 +76,9 @@ fn has_etcd_name() -> bool {
 fn save(context: &mut Context<'_>, file: &Path) -> Result<(), CommandError> {
     let path = &*file.to_string_lossy();
     let failed = |error| failed(format_args!("{path}: {error}"));
-    let directory = file
-        .parent()
-        .filter(|dir| !dir.as_os_str().is_empty())
-        .unwrap_or(Path::new("."));
-    let mut name = file.file_name().unwrap_or_default().to_owned();
-    name.push(".");
-    // The file gets its final name once it is complete, so an interrupted command never leaves an
-    // incomplete backup there. Until then each command has a file of its own, because several may
-    // save to the same path. After an error, the file is removed when this value is dropped.
-    let mut part = tempfile::Builder::new()
-        .prefix(&name)
-        .suffix(".part")
-        .tempfile_in(directory)
-        .map_err(failed)?;
-    let version = download(context, path, part.as_file_mut())?;
-    part.persist(file).map_err(|e| failed(e.error))?;
-    let directory = File::open(directory);
-    let synced = directory.and_then(|directory| directory.sync_all());
-    synced.map_err(failed)?;
+    let mut part = PartFile::create(file).map_err(failed)?;
+    let version = download(context, path, part.file())?;
+    part.complete().map_err(failed)?;
     context.line(format_args!("Snapshot saved at {path}"))?;
     match version.is_empty() {
         true => Ok(()),
@@ -139,7 +124,6 @@ fn download(context: &Context<'_>, path: &str, file: &mut File) -> Result<String
         let message = format!("{endpoint}: the snapshot is incomplete or damaged; take it again");
         return Err(exit(exit_code::INTERRUPTED, message));
     }
-    file.sync_all().map_err(failed)?;
     Ok(version)
 }
 

@@ -71,8 +71,8 @@ fn damage_in(error: CommandError) -> Result<String, CommandError> {
     }
 }
 
-/// Checks the data in the trees: history, leases and alarms. [`tree::check`] must have found the
-/// trees themselves sound.
+/// Checks the data in the trees: history, leases, alarms, users and roles. [`tree::check`] must have
+/// found the trees themselves sound.
 fn check_store(disk: &RealDisk) -> Result<(), mvcc::Error> {
     let shared = tree::open_read_only(disk, TREE)?;
     let reader = shared.reader().expect("the first reader");

@@ -3,6 +3,8 @@
 mod check;
 mod file_kind;
 mod node;
+pub mod part_file;
+mod save;
 mod show;
 pub mod snapshots;
 #[cfg(test)]
@@ -12,6 +14,7 @@ use crate::error::CommandError;
 use clap::{Args, Subcommand};
 use node::Node;
 use std::io::Write;
+use std::path::PathBuf;
 
 /// A command for the data directory of a stopped server. Its files are not changed.
 #[derive(Debug, Subcommand)]
@@ -32,6 +35,13 @@ pub enum DataCommand {
     },
     /// Shows the segments, batches and records of the log
     Log(Directories),
+    /// Saves the store to a file, as 'snapshot save' does with a running server
+    Save {
+        #[command(flatten)]
+        directories: Directories,
+        /// The file; a file of that name is replaced once the snapshot is complete
+        file: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -53,6 +63,7 @@ impl Directories {
 pub fn run(command: &DataCommand, out: &mut dyn Write) -> Result<(), CommandError> {
     match command {
         DataCommand::Check(directories) => check::check(&directories.open()?, out),
+        DataCommand::Save { directories, file } => save::save(&directories.open()?, file, out),
         DataCommand::Meta { dir } => {
             let node = Node::open(dir)?;
             show::identity(&node.identity, out)?;

@@ -2,6 +2,7 @@
 
 use super::node::read_error;
 use crate::error::{CommandError, failed};
+use quoin::auth::AuthState;
 use quoin::runtime::data_dir::{Identity, TREE};
 use quoin_storage::disk::Disk;
 use quoin_storage::log::{self, LogItem};
@@ -16,6 +17,16 @@ pub fn identity(identity: &Identity, out: &mut dyn Write) -> Result<(), CommandE
     writeln!(out, "cluster id    {:016x}", identity.cluster_id)?;
     writeln!(out, "member id     {:016x}", identity.member_id)?;
     Ok(writeln!(out, "log id        {:016x}", identity.log_id)?)
+}
+
+/// Says whether authentication is enabled, and the revision of the auth store.
+pub fn describe_auth(auth: AuthState) -> String {
+    let state = if auth.is_enabled {
+        "enabled"
+    } else {
+        "disabled"
+    };
+    format!("{state}, revision {}", auth.revision)
 }
 
 pub fn tree_report(report: &CheckReport, out: &mut dyn Write) -> Result<(), CommandError> {
@@ -85,6 +96,11 @@ fn print_meta(slot: u64, meta: &MetaPage, out: &mut dyn Write) -> Result<(), Com
             )?;
             let (index, term) = (state.applied_index, state.applied_term);
             writeln!(out, "  applied index {index}, term {term}")?;
+            match AuthState::decode(&state.extra) {
+                Ok(auth) if auth == AuthState::default() => {}
+                Ok(auth) => writeln!(out, "  authentication {}", describe_auth(auth))?,
+                Err(error) => writeln!(out, "  {error}")?,
+            }
         }
         Err(_) if meta.user_data.is_empty() => writeln!(out, "  no data was ever written")?,
         Err(error) => writeln!(out, "  the data in the page is invalid: {error}")?,

@@ -1,12 +1,14 @@
 //! Snapshots: shows and checks them, and restores data directories from them.
 
 use super::file_kind;
+use super::show::describe_auth;
 use crate::error::{CommandError, failed};
 use crate::go_text::parse_integer;
 use crate::new_cluster::NewCluster;
 use crate::output::SnapshotStatus;
 use clap::Args;
 use quoin::apply;
+use quoin::auth::AuthState;
 use quoin::runtime::data_dir::restore::{self, RestoreError, RestoreOptions};
 use quoin_storage::snapshot::{
     HEADER_BYTES, SnapshotError, SnapshotHeader, SnapshotReader, SnapshotRecord,
@@ -89,6 +91,11 @@ fn check_sum(input: &mut HashingReader<BufReader<File>>) -> Result<bool, Command
     }
 }
 
+fn auth_state(header: &SnapshotHeader) -> Result<AuthState, CommandError> {
+    let damaged = "the snapshot is damaged: the header's summary of users and roles is invalid";
+    AuthState::decode(header.extra()).map_err(|_| CommandError::Damaged(damaged.to_owned()))
+}
+
 fn show(header: &SnapshotHeader, out: &mut dyn Write) -> Result<(), CommandError> {
     writeln!(out, "revision    {}", header.revision)?;
     match header.compacted {
@@ -98,6 +105,11 @@ fn show(header: &SnapshotHeader, out: &mut dyn Write) -> Result<(), CommandError
     writeln!(out, "events      {}", header.events)?;
     writeln!(out, "leases      {}", header.leases)?;
     writeln!(out, "alarms      {}", header.alarms)?;
+    let auth = auth_state(header)?;
+    if auth != AuthState::default() {
+        let (state, records) = (describe_auth(auth), header.auth_records);
+        writeln!(out, "auth        {state}, {records} users and roles")?;
+    }
     writeln!(out, "bytes       {}", header.file_bytes())?;
     writeln!(out, "cluster id  {:016x}", header.cluster_id)?;
     Ok(writeln!(out, "member id   {:016x}", header.member_id)?)
@@ -185,6 +197,9 @@ pub struct RestoreArgs {
     /// Mark the history as compacted, so that the server cancels watches from before the restore
     #[arg(long)]
     mark_compacted: bool,
+    /// Disable authentication, but keep users and roles; for when the password of root is lost
+    #[arg(long)]
+    disable_auth: bool,
     /// Ignore the SHA-256 at the end of the file; the checksums of all blocks are still checked
     #[arg(long)]
     skip_hash_check: bool,
@@ -238,6 +253,7 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     let options = RestoreOptions {
         bump_revision: arguments.bump_revision,
         mark_compacted: arguments.mark_compacted,
+        disable_auth: arguments.disable_auth,
         ..arguments.cluster.restore_options()?
     };
     let default_dir = || format!("{}.etcd", arguments.cluster.name).into();
@@ -259,11 +275,33 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     let header = restored.map_err(restore_error)?;
     let revision = header.revision + options.bump_revision;
     writeln!(out, "restored revision {revision} to {}", dir.display())?;
+    report_auth(auth_state(&header)?, options.disable_auth, out)?;
     if options.bump_revision == 0 || !options.mark_compacted {
         eprintln!(
             "If clients of the old server will use this one, their watches may miss changes. To \
              prevent this, restore with --bump-revision 1000000000 --mark-compacted"
         );
+    }
+    Ok(())
+}
+
+/// Says who can use the restored store, whose backup has this state.
+fn report_auth(saved: AuthState, disable: bool, out: &mut dyn Write) -> Result<(), CommandError> {
+    match (saved.is_enabled, disable) {
+        (true, false) => writeln!(
+            out,
+            "authentication is enabled, with the users, roles and passwords of the backup"
+        )?,
+        (true, true) => {
+            writeln!(out, "authentication is disabled; users and roles are kept")?;
+            eprintln!(
+                "WARNING: every client that reaches this server can read and change all keys. Keep \
+                 other clients away until you have run 'quoinctl user passwd root' and \
+                 'quoinctl auth enable'"
+            );
+        }
+        (false, false) if saved == AuthState::default() => {}
+        (false, _) => writeln!(out, "authentication is disabled, as it was in the backup")?,
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use crate::limits;
 use crate::node::front::ids::ConnectionId;
 use crate::node::front::turn::SliceResult;
 use quoin_storage::mvcc::{Meta, Revision, View};
-use quoin_storage::snapshot::SnapshotWriter;
+use quoin_storage::snapshot::{AuthCopy, SnapshotWriter};
 use quoin_storage::tree::Snapshot;
 use sha2::{Digest as _, Sha256};
 
@@ -22,7 +22,8 @@ use sha2::{Digest as _, Sha256};
 pub struct SnapshotStream {
     cluster_id: u64,
     member_id: u64,
-    /// `None` until the purge is held.
+    users: AuthCopy,
+    /// `None` until the purge is held, and users and roles are copied.
     writer: Option<SnapshotWriter>,
     sum: Sha256,
 }
@@ -41,6 +42,7 @@ impl SnapshotStream {
         SnapshotStream {
             cluster_id: header.cluster_id,
             member_id: header.member_id,
+            users: AuthCopy::default(),
             writer: None,
             sum: Sha256::new(),
         }
@@ -58,13 +60,15 @@ impl SnapshotStream {
         out: &mut Vec<u8>,
     ) -> Result<SliceResult, Failure> {
         let meta = &Meta::decode(view.tree().user_data())?;
+        let most = (limits::CHUNK_BYTES / 2, limits::SLICE_ENTRIES);
         let writer = match &mut self.writer {
             Some(writer) => writer,
-            none => none.insert(SnapshotWriter::begin(
+            None if !self.users.step(view.tree(), meta, most)? => return Ok(SliceResult::Working),
+            none => none.insert(SnapshotWriter::begin_with(
+                std::mem::take(&mut self.users),
                 view.tree(),
                 meta,
-                self.cluster_id,
-                self.member_id,
+                (self.cluster_id, self.member_id),
             )?),
         };
         if writer.remaining() == 0 {
@@ -72,7 +76,6 @@ impl SnapshotStream {
             maintenance::encode_snapshot_part(0, &sum, out);
             return Ok(SliceResult::Complete);
         }
-        let most = (limits::CHUNK_BYTES / 2, limits::SLICE_ENTRIES);
         // The buffer is not kept between slices, because a client may pause here for as long as it
         // likes.
         let mut blob = Vec::new();

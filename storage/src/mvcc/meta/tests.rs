@@ -46,6 +46,33 @@ fn golden_bytes() {
 }
 
 #[test]
+fn a_store_with_users_has_format_3_and_the_same_layout() {
+    let meta = Meta {
+        extra: b"xy".to_vec(),
+        ..example()
+    };
+    let (mut user_data, without) = (meta.encode(), example().encode());
+    assert_eq!(user_data[..14], *b"qnMV\x03\0\0\0confxy");
+    assert_eq!(user_data[14..66], without[13..65]);
+    assert_eq!(
+        user_data[66..],
+        *b"\xc6\xff\xff\xff\x04\0\0\0\xc2\xff\xff\xff\x02\0\0\0"
+    );
+    assert_eq!(Meta::decode(&user_data).unwrap(), meta);
+    assert_eq!(Meta::extra_of(&user_data).unwrap(), b"xy");
+    user_data[4] = 2;
+    assert!(matches!(
+        Meta::decode(&user_data),
+        Err(Error::Corrupt { .. })
+    ));
+    user_data[4] = 4;
+    assert!(matches!(
+        Meta::decode(&user_data),
+        Err(Error::UnknownFormat { version: 4 })
+    ));
+}
+
+#[test]
 fn what_was_encoded_is_read_back() {
     for meta in [example(), Meta::default()] {
         assert_eq!(Meta::decode(&meta.encode()).unwrap(), meta);
