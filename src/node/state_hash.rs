@@ -132,6 +132,29 @@ mod tests {
     }
 
     #[test]
+    fn a_differing_user_role_or_key_of_the_tokens_is_found() {
+        fn add_users(tree: &mut ModelTree) {
+            put(tree, StateKind::AUTH, b"rrole");
+            put(tree, StateKind::AUTH, b"uuser");
+            put(tree, StateKind::TOKEN_KEY, b"");
+        }
+        fn differ(tree: &mut ModelTree, kind: StateKind, name: &[u8]) {
+            add_users(tree);
+            state::put(tree, kind, name, b"other").unwrap();
+        }
+        let expected = hashes(|tree, _| add_users(tree));
+        let changes: [fn(&mut ModelTree, &mut Meta); 4] = [
+            |tree, _| differ(tree, StateKind::AUTH, b"rrole"),
+            |tree, _| differ(tree, StateKind::AUTH, b"uuser"),
+            |tree, _| differ(tree, StateKind::AUTH, b"uvisitor"),
+            |tree, _| differ(tree, StateKind::TOKEN_KEY, b""),
+        ];
+        for (at, change) in changes.into_iter().enumerate() {
+            assert_ne!(hashes(change), expected, "change {at}");
+        }
+    }
+
+    #[test]
     fn the_progress_of_the_purge_is_not_hashed() {
         let purging = hashes(|tree, meta| {
             put(tree, StateKind::PURGE, b"");

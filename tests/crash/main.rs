@@ -13,6 +13,13 @@ mod journal;
 
 mod abuse;
 
+mod audit;
+
+#[path = "../support/two_users.rs"]
+mod two_users;
+
+mod stored_users;
+
 mod cluster;
 
 mod chaos;

@@ -13,6 +13,7 @@ use super::requests::pending::Pending;
 use super::turn::TurnContext;
 use crate::api::{AlarmKind, PublishMemberRequest, Request};
 use crate::apply::{Failure, alarms, is_raised, member_record};
+use crate::auth::AuthState;
 use crate::etcd::Member;
 use crate::etcd::http::MemberMetrics;
 use crate::etcd::maintenance::{self, MemberContext};
@@ -20,6 +21,7 @@ use crate::etcd::{Code, MemberStatus, Method, Status};
 use crate::limits;
 use crate::node::cluster::roster::Roster;
 use crate::node::messages::{FrontId, RaftStatus};
+use crate::auth::AuthState;
 use crate::node::peer::cluster_version::USERS;
 use crate::propose::waiters::WaiterId;
 use crate::wire::{self, Kind};
@@ -82,10 +84,16 @@ impl MemberState {
         Roster::read_newest(reader, (self.config.member_id, &self.config.members))
     }
 
-    /// Returns whether all members understand changes of users, and stamps.
+    /// Returns whether all members understand changes of users, and stamps. No other member can open a
+    /// store with users, so a restored cluster need not wait until all have published their versions.
     pub fn supports_users(&self, reader: &Reader) -> bool {
-        self.roster(reader)
-            .is_ok_and(|roster| roster.version >= USERS)
+        // The members of a restored cluster may not have published their versions yet, but no older
+        // release can open a store with users.
+        let users = AuthState::of_root(reader.pin().user_data());
+        users.is_ok_and(|users| users != AuthState::default())
+            || let users = AuthState::of_root(reader.pin().user_data());
+        users.is_ok_and(|users| users != AuthState::default())
+            || (self.roster(reader)).is_ok_and(|roster| roster.version >= USERS)
     }
 
     /// Returns whether the store has the entry of a first leader, so that the cluster exists.
@@ -268,9 +276,12 @@ impl MemberState {
             has_no_store: self.config.has_no_store,
             cluster_version: roster.version,
         };
+        let users = AuthState::decode(&meta.extra).unwrap_or_default();
         MemberMetrics {
             member_status,
             member_id,
+            is_auth_enabled: users.is_enabled,
+            auth_revision: users.revision,
             revision: meta.revision,
             compacted: meta.compacted,
         }

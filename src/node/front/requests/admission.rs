@@ -5,6 +5,8 @@
 use super::operation::{Operation, StoreCall};
 use crate::api;
 use crate::apply::validate::{self, Limits};
+use crate::auth::Class;
+use crate::etcd::Method;
 use crate::node::front::FrontConfig;
 
 /// The rules by which requests are admitted.
@@ -14,6 +16,18 @@ pub struct Admission {
     has_no_store: bool,
     /// Whether the server is stopping.
     pub stopping: bool,
+}
+
+/// Returns whether a member serves this while it waits for a snapshot. It has no users to check then, so
+/// it serves only probes, and the status from which an operator learns why it waits.
+fn needs_no_store(operation: &Operation<'_>) -> bool {
+    match operation {
+        Operation::ServerInfo(_) | Operation::WatchHealth(_) => true,
+        Operation::Member(method, _) => {
+            *method == Method::Status || matches!(operation.class(), Class::Public)
+        }
+        _ => false,
+    }
 }
 
 impl Admission {
@@ -32,12 +46,7 @@ impl Admission {
         if self.stopping {
             return Err(api::Error::Stopped);
         }
-        if self.has_no_store
-            && !matches!(
-                operation,
-                Operation::ServerInfo(_) | Operation::WatchHealth(_) | Operation::Member(..)
-            )
-        {
+        if self.has_no_store && !needs_no_store(operation) {
             return Err(api::Error::NoLeader);
         }
         let Operation::Store(StoreCall {

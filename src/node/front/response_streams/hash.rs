@@ -214,14 +214,18 @@ fn add_state<T: TreeRead>(
     hasher: &mut Hasher,
     from: &[u8],
 ) -> Result<Option<Vec<u8>>, Failure> {
-    // The progress of the purge differs between members that are otherwise equal, so it is not
-    // hashed.
+    // Members with the same data may differ in the progress of the purge. Their records and the key of
+    // the tokens are left out, too, as they are in backups.
+    let left_out = StateKind::PURGE.0..StateKind::AUTH.0;
     let rest = Interval {
         start: from,
-        end: Some(&[StateKind::PURGE.0]),
+        end: Some(&[StateKind::TOKEN_KEY.0]),
     };
     let (mut entries, mut next) = (0, None);
     let scanned = tree.scan(TreeId::State, rest, &mut |key, value| {
+        if key.first().is_some_and(|kind| left_out.contains(kind)) {
+            return true;
+        }
         if entries == limits::SLICE_ENTRIES {
             next = Some(key.to_vec());
             return false;
@@ -240,6 +244,16 @@ mod tests {
     use super::*;
     use quoin_storage::mvcc::{Meta, WriteTxn};
     use quoin_storage::tree::model::ModelTree;
+
+    #[test]
+    fn the_hash_of_the_state_covers_what_a_backup_contains() {
+        for kind in 1..=StateKind::TOKEN_KEY.0 {
+            let (mut tree, mut hasher) = (ModelTree::new(), Hasher::resume(0));
+            mvcc::state::put(&mut tree, StateKind(kind), b"name", b"value").unwrap();
+            assert_eq!(add_state(&tree, &mut hasher, b"").unwrap(), None);
+            assert_eq!(hasher.hash() != 0, matches!(kind, 1..=3 | 8), "{kind}");
+        }
+    }
 
     #[test]
     fn keys_that_are_newer_than_the_revision_are_skipped_in_slices() {

@@ -1,0 +1,89 @@
+//! Users and tokens reach every member, whichever way it has got its store.
+
+use crate::cluster::{Cluster, ask, wait_until};
+use crate::members::joining;
+use crate::server::{self, Server};
+use crate::two_users::{CHEAP_HASHES, assert_checked, backup, call, enable, log_in, read};
+use quoin::runtime::data_dir::restore::{RestoreOptions, restore};
+use serde_json::json;
+use std::fs;
+
+fn assert_has_installed(member: &Server) {
+    let log = member.start_log.join("\n");
+    assert!(log.contains("installed the snapshot"), "{log}");
+}
+
+fn peer_url(cluster: &Cluster, at: usize) -> String {
+    format!("http://{}", cluster.addresses[at].advertised)
+}
+
+#[test]
+fn users_and_tokens_survive_a_repair_and_a_forced_cluster_and_reach_a_new_member() {
+    let mut cluster = Cluster::start_with(3, &[CHEAP_HASHES]);
+    let [first, second, third] = [0, 1, 2].map(|at| cluster.addresses[at].clients);
+    enable(first);
+    let token = log_in(second, "app");
+    for member in [first, second, third] {
+        assert_checked(member, &token);
+    }
+    (0..3).for_each(|at| cluster.kill(at));
+
+    // A member without a store has no users to check, so it must reveal nothing.
+    fs::remove_file(cluster.data_dir(2).join("tree")).expect("it has one");
+    let mut waiting = cluster.command(2).spawn().expect("it starts");
+    wait_until("it answers", || cluster.status(2).is_some());
+    let range = json!({"key": "Y29uZmln", "serializable": true});
+    let responses = [
+        cluster.post(2, "kv/range", &range).to_string(),
+        cluster.post(2, "auth/user/list", &json!({})).to_string(),
+        cluster.post(2, "auth/status", &json!({})).to_string(),
+        ask(third, "GET /quoin/prefixes HTTP/1.0\r\n\r\n").unwrap_or_default(),
+    ];
+    waiting.kill().expect("the process is ours");
+    waiting.wait().expect("the process is ours");
+    for response in responses {
+        assert!(response.contains("etcdserver: no leader"), "{response}");
+    }
+
+    cluster.start_all();
+    assert_has_installed(cluster.members[2].as_ref().expect("it runs"));
+    assert_checked(third, &token);
+    (0..3).for_each(|at| cluster.kill(at));
+
+    let _forced = Server::start_as(cluster.command(2).arg("--force-new-cluster"));
+    assert_checked(third, &token);
+
+    let new = json!({"peerURLs": [peer_url(&cluster, 0)], "isLearner": false});
+    call(third, &log_in(third, "root"), "cluster/member/add", &new).expect("it is added");
+    fs::remove_dir_all(cluster.data_dir(0)).expect("it has data");
+    let added = Server::start_as(&mut joining(&cluster, 0));
+    assert_has_installed(&added);
+    assert_checked(first, &token);
+    assert_checked(third, &log_in(first, "app"));
+}
+
+#[test]
+fn a_restored_cluster_checks_and_changes_users_before_its_last_member_has_started() {
+    let old = server::start_with(&[CHEAP_HASHES]);
+    enable(old.address);
+    let file = backup(old.address, &log_in(old.address, "root"));
+
+    let mut cluster = Cluster::new(3);
+    cluster.flags = &["--found-with-majority"];
+    for at in 0..2 {
+        let url = |at| peer_url(&cluster, at);
+        let options = RestoreOptions {
+            peer_urls: vec![url(at)],
+            other_members: vec![vec![url(1 - at)], vec![url(2)]],
+            initial_cluster: [0, 1, 2].map(|at| format!("m{at}={}", url(at))).join(","),
+            ..RestoreOptions::default()
+        };
+        restore(&mut &file[..], &cluster.data_dir(at), &options).expect("it is restored");
+    }
+    let starting = [0, 1].map(|at| cluster.start_member(at));
+    let [first, second] = starting.map(|member| member.join().expect("it serves"));
+    assert_checked(second.address, &log_in(first.address, "app"));
+    let root = log_in(first.address, "root");
+    call(first.address, &root, "auth/disable", &json!({})).expect("root may");
+    assert_eq!(read(second.address, "", "other"), Ok(()));
+}
