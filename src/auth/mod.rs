@@ -4,13 +4,21 @@
 //! - `class` says what each request needs, and `rights` whether a user has that.
 //! - `stamp` is the note of that check, with which a write enters the log.
 //! - `calls` has the messages of etcd's Auth service.
-//! - `tokens` and `passwords` prove who a client is.
+//! - `tokens`, `jwt` and `passwords` prove who a client is.
 
 #![forbid(unsafe_code)]
 
 pub mod calls;
 mod change;
+#[cfg(feature = "server")]
+mod claims;
 mod class;
+#[cfg(all(test, feature = "server"))]
+mod format_tests;
+#[doc(hidden)]
+pub mod fuzz;
+#[cfg(feature = "server")]
+pub mod jwt;
 mod key_set;
 #[cfg(feature = "server")]
 pub mod passwords;

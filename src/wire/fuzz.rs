@@ -6,12 +6,12 @@
 use super::kind::Kind;
 use super::layout::FRAME_HEADER_BYTES;
 use super::{
-    Decoded, EventBlock, Frame, FrameDecoder, Reply, client_preamble, decode_empty, decode_reply,
-    decode_request, decode_watch, encode_body, encode_error, encode_going_away,
-    encode_leader_reply, encode_ping_reply, encode_response, encode_status_reply, encode_watch,
-    encode_watch_cancelled, encode_watch_closed, encode_watch_created, encode_watch_events,
-    encode_watch_progress, is_watch, read_client_preamble, read_server_preamble, server_preamble,
-    sniff,
+    Decoded, EventBlock, Frame, FrameDecoder, Login, Reply, client_preamble, decode_empty,
+    decode_login, decode_login_reply, decode_reply, decode_request, decode_watch, encode_body,
+    encode_error, encode_going_away, encode_leader_reply, encode_login, encode_ping_reply,
+    encode_response, encode_status_reply, encode_watch, encode_watch_cancelled,
+    encode_watch_closed, encode_watch_created, encode_watch_events, encode_watch_progress,
+    is_watch, read_client_preamble, read_server_preamble, server_preamble, sniff,
 };
 
 /// Decodes `bytes` in three ways: as a preamble, as frames of either side, and as a single body
@@ -21,6 +21,7 @@ use super::{
 /// If an accepted message has another encoding.
 pub fn fuzz_frame(bytes: &[u8]) {
     sniff(bytes);
+    check_login(bytes);
     let client = read_client_preamble(bytes);
     assert!(client.is_err() || bytes.len() < 16 || bytes.starts_with(&client_preamble()));
     if let Ok(Some(hello)) = read_server_preamble(bytes) {
@@ -49,6 +50,17 @@ pub fn fuzz_frame(bytes: &[u8]) {
             body,
         });
     }
+}
+
+/// If the body is that of a login, checks that it is its only encoding.
+fn check_login(body: &[u8]) {
+    let (mut frame, mut again) = (Vec::new(), Vec::new());
+    encode_login(Login::Token(b""), 1, &mut frame).expect("it is short");
+    frame.splice(FRAME_HEADER_BYTES.., body.iter().copied());
+    if decode_login(&frame).is_ok_and(|login| encode_login(login, 1, &mut again).is_ok()) {
+        assert_eq!(again[FRAME_HEADER_BYTES..], *body);
+    }
+    let _ = (decode_login(body), decode_login_reply(body));
 }
 
 /// If the body is valid, checks that it is the only encoding of its message.

@@ -1,5 +1,8 @@
-//! Decodes arbitrary bytes as the data of a log entry.
+//! Decodes arbitrary bytes as the data of a log entry, and as the parts of one that concern users.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| quoin::propose::command::fuzz_batch(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    quoin::propose::command::fuzz_batch(bytes);
+    quoin::auth::fuzz::fuzz_stored(bytes);
+});

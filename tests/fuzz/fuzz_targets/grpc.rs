@@ -2,4 +2,7 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| quoin::etcd::fuzz::fuzz_message(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    quoin::etcd::fuzz::fuzz_message(bytes);
+    quoin::auth::fuzz::fuzz_call(bytes);
+});
