@@ -11,6 +11,8 @@
 //! cargo test --workspace --all-features --test releases --test commands --test version
 //! ```
 
+#[path = "../support/app_user.rs"]
+mod app_user;
 mod cluster;
 mod commands;
 mod contents;
@@ -20,6 +22,7 @@ mod http;
 mod live;
 
 mod loads;
+mod logins;
 mod native;
 mod programs;
 #[allow(dead_code, reason = "a program of its own; here it is only compiled")]
@@ -28,6 +31,9 @@ mod release_client;
 #[allow(dead_code, reason = "other tests use more of it")]
 mod server;
 mod stores;
+#[path = "../support/two_users.rs"]
+mod two_users;
+mod users;
 
 use fixtures::Fixtures;
 use programs::Programs;
@@ -49,6 +55,7 @@ macro_rules! releases {
                 its_client_receives_the_same_bytes: native::check,
                 its_stopped_store_opens_whole: stores::check_stopped,
                 its_server_grows_into_a_cluster: stores::check_growth,
+                its_store_gets_users: users::check,
                 its_killed_servers_open_whole: stores::check_killed,
                 its_backup_is_restored_whole: stores::check_backup,
             }

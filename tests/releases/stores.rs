@@ -29,7 +29,7 @@ fn serve(programs: &Programs, dir: &Path, has_log_dir: bool) -> (Server, Blockin
     (server, client)
 }
 
-fn quoinctl(dir: &Path) -> Command {
+pub fn quoinctl(dir: &Path) -> Command {
     let mut command = Programs::today().command("quoinctl");
     command.current_dir(dir);
     command
@@ -104,7 +104,7 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
 }
 
 /// Clears all alarms, each of which must have made the server refuse writes.
-fn disarm(client: &BlockingClient) {
+pub fn disarm(client: &BlockingClient) {
     for alarm in client.alarms().expect("the alarms").body {
         let refused = client.put("new", "refused");
         let is_refused = matches!(refused, Err(ClientError::Refused(Error::NoSpace)));
