@@ -6,14 +6,16 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quoin::client::{BlockingClient, ClientOptions, Security, TlsOptions};
+use quoin::client::{Account, BlockingClient, ClientOptions, Security, TlsOptions};
 use quoin::transport::{
     AsyncStream, BlockingStream, Connector, Endpoint, Location, Protocol, Session,
     with_default_scheme,
 };
 
+use crate::login::User;
 use crate::values::items;
 
 /// The flags for TLS; the names are etcdctl's.
@@ -33,15 +35,29 @@ pub struct TlsArgs {
     insecure_skip_tls_verify: bool,
 }
 
-/// Opens connections. The default uses no TLS.
+/// Opens connections. The default uses no TLS and no user.
 #[derive(Debug, Clone, Default)]
 pub struct Dialer {
     security: Security,
     /// The URLs of the servers that have TLS.
     secure: BTreeMap<SocketAddr, String>,
+    pub user: Option<User>,
+    /// The token that the native connections of a load share.
+    pub account: Option<Arc<Account>>,
 }
 
 impl Dialer {
+    /// Makes the connections log in.
+    pub fn set_user(&mut self, user: User) {
+        self.security = self
+            .security
+            .clone()
+            .with_user(&user.name, &user.password)
+            .sharing_token();
+        self.account = self.security.account();
+        self.user = Some(user);
+    }
+
     /// Reads a list of endpoints and the flags for TLS; also returns the addresses.
     pub fn from_args(list: &str, args: &TlsArgs) -> Result<(Dialer, Vec<SocketAddr>), String> {
         let mut tls = TlsOptions::default();

@@ -27,6 +27,8 @@ mod os;
 
 mod socket;
 
+mod login;
+
 mod dialer;
 
 mod driver;
@@ -120,7 +122,7 @@ fn report(outcome: &Outcome, options: &Options) -> Result<bool, String> {
     };
     let json = format!("{:#}\n", report::json::render(outcome));
     write(&options.json, json)?;
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments = login::without_user(std::env::args().skip(1));
     let command = format!("quoin-bench {}", arguments.join(" "));
     write(&options.html, report::html::render(outcome, &command))?;
     if outcome.requests == 0 && outcome.failed() == 0 {

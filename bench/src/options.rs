@@ -10,6 +10,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use crate::dialer::{Dialer, TlsArgs};
 use crate::keys::{Distribution, min_key_size};
+use crate::login::UserArgs;
 use crate::values::{duration, fraction, number, positive_duration};
 
 /// The kind of server, and the protocol in which it is driven.
@@ -196,6 +197,8 @@ pub struct RunArgs {
     endpoints: Option<String>,
     #[command(flatten)]
     tls: TlsArgs,
+    #[command(flatten)]
+    user: UserArgs,
     /// Requests and events that do not arrive for this long have failed
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = positive_duration)]
     timeout: Duration,
@@ -356,7 +359,10 @@ impl Options {
             Target::Quoin | Target::Etcd => "127.0.0.1:2379",
             Target::Redis => "127.0.0.1:6379",
         });
-        let (dialer, endpoints) = Dialer::from_args(list, &args.tls)?;
+        let (mut dialer, endpoints) = Dialer::from_args(list, &args.tls)?;
+        if let Some(user) = args.user.user()? {
+            dialer.set_user(user);
+        }
         Ok(Options {
             timeout: args.timeout,
             seed: args.seed,
@@ -445,6 +451,7 @@ impl Options {
                 ));
             }
             reject_flag(args.consistency.is_some(), "consistency", "quoin and etcd")?;
+            reject_flag(self.dialer.user.is_some(), "user", "quoin and etcd")?;
         }
         Ok(())
     }

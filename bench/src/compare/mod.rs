@@ -106,7 +106,8 @@ pub struct CompareArgs {
     #[arg(long, value_name = "N", default_value = "1m")]
     #[arg(value_parser = number::<u64>(1000, 1 << 24))]
     many: u64,
-    /// Row 'stalled-watches': events written
+    /// Row 'stalled-watches': events written; rows 'users-put' and 'audit-put': puts; row 'users-get': a third
+    /// of the gets
     #[arg(long, value_name = "N", default_value = "2m")]
     #[arg(value_parser = number::<u64>(1000, 1 << 40))]
     stalled_events: u64,

@@ -13,7 +13,7 @@ use super::experiments::{
     kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY,
     neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, processor, restart::RESTART,
     scraped::SCRAPED, stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE,
-    storage::STORAGE_LARGE, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT,
+    storage::STORAGE_LARGE, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, users,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -309,6 +309,12 @@ const ROWS: &[Row] = {
         row("storage-large-get",  run(STORAGE_LARGE),    GetRate,    LMDB,                              Some(0.5)),
         row("overwrite",          run(OVERWRITE),        DiskSpace,  Undisturbed("live bytes"),         Some(0.5)),
 
+        row("users-put",              run(users::PUT),          Rate,    Undisturbed("without users"), Some(0.9)),
+        row("users-get",              run(users::GET),          Rate,    Undisturbed("without users"), Some(0.9)),
+        row("audit-put",              run(users::AUDIT),        Rate,    Undisturbed("without audit"), Some(0.8)),
+        // The puts of a neighbour while 200 clients log in.
+        row("logins",                 run(users::LOGINS),       P99,     ETCD,                         Some(2.0)),
+
         // Processor time per request. The busiest thread limits the puts on a machine of any size.
         row("put-cpu",                run(processor::PUT),      BusiestThread, BASELINE,          Some(1.0 / 0.6)),
         row("h2load-cpu",             run(processor::GRPC_PUT), ProcessorTime, BASELINE,          None),
@@ -400,7 +406,7 @@ mod tests {
         assert_eq!(count(&["put-50x32", "restart"]), 3 + 2);
         assert_eq!(count(&["listing"]), 4);
         assert_eq!(count(&["compaction"]), 3);
-        assert_eq!(count(&["steady"]), 2);
+        assert_eq!((count(&["steady"]), count(&["users"])), (2, 4));
         assert_eq!(count(&["new-member"]), 2);
         assert_eq!(count(&["neighbour"]), 14);
         assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 4));

@@ -11,9 +11,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use etcd_client::{Channel, Client, Compare, CompareOp, Error, GetOptions, KvClient};
+use etcd_client::{ConnectOptions, Txn, TxnOp};
 use etcd_client::{LeaseClient, LeaseGrantOptions, LeaseKeepAliveStream, LeaseKeeper, PutOptions};
-use etcd_client::{Txn, TxnOp};
 use hyper_util::rt::TokioIo;
+use quoin::api::AuthError;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Mutex;
 use tokio::task::LocalSet;
@@ -62,13 +63,18 @@ pub fn runtime() -> Result<Runtime, String> {
     built.map_err(|error| format!("tokio: {error}"))
 }
 
-/// Opens one connection.
+/// Opens one connection. The library logs in on each, and renews its token.
 pub fn open(runtime: &Runtime, dialer: &Dialer, server: SocketAddr) -> Result<Client, String> {
     let unreachable = |error: &dyn std::error::Error| {
         // The errors of the library give the reason only as their last source.
         let reason = std::iter::successors(Some(error), |error| error.source()).last();
         format!("cannot reach etcd at {server}: {}", reason.unwrap_or(error))
     };
+    let login = dialer.user.as_ref().map(|user| {
+        ConnectOptions::new()
+            .with_user(&user.name, &user.password)
+            .with_auto_token_refresh(true)
+    });
     let dialer = dialer.clone();
     let connector = tower::service_fn(move |_| {
         let dialer = dialer.clone();
@@ -78,17 +84,49 @@ pub fn open(runtime: &Runtime, dialer: &Dialer, server: SocketAddr) -> Result<Cl
     let endpoint = endpoint.map_err(|error| unreachable(&error))?;
     let endpoint = endpoint.connect_timeout(Duration::from_secs(5));
     let channel = runtime.block_on(endpoint.connect_with_connector(connector));
-    let channel = Channel::Tonic(channel.map_err(|error| unreachable(&error))?);
+    let channel = channel.map_err(|error| unreachable(&error))?;
+    let limit = Duration::from_secs(if login.is_some() { 60 } else { 5 });
     let client = runtime.block_on(async {
-        let mut client = Client::from_channel(channel, None).await?;
-        // Only a call shows that the server accepts this client.
-        let call = client.get("quoin-bench", Some(GetOptions::new().with_count_only()));
-        match tokio::time::timeout(Duration::from_secs(5), call).await {
-            Ok(response) => response.map(|_| client),
-            Err(_) => Err(Error::Internal("no response".into())),
-        }
+        let begun = tokio::time::timeout(limit, begin(channel, login)).await;
+        begun.unwrap_or_else(|_| Err(Error::Internal("no response".into())))
     });
-    client.map_err(|error| unreachable(&error))
+    client.map_err(|error| match auth_error(&error) {
+        Some(error) => format!("etcd at {server}: --user: {error}"),
+        None => unreachable(&error),
+    })
+}
+
+/// Logs in, and makes a call; only that shows that the server accepts this client.
+async fn begin(
+    channel: tonic::transport::Channel,
+    login: Option<ConnectOptions>,
+) -> Result<Client, Error> {
+    let client = match Client::from_channel(Channel::Tonic(channel.clone()), login).await {
+        Err(error) if auth_error(&error) == Some(AuthError::NotEnabled) => {
+            Client::from_channel(Channel::Tonic(channel), None).await?
+        }
+        client => client?,
+    };
+    probe(&mut client.kv_client()).await?;
+    Ok(client)
+}
+
+/// Makes a cheap call, for which the user needs no permission. The library renews an expired token for it.
+async fn probe(kv: &mut KvClient) -> Result<(), Error> {
+    match kv
+        .get("quoin-bench", Some(GetOptions::new().with_count_only()))
+        .await
+    {
+        Err(error) if auth_error(&error) != Some(AuthError::PermissionDenied) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn auth_error(error: &Error) -> Option<AuthError> {
+    match error {
+        Error::GRpcStatus(status) => AuthError::from_message(status.message()),
+        _ => None,
+    }
 }
 
 /// The state that the tasks of a phase share; they run on one thread.
@@ -282,21 +320,32 @@ impl TaskClient {
 
     /// Renews a lease: `id` on the first call, and the same lease on later ones.
     async fn renew(&mut self, id: i64) -> Result<(), Failure> {
+        let id = self.renewals.as_ref().map_or(id, |(keeper, _)| keeper.id());
+        match self.renew_on_stream(id).await {
+            // A stream keeps the token with which it was opened.
+            Err(error) if auth_error(&error) == Some(AuthError::InvalidToken) => {
+                self.renewals = None;
+                probe(&mut self.kv).await.map_err(failure)?;
+                self.renew_on_stream(id).await.map_err(failure)?
+            }
+            renewed => renewed.map_err(failure)?,
+        }
+    }
+
+    /// Returns the error of the call, or else the outcome of the renewal.
+    async fn renew_on_stream(&mut self, id: i64) -> Result<Result<(), Failure>, Error> {
         let Some((keeper, stream)) = &mut self.renewals else {
             // The stream opens with the response to the first renewal.
-            let opened = self.leases.keep_alive(id).await.map_err(failure)?;
-            self.renewals = Some(opened);
-            return Ok(());
+            self.renewals = Some(self.leases.keep_alive(id).await?);
+            return Ok(Ok(()));
         };
-        keeper.keep_alive().await.map_err(failure)?;
-        match stream.message().await.map_err(failure)? {
-            Some(kept) if kept.id() != keeper.id() => {
-                Err("the response belongs to another lease".into())
-            }
+        keeper.keep_alive().await?;
+        Ok(match stream.message().await? {
+            Some(kept) if kept.id() != id => Err("the response belongs to another lease".into()),
             Some(kept) if kept.ttl() > 0 => Ok(()),
             Some(_) => Err("the lease does not exist".into()),
             None => Err("the stream of renewals ended".into()),
-        }
+        })
     }
 }
 

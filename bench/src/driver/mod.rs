@@ -7,6 +7,8 @@ mod stream;
 
 mod worker;
 
+mod renewal;
+
 mod quoin;
 
 mod redis;

@@ -6,12 +6,16 @@ use quoin::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, LeaseGrantRequest,
     LeaseKeepAliveRequest, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
+use quoin::transport::BlockingStream;
 use quoin::wire::{
     self, Decoded, FrameDecoder, HelloStatus, Reply, SERVER_PREAMBLE_BYTES, client_preamble,
     read_server_preamble,
 };
 
+use super::renewal::Renewal;
 use super::stream::{Codec, OnResponse};
+use crate::dialer::Dialer;
+use crate::login::{LOGIN_ID, log_in};
 use crate::workload::Op;
 
 /// The state of one connection.
@@ -21,6 +25,8 @@ pub struct NativeCodec {
     in_flight_max: usize,
     /// Whether a read may find nothing; this is the same for all reads of a load.
     may_be_empty: bool,
+    /// `None` without a user.
+    renewal: Option<Renewal>,
 }
 
 impl Default for NativeCodec {
@@ -29,37 +35,13 @@ impl Default for NativeCodec {
             decoder: FrameDecoder::replies(usize::MAX),
             in_flight_max: usize::MAX,
             may_be_empty: false,
+            renewal: None,
         }
     }
 }
 
-impl Codec for NativeCodec {
-    const NAME: &'static str = "quoin";
-
-    fn handshake_bytes(&self) -> Vec<u8> {
-        client_preamble().to_vec()
-    }
-
-    fn read_handshake(&mut self, input: &[u8]) -> Result<Option<usize>, String> {
-        let hello = read_server_preamble(input).map_err(|error| {
-            format!("this is not a quoin server, or one of another version: {error}")
-        })?;
-        let Some(hello) = hello else { return Ok(None) };
-        if hello.status != HelloStatus::Accepted {
-            return Err(format!(
-                "the server refused the connection: {}",
-                hello.status
-            ));
-        }
-        self.in_flight_max = hello.in_flight_max as usize;
-        Ok(Some(SERVER_PREAMBLE_BYTES))
-    }
-
-    fn in_flight_max(&self) -> usize {
-        self.in_flight_max
-    }
-
-    fn encode(&mut self, id: u32, op: &Op<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+impl NativeCodec {
+    fn encode_op(&mut self, id: u32, op: &Op<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         // Id 0 stands for the whole connection.
         let id = u64::from(id) + 1;
         match op {
@@ -126,6 +108,57 @@ impl Codec for NativeCodec {
         }
         .map_err(|error| format!("the request cannot be encoded: {error}"))
     }
+}
+
+impl Codec for NativeCodec {
+    const NAME: &'static str = "quoin";
+
+    fn handshake_bytes(&self) -> Vec<u8> {
+        client_preamble().to_vec()
+    }
+
+    fn read_handshake(&mut self, input: &[u8]) -> Result<Option<usize>, String> {
+        let hello = read_server_preamble(input).map_err(|error| {
+            format!("this is not a quoin server, or one of another version: {error}")
+        })?;
+        let Some(hello) = hello else { return Ok(None) };
+        if hello.status != HelloStatus::Accepted {
+            return Err(format!(
+                "the server refused the connection: {}",
+                hello.status
+            ));
+        }
+        self.in_flight_max = hello.in_flight_max as usize;
+        Ok(Some(SERVER_PREAMBLE_BYTES))
+    }
+
+    fn in_flight_max(&self) -> usize {
+        self.in_flight_max
+    }
+
+    fn log_in(&mut self, stream: &BlockingStream, dialer: &Dialer) -> Result<(), String> {
+        self.renewal = log_in(stream, dialer.account.as_ref())?.map(Renewal::new);
+        Ok(())
+    }
+
+    fn has_refused(&self) -> bool {
+        self.renewal.as_ref().is_some_and(Renewal::has_refused)
+    }
+
+    fn repeat_refused(&mut self, out: &mut Vec<u8>) -> Result<(), String> {
+        self.renewal
+            .as_mut()
+            .map_or(Ok(()), |renewal| renewal.repeat_refused(out))
+    }
+
+    fn encode(&mut self, id: u32, op: &Op<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        let start = out.len();
+        self.encode_op(id, op, out)?;
+        if let Some(renewal) = &mut self.renewal {
+            renewal.record_request(id as usize, &out[start..]);
+        }
+        Ok(())
+    }
 
     fn decode(&mut self, input: &[u8], done: OnResponse<'_>) -> Result<usize, String> {
         let mut at = 0;
@@ -133,6 +166,23 @@ impl Codec for NativeCodec {
         loop {
             let (frame, consumed) = match self.decoder.decode(&input[at..]).map_err(malformed)? {
                 Decoded::NeedMore { .. } => return Ok(at),
+                Decoded::Frame {
+                    frame: wire::Frame { id: LOGIN_ID, .. },
+                    consumed,
+                }
+                | Decoded::Unsupported {
+                    id: LOGIN_ID,
+                    consumed,
+                    ..
+                } => {
+                    let renewal = self
+                        .renewal
+                        .as_mut()
+                        .ok_or("a response to a login that was not sent")?;
+                    renewal.record_login(&input[at..][..consumed]);
+                    at += consumed;
+                    continue;
+                }
                 Decoded::Frame { frame, consumed } => (frame, consumed),
                 Decoded::Unsupported { what, .. } => return Err(malformed(what)),
             };
@@ -142,7 +192,15 @@ impl Codec for NativeCodec {
                 Reply::Refused(refusal) if frame.id == 0 => {
                     return Err(format!("closed by the server: {}", refusal.message));
                 }
-                Reply::Refused(refusal) => Err(refusal.message.to_string().into()),
+                Reply::Refused(refusal) => match &mut self.renewal {
+                    Some(renewal) => {
+                        match renewal.record_refusal((frame.id - 1) as usize, &refusal) {
+                            Some(failure) => Err(failure),
+                            None => continue,
+                        }
+                    }
+                    None => Err(refusal.message.to_string().into()),
+                },
                 Reply::GoingAway { .. } => continue,
                 Reply::Range { kvs, .. } if kvs.is_empty() && !self.may_be_empty => {
                     Err("key not found".into())

@@ -6,10 +6,12 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
+
+use quoin::transport::BlockingStream;
 
 use super::worker::{Task, Worker, share};
 use crate::dialer::Dialer;
@@ -36,6 +38,22 @@ pub trait Codec: Default + Send {
     /// length, or `None` if it is incomplete.
     fn read_handshake(&mut self, _input: &[u8]) -> Result<Option<usize>, String> {
         Ok(Some(0))
+    }
+
+    /// Logs in after the handshake, if the load has a user.
+    fn log_in(&mut self, _stream: &BlockingStream, _dialer: &Dialer) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Returns whether requests were refused for an old token, and wait to be sent again.
+    fn has_refused(&self) -> bool {
+        false
+    }
+
+    /// Appends a login and the refused requests to `out`, unless another connection is about to receive a
+    /// token.
+    fn repeat_refused(&mut self, _out: &mut Vec<u8>) -> Result<(), String> {
+        Ok(())
     }
 
     /// Returns the most requests in flight that the server accepts on one connection.
@@ -125,6 +143,7 @@ impl<C: Codec> Connection<C> {
         };
         connection
             .handshake()
+            .and_then(|()| connection.codec.log_in(&connection.socket.stream, dialer))
             .map_err(|why| format!("{} at {server}: {why}", C::NAME))?;
         let socket = connection.socket.stream.socket();
         socket.set_nonblocking(true).map_err(unreachable)?;
@@ -212,6 +231,8 @@ struct PhaseRun<'s, C> {
     /// The connections that can send a request.
     ready: VecDeque<usize>,
     dirty: Vec<usize>,
+    /// The connections whose requests wait for a new token.
+    refused: BTreeSet<usize>,
     in_flight: usize,
     alive: usize,
     /// When the last response arrived.
@@ -233,6 +254,7 @@ impl<C: Codec> Worker for SocketWorker<C> {
             task,
             ready: VecDeque::new(),
             dirty: Vec::new(),
+            refused: BTreeSet::new(),
             in_flight: 0,
             alive: self.connections.iter().filter(|one| !one.lost).count(),
             last_response: now,
@@ -306,8 +328,28 @@ impl<C: Codec> PhaseRun<'_, C> {
         timed_out
     }
 
+    /// Queues the requests again that were refused for an old token. Their latency includes the login.
+    fn repeat_refused(&mut self) -> Result<(), String> {
+        for number in std::mem::take(&mut self.refused) {
+            let connection = &mut self.connections[number];
+            if connection.lost {
+                continue;
+            }
+            connection
+                .codec
+                .repeat_refused(&mut connection.socket.out)?;
+            if connection.codec.has_refused() {
+                self.refused.insert(number);
+            } else if !std::mem::replace(&mut connection.dirty, true) {
+                self.dirty.push(number);
+            }
+        }
+        Ok(())
+    }
+
     /// Creates all requests that may be sent now, and writes once to each connection.
     fn send(&mut self, now: u64) -> Result<(), String> {
+        self.repeat_refused()?;
         let open = self.task.options.rate.is_some();
         while let Some(&number) = self.ready.front() {
             let connection = &mut self.connections[number];
@@ -373,6 +415,9 @@ impl<C: Codec> PhaseRun<'_, C> {
                     }
                 })
             });
+        if connection.codec.has_refused() {
+            self.refused.insert(number);
+        }
         if answered > 0 {
             self.in_flight -= answered;
             self.last_response = now;

@@ -21,6 +21,27 @@ pub struct Times {
     pub lists: Vec<Duration>,
 }
 
+/// How the neighbour reaches the server.
+#[derive(Clone, Copy)]
+struct Access<'t> {
+    address: SocketAddr,
+    token: Option<&'t str>,
+}
+
+impl Access<'_> {
+    /// Makes a call that must succeed.
+    async fn call(self, client: &grpc::Client, path: &str, message: Vec<u8>) -> Result<()> {
+        let request = match self.token {
+            Some(token) => grpc::request(path).header("token", token),
+            None => grpc::request(path),
+        };
+        grpc::finish(grpc::send(client, request, message).await?)
+            .await?
+            .ok()?;
+        Ok(())
+    }
+}
+
 /// Runs `act` while the neighbour uses the server; each of the neighbour's calls must succeed. `list`
 /// is the message of a range that it also reads. `act` receives the counter of the puts.
 pub fn beside(
@@ -28,6 +49,20 @@ pub fn beside(
     list: Option<Vec<u8>>,
     act: impl FnOnce(&AtomicUsize) -> Result<()>,
 ) -> Result<Times> {
+    beside_with_token(server, None, list, act)
+}
+
+/// Like [`beside`]; the neighbour's calls have this token.
+pub fn beside_with_token(
+    server: SocketAddr,
+    token: Option<&str>,
+    list: Option<Vec<u8>>,
+    act: impl FnOnce(&AtomicUsize) -> Result<()>,
+) -> Result<Times> {
+    let server = Access {
+        address: server,
+        token,
+    };
     let (ended, puts) = (AtomicBool::new(false), AtomicUsize::new(0));
     thread::scope(|scope| {
         let neighbour = scope.spawn(|| grpc::run(use_server(server, list, &ended, &puts)));
@@ -42,7 +77,7 @@ pub fn beside(
 }
 
 async fn use_server(
-    server: SocketAddr,
+    server: Access<'_>,
     list: Option<Vec<u8>>,
     ended: &AtomicBool,
     puts: &AtomicUsize,
@@ -65,16 +100,16 @@ async fn use_server(
 
 /// Makes calls one after the other until the end, and counts them in `served`.
 async fn repeat(
-    server: SocketAddr,
+    server: Access<'_>,
     (path, message): (&str, Vec<u8>),
     ended: &AtomicBool,
     served: &AtomicUsize,
 ) -> Result<Vec<Duration>> {
-    let client = grpc::connect(server).await?;
+    let client = grpc::connect(server.address).await?;
     let mut times = Vec::new();
     while times.is_empty() || !ended.load(Relaxed) {
         let began = Instant::now();
-        grpc::call(&client, path, message.clone()).await?.ok()?;
+        server.call(&client, path, message.clone()).await?;
         times.push(began.elapsed());
         served.fetch_add(1, Relaxed);
         // A normal client, not a flood.
@@ -84,10 +119,10 @@ async fn repeat(
 }
 
 /// Reads on a new connection again and again until the end.
-async fn reconnect(server: SocketAddr, ended: &AtomicBool) -> Result<()> {
+async fn reconnect(server: Access<'_>, ended: &AtomicBool) -> Result<()> {
     while !ended.load(Relaxed) {
-        let client = grpc::connect(server).await?;
-        grpc::call(&client, RANGE, get(KEY)).await?.ok()?;
+        let client = grpc::connect(server.address).await?;
+        server.call(&client, RANGE, get(KEY)).await?;
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     Ok(())

@@ -4,9 +4,11 @@
 
 use std::io::{self, Read};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quoin::api::{EventKind, WatchCreate, WatchRequest};
+use quoin::client::Account;
 use quoin::transport::BlockingStream;
 use quoin::wire::{
     self, Decoded, FrameDecoder, HelloStatus, Reply, SERVER_PREAMBLE_BYTES, client_preamble,
@@ -16,6 +18,7 @@ use quoin::wire::{
 use super::event_checker::{EventChecker, KeyVersion, Layout, ObservedEvent};
 use super::options::WatchPlan;
 use super::watcher::{StopCondition, Watcher};
+use crate::login::log_in;
 use crate::os::Poll;
 use crate::socket::BufferedSocket;
 
@@ -58,7 +61,9 @@ impl NativeWatcher {
                 .open(server, Duration::from_secs(5))
                 .map_err(|error| format!("cannot reach quoin at {server}: {error}"))?;
             let first = number as u64 * plan.watches;
-            let connection = Connection::begin(socket, server, &layout, first, plan.watches)?;
+            let account = plan.writes.dialer.account.as_ref();
+            let connection =
+                Connection::begin(socket, (server, account), &layout, first, plan.watches)?;
             poll.add(connection.socket(), number)?;
             connections.push(connection);
         }
@@ -152,16 +157,16 @@ impl ReplyHandler for EventRecorder<'_> {
 }
 
 impl Connection {
-    /// Exchanges preambles, and requests `watches` watches, the first of which has the number
-    /// `first`.
+    /// Exchanges preambles, logs in if there is an account, and requests `watches` watches, the first of
+    /// which has the number `first`.
     pub fn begin(
         stream: BlockingStream,
-        server: SocketAddr,
+        (server, account): (SocketAddr, Option<&Arc<Account>>),
         layout: &Layout,
         first: u64,
         watches: u64,
     ) -> Result<Connection, String> {
-        handshake(&stream).map_err(|why| format!("quoin at {server}: {why}"))?;
+        handshake(&stream, account).map_err(|why| format!("quoin at {server}: {why}"))?;
         let mut socket = BufferedSocket::new(stream, 4096);
         for watch in first..first + watches {
             let (key, range_end) = layout.key_range(watch);
@@ -238,8 +243,8 @@ impl Connection {
     }
 }
 
-/// Exchanges the preambles; afterwards the socket is non-blocking.
-fn handshake(mut stream: &BlockingStream) -> Result<(), String> {
+/// Exchanges the preambles and logs in; afterwards the socket is non-blocking.
+fn handshake(mut stream: &BlockingStream, account: Option<&Arc<Account>>) -> Result<(), String> {
     let socket = stream.socket();
     let describe = |error: io::Error| error.to_string();
     socket.set_nodelay(true).map_err(describe)?;
@@ -251,7 +256,11 @@ fn handshake(mut stream: &BlockingStream) -> Result<(), String> {
     stream.read_exact(&mut hello).map_err(describe)?;
     let hello = read_server_preamble(&hello).map_err(|error| error.to_string())?;
     match hello.map(|hello| hello.status) {
-        Some(HelloStatus::Accepted) => socket.set_nonblocking(true).map_err(describe),
+        Some(HelloStatus::Accepted) => {
+            // Watches outlive their token, so it is never renewed.
+            log_in(stream, account)?;
+            socket.set_nonblocking(true).map_err(describe)
+        }
         other => Err(format!("it refuses the connection: {other:?}")),
     }
 }

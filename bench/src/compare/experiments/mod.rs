@@ -45,6 +45,8 @@ pub mod storage;
 
 pub mod tls;
 
+pub mod users;
+
 use super::figure::Sample;
 use super::load::Side;
 use super::setup::Setup;

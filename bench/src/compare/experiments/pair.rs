@@ -4,14 +4,18 @@
 
 #![forbid(unsafe_code)]
 
+use std::net::SocketAddr;
+
 use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
 use crate::compare::tools::ours;
-use crate::options::{Stop, Target};
+use crate::dialer::Dialer;
+use crate::login::User;
+use crate::options::{Options, Stop, Target, Workload};
 
-/// The number of parts into which the puts on each server are divided.
+/// The number of parts into which the requests to each server are divided.
 const PARTS: u64 = 10;
 
 /// Two servers.
@@ -20,6 +24,8 @@ pub struct Pair {
     pub disturbed: Server,
     /// The other server.
     pub undisturbed: Server,
+    /// The user of the loads on `disturbed`.
+    pub user: Option<User>,
 }
 
 impl Pair {
@@ -34,16 +40,30 @@ impl Pair {
         let pair = Pair {
             disturbed: setup.start(Target::Quoin, mode)?,
             undisturbed: setup.start_second()?,
+            user: None,
         };
         for server in [&pair.disturbed, &pair.undisturbed] {
             ours::write_data_set(Target::Quoin, server.address(), DataSet::SMALL)?;
-            put(server, setup.sizes.stalled_events / 4)?;
+            load(
+                &server.dialer()?,
+                Workload::Put,
+                setup.sizes.stalled_events / 4,
+            )?;
         }
         Ok(pair)
     }
 
     /// Returns the puts per second on each server, with 50 x 32 in flight and `total` puts on each.
     pub fn put_in_turns(&self, total: u64) -> Result<(f64, f64), String> {
+        self.load_in_turns(Workload::Put, total)
+    }
+
+    /// Like [`Pair::put_in_turns`], for any requests.
+    pub fn load_in_turns(&self, workload: Workload, total: u64) -> Result<(f64, f64), String> {
+        let (mut disturbed, undisturbed) = (self.disturbed.dialer()?, self.undisturbed.dialer()?);
+        if let Some(user) = &self.user {
+            disturbed.0.set_user(user.clone());
+        }
         let part = total / PARTS;
         let mut seconds = (0.0, 0.0);
         for number in 0..PARTS {
@@ -51,18 +71,24 @@ impl Pair {
                 0 => total - part * (PARTS - 1),
                 _ => part,
             };
-            seconds.0 += part as f64 / put(&self.disturbed, part)?;
-            seconds.1 += part as f64 / put(&self.undisturbed, part)?;
+            seconds.0 += part as f64 / load(&disturbed, workload, part)?;
+            seconds.1 += part as f64 / load(&undisturbed, workload, part)?;
         }
         Ok((total as f64 / seconds.0, total as f64 / seconds.1))
     }
 }
 
-/// Returns the puts per second, with 50 x 32 in flight and `total` puts.
-fn put(server: &Server, total: u64) -> Result<f64, String> {
-    let (dialer, address) = server.dialer()?;
-    let mut options = ours::puts(Target::Quoin, address, DataSet::SMALL, (50, 32));
-    options.dialer = dialer;
-    options.stop = Stop::Total(total);
+/// Returns the requests per second, with 50 x 32 in flight and `total` requests.
+fn load(
+    (dialer, address): &(Dialer, SocketAddr),
+    workload: Workload,
+    total: u64,
+) -> Result<f64, String> {
+    let options = Options {
+        workload,
+        dialer: dialer.clone(),
+        stop: Stop::Total(total),
+        ..ours::puts(Target::Quoin, *address, DataSet::SMALL, (50, 32))
+    };
     ours::run(&options).map(|found| found.rate())
 }
