@@ -4,6 +4,7 @@
 //! starts its threads. `threads::worker` is the event loop of a worker, and `network` serves the
 //! connections on it. `async_io` runs both, over io_uring or epoll.
 
+pub mod audit;
 pub mod data_dir;
 pub mod go_duration;
 pub mod start_error;
@@ -19,6 +20,8 @@ mod clock;
 pub mod config;
 #[cfg(feature = "server")]
 mod discovery;
+#[cfg(feature = "server")]
+mod exposure;
 #[cfg(feature = "server")]
 mod memory;
 #[cfg(feature = "server")]

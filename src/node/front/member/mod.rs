@@ -21,7 +21,6 @@ use crate::etcd::{Code, MemberStatus, Method, Status};
 use crate::limits;
 use crate::node::cluster::roster::Roster;
 use crate::node::messages::{FrontId, RaftStatus};
-use crate::auth::AuthState;
 use crate::node::peer::cluster_version::USERS;
 use crate::propose::waiters::WaiterId;
 use crate::wire::{self, Kind};
@@ -87,11 +86,7 @@ impl MemberState {
     /// Returns whether all members understand changes of users, and stamps. No other member can open a
     /// store with users, so a restored cluster need not wait until all have published their versions.
     pub fn supports_users(&self, reader: &Reader) -> bool {
-        // The members of a restored cluster may not have published their versions yet, but no older
-        // release can open a store with users.
         let users = AuthState::of_root(reader.pin().user_data());
-        users.is_ok_and(|users| users != AuthState::default())
-            || let users = AuthState::of_root(reader.pin().user_data());
         users.is_ok_and(|users| users != AuthState::default())
             || (self.roster(reader)).is_ok_and(|roster| roster.version >= USERS)
     }
