@@ -18,7 +18,7 @@ fn run(server: SocketAddr, line: &str) -> (Option<i32>, String) {
 }
 
 /// Returns the protocols that quoin-bench supports; it is built with the features of the tests.
-fn targets() -> &'static [&'static str] {
+pub fn targets() -> &'static [&'static str] {
     match cfg!(feature = "etcd-client") {
         true => &["quoin", "etcd"],
         false => &["quoin"],

@@ -4,9 +4,10 @@
 //! ```text
 //! release-client calls ADDRESS             makes every kind of call, one after the other
 //! release-client writes ADDRESS SECONDS    writes with this deadline, and prints each error
+//! release-client watches ADDRESS           at the end, prints the next message of an old and a new watch
 //! ```
 //!
-//! Both print `ready` once they have used the server, and end when standard input ends.
+//! All print `ready` once they have used the server, and end when standard input ends.
 
 use quoin::api::{
     AlarmAction, AlarmKind, AlarmRequest, CompactRequest, Compare, CompareResult, CompareTarget,
@@ -191,6 +192,20 @@ fn writes(client: &BlockingClient) {
     });
 }
 
+fn watches(client: &BlockingClient) {
+    let mut stream = client.watch_stream();
+    let create = WatchCreate {
+        key: b"unchanged",
+        ..WatchCreate::default()
+    };
+    stream.watch(&create);
+    stream.next(PATIENCE).expect("no error").expect("a watch");
+    wait_for_the_end();
+    println!("{:?}", stream.next(PATIENCE));
+    stream.watch(&create);
+    println!("{:?}", stream.next(PATIENCE));
+}
+
 fn wait_for_the_end() {
     println!("ready");
     let ended = std::io::stdin().read_to_end(&mut Vec::new());
@@ -206,6 +221,7 @@ fn main() {
             let seconds = arguments[2].parse().expect("a number of seconds");
             writes(&client.with_deadline(Duration::from_secs(seconds)));
         }
+        "watches" => watches(&client),
         other => panic!("{other} is no command"),
     }
 }

@@ -1,0 +1,182 @@
+//! Programs meet a server with authentication: those of releases, which cannot log in, and quoin-bench.
+
+use crate::app_user::{self, PASSWORD};
+use crate::programs::Programs;
+use crate::{RELEASES, server};
+use quoin::api::AuthError;
+use quoin::client::{BlockingClient, ClientOptions, Security};
+use std::net::SocketAddr;
+use std::process::{Child, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+fn start(programs: &Programs, name: &str, line: &str, server: SocketAddr) -> Child {
+    let mut command = programs.command(name);
+    command
+        .args(line.split(' '))
+        .arg(format!("--endpoints={server}"));
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.spawn().expect("it starts")
+}
+
+/// Waits for the end of a program that prints little; returns whether it has succeeded, and its output.
+fn finish(mut child: Child) -> (bool, String) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while child.try_wait().expect("the process is ours").is_none() {
+        if Instant::now() > deadline {
+            child.kill().expect("the process is ours");
+            panic!("it hangs: {:?}", child.wait_with_output());
+        }
+        thread::sleep(Duration::from_millis(10));
+    }
+    let output = child.wait_with_output().expect("the process is ours");
+    let text = String::from_utf8([output.stdout, output.stderr].concat());
+    (output.status.success(), text.expect("text"))
+}
+
+#[test]
+fn the_load_tool_logs_in_and_renews_its_token() {
+    let server = server::start_with(&["--bcrypt-cost=4"]);
+    let bench = |line: &str| {
+        let line = format!("{line} --quiet --timeout=60s");
+        start(&Programs::today(), "quoin-bench", &line, server.address)
+    };
+    let few = "--warmup 0 --connections 2 --total 5";
+    for target in crate::loads::targets() {
+        let (is_good, text) = finish(bench(&format!("put {few} --target {target} --user a:b")));
+        assert!(is_good, "authentication is disabled: {text}");
+    }
+    app_user::enable(server.address);
+    for target in crate::loads::targets() {
+        let root = format!("--target {target} --user root --password {PASSWORD}");
+        for line in [
+            format!("get --keys 3 {few}"),
+            format!("keepalive --leases 2 {few}"),
+            "watch --connections 2 --watches 2 --total 3".to_owned(),
+        ] {
+            let (is_good, text) = finish(bench(&format!("{line} {root}")));
+            assert!(is_good, "{line} on {target}: {text}");
+        }
+        for (user, error) in [
+            ("app:wrong", AuthError::LoginFailed),
+            ("app:secret", AuthError::PermissionDenied),
+        ] {
+            let (is_good, text) =
+                finish(bench(&format!("put {few} --target {target} --user {user}")));
+            assert!(
+                !is_good && text.contains(error.message()),
+                "{target}: {text}"
+            );
+        }
+        // Setting the password ends the load's token, even if it is the same password.
+        let observer = server.client();
+        let revision = || observer.ping().expect("a reply").revision;
+        let before = revision();
+        let mut load = bench(&format!(
+            "put --warmup 0 --connections 3 --in-flight 2 --rate 100 --total 100 {root}"
+        ));
+        while revision() == before && load.try_wait().expect("the process is ours").is_none() {
+            thread::sleep(Duration::from_millis(5));
+        }
+        let password = serde_json::json!({"name": "root", "password": PASSWORD});
+        app_user::change(server.address, "user/changepw", password);
+        let (is_good, text) = finish(load);
+        assert!(is_good, "{target}: {text}");
+        assert_eq!(revision(), before + 100, "{target}: {text}");
+    }
+}
+
+#[test]
+#[ignore = "builds all releases and their clients from the repository's history, which takes minutes"]
+fn the_libraries_of_releases_report_that_they_lack_a_user() {
+    let reason = AuthError::UserEmpty.message();
+    for commit in RELEASES {
+        let server = server::start_with(&["--bcrypt-cost=4"]);
+        let (release, address) = (Programs::of_release(commit), server.address.to_string());
+        let mut writer = release.start_client(&["writes", &address, "60"]);
+        let mut watcher = release.start_client(&["watches", &address]);
+        writer.wait_until_ready();
+        watcher.wait_until_ready();
+        app_user::enable(server.address);
+        let messages = watcher.end();
+        let is_end = |line: &&str| line.starts_with("Ok(Some(Ended") && line.contains(reason);
+        assert_eq!(
+            messages.lines().filter(is_end).count(),
+            2,
+            "{commit}: {messages}"
+        );
+        // The writer's errors can be read only at its end.
+        thread::sleep(Duration::from_secs(1));
+        let errors = writer.end();
+        let is_understood =
+            |line: &str| line.contains(": RefusedOther { code: 256") && line.contains(reason);
+        assert!(
+            !errors.is_empty() && errors.lines().all(is_understood),
+            "{commit}: {errors}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "builds the releases from the repository's history, which takes minutes"]
+fn the_quoinctl_of_releases_reports_that_it_lacks_a_user() {
+    // That of the first release connects to no server.
+    for commit in &RELEASES[1..] {
+        let (release, server) = (
+            Programs::of_release(commit),
+            server::start_with(&["--bcrypt-cost=4"]),
+        );
+        let quoinctl = |line| start(&release, "quoinctl", line, server.address);
+        server.client().put("key", "").expect("a write");
+        let mut watching = quoinctl("watch key --rev=1");
+        let events = watching.stdout.as_mut().expect("a pipe");
+        std::io::Read::read_exact(events, &mut [0]).expect("an event");
+        app_user::enable(server.address);
+        let lines = [
+            "put k v",
+            "get k",
+            "del k",
+            "watch k",
+            "lease grant 5",
+            "lease keep-alive 1",
+            "lock k",
+            "elect k v",
+            "compaction 1",
+            "member list",
+        ];
+        let started = lines.map(|line| (line, quoinctl(line)));
+        for (line, child) in started.into_iter().chain([("a running watch", watching)]) {
+            let (is_good, text) = finish(child);
+            assert!(
+                !is_good && text.contains(AuthError::UserEmpty.message()),
+                "{commit}, {line}: {text}"
+            );
+        }
+    }
+}
+
+#[test]
+#[ignore = "builds all releases from the repository's history, which takes minutes"]
+fn a_client_with_a_user_works_with_the_servers_of_releases() {
+    for commit in RELEASES {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let server = Programs::of_release(commit).serve(&dir.path().join("data"), &[]);
+        let security = Security::default().with_user("app", PASSWORD);
+        let client = BlockingClient::with_security(
+            [server.address.to_string()],
+            ClientOptions::default(),
+            &security,
+        );
+        client.put("k", "v").expect("a write");
+        let mut stream = client.watch_stream();
+        stream.watch(&quoin::api::WatchCreate {
+            key: b"k",
+            ..Default::default()
+        });
+        let message = stream.next(Duration::from_secs(60)).expect("no error");
+        assert!(
+            matches!(message, Some(quoin::client::WatchMessage::Created { .. })),
+            "{commit}: {message:?}"
+        );
+    }
+}
