@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::{Buf as _, Bytes, BytesMut};
 use h2::client::{Builder, SendRequest};
 use h2::{Ping, RecvStream};
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue};
 use tokio::runtime::{self, Runtime};
 use tokio::time::{timeout, timeout_at};
 
@@ -99,7 +99,18 @@ impl Channel {
 
     /// Sends one message to a method, such as `/etcdserverpb.KV/Range`, and returns the response.
     pub fn call(&self, method: &str, request: &[u8], time: Duration) -> Result<Bytes, CallError> {
-        let mut responses = self.stream(method, request, time)?;
+        self.call_as(None, method, request, time)
+    }
+
+    /// Like [`Channel::call`], with the token of a user.
+    pub fn call_as(
+        &self,
+        token: Option<&HeaderValue>,
+        method: &str,
+        request: &[u8],
+        time: Duration,
+    ) -> Result<Bytes, CallError> {
+        let mut responses = self.stream_as(token, method, request, time)?;
         match (responses.receive()?, responses.receive()?) {
             (Some(response), None) => Ok(response),
             _ => Err(not_grpc()),
@@ -114,10 +125,24 @@ impl Channel {
         request: &[u8],
         patience: Duration,
     ) -> Result<Responses<'_>, CallError> {
-        let head = http::Request::post(format!("{}{method}", self.origin))
+        self.stream_as(None, method, request, patience)
+    }
+
+    /// Like [`Channel::stream`], with the token of a user.
+    pub fn stream_as(
+        &self,
+        token: Option<&HeaderValue>,
+        method: &str,
+        request: &[u8],
+        patience: Duration,
+    ) -> Result<Responses<'_>, CallError> {
+        let mut head = http::Request::post(format!("{}{method}", self.origin))
             .header("content-type", "application/grpc")
-            .header("te", "trailers")
-            .body(());
+            .header("te", "trailers");
+        if let Some(token) = token {
+            head = head.header("token", token);
+        }
+        let head = head.body(());
         let head = head.map_err(|error| CallError::NotConnected(io::Error::other(error)))?;
         let mut framed = Vec::with_capacity(PREFIX_BYTES + request.len());
         let start = message::begin(&mut framed);

@@ -2,6 +2,7 @@
 
 use crate::certs::CertsArgs;
 use crate::commands::admin::{AuthCommand, DowngradeCommand};
+use crate::commands::audit::AuditArgs;
 use crate::commands::check::CheckCommand;
 use crate::commands::cluster::{AlarmCommand, DefragArgs, EndpointArgs, MoveLeaderArgs};
 use crate::commands::history::HistoryArgs;
@@ -9,11 +10,13 @@ use crate::commands::kv::{CompactionArgs, DelArgs, GetArgs, PutArgs};
 use crate::commands::lease::LeaseCommand;
 use crate::commands::lock::{ElectArgs, LockArgs};
 use crate::commands::member::MemberCommand;
+use crate::commands::role::RoleCommand;
 use crate::commands::snapshot::SnapshotCommand;
 use crate::commands::top::TopArgs;
 use crate::commands::transfer::{ExportArgs, ImportArgs, MirrorArgs};
 use crate::commands::txn::TxnArgs;
 use crate::commands::usage::Grouping;
+use crate::commands::user::UserCommand;
 use crate::commands::watch::WatchArgs;
 use crate::context::GlobalFlags;
 use crate::data::DataCommand;
@@ -55,7 +58,7 @@ pub enum Command {
     Snapshot(SnapshotCommand),
     /// Checks and shows the data directory of a stopped server
     ///
-    /// The word 'data' may be left out, as in 'quoinctl check DIR'. The exit code is 0 if the files
+    /// Except for 'save', the word 'data' may be left out, as in 'quoinctl check DIR'. The exit code is 0 if the files
     /// are sound, 1 if they are damaged, and 2 if they could not be examined.
     #[command(subcommand)]
     Data(DataCommand),
@@ -119,9 +122,12 @@ pub enum ServerCommand {
     /// Shows whether clients must authenticate, and changes it
     #[command(subcommand)]
     Auth(AuthCommand),
-    /// Not supported yet: this version has no users and no roles
-    #[command(hide = true, alias = "role", allow_external_subcommands = true)]
-    User,
+    /// Creates, changes and shows users
+    #[command(subcommand)]
+    User(UserCommand),
+    /// Creates, changes and shows roles, which have the permissions
+    #[command(subcommand)]
+    Role(RoleCommand),
     /// Prepares the cluster for an earlier release
     #[command(subcommand)]
     Downgrade(DowngradeCommand),
@@ -142,6 +148,11 @@ pub enum ServerCommand {
     Import(ImportArgs),
     /// Shows the versions of a key, and what each has changed
     History(HistoryArgs),
+    /// Shows who has changed or deleted a key, the newest change first
+    ///
+    /// Searches the audit log of a server that was started with --audit-log, and warns where it may
+    /// lack changes. With users, this needs the role root.
+    Audit(AuditArgs),
     /// Shows how many keys and bytes there are under each prefix
     Du(Grouping),
     /// Shows periodically which prefixes receive the most calls, and how long these take
@@ -167,6 +178,7 @@ pub fn parse(
     complete.extend(line.into_words());
     // Like `Cli::try_parse_from`, which would take a millisecond to build the command again.
     let matches = command.try_get_matches_from_mut(&complete);
+    let matches = matches.map_err(|error| hide_extra_argument(error, &complete));
     let mut matches = matches.map_err(|error| name_variable(error, &variables))?;
     Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
 }
@@ -206,6 +218,32 @@ fn name_variable(mut error: clap::Error, variables: &[(String, String)]) -> clap
         );
     }
     error
+}
+
+/// Replaces the error about one argument too many for users and roles. It may be a password, and
+/// etcdctl has another exit code for it.
+fn hide_extra_argument(error: clap::Error, words: &[OsString]) -> clap::Error {
+    let is_for_users = (words.get(1)).is_some_and(|name| name == "user" || name == "role");
+    let argument = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+    let is_extra = argument.is_some_and(|argument| !argument.starts_with('-'));
+    if !(is_for_users && is_extra && error.kind() == ErrorKind::UnknownArgument) {
+        return error;
+    }
+    let usage = error.get(ContextKind::Usage).map(ToString::to_string);
+    let message = format!("too many arguments\n\n{}\n", usage.unwrap_or_default());
+    clap::Error::raw(ErrorKind::ArgumentConflict, message)
+}
+
+impl Cli {
+    /// Whether the command line contains a password or a token.
+    pub fn has_secret(&self) -> bool {
+        self.flags.user.has_secret()
+            || match &self.command {
+                Command::Server(ServerCommand::User(command)) => command.has_secret(),
+                Command::Server(ServerCommand::MakeMirror(mirror)) => mirror.user().has_secret(),
+                _ => false,
+            }
+    }
 }
 
 /// Returns the exit code for a command line that is not understood; 0 if help was requested.
@@ -275,6 +313,29 @@ mod tests {
         for name in ["ETCDCTL_DIAL_TIMEOUT", "ETCDCTL_HEX", "QUOINCTL_WRITE_OUT"] {
             let error = read("quoinctl get a", &[(name, "5")]).expect_err(name);
             assert!(error.to_string().contains(name), "{error}");
+        }
+    }
+
+    #[test]
+    fn secrets_are_recognized_and_never_printed() {
+        for (line, has_secret) in [
+            ("get a --user bob:hunter2", true),
+            ("--password hunter2 get a", true),
+            ("get a --auth-jwt-token=hunter2", true),
+            ("user add bob:hunter2", true),
+            ("u a bob --new-user-password hunter2", true),
+            ("make-mirror a:1 --dest-user bob:hunter2", true),
+            ("make-mirror a:1 --dest-password hunter2", true),
+            ("get a:b --user bob", false),
+            ("user add bob", false),
+        ] {
+            let cli = read(&format!("quoinctl {line}"), &[]).expect(line);
+            assert_eq!(cli.has_secret(), has_secret, "{line}");
+            assert!(!format!("{cli:?}").contains("hunter2"), "{cli:?}");
+        }
+        for line in ["user passwd bob hunter2", "get a --pasword=hunter2"] {
+            let error = read(&format!("quoinctl {line}"), &[]).expect_err(line);
+            assert!(!error.to_string().contains("hunter2"), "{error}");
         }
     }
 

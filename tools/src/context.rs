@@ -1,18 +1,23 @@
 //! The flags that all commands share, and the client and the output that these flags configure.
 
+use crate::credentials::UserFlags;
 use crate::diagnosis;
 use crate::endpoints::EndpointFlags;
 use crate::error::{CommandError, bad_arguments, exit_code};
 use crate::go_text::parse_duration;
+use crate::login::Login;
 use crate::output::{Format, Output, Printer};
+use crate::password::{self, Secret};
 use crate::protection::TlsFlags;
 use crate::remote::Remote;
+use crate::remote::fields::no_fields;
 use clap::Args;
 use quoin::client::{
     BlockingClient, BlockingWatchStream, ClientOptions, Security, recipes::BlockingRecipes,
 };
 use std::fmt::Display;
-use std::io::Write;
+use std::io::{self, IsTerminal as _, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The heading of [`GlobalFlags`] in the help.
@@ -48,10 +53,12 @@ pub struct GlobalFlags {
     #[command(flatten)]
     pub tls: TlsFlags,
     #[command(flatten)]
+    pub user: UserFlags,
+    #[command(flatten)]
     unsupported: UnsupportedFlags,
 }
 
-/// The flags of etcdctl for its gRPC client and for users. They have no effect.
+/// The flags of etcdctl for its gRPC client. They have no effect.
 #[derive(Debug, Clone, Args)]
 struct UnsupportedFlags {
     #[arg(long, global = true, hide = true)]
@@ -62,12 +69,6 @@ struct UnsupportedFlags {
     max_request_bytes: Option<String>,
     #[arg(long, global = true, hide = true)]
     max_recv_bytes: Option<String>,
-    #[arg(long, global = true, hide = true)]
-    auth_jwt_token: Option<String>,
-    #[arg(long, global = true, hide = true)]
-    user: Option<String>,
-    #[arg(long, global = true, hide = true)]
-    password: Option<String>,
 }
 
 impl GlobalFlags {
@@ -108,6 +109,36 @@ impl GlobalFlags {
             ..ClientOptions::default()
         }
     }
+
+    /// Returns one server, for calls without a user.
+    fn remote(&self, endpoint: &str, tls: &TlsFlags) -> Result<Remote, CommandError> {
+        Ok(Remote {
+            endpoint: endpoint.to_owned(),
+            address: tls.address(endpoint),
+            connector: (&tls.security(&[endpoint], None)?).into(),
+            login: None,
+            dial_timeout: self.dial_timeout(),
+            timeout: self.command_timeout(),
+        })
+    }
+
+    /// Asks for the password at these servers. Input that is not a terminal stays unread while
+    /// they need no password, because it may be meant for the command.
+    pub fn ask_password(
+        &self,
+        prompt: &str,
+        (endpoints, tls): (&[String], &TlsFlags),
+    ) -> Result<Option<Secret>, CommandError> {
+        let status = |at: &String| self.remote(at, tls)?.call("/auth/status", &no_fields());
+        let is_disabled = || {
+            let status = endpoints.iter().find_map(|at| status(at).ok());
+            status.is_some_and(|status| status["enabled"] != true)
+        };
+        match !io::stdin().is_terminal() && is_disabled() {
+            true => Ok(None),
+            false => password::ask(prompt).map(Some),
+        }
+    }
 }
 
 /// The clients and settings with which a command for a server works.
@@ -116,15 +147,18 @@ pub struct Context<'a> {
     /// The servers, as the user or DNS names them.
     pub endpoints: Vec<String>,
     pub output: Output<'a>,
+    pub login: Option<Arc<Login>>,
     client: BlockingClient,
     security: Security,
 }
 
 impl<'a> Context<'a> {
-    /// Finds the servers and reads the certificates; does not connect yet.
+    /// Finds the servers, and reads the certificates and the password; does not log in yet.
     pub fn new(flags: GlobalFlags, to: &'a mut dyn Write) -> Result<Context<'a>, CommandError> {
         let endpoints = flags.servers.find()?;
-        let security = flags.tls.security(&endpoints)?;
+        let ask = || flags.ask_password("Password: ", (&endpoints, &flags.tls));
+        let login = flags.user.login(ask)?;
+        let security = flags.tls.security(&endpoints, login.as_deref())?;
         Ok(Context {
             output: flags.output(to),
             client: BlockingClient::with_security(
@@ -133,6 +167,7 @@ impl<'a> Context<'a> {
                 &security,
             ),
             security,
+            login,
             flags,
             endpoints,
         })
@@ -179,9 +214,12 @@ impl<'a> Context<'a> {
     pub fn client_of(
         &self,
         endpoint: &str,
-        tls: &TlsFlags,
+        (tls, login): (&TlsFlags, Option<&Login>),
     ) -> Result<BlockingClient, CommandError> {
-        let (options, security) = (self.flags.client_options(), tls.security(&[endpoint])?);
+        let (options, security) = (
+            self.flags.client_options(),
+            tls.security(&[endpoint], login)?,
+        );
         Ok(BlockingClient::with_security(
             [tls.address(endpoint)],
             options,
@@ -201,13 +239,9 @@ impl<'a> Context<'a> {
 
     /// Returns one server, for the calls that the native protocol lacks.
     pub fn remote(&self, endpoint: &str) -> Result<Remote, CommandError> {
-        let tls = &self.flags.tls;
         Ok(Remote {
-            endpoint: endpoint.to_owned(),
-            address: tls.address(endpoint),
-            connector: (&tls.security(&[endpoint])?).into(),
-            dial_timeout: self.flags.dial_timeout(),
-            timeout: self.flags.command_timeout(),
+            login: self.login.clone(),
+            ..self.flags.remote(endpoint, &self.flags.tls)?
         })
     }
 

@@ -59,7 +59,8 @@ impl fmt::Display for Finding {
                 return write!(
                     f,
                     "is etcd {version}; use etcdctl for this command. With etcd, quoinctl has only \
-                     member, endpoint, move-leader, defrag, auth status, downgrade and snapshot save"
+                     member, endpoint, move-leader, defrag, auth, user, role, downgrade and \
+                     snapshot save"
                 );
             }
             Finding::PeerPort => "is a peer port, for the other members; name a client port, usually 2379",
@@ -124,6 +125,8 @@ pub fn examine_all(remotes: &[Remote]) -> Vec<Option<Finding>> {
 pub fn examine(remote: &Remote) -> Option<Finding> {
     let remote = &Remote {
         timeout: remote.dial_timeout,
+        // Anything may listen there, and some of these calls have no TLS: send no password.
+        login: None,
         ..remote.clone()
     };
     let plain = with_tls(remote, false);
@@ -136,8 +139,10 @@ pub fn examine(remote: &Remote) -> Option<Finding> {
         return Some(Finding::Silent);
     }
     // A server may serve gRPC without HTTP/1.1.
-    if let Ok(status) = remote.call("/maintenance/status", &no_fields()) {
-        return identify(remote, &status);
+    match remote.call("/maintenance/status", &no_fields()) {
+        Ok(status) => return identify(remote, &status),
+        Err(error) if error.auth_error().is_some() => return identify_by_metrics(remote),
+        Err(_) => {}
     }
     let is_secure = Endpoint::parse(&remote.address).ok()?.secure;
     match page {
@@ -158,18 +163,44 @@ pub fn examine(remote: &Remote) -> Option<Finding> {
 fn answers(plain: &Remote) -> bool {
     // Many HTTP servers with TLS answer a request without it with this status.
     peek(plain, "/version").is_ok_and(|(status, _)| status != hyper::StatusCode::BAD_REQUEST)
-        || plain.call("/maintenance/status", &no_fields()).is_ok()
+        || plain
+            .call("/maintenance/status", &no_fields())
+            .err()
+            .is_none_or(|it| it.auth_error().is_some())
 }
 
 /// Tells quoin from etcd. Both report the same version, but only quoin has metrics with its name.
 fn identify(remote: &Remote, status: &serde_json::Value) -> Option<Finding> {
     let metrics = remote.page(Page::Metrics).ok()?;
-    Some(match metrics.contains("\nquoin_") {
-        false => Finding::Etcd(text(&status["version"])),
-        true if number::<u64>(&status["leader"]) == 0 => Finding::NoLeader,
+    let has_leader = number::<u64>(&status["leader"]) != 0;
+    Some(finding(
+        remote,
+        &metrics,
+        &text(&status["version"]),
+        has_leader,
+    ))
+}
+
+/// Like [`identify`], for a server that shows its status only to its users.
+fn identify_by_metrics(remote: &Remote) -> Option<Finding> {
+    let metrics = remote.page(Page::Metrics).ok()?;
+    let (_, version) = metrics.split_once("server_version=\"")?;
+    let has_leader = metrics.contains("\netcd_server_has_leader 1");
+    Some(finding(
+        remote,
+        &metrics,
+        version.split('"').next()?,
+        has_leader,
+    ))
+}
+
+fn finding(remote: &Remote, metrics: &str, version: &str, has_leader: bool) -> Finding {
+    match metrics.contains("\nquoin_") {
+        false => Finding::Etcd(version.to_owned()),
+        true if !has_leader => Finding::NoLeader,
         true if remote.lacks_grpc() => Finding::OnlyHttp,
         true => Finding::Quoin,
-    })
+    }
 }
 
 /// Whether a TLS handshake succeeds. Nothing is sent after it, so the certificate does not matter.

@@ -1,6 +1,6 @@
 //! Why a command did not succeed, and its exit code.
 
-use quoin::api;
+use quoin::api::{self, AuthError};
 use quoin::client::{ClientError, recipes::RecipeError};
 use std::fmt::{self, Display};
 use std::io;
@@ -40,7 +40,7 @@ pub const NEEDS_A_MAJORITY: &str =
 pub mod exit_code {
     /// The server refused the request.
     pub const ERROR: u8 = 1;
-    /// No server was reached.
+    /// No server was reached, or the login has failed.
     pub const BAD_CONNECTION: u8 = 2;
     /// Standard input is not understood.
     pub const INVALID_INPUT: u8 = 3;
@@ -68,11 +68,41 @@ pub fn bad_arguments(message: impl Display) -> CommandError {
     exit(exit_code::BAD_ARGUMENTS, message)
 }
 
+/// Returns the error for a call that a server has refused with this message.
+pub fn refused(message: String) -> CommandError {
+    let has_no_leader = message == api::Error::NoLeader.message();
+    let error = exit(exit_code::ERROR, message);
+    match error.auth_error().and_then(auth_step) {
+        Some(step) => error.with_step(step),
+        None if has_no_leader => error.with_step(NEEDS_A_MAJORITY),
+        None => error,
+    }
+}
+
 impl CommandError {
+    /// Returns the reason if a server has refused the user, or a change of users and roles.
+    pub fn auth_error(&self) -> Option<AuthError> {
+        let CommandError::Exit { message, .. } = self else {
+            return None;
+        };
+        AuthError::from_message(message.lines().next()?)
+    }
+
+    /// Whether a server has refused to issue a token for the name and the password.
+    pub fn is_failed_login(&self) -> bool {
+        use AuthError::{LoginFailed, NoPassword, VerifyOnly};
+        matches!(
+            self.auth_error(),
+            Some(LoginFailed | NoPassword | VerifyOnly)
+        )
+    }
+
     /// Whether the server was not reached, so that the next endpoint should be tried.
     pub fn is_unreachable(&self) -> bool {
         let is_for_files = matches!(self, CommandError::Failed(_));
-        !is_for_files && self.exit_code() == exit_code::BAD_CONNECTION
+        !is_for_files
+            && self.auth_error().is_none()
+            && self.exit_code() == exit_code::BAD_CONNECTION
     }
 
     /// Changes the exit code of a command for a server.
@@ -113,6 +143,8 @@ impl CommandError {
         match self {
             CommandError::Damaged(_) => 1,
             CommandError::Failed(_) => 2,
+            // For etcdctl, the login is part of opening a connection.
+            _ if self.is_failed_login() => exit_code::BAD_CONNECTION,
             CommandError::Exit { code, .. } | CommandError::Unanswered { code, .. } => *code,
         }
     }
@@ -164,6 +196,11 @@ impl From<io::Error> for CommandError {
 
 impl From<ClientError> for CommandError {
     fn from(error: ClientError) -> CommandError {
+        if let Some(refusal) = error.auth_error()
+            && !matches!(error, ClientError::OutcomeUnknown { .. })
+        {
+            return refused(refusal.to_string());
+        }
         let unanswered = |step| CommandError::Unanswered {
             code: exit_code::ERROR,
             reason: match error {
@@ -265,4 +302,43 @@ fn next_step(refusal: api::Error) -> Option<&'static str> {
         }
         _ => None,
     }
+}
+
+/// Like [`next_step`], for users and roles.
+fn auth_step(refusal: AuthError) -> Option<&'static str> {
+    Some(match refusal {
+        AuthError::UserEmpty => {
+            "authentication is enabled: name your user with --user, or its certificate with --cert"
+        }
+        AuthError::InvalidToken | AuthError::OldRevision => {
+            "the token has expired, or users or roles have changed; run the command again with \
+             --user, or with a new --auth-jwt-token"
+        }
+        AuthError::PermissionDenied => {
+            "'quoinctl user get NAME --detail' shows what a user may do, and root adds to it with \
+             'quoinctl role grant-permission'; managing the cluster and its users needs the role root"
+        }
+        AuthError::LoginFailed => {
+            "check --user and --password, and their variables; root sets a new password with \
+             'quoinctl user passwd NAME'"
+        }
+        AuthError::NoPassword => "leave out --user, and name this user's certificate with --cert",
+        AuthError::VerifyOnly => "this server issues no tokens; pass one with --auth-jwt-token",
+        AuthError::RootUserMissing => "create it with 'quoinctl user add root'",
+        AuthError::RootRoleMissing => "run 'quoinctl user grant-role root root'",
+        AuthError::UserExists => "'quoinctl user passwd NAME' changes its password",
+        AuthError::UserNotFound => {
+            "'quoinctl user list' shows the users; the common name of --cert must be one of them, too"
+        }
+        AuthError::RoleNotFound | AuthError::RoleExists => "'quoinctl role list' shows the roles",
+        AuthError::RoleNotGranted => "'quoinctl user get NAME' shows its roles",
+        AuthError::PermissionNotGranted => {
+            "name the keys as they were granted; 'quoinctl role get NAME' shows them"
+        }
+        AuthError::InvalidManagement => {
+            "a range must end after its first key, and root keeps its role while authentication is \
+             enabled"
+        }
+        _ => return None,
+    })
 }

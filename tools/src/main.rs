@@ -4,6 +4,7 @@ mod certs;
 mod cli;
 mod commands;
 mod context;
+mod credentials;
 mod data;
 mod diagnosis;
 mod endpoints;
@@ -12,8 +13,10 @@ mod go_flags;
 mod go_text;
 mod input;
 mod logger;
+mod login;
 mod new_cluster;
 mod output;
+mod password;
 mod protection;
 #[cfg(test)]
 mod reference_tests;
@@ -43,7 +46,7 @@ fn main() -> ExitCode {
         Some(expanded) => cli::parse(expanded.clone(), |_| None),
         None => cli::parse(arguments, |name| std::env::var_os(name)),
     };
-    let cli = match parsed {
+    let mut cli = match parsed {
         Ok(cli) => cli,
         Err(error) if error.kind() == ErrorKind::DisplayVersion => {
             // If standard output is closed, nobody reads the version.
@@ -59,6 +62,7 @@ fn main() -> ExitCode {
             });
         }
     };
+    cli.flags.user.inherit_from_shell();
     logger::start(cli.flags.debug);
     let mut out = io::BufWriter::new(io::stdout().lock());
     let ended = run::run(cli, &mut out).and_then(|()| Ok(out.flush()?));

@@ -1,6 +1,7 @@
 //! The flags for TLS.
 
 use crate::error::{CommandError, bad_arguments};
+use crate::login::Login;
 use clap::builder::BoolishValueParser;
 use clap::{ArgAction, Args};
 use quoin::client::{Security, TlsOptions};
@@ -45,12 +46,19 @@ impl TlsFlags {
         }
     }
 
-    /// Returns the protection of connections to these endpoints. Reads the files only if one of
-    /// them has TLS, because the variables may be meant for another server.
-    pub fn security(&self, endpoints: &[impl AsRef<str>]) -> Result<Security, CommandError> {
+    /// Returns the protection of a user's connections to these endpoints. Reads the files only if
+    /// one of them has TLS, because the variables may be meant for another server.
+    pub fn security(
+        &self,
+        endpoints: &[impl AsRef<str>],
+        login: Option<&Login>,
+    ) -> Result<Security, CommandError> {
+        let security = login
+            .map(|login| login.security.clone())
+            .unwrap_or_default();
         let mut addresses = endpoints.iter().map(|at| self.address(at.as_ref()));
         if !addresses.any(|at| Endpoint::parse(&at).is_ok_and(|endpoint| endpoint.secure)) {
-            return Ok(Security::default());
+            return Ok(security);
         }
         let mut options = TlsOptions::default();
         if let Some(path) = file(&self.cacert) {
@@ -64,7 +72,7 @@ impl TlsFlags {
         if self.insecure_skip_tls_verify {
             options = options.insecure_skip_verify();
         }
-        Security::default().with_tls(options).map_err(bad_arguments)
+        security.with_tls(options).map_err(bad_arguments)
     }
 
     /// Returns the flags as the environment variables that commands read.

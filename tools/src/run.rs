@@ -2,9 +2,10 @@
 
 use crate::certs;
 use crate::cli::{Cli, Command, ServerCommand};
+use crate::commands::audit;
 use crate::commands::{
-    admin, check, cluster, history, kv, lease, lock, member, recover, snapshot, top, transfer, txn,
-    usage, watch,
+    admin, check, cluster, history, kv, lease, lock, member, recover, role, snapshot, top,
+    transfer, txn, usage, user, watch,
 };
 use crate::context::{self, Context};
 use crate::data;
@@ -71,7 +72,8 @@ fn run_on_server(context: &mut Context<'_>, command: ServerCommand) -> Result<()
         ServerCommand::Alarm(command) => cluster::alarm(context, &command),
         ServerCommand::Defrag(arguments) => cluster::defrag(context, &arguments),
         ServerCommand::Auth(command) => admin::auth(context, &command),
-        ServerCommand::User => Err(admin::no_users()),
+        ServerCommand::User(command) => user::user(context, &command),
+        ServerCommand::Role(command) => role::role(context, &command),
         ServerCommand::Downgrade(command) => admin::downgrade(context, &command),
         ServerCommand::Lock(arguments) => lock::lock(context, &arguments),
         ServerCommand::Elect(arguments) => lock::elect(context, &arguments),
@@ -80,6 +82,7 @@ fn run_on_server(context: &mut Context<'_>, command: ServerCommand) -> Result<()
         ServerCommand::Export(arguments) => transfer::export(context, &arguments),
         ServerCommand::Import(arguments) => transfer::import(context, &arguments),
         ServerCommand::History(arguments) => history::history(context, &arguments),
+        ServerCommand::Audit(arguments) => audit::audit(context, &arguments),
         ServerCommand::Du(grouping) => usage::du(context, &grouping),
         ServerCommand::Top(arguments) => top::top(context, &arguments),
         ServerCommand::Ping => ping(context),

@@ -3,9 +3,11 @@
 use crate::cli::{self, Cli};
 use crate::commands::kv::Interval;
 use crate::context::{self, GlobalFlags};
+use crate::credentials::{child, pass_on};
 use crate::error::{CommandError, exit, failed};
 use crate::go_text::words;
 use crate::input::stdin_line;
+use crate::short_forms;
 use clap::{CommandFactory, ValueEnum};
 use quoin::api::RangeRequest;
 use quoin::client::BlockingClient;
@@ -13,7 +15,7 @@ use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
-use rustyline::history::DefaultHistory;
+use rustyline::history::{DefaultHistory, History as _};
 use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use std::borrow::Cow;
@@ -22,7 +24,6 @@ use std::ffi::OsString;
 use std::io::{self, IsTerminal as _, Write};
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 /// Runs one command and prints its result.
@@ -39,12 +40,14 @@ const REQUESTS_MAX: usize = 100;
 pub fn shell(flags: &GlobalFlags, out: &mut dyn Write, run: Run) -> Result<(), CommandError> {
     let context = context::Context::new(flags.clone(), out)?;
     let (client, endpoints) = (context.client(), context.endpoints.join(","));
+    let mut flags = flags.clone();
+    flags.user.inherited = context.login;
     if !io::stdin().is_terminal() {
-        return run_script(flags, out, run);
+        return run_script(&flags, out, run);
     }
     writeln!(out, "quoin at {endpoints}; 'help' lists the commands")?;
     out.flush()?;
-    prompt(flags, client)
+    prompt(&flags, client)
 }
 
 /// Returns the words of a line, which are none for a comment; `None` if it ends the shell.
@@ -83,6 +86,7 @@ fn prompt(flags: &GlobalFlags, client: BlockingClient) -> Result<(), CommandErro
         // The file does not exist at the first start.
         let _ = editor.load_history(history);
     }
+    let mut to_save = DefaultHistory::new();
     let result = loop {
         let line = match editor.readline("quoin> ") {
             Ok(line) => line,
@@ -97,14 +101,26 @@ fn prompt(flags: &GlobalFlags, client: BlockingClient) -> Result<(), CommandErro
         };
         // The shell also works without a history.
         let _ = editor.add_history_entry(&line);
-        if let Err(error) = words.and_then(|words| run_in_process(flags, words)) {
+        let parsed = words.as_deref().ok().and_then(parse_alone);
+        // In a line that is not understood, any word may be a password.
+        if parsed.as_ref().is_some_and(|cli| !cli.has_secret()) {
+            let _ = to_save.add(&line);
+        }
+        let has_user = parsed.is_some_and(|cli| cli.flags.user.chooses_user());
+        if let Err(error) = words.and_then(|words| run_in_process(flags, words, has_user)) {
             error.report();
         }
     };
     if let Some(history) = history {
-        let _ = editor.append_history(&history);
+        let _ = to_save.append(&history);
     }
     result
+}
+
+/// Reads a command without the flags of the shell and the environment.
+fn parse_alone(words: &[OsString]) -> Option<Cli> {
+    let words = [&["quoinctl".into()], words].concat();
+    cli::parse(short_forms::expand(&words).unwrap_or(words), |_| None).ok()
 }
 
 /// Runs a command; the flags of the shell apply unless the command has others.
@@ -121,7 +137,12 @@ fn run_here(
         found.map(|(_, value)| value.into())
     };
     match cli::parse(words, variable) {
-        Ok(cli) => run(cli, out),
+        Ok(mut cli) => {
+            if !cli.flags.user.chooses_user() {
+                cli.flags.user.inherited.clone_from(&flags.user.inherited);
+            }
+            run(cli, out)
+        }
         Err(error) if cli::exit_code(&error) == 0 => Ok(write!(out, "{error}")?),
         Err(error) => {
             let message = error.to_string();
@@ -132,11 +153,19 @@ fn run_here(
 }
 
 /// Runs a command in a separate process, so that Ctrl-C ends a command such as `watch`, but not the
-/// shell. The process reports its errors itself.
-fn run_in_process(flags: &GlobalFlags, words: Vec<OsString>) -> Result<(), CommandError> {
+/// shell. The process reports its errors itself. It runs as the user of the shell, unless it
+/// `has_user` of its own.
+fn run_in_process(
+    flags: &GlobalFlags,
+    words: Vec<OsString>,
+    has_user: bool,
+) -> Result<(), CommandError> {
     // This path leads to the running program even after an upgrade has replaced its file.
-    let mut command = Command::new("/proc/self/exe");
+    let mut command = child("/proc/self/exe");
     command.arg0("quoinctl").args(words).envs(variables(flags));
+    if let Some(login) = flags.user.inherited.as_ref().filter(|_| !has_user) {
+        pass_on(login, &mut command);
+    }
     let status = command
         .status()
         .map_err(|e| failed(format_args!("the command was not started: {e}")))?;

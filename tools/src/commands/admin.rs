@@ -1,12 +1,13 @@
-//! `auth` and `downgrade`. quoin has no users and no earlier releases, but it answers these calls,
-//! because scripts make them.
+//! `auth` and `downgrade`.
 
+use super::auth_calls::call;
 use crate::context::Context;
-use crate::error::{CommandError, exit, exit_code};
+use crate::error::CommandError;
 use crate::output::AuthStatus;
 use crate::remote::fields::header;
 use crate::remote::fields::{no_fields, number, text};
 use clap::Subcommand;
+use quoin::api::AuthError;
 use serde_json::json;
 
 #[derive(Debug, Subcommand)]
@@ -14,6 +15,8 @@ pub enum AuthCommand {
     /// Shows whether clients must authenticate
     Status,
     /// Makes clients authenticate
+    ///
+    /// The user root must exist. If the role root does not, it is created and granted to that user.
     Enable,
     /// Lets clients in without authentication
     Disable,
@@ -22,30 +25,41 @@ pub enum AuthCommand {
 pub fn auth(context: &mut Context<'_>, command: &AuthCommand) -> Result<(), CommandError> {
     match command {
         AuthCommand::Status => {
-            let status =
-                context.first_remote(|remote| remote.call("/auth/status", &no_fields()))?;
+            let status = call(context, "status", &no_fields())?;
             context.output.print(&AuthStatus {
                 header: header(&status),
                 is_enabled: status["enabled"] == true,
                 revision: number(&status["authRevision"]),
             })
         }
-        AuthCommand::Enable => Err(no_users()),
+        AuthCommand::Enable => {
+            enable(context)?;
+            context.line("Authentication Enabled")
+        }
         AuthCommand::Disable => {
-            context.first_remote(|remote| remote.call("/auth/disable", &no_fields()))?;
+            call(context, "disable", &no_fields())?;
             context.line("Authentication Disabled")
         }
     }
 }
 
-/// Returns the error of all commands that need users or roles.
-pub fn no_users() -> CommandError {
-    exit(
-        exit_code::ERROR,
-        "this version has no users and no roles: everyone who reaches the server may read and write \
-         all keys\nlet only trusted machines reach it: choose the server's --listen-client-urls, or \
-         use a firewall",
-    )
+fn enable(context: &Context<'_>) -> Result<(), CommandError> {
+    let enable = || call(context, "enable", &no_fields()).map(drop);
+    let refusal = match enable() {
+        Err(error) if error.auth_error() == Some(AuthError::RootRoleMissing) => error,
+        result => return result,
+    };
+    let added = call(context, "role/add", &json!({"name": "root"}));
+    added.map_err(|error| match error.auth_error() {
+        Some(AuthError::RoleExists) => refusal,
+        _ => error,
+    })?;
+    call(
+        context,
+        "user/grant",
+        &json!({"user": "root", "role": "root"}),
+    )?;
+    enable()
 }
 
 #[derive(Debug, Subcommand)]

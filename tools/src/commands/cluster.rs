@@ -13,7 +13,7 @@ use crate::remote::fields::{header, no_fields, number, text, texts};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
-use quoin::api::Alarm;
+use quoin::api::{Alarm, AuthError};
 use quoin::client::{BlockingClient, ClientError, ClientResponse};
 use quoin::runtime::go_duration;
 use serde_json::{Value, json};
@@ -116,13 +116,21 @@ fn ask_each<T>(
         match context.remote(endpoint).and_then(|remote| ask(&remote)) {
             Ok(response) => found.push(response),
             Err(error) => {
+                result = Err(reported(&error));
                 let reason = context.explain(error).in_brackets();
                 eprintln!("Failed to get the {what} of endpoint {endpoint} {reason}");
-                result = Err(exit(exit_code::ERROR, ""));
             }
         }
     }
     (found, result)
+}
+
+/// Returns the error of a command that has printed this failure of one endpoint.
+fn reported(failure: &CommandError) -> CommandError {
+    match failure.is_failed_login() {
+        true => exit(failure.exit_code(), ""),
+        false => exit(exit_code::ERROR, ""),
+    }
 }
 
 /// Asks a server for its status.
@@ -160,10 +168,14 @@ fn hash_kv(remote: &Remote, revision: i64) -> Result<EndpointHash, CommandError>
     })
 }
 
-/// Reads a key and the alarms. Returns how long the read has taken, and the names of the alarms.
+/// Reads a key and the alarms. Returns how long the read has taken, and the names of the alarms. The
+/// user needs no permission for the key, because the alarms need a leader, too.
 fn check_quoin(client: &BlockingClient) -> (Duration, Result<Vec<String>, ClientError>) {
     let began = Instant::now();
-    let read = client.get("health");
+    let read = match client.get("health") {
+        Err(error) if error.auth_error() == Some(AuthError::PermissionDenied) => Ok(()),
+        read => read.map(drop),
+    };
     let name = |alarm: Alarm| alarm_kind(alarm.kind).1.to_owned();
     let names = |alarms: ClientResponse<Vec<Alarm>>| alarms.body.into_iter().map(name).collect();
     (
@@ -175,7 +187,10 @@ fn check_quoin(client: &BlockingClient) -> (Duration, Result<Vec<String>, Client
 /// Like [`check_quoin`], through etcd's API.
 fn check_etcd(remote: &Remote) -> (Duration, Result<Vec<String>, CommandError>) {
     let began = Instant::now();
-    let read = remote.call("/kv/range", &json!({"key": STANDARD.encode("health")}));
+    let read = match remote.call("/kv/range", &json!({"key": STANDARD.encode("health")})) {
+        Err(error) if error.auth_error() == Some(AuthError::PermissionDenied) => Ok(()),
+        read => read.map(drop),
+    };
     let names = |response: Value| {
         let alarms = response["alarms"].as_array().into_iter().flatten();
         alarms.map(|alarm| text(&alarm["alarm"])).collect()
@@ -188,9 +203,13 @@ fn endpoint_health(
     context: &Context<'_>,
     endpoint: String,
 ) -> Result<EndpointHealth, CommandError> {
-    let (mut took, alarms) = check_quoin(&context.client_of(&endpoint, &context.flags.tls)?);
+    let protection = (&context.flags.tls, context.login.as_deref());
+    let (mut took, alarms) = check_quoin(&context.client_of(&endpoint, protection)?);
     let remote = context.remote(&endpoint)?;
     let alarms = alarms.or_else(|error| match examine(&remote) {
+        _ if error.auth_error().is_some() => {
+            Err(CommandError::from(error).to_string().replace('\n', "; "))
+        }
         Some(Finding::Etcd(_) | Finding::OnlyHttp) => {
             let (etcd_took, alarms) = check_etcd(&remote);
             took = etcd_took;
@@ -293,9 +312,9 @@ pub fn defrag(context: &mut Context<'_>, arguments: &DefragArgs) -> Result<(), C
                 "Finished defragmenting etcd member[{endpoint}]. took {took}"
             ))?,
             Err(error) => {
+                result = Err(reported(&error));
                 let reason = context.explain(error).in_brackets();
                 eprintln!("Failed to defragment etcd member[{endpoint}]. took {took}. {reason}");
-                result = Err(exit(exit_code::ERROR, ""));
             }
         }
     }

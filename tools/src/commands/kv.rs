@@ -53,8 +53,8 @@ impl Interval {
         }
     }
 
-    /// Returns the interval that the arguments of `get` or `del` describe.
-    fn from_arguments(
+    /// Returns the interval that the arguments of `get`, `del` or a permission describe.
+    pub fn from_arguments(
         key: &OsStr,
         range_end: Option<&OsString>,
         prefix: bool,

@@ -76,14 +76,14 @@ pub fn lease(context: &mut Context<'_>, command: &LeaseCommand) -> Result<(), Co
 }
 
 /// Renews a lease whenever a third of its time has passed. After an error it tries again for as long
-/// as the lease lives.
+/// as the lease lives, unless the user is refused.
 fn keep_alive(context: &mut Context<'_>, id: i64, once: bool) -> Result<(), CommandError> {
     let mut client = context.client();
     let mut valid_until = Instant::now();
     loop {
         let sent_at = Instant::now();
         let renewed = match client.lease_keep_alive(id) {
-            Err(error) if Instant::now() < valid_until => {
+            Err(error) if Instant::now() < valid_until && error.auth_error().is_none() => {
                 eprintln!("the lease was not renewed: {error}; trying again");
                 thread::sleep(RETRY_PAUSE);
                 continue;

@@ -2,6 +2,7 @@
 
 use super::kv::parse_ttl;
 use crate::context::Context;
+use crate::credentials::child;
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::go_text::parse_integer;
 use clap::Args;
@@ -67,7 +68,7 @@ pub fn lock(context: &mut Context<'_>, arguments: &LockArgs) -> Result<(), Comma
     let lock = Lock::new(recipes.client(), arguments.name.as_bytes(), arguments.ttl);
     let guard = wait_unless_stopped(&recipes, lock.acquire())?;
     if let [program, rest @ ..] = &arguments.command[..] {
-        return run_locked(&recipes, guard, Command::new(program).args(rest));
+        return run_locked(&recipes, guard, child(program).args(rest));
     }
     print_key(context, guard.key(), "lock lost on init")?;
     let lost = recipes.wait(async {

@@ -1,6 +1,8 @@
 //! The commands, a file for each group.
 
 pub mod admin;
+pub mod audit;
+mod auth_calls;
 mod batch;
 pub mod check;
 pub mod cluster;
@@ -14,9 +16,11 @@ mod membership;
 mod pages;
 pub mod recover;
 mod replace;
+pub mod role;
 pub mod snapshot;
 pub mod top;
 pub mod transfer;
 pub mod txn;
 pub mod usage;
+pub mod user;
 pub mod watch;

@@ -5,7 +5,9 @@ use super::json_lines::Objects;
 use super::kv::Interval;
 use super::pages::{compacted_too_early, read_pages};
 use crate::context::Context;
-use crate::error::{CommandError, exit, exit_code};
+use crate::credentials::UserFlags;
+use crate::error::{CommandError, exit, exit_code, refused};
+use crate::password::Secret;
 use crate::protection::TlsFlags;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -54,10 +56,12 @@ pub struct MirrorArgs {
     /// The key of --dest-cert
     #[arg(long, value_name = "FILE")]
     dest_key: Option<OsString>,
-    #[arg(long, hide = true)]
-    dest_user: Option<String>,
-    #[arg(long, hide = true)]
-    dest_password: Option<String>,
+    /// The user at the destination. Without a password, quoinctl asks for it
+    #[arg(long, value_name = "NAME[:PASSWORD]")]
+    dest_user: Option<Secret>,
+    /// The password of --dest-user, whose whole value is then the name
+    #[arg(long, value_name = "PASSWORD")]
+    dest_password: Option<Secret>,
     #[arg(long, hide = true, num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true", default_value = "true")]
     #[arg(action = clap::ArgAction::Set, value_parser = BoolishValueParser::new())]
@@ -65,6 +69,11 @@ pub struct MirrorArgs {
 }
 
 impl MirrorArgs {
+    /// Returns the flags for the user at the destination.
+    pub fn user(&self) -> UserFlags {
+        UserFlags::new(self.dest_user.clone(), self.dest_password.clone())
+    }
+
     /// Returns the key at the destination.
     fn destination_key(&self, key: &[u8]) -> Vec<u8> {
         let prefix = match (&self.dest_prefix, self.no_dest_prefix) {
@@ -81,6 +90,14 @@ impl MirrorArgs {
 /// changes. A store that is not empty could keep keys that were deleted in the meantime.
 const NEW_MIRROR: &str = "start the new mirror without --rev, and into an empty store";
 
+/// Says which of the two servers has refused the user.
+fn at_destination(error: CommandError) -> CommandError {
+    match error.auth_error() {
+        Some(_) => error.with_step("this concerns the destination, whose flags begin with --dest-"),
+        None => error,
+    }
+}
+
 /// Copies the existing pairs, and adds their number to `copied`. Returns the revision at which they
 /// were read.
 fn copy_pairs(
@@ -94,8 +111,9 @@ fn copy_pairs(
         *copied += kvs.len();
         kvs.into_iter()
             .try_for_each(|kv| batch.add(arguments.destination_key(&kv.key), Some(kv.value)))
+            .map_err(at_destination)
     });
-    let written = read.and_then(|read_at| batch.flush().map(|()| read_at));
+    let written = read.and_then(|read_at| batch.flush().map(|()| read_at).map_err(at_destination));
     written.map_err(|error| match *copied {
         0 => error,
         _ => context.explain(error).with_step(NEW_MIRROR),
@@ -112,7 +130,10 @@ pub fn make_mirror(context: &mut Context<'_>, arguments: &MirrorArgs) -> Result<
         insecure_transport: arguments.dest_insecure_transport,
     };
     let client = context.client();
-    let destination = context.client_of(&arguments.destination, &tls)?;
+    let server = (std::slice::from_ref(&arguments.destination), &tls);
+    let ask = || context.flags.ask_password("Destination Password: ", server);
+    let login = arguments.user().login(ask)?;
+    let destination = context.client_of(&arguments.destination, (&tls, login.as_deref()))?;
     let mut batch = Batch::new(destination, arguments.max_txn_ops);
     let interval = Interval::prefix(arguments.prefix.as_bytes());
     let mut copied = 0;
@@ -133,11 +154,12 @@ pub fn make_mirror(context: &mut Context<'_>, arguments: &MirrorArgs) -> Result<
         match stream.next(patience)? {
             Some(WatchMessage::Events { events, .. }) => {
                 copied += events.len();
-                copy_events(arguments, &mut batch, events)?;
+                copy_events(arguments, &mut batch, events).map_err(at_destination)?;
             }
             Some(WatchMessage::Ended { reason, .. }) => {
                 return Err(match reason {
                     WatchEnd::Compacted { .. } => compacted_too_early().with_step(NEW_MIRROR),
+                    WatchEnd::Refused { reason } => refused(reason),
                     other => exit(exit_code::ERROR, format_args!("the watch ended: {other:?}")),
                 });
             }

@@ -2,23 +2,23 @@
 
 use super::kv::Interval;
 use crate::context::Context;
+use crate::credentials::child;
 use crate::diagnosis::{Finding, examine_all};
 use crate::error::{
-    CommandError, NEEDS_A_MAJORITY, bad_arguments, causes, exit, exit_code, line_error,
+    CommandError, NEEDS_A_MAJORITY, bad_arguments, causes, exit, exit_code, line_error, refused,
 };
 use crate::go_flags::parse_words;
 use crate::go_text::{parse_integer, quote, words};
 use crate::input::stdin_line;
 use crate::output::{Format, WatchReport, event_kind};
 use clap::{Args, Parser};
-use quoin::api::{Error, Header, OwnedEvent, WatchCreate};
+use quoin::api::{Error, Header, LeaseTimeToLiveRequest, OwnedEvent, WatchCreate};
 use quoin::client::{BlockingWatchStream, ClientError, WatchEnd, WatchId, WatchMessage};
 use std::collections::HashMap;
 use std::env;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::process::Command;
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -126,6 +126,7 @@ impl Watches {
         }
         match self.stream.take_failure() {
             None => Ok(()),
+            Some(failure) if failure.auth_error().is_some() => Err(failure.into()),
             Some(failure) if is_no_leader(&failure) => self.end_without_leader(context),
             Some(failure) => self.refuse_other_servers(context, failure),
         }
@@ -134,7 +135,18 @@ impl Watches {
     /// Ends all watches, unless another endpoint has a leader, or an election succeeds in time.
     fn end_without_leader(&mut self, context: &mut Context<'_>) -> Result<(), CommandError> {
         let client = context.client().with_deadline(LEADER_PATIENCE);
-        if !client.get([0]).is_err_and(|error| is_no_leader(&error)) {
+        let read = match client.get([0]) {
+            // A member without a leader refuses in the same way. Every user may ask for a lease.
+            Err(error) if error.auth_error().is_some() => {
+                let request = LeaseTimeToLiveRequest {
+                    id: 1,
+                    ..Default::default()
+                };
+                client.lease_time_to_live(request).map(drop)
+            }
+            read => read.map(drop),
+        };
+        if !read.is_err_and(|error| is_no_leader(&error)) {
             return Ok(());
         }
         self.stream = context.watch_stream();
@@ -208,7 +220,13 @@ impl Watches {
                     WatchEnd::Refused { reason } => (0, reason),
                     WatchEnd::Cancelled => (0, "context canceled".to_owned()),
                 };
-                eprintln!("watch was canceled ({reason})");
+                match refused(reason.clone()) {
+                    error if error.is_failed_login() => return Err(error),
+                    error if error.auth_error().is_some() => {
+                        eprintln!("watch was canceled {}", error.in_brackets())
+                    }
+                    _ => eprintln!("watch was canceled ({reason})"),
+                }
                 if compact_revision > 0 {
                     eprintln!("the oldest revision to watch from is {compact_revision}");
                 }
@@ -236,7 +254,7 @@ fn run_for_each(
     revision: i64,
 ) -> Result<(), CommandError> {
     for event in events {
-        let status = Command::new(program)
+        let status = child(program)
             .args(arguments)
             .env("ETCD_WATCH_REVISION", revision.to_string())
             .env("ETCD_WATCH_EVENT_TYPE", quote(event_kind(event).as_bytes()))

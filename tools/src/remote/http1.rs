@@ -1,12 +1,12 @@
 //! Calls and pages over HTTP/1.1, for servers and addresses that do not offer them over gRPC.
 
 use super::fields::text;
-use super::server::{Remote, refused};
-use crate::error::CommandError;
+use super::server::Remote;
+use crate::error::{CommandError, refused};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_TYPE, HOST};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Request, Response, StatusCode, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use quoin::etcd::json::schema::CallSchema;
@@ -21,11 +21,16 @@ use tokio::runtime::{Builder, Runtime};
 /// Calls the JSON gateway, and passes on each message of the response as protobuf.
 pub fn call(
     remote: &Remote,
+    token: Option<&HeaderValue>,
     call: &CallSchema,
     request: String,
     receive: &mut dyn FnMut(&[u8]) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    let response = send(remote, ("POST", &format!("/v3{}", call.path)), request)?;
+    let response = send(
+        remote,
+        ("POST", &format!("/v3{}", call.path), token),
+        request,
+    )?;
     let is_error = !response.status().is_success();
     let content_type = response.headers().get(CONTENT_TYPE);
     if !content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/json")) {
@@ -54,14 +59,28 @@ pub fn call(
 }
 
 /// Returns the text of a page, such as `/metrics`.
-pub fn page(remote: &Remote, path: &str) -> Result<String, CommandError> {
-    let body = send(remote, ("GET", path), String::new())?.into_body();
-    io::read_to_string(body).map_err(|error| remote.failed(error))
+pub fn page(
+    remote: &Remote,
+    token: Option<&HeaderValue>,
+    path: &str,
+) -> Result<String, CommandError> {
+    let response = send(remote, ("GET", path, token), String::new())?;
+    let is_error = !response.status().is_success();
+    let page = io::read_to_string(response.into_body()).map_err(|error| remote.failed(error))?;
+    if is_error {
+        // For a page that does not exist, the caller has the better message.
+        let json = serde_json::from_str(&page).unwrap_or_default();
+        let error = refused(refusal(&json, true).unwrap_or_default());
+        if error.auth_error().is_some() {
+            return Err(error);
+        }
+    }
+    Ok(page)
 }
 
 /// Returns the status of a page and its first bytes, from a server that may be anything.
 pub fn peek(remote: &Remote, path: &str) -> io::Result<(StatusCode, String)> {
-    let response = exchange(remote, ("GET", path), String::new())?;
+    let response = exchange(remote, ("GET", path, None), String::new())?;
     let (status, mut start) = (response.status(), Vec::new());
     response.into_body().take(4096).read_to_end(&mut start)?;
     Ok((status, String::from_utf8_lossy(&start).into_owned()))
@@ -81,7 +100,7 @@ fn refusal(message: &Value, is_error: bool) -> Option<String> {
 
 fn send(
     remote: &Remote,
-    target: (&str, &str),
+    target: (&str, &str, Option<&HeaderValue>),
     body: String,
 ) -> Result<Response<Body>, CommandError> {
     exchange(remote, target, body).map_err(|error| remote.unreachable(&error))
@@ -89,12 +108,15 @@ fn send(
 
 fn exchange(
     remote: &Remote,
-    (method, path): (&str, &str),
+    (method, path, token): (&str, &str, Option<&HeaderValue>),
     body: String,
 ) -> io::Result<Response<Body>> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let request = Request::builder().method(method).uri(path);
-    let request = request.header(HOST, Endpoint::parse(&remote.address)?.host());
+    let mut request = request.header(HOST, Endpoint::parse(&remote.address)?.host());
+    if let Some(token) = token {
+        request = request.header(AUTHORIZATION, token);
+    }
     let request = request.body(Full::new(Bytes::from(body)));
     let request = request.map_err(io::Error::other)?;
     let protection = (&remote.connector, Protocol::Http1);

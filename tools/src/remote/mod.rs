@@ -12,16 +12,27 @@ mod server;
 pub use http1::peek;
 pub use server::Remote;
 
-use crate::error::{CommandError, exit, exit_code};
+use crate::error::{CommandError, exit, exit_code, refused};
+use crate::login::Proof;
+use hyper::header::HeaderValue;
+use quoin::api::AuthError;
+use quoin::audit;
 use quoin::etcd::Method;
 use quoin::etcd::json::schema::{self, CallSchema};
 use quoin::etcd::json::{put_json, to_protobuf};
 use quoin::etcd::pb::Fields;
 use quoin::transport::grpc::{CallError, Channel};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// gRPC's code for a method that the server does not know.
 const UNIMPLEMENTED: u32 = 12;
+
+/// The most tokens that one call tries. A new JWT is refused again only if users or roles have
+/// changed in the meantime.
+const TOKENS_MAX: usize = 4;
+
+/// The way of a call: a connection, or `None` for the JSON gateway; and the user's token.
+type Way<'w> = (Option<&'w Channel>, Option<&'w HeaderValue>);
 
 /// A page with the state of a server.
 #[derive(Debug, Clone, Copy)]
@@ -34,13 +45,8 @@ pub enum Page {
 impl Remote {
     /// Sends a request and returns the response. `path` is that of the gateway, after `/v3`.
     pub fn call(&self, path: &str, request: &Value) -> Result<Value, CommandError> {
-        let call = schema::find(path).expect("commands name only calls that exist");
-        let mut text = String::new();
-        self.exchange(&call, request, &mut |response| {
-            text.clear();
-            put_json(&mut text, call.response, response).map_err(|why| self.failed(why.0))
-        })?;
-        serde_json::from_str(&text).map_err(|_| self.failed("the response is missing"))
+        let channel = self.open()?;
+        self.as_user(channel.as_ref(), |way| self.call_once(way, path, request))
     }
 
     /// Sends a request and passes on each message of the response, as protobuf.
@@ -51,35 +57,104 @@ impl Remote {
         mut receive: impl FnMut(&[u8]) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
         let call = schema::find(path).expect("commands name only calls that exist");
-        self.exchange(&call, request, &mut receive)
+        let (channel, mut has_begun) = (self.open()?, false);
+        self.as_user(channel.as_ref(), |way| {
+            let ended = self.exchange(way, &call, request, &mut |message| {
+                has_begun = true;
+                receive(message)
+            });
+            // Another attempt would pass on the first messages again.
+            ended.map_err(|error| match has_begun && error.auth_error().is_some() {
+                true => exit(
+                    exit_code::INTERRUPTED,
+                    format_args!("{}: {error}", self.endpoint),
+                ),
+                false => error,
+            })
+        })
+    }
+
+    /// Makes a call with the user's token, and repeats it with a new one if that is refused. Such a
+    /// call has had no effect.
+    fn as_user<T>(
+        &self,
+        channel: Option<&Channel>,
+        mut call: impl FnMut(Way<'_>) -> Result<T, CommandError>,
+    ) -> Result<T, CommandError> {
+        let Some(login) = &self.login else {
+            return call((channel, None));
+        };
+        let mut attempts = match login.proof {
+            Proof::Password(..) => TOKENS_MAX,
+            Proof::Token(_) => 1,
+        };
+        let mut last = None;
+        loop {
+            let log_in = |user: &str, password: &str| self.log_in(channel, user, password);
+            let token = login.token(last.as_ref(), log_in)?;
+            attempts -= 1;
+            match call((channel, token.as_ref())) {
+                Err(error)
+                    if attempts > 0 && error.auth_error().is_some_and(AuthError::needs_login) =>
+                {
+                    last = Some(token);
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Returns a new token; `None` if authentication is disabled.
+    fn log_in(
+        &self,
+        channel: Option<&Channel>,
+        user: &str,
+        password: &str,
+    ) -> Result<Option<String>, CommandError> {
+        let request = json!({"name": user, "password": password});
+        match self.call_once((channel, None), "/auth/authenticate", &request) {
+            Ok(response) => Ok(Some(fields::text(&response["token"]))),
+            Err(error) if error.auth_error() == Some(AuthError::NotEnabled) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn call_once(&self, way: Way<'_>, path: &str, request: &Value) -> Result<Value, CommandError> {
+        let call = schema::find(path).expect("commands name only calls that exist");
+        let mut text = String::new();
+        self.exchange(way, &call, request, &mut |response| {
+            text.clear();
+            put_json(&mut text, call.response, response).map_err(|why| self.failed(why.0))
+        })?;
+        serde_json::from_str(&text).map_err(|_| self.failed("the response is missing"))
     }
 
     fn exchange(
         &self,
+        (channel, token): Way<'_>,
         call: &CallSchema,
         request: &Value,
         receive: &mut dyn FnMut(&[u8]) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
         let request = request.to_string();
-        let Some(channel) = self.open()? else {
-            return http1::call(self, call, request, receive);
+        let Some(channel) = channel else {
+            return http1::call(self, token, call, request, receive);
         };
         let request = to_protobuf(call.request, request.as_bytes());
         let request = request.expect("commands create valid requests");
-        let changes_members = call.path.contains("/member/") && !call.path.ends_with("/list");
-        let failed = |error| match error {
+        let failed = |error| match (error, command_that_shows(call.path)) {
             // This error does not lead to another attempt at the next endpoint.
-            CallError::Broken(error) if changes_members => exit(
+            (CallError::Broken(error), Some(command)) => exit(
                 exit_code::ERROR,
                 format_args!(
-                    "{}: {error}\n'quoinctl member list' shows whether the change has taken place",
+                    "{}: {error}\n'quoinctl {command}' shows whether the change has taken place",
                     self.endpoint
                 ),
             ),
-            error => self.call_failed(error),
+            (error, _) => self.call_failed(error),
         };
         let mut responses = channel
-            .stream(&call.method, &request, self.timeout)
+            .stream_as(token, &call.method, &request, self.timeout)
             .map_err(failed)?;
         while let Some(response) = responses.receive().map_err(failed)? {
             receive(&response)?;
@@ -89,21 +164,51 @@ impl Remote {
 
     /// Returns the text of a page.
     pub fn page(&self, page: Page) -> Result<String, CommandError> {
-        let (method, path) = match page {
-            Page::Metrics => (Method::MetricsPage, "/metrics"),
-            Page::Prefixes => (Method::PrefixesPage, "/quoin/prefixes"),
-        };
         let channel = self.open()?;
-        let response = channel.map(|channel| channel.call(&method.path(), &[], self.timeout));
-        match response {
+        let channel = channel.as_ref();
+        match page {
+            Page::Metrics => self.read_page((channel, None), Method::MetricsPage, "/metrics"),
+            Page::Prefixes => self.as_user(channel, |way| {
+                self.read_page(way, Method::PrefixesPage, "/quoin/prefixes")
+            }),
+        }
+    }
+
+    fn read_page(
+        &self,
+        (channel, token): Way<'_>,
+        method: Method,
+        path: &str,
+    ) -> Result<String, CommandError> {
+        match channel.map(|channel| channel.call_as(token, &method.path(), &[], self.timeout)) {
             // etcd and earlier releases serve their pages only over HTTP/1.1.
-            None | Some(Err(CallError::Refused(UNIMPLEMENTED, _))) => http1::page(self, path),
+            None | Some(Err(CallError::Refused(UNIMPLEMENTED, _))) => {
+                http1::page(self, token, path)
+            }
             Some(Err(error)) => Err(self.call_failed(error)),
             Some(Ok(response)) => {
                 let [text] = self.bytes_of(&response, [2])?;
                 Ok(String::from_utf8_lossy(text).into_owned())
             }
         }
+    }
+
+    /// Takes one step of a search of the server's audit log.
+    pub fn audit_page(
+        &self,
+        key: &[u8],
+        from: Option<audit::Cursor>,
+    ) -> Result<audit::Page, CommandError> {
+        let channel = self.open()?.ok_or_else(|| {
+            self.unanswered("the address serves no gRPC, which this command needs", None)
+        })?;
+        let request = audit::Query::encode(key, from);
+        let response = self.as_user(Some(&channel), |(_, token)| {
+            let response =
+                channel.call_as(token, &Method::AuditPage.path(), &request, self.timeout);
+            response.map_err(|error| self.call_failed(error))
+        })?;
+        audit::Page::decode(&response).map_err(|why| self.failed(why.0))
     }
 
     /// Returns the fields with these numbers in a message from this server; empty if missing.
@@ -137,9 +242,20 @@ impl Remote {
 
     fn call_failed(&self, error: CallError) -> CommandError {
         match error {
-            CallError::Refused(_, message) => server::refused(message),
+            CallError::Refused(_, message) => refused(message),
             CallError::NotConnected(error) | CallError::NotHttp2(error) => self.unreachable(&error),
             CallError::Broken(error) => self.failed(error),
         }
+    }
+}
+
+/// Returns the command that shows the effect of a call, if the call must not be repeated.
+fn command_that_shows(path: &str) -> Option<&'static str> {
+    match path.rsplit_once('/')? {
+        (_, "list" | "get" | "changepw") => None,
+        ("/cluster/member", _) => Some("member list"),
+        ("/auth/user", _) => Some("user get NAME"),
+        ("/auth/role", _) => Some("role get NAME"),
+        _ => None,
     }
 }

@@ -1,10 +1,11 @@
 //! How to reach one server, and the errors if that fails.
 
-use crate::error::{CommandError, NEEDS_A_MAJORITY, START_THE_SERVER, exit, exit_code};
-use quoin::api::Error;
+use crate::error::{CommandError, START_THE_SERVER, exit_code};
+use crate::login::Login;
 use quoin::transport::{Connector, TlsRefusal};
 use std::fmt::Display;
 use std::io;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// One server.
@@ -15,6 +16,8 @@ pub struct Remote {
     /// The address to dial, with its scheme.
     pub address: String,
     pub connector: Connector,
+    /// The user of the calls, unless it is that of the certificate.
+    pub login: Option<Arc<Login>>,
     /// The time limit for opening a connection.
     pub dial_timeout: Duration,
     /// The longest wait for the next bytes of a response.
@@ -49,15 +52,5 @@ impl Remote {
             endpoints: vec![self.address.clone()],
             step,
         }
-    }
-}
-
-/// Returns the error for a call that a server has refused with this message.
-pub(super) fn refused(message: String) -> CommandError {
-    let has_no_leader = message == Error::NoLeader.message();
-    let error = exit(exit_code::ERROR, message);
-    match has_no_leader {
-        true => error.with_step(NEEDS_A_MAJORITY),
-        false => error,
     }
 }

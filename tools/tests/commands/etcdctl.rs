@@ -149,7 +149,7 @@ const REFUSED: &[&str] = &[
     "member promote 5",
     "elect one",
     "auth enable",
-    "user add root:secret",
+    "user add :secret",
     "role grant-permission one read --prefix a",
     "txn",
 ];
@@ -285,7 +285,7 @@ $ctl --endpoints '' get foo
 
 /// Runs each line of `scripts` with etcdctl and with quoinctl as `$ctl`. Both must print the same,
 /// and succeed or fail as `succeeds` says.
-fn compare_scripts(place: &Workplace, etcdctl: &Path, scripts: &str, succeeds: bool) {
+pub fn compare_scripts(place: &Workplace, etcdctl: &Path, scripts: &str, succeeds: bool) {
     let mut wrong = Vec::new();
     for script in scripts.trim().lines() {
         let [expected, found] = [etcdctl, Path::new(QUOINCTL)].map(|program| {
@@ -388,8 +388,8 @@ fn refusals_name_the_next_step() {
         ("member promote 5", "'quoinctl member list'"),
         ("member replace 5", "'quoinctl member list'"),
         ("move-leader 5", "'quoinctl member list'"),
-        ("auth enable", "--listen-client-urls"),
-        ("user add root", "--listen-client-urls"),
+        ("auth enable", "'quoinctl user add root'"),
+        ("user get bob", "'quoinctl user list'"),
         ("get a --endpoints localhost", "localhost:2379"),
         ("member list --endpoints http://[::1]/", "localhost:2379"),
         ("put missing --ignore-value", "an existing key"),

@@ -1,5 +1,6 @@
 //! Runs the commands of quoinctl, most of them on a real server.
 
+mod audit;
 mod backups;
 mod clusters;
 mod directories;
@@ -20,5 +21,7 @@ mod server;
 mod shell;
 #[path = "../../../tests/support/skip.rs"]
 mod skip;
+mod terminal;
 mod tls;
+mod users;
 mod workplace;

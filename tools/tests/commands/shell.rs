@@ -1,11 +1,9 @@
 //! `quoinctl shell`, with a script and in a terminal.
 
 use super::server::{QUOINCTL, Server};
-use rustix::pty::{OpenptFlags, openpt, ptsname, unlockpt};
-use std::fs::{self, File};
-use std::io::{BufReader, Read, Write};
+use super::terminal::Terminal;
+use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 /// One process runs the whole script, which contains commands that etcdctl does not have.
 #[test]
@@ -80,37 +78,8 @@ fn ctrl_c_ends_a_command_but_not_the_shell() {
     let folder = tempfile::tempdir_in(folder).expect("a temporary directory");
     let program = folder.path().join("quoinctl");
     fs::hard_link(QUOINCTL, &program).expect("both are in one file system");
-    let (mut terminal, its_end) = terminal();
-    let end = || Stdio::from(its_end.try_clone().expect("descriptors are left"));
-    // `setsid` makes the new terminal the shell's controlling terminal, which turns Ctrl-C into a
-    // signal.
-    let mut shell = Command::new("timeout")
-        .args(["30", "setsid", "--ctty", "--wait"])
-        .arg(&program)
-        .arg("shell")
-        .envs([("ETCDCTL_ENDPOINTS", &*server.address), ("TERM", "xterm")])
-        .env("HOME", server.dir.path())
-        .stdin(end())
-        .stdout(end())
-        .stderr(end())
-        .spawn()
-        .expect("util-linux and coreutils are installed");
-    // The shell has copies of its end of the terminal. This process must close its own. Otherwise a
-    // read would block after the shell has ended, instead of failing.
-    drop(its_end);
-    let output = terminal.try_clone().expect("descriptors are left");
-    let mut output = BufReader::new(output).bytes();
-    let mut wait_for = |text: &str| {
-        let mut seen = Vec::new();
-        while !seen.ends_with(text.as_bytes()) {
-            let byte = output.next().unwrap_or_else(|| {
-                let seen = String::from_utf8_lossy(&seen);
-                panic!("'{text}' does not appear: {seen}")
-            });
-            seen.push(byte.expect("a readable terminal"));
-        }
-    };
-    wait_for("'help' lists the commands");
+    let mut terminal = Terminal::start(&program, &["shell"], (&server.address, server.dir.path()));
+    terminal.wait_for("'help' lists the commands");
     fs::remove_file(&program).expect("it is there");
     for (typed, expected) in [
         ("watch own/a --rev 1\r", "PUT"),
@@ -121,30 +90,11 @@ fn ctrl_c_ends_a_command_but_not_the_shell() {
         ("put own/a 2\r", "OK"),
     ] {
         if typed != "\x03" {
-            wait_for("quoin> ");
+            terminal.wait_for("quoin> ");
         }
-        terminal
-            .write_all(typed.as_bytes())
-            .expect("the shell reads");
-        wait_for(expected);
+        terminal.type_in(typed);
+        terminal.wait_for(expected);
     }
-    terminal.write_all(b"exit\r").expect("the shell reads");
-    let status = shell.wait().expect("it ends");
-    let mut rest = [0; 4096];
-    let length = terminal.read(&mut rest).unwrap_or(0);
-    let rest = String::from_utf8_lossy(&rest[..length]);
-    assert!(status.success(), "{status}: {rest}");
-}
-
-/// Returns both ends of a new terminal: the user's and the program's.
-fn terminal() -> (File, File) {
-    let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY;
-    let user = openpt(flags).expect("the system has terminals");
-    unlockpt(&user).expect("it is ours");
-    let path = ptsname(&user, Vec::new()).expect("it has a name");
-    let program = File::options()
-        .read(true)
-        .write(true)
-        .open(path.to_str().expect("plain text"));
-    (user.into(), program.expect("it is unlocked"))
+    terminal.type_in("exit\r");
+    assert_eq!(terminal.finish(), Some(0), "{}", terminal.shown());
 }

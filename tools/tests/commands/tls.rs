@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 #[test]
-fn the_manual_leads_to_mutual_tls_and_through_two_rotations() {
+fn the_manual_leads_to_mutual_tls_through_two_rotations_and_to_users() {
     let ports = [free_address(), free_address()].map(|at| format!(":{}", at.port()));
     let here = |text: &str| {
         let text = text.replace("10.0.0.", "127.0.0.");
@@ -14,7 +14,17 @@ fn the_manual_leads_to_mutual_tls_and_through_two_rotations() {
     };
     let page = here(include_str!("../../../docs/security.md"));
     let blocks = sh_blocks(&page);
-    let [create, member, client, renew, trust, switch, forget] = blocks[..] else {
+    let [
+        create,
+        member,
+        client,
+        ref users @ ..,
+        renew,
+        trust,
+        switch,
+        forget,
+    ] = blocks[..]
+    else {
         panic!("this test must run every block: {blocks:?}");
     };
     let mut place = Workplace::new();
@@ -22,7 +32,7 @@ fn the_manual_leads_to_mutual_tls_and_through_two_rotations() {
     assert!(settings.contains(member), "{settings}");
     for paragraph in settings.split("\n\n") {
         if let Some((_, flags)) = paragraph.split_once("\nquoin ") {
-            place.start(&format!("quoin {flags}"));
+            place.start(&format!("quoin --bcrypt-cost 4 {flags}"));
         }
     }
     assert_eq!(place.servers.len(), 3);
@@ -48,6 +58,31 @@ fn the_manual_leads_to_mutual_tls_and_through_two_rotations() {
     );
     // The directory now has the new authority, and its key.
     place.run("quoinctl certs --client late; quoinctl ping --cert pki/late.crt --key pki/late.key");
+    follow_the_manual_on_users(&mut place, users);
+}
+
+fn follow_the_manual_on_users(place: &mut Workplace, blocks: &[&str]) {
+    let [root, shop, enable, check, reports, kubernetes] = blocks[..] else {
+        panic!("this test must run every block: {blocks:?}");
+    };
+    place.exports += "\nquoinctl() { command quoinctl \"$@\" <<<$'typed\\ntyped'; }";
+    for block in [root, shop, kubernetes, enable] {
+        place.run(block);
+    }
+    assert!(place.run(check).contains("(prefix /shop/)"));
+    assert!(place.run(reports).ends_with("paid\n"));
+    for command in [
+        "get /shop/orders/1",
+        "get greeting --user shop",
+        "put /shop/orders/1 free --cert pki/reports.crt --key pki/reports.key",
+    ] {
+        let said = place.refusal(&format!("quoinctl {command}"));
+        assert!(said.contains("permission denied"), "{command}: {said}");
+    }
+    place.run(
+        "k=kube-apiserver-etcd-client; quoinctl certs --client $k
+         quoinctl compaction 2 --cert pki/$k.crt --key pki/$k.key",
+    );
 }
 
 #[test]

@@ -8,6 +8,7 @@ use crate::output::{Member, Silent, Survivor};
 use crate::remote::{Page, Remote};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quoin::api::AuthError;
 use serde_json::json;
 use std::thread;
 
@@ -29,6 +30,14 @@ pub fn survey(context: &Context<'_>) -> Result<(Vec<Survivor>, Vec<Silent>), Com
             match answer {
                 Ok(new) if survivors.iter().any(|it| identity(it) == identity(&new)) => {}
                 Ok(new) => survivors.push(new),
+                // This server runs, so advice that counts it as lost would be wrong.
+                Err(error) if error.auth_error().is_some() => {
+                    let step = format!(
+                        "{} has refused the user, so nothing was compared",
+                        remote.endpoint
+                    );
+                    return Err(error.with_step(&step));
+                }
                 Err(error) => failures.push(Silent {
                     endpoint: remote.endpoint.clone(),
                     member: None,
@@ -78,7 +87,6 @@ fn ask(remote: &Remote) -> Result<Survivor, CommandError> {
         .errors
         .iter()
         .any(|it| it.contains("needs a snapshot"));
-    let read = json!({"key": STANDARD.encode("health")});
     let id = status.header.member_id;
     let own = members.iter().find(|member| member.id == id).cloned();
     Ok(Survivor {
@@ -93,9 +101,20 @@ fn ask(remote: &Remote) -> Result<Survivor, CommandError> {
         revision: status.header.revision,
         // Until its store arrives, a member runs on an empty log that has only its first entry.
         has_store: !needs_snapshot || log_end.1 > 1,
-        serves: status.leader != 0 && remote.call("/kv/range", &read).is_ok(),
+        serves: status.leader != 0 && serves(remote),
         members,
     })
+}
+
+/// Whether a server answers linearizable reads.
+fn serves(remote: &Remote) -> bool {
+    match remote.call("/kv/range", &json!({"key": STANDARD.encode("health")})) {
+        Ok(_) => true,
+        // A member that is cut off refuses in the same way.
+        Err(error) => {
+            error.auth_error() == Some(AuthError::PermissionDenied) && members(remote, true).is_ok()
+        }
+    }
 }
 
 /// Returns the term and the index of the last entry of a log, if the metrics have both.

@@ -1,0 +1,90 @@
+//! Reads passwords, and keeps them from being printed.
+
+use crate::error::{CommandError, exit, exit_code};
+use crate::input::stdin_line;
+use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
+use std::fmt;
+use std::io::{self, BufRead as _, IsTerminal as _};
+
+/// The exit code of a program that Ctrl-C has ended.
+const INTERRUPTED: u8 = 130;
+
+/// A text that may contain a password or a token. `Debug` leaves it out.
+#[derive(Clone, Default)]
+pub struct Secret(pub String);
+
+impl From<&str> for Secret {
+    fn from(text: &str) -> Secret {
+        Secret(text.to_owned())
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("<secret>")
+    }
+}
+
+/// Prints a prompt and reads a password from standard input, without the white space around it. A
+/// terminal does not show it.
+pub fn ask(prompt: &str) -> Result<Secret, CommandError> {
+    let line = match io::stdin().is_terminal() {
+        true => read_hidden(prompt),
+        false => {
+            eprint!("{prompt}");
+            next_line()
+        }
+    };
+    eprintln!();
+    Ok(text(line)?.trim().into())
+}
+
+/// Reads a password without a prompt. Like etcdctl, this uses only the first word of the line.
+pub fn first_word() -> Result<Secret, CommandError> {
+    let line = text(next_line())?;
+    let mut words = line.split_whitespace();
+    let first = words.next().unwrap_or_default();
+    if words.next().is_some() {
+        eprintln!("only the first word is the password; for all, leave out --interactive=false");
+    }
+    Ok(first.into())
+}
+
+fn next_line() -> io::Result<Vec<u8>> {
+    Ok(stdin_line()?.map(|line| line.bytes).unwrap_or_default())
+}
+
+fn text(line: io::Result<Vec<u8>>) -> Result<String, CommandError> {
+    let why = match line.map(String::from_utf8) {
+        Ok(Ok(text)) => return Ok(text),
+        Ok(Err(_)) => "it must be UTF-8".to_owned(),
+        Err(error) if error.kind() == io::ErrorKind::Interrupted => {
+            return Err(exit(INTERRUPTED, ""));
+        }
+        Err(error) => error.to_string(),
+    };
+    let message = format!("the password was not read: {why}");
+    Err(exit(exit_code::INVALID_INPUT, message))
+}
+
+/// Reads a line from the terminal without its echo.
+fn read_hidden(prompt: &str) -> io::Result<Vec<u8>> {
+    let mut terminal = io::stdin().lock();
+    let before = tcgetattr(&terminal)?;
+    let mut hidden = before.clone();
+    // A signal would leave the terminal without its echo, so Ctrl-C ends the line instead.
+    let interrupt = before.special_codes[SpecialCodeIndex::VINTR];
+    hidden.special_codes[SpecialCodeIndex::VEOL] = interrupt;
+    (hidden.local_modes).remove(LocalModes::ECHO | LocalModes::ISIG);
+    hidden.local_modes.insert(LocalModes::ICANON);
+    tcsetattr(&terminal, OptionalActions::Now, &hidden)?;
+    eprint!("{prompt}");
+    // A terminal returns one line for each read.
+    let line = terminal.fill_buf().map(<[u8]>::to_vec);
+    terminal.consume(line.as_ref().map_or(0, Vec::len));
+    tcsetattr(&terminal, OptionalActions::Now, &before)?;
+    match line? {
+        line if line.ends_with(&[interrupt]) => Err(io::ErrorKind::Interrupted.into()),
+        line => Ok(line),
+    }
+}
