@@ -56,6 +56,10 @@ pub mod auth;
 
 #[cfg(feature = "data")]
 #[cfg_attr(not(clippy), doc(hidden))]
+pub mod audit;
+
+#[cfg(feature = "data")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod apply;
 
 #[cfg(feature = "server")]

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod audit;
 mod auth;
 mod connections;
 mod flow;
@@ -18,6 +19,7 @@ mod storage;
 mod time;
 mod watches;
 
+pub use audit::*;
 pub use auth::*;
 pub use connections::*;
 pub use flow::*;

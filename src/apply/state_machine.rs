@@ -1,6 +1,7 @@
 //! Applies committed log entries to the store, each exactly once, and returns the outcomes.
 
 use super::access;
+use super::audit;
 use super::command::{Action, Command};
 use super::compaction_hash::{CompactionHash, HashChange};
 use super::counts::Counts;
@@ -14,6 +15,7 @@ use super::space_estimate::{LargeChange, SpaceEstimate};
 use super::store::{Store, StoreTxn};
 use super::users::change_users;
 use crate::api::{GrantedLease, Request};
+use crate::audit::ChangeRecorder;
 use crate::auth::RightsCache;
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::{self, Meta, Purger};
@@ -109,6 +111,8 @@ pub struct StateMachine<S, W> {
     lease_changes: Vec<LeaseChange>,
     counts: Counts,
     rights: RightsCache,
+    /// Records the changes, if the member has an audit log.
+    pub audit: Option<ChangeRecorder>,
 }
 
 /// A transaction of the tree that is not published yet. It spans several turns if one of its
@@ -159,6 +163,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             lease_changes: Vec::new(),
             counts: Counts::default(),
             rights: RightsCache::default(),
+            audit: None,
         })
     }
 
@@ -281,29 +286,18 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
                 if done.is_multiple_of(WARM_KEYS) {
                     prefetch(&txn, &entry.commands[*done..]);
                 }
-                let Command {
-                    waiter,
-                    action,
-                    origin,
-                } = command;
-                // A command that was suspended has been checked.
-                let refusal = match open.unfinished {
-                    None => access::refusal((&txn, meta), &mut self.rights, (action, origin))?,
-                    Some(_) => None,
-                };
-                let outcome = match (action, refusal) {
-                    _ if *steps == 0 => None,
-                    (_, Some(error)) => Some(Outcome::Denied {
-                        revision: meta.revision,
-                        error,
-                    }),
-                    (Action::Auth(change), None) => Some(change_users(&mut txn, meta, change)?),
-                    (Action::Store(request, bound), None) => {
-                        let (budget, unfinished) =
-                            (budget.budget_for(*waiter), &mut open.unfinished);
-                        execute(&mut txn, meta, (request, *bound), budget, unfinished, steps)?
-                    }
-                };
+                let Command { waiter, action, .. } = command;
+                let turn = (
+                    budget.budget_for(*waiter),
+                    &mut open.unfinished,
+                    &mut *steps,
+                );
+                let outcome = run_command(
+                    (&mut txn, meta),
+                    command,
+                    (&mut self.rights, &mut self.audit),
+                    turn,
+                )?;
                 let Some(outcome) = outcome else {
                     txn.suspend();
                     return Ok(false);
@@ -329,6 +323,9 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
                 meta.conf_state.clone_from(conf_state);
             }
             if let Some(change) = &entry.roster {
+                if let Some(recorder) = &mut self.audit {
+                    recorder.member(entry.index, change.member, change.record.as_deref());
+                }
                 member::change(&mut txn, change)?;
             }
         }
@@ -445,6 +442,37 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         txn.commit(&self.meta.encode())?;
         Ok(removed)
     }
+}
+
+/// Checks a command, begins or continues it as [`execute`] does, and records it for the audit log.
+#[inline]
+fn run_command<W>(
+    (tree, meta): (&mut impl StoreTxn, &mut Meta),
+    command: &Command<'_, W>,
+    (rights, recorder): (&mut RightsCache, &mut Option<ChangeRecorder>),
+    (budget, unfinished, steps): (&mut usize, &mut Option<CommandProgress>, &mut u64),
+) -> Result<Option<Outcome>, Failure> {
+    let (action, mut refusal) = (&command.action, None);
+    // A command that was suspended has been checked.
+    if unfinished.is_none() {
+        refusal = access::refusal((tree, meta), rights, (action, &command.origin))?;
+        if let Some(recorder) = recorder {
+            recorder.begin((tree, meta), action.request())?;
+        }
+    }
+    let revision = meta.revision;
+    let outcome = match (action, refusal) {
+        _ if *steps == 0 => None,
+        (_, Some(error)) => Some(Outcome::Denied { revision, error }),
+        (Action::Auth(change), None) => Some(change_users(tree, meta, change)?),
+        (Action::Store(request, bound), None) => {
+            execute(tree, meta, (request, *bound), budget, unfinished, steps)?
+        }
+    };
+    if let Some(recorder) = recorder {
+        audit::record(recorder, (tree, meta), command, outcome.as_ref())?;
+    }
+    Ok(outcome)
 }
 
 /// Prefetches into the processor's cache the memory that the next commands access first. Skips

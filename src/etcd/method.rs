@@ -106,6 +106,7 @@ services! {
     "quoin.Pages" {
         "Metrics" => MetricsPage,
         "Prefixes" => PrefixesPage,
+        "Audit" => AuditPage,
     }
 }
 
@@ -248,13 +249,6 @@ mod tests {
                 (Code::Unimplemented, text)
             );
         }
-    }
-
-    #[test]
-    fn what_needs_users_is_answered_as_where_authentication_is_off() {
-        let refused = Method::from_path("/etcdserverpb.Auth/UserAdd").unwrap_err();
-        assert_eq!(refused.code, Code::FailedPrecondition);
-        assert_eq!(refused.message, "etcdserver: authentication is not enabled");
     }
 
     #[test]

@@ -392,6 +392,8 @@ pub enum FrontInput {
     },
     /// The password thread has finished the job that was begun last.
     Password(PasswordResult),
+    /// The search of the audit log that was begun last has this result, or has failed for this reason.
+    AuditPage(Box<Result<crate::audit::Page, String>>),
     /// From the worker: time has passed, so check the deadlines.
     Tick,
     /// The load of pages that was begun last has ended; `false` if a page could not be read.

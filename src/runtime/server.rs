@@ -6,6 +6,7 @@ use crate::limits;
 use crate::node::messages::ReplicaInput;
 use crate::runtime::clock::Clock;
 use crate::runtime::config::Config;
+use crate::runtime::exposure::Exposure;
 use crate::runtime::network::listen::Listener;
 use crate::runtime::observability::logger;
 use crate::runtime::start_error::StartError;
@@ -46,7 +47,8 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
         .iter()
         .find(|member| member.id == node.front.member_id);
     let serves_at_once = node.front.has_no_store || own.is_some_and(|own| own.is_learner);
-    start::start(node, &placement, executors, clock)?.serve(listeners, serves_at_once)
+    let exposure = Exposure::new(config, &listeners, node.tree.clone());
+    start::start(node, &placement, executors, clock)?.serve((listeners, &exposure), serves_at_once)
 }
 
 impl RunningThreads {
@@ -54,7 +56,11 @@ impl RunningThreads {
     /// is ready wait, because they might treat the first errors as final. They wait only for a while:
     /// the last member of a cluster is never ready, but its data and metrics are needed most. If
     /// another member leads, the fronts accept no gRPC clients until this one is ready.
-    fn serve(self, listeners: Vec<Listener>, serves_at_once: bool) -> Result<(), StartError> {
+    fn serve(
+        self,
+        (listeners, exposure): (Vec<Listener>, &Exposure),
+        serves_at_once: bool,
+    ) -> Result<(), StartError> {
         let limit = Duration::from_millis(limits::START_CLIENTS_MS);
         let started = Instant::now();
         let services: Vec<String> = listeners.iter().map(Listener::describe).collect();
@@ -81,10 +87,7 @@ impl RunningThreads {
                 match event {
                     LifecycleEvent::Ready => {
                         self.accept_clients(&mut listeners);
-                        for service in &services {
-                            crate::log_info!("ready to serve {service}");
-                        }
-                        notify::send_state(notify::READY);
+                        announce_ready(&services, exposure);
                     }
                     LifecycleEvent::Signal(signal) => {
                         crate::log_info!("received signal {signal}: stopping");
@@ -196,6 +199,7 @@ impl RunningThreads {
             };
             let left = Duration::from_millis(limit_ms).saturating_sub(started.elapsed());
             if is_draining && is_drained {
+                self.audit.iter().for_each(|audit| audit.close());
                 crate::log_info!("stopped after {} ms", started.elapsed().as_millis());
                 return Stop::Done(had_signal);
             }
@@ -235,6 +239,15 @@ impl RunningThreads {
             }
         }
     }
+}
+
+/// Reports to the log and to the service manager that the server is ready.
+fn announce_ready(services: &[String], exposure: &Exposure) {
+    exposure.warn();
+    for service in services {
+        crate::log_info!("ready to serve {service}");
+    }
+    notify::send_state(notify::READY);
 }
 
 /// How a stop has ended.

@@ -58,6 +58,8 @@ pub enum StartError {
     LostData(String),
     DamagedTree(String),
     Tls(String),
+    TokenKeys(String),
+    Audit(String),
     Foreign {
         path: PathBuf,
         what: String,
@@ -152,6 +154,8 @@ impl StartError {
             StartError::NoMember(_) => "The data directory holds no member",
             StartError::OtherCluster { .. } => "The data belongs to another cluster",
             StartError::Tls(_) => "The certificates cannot be used",
+            StartError::Audit(_) => "The audit log cannot be opened",
+            StartError::TokenKeys(_) => "The keys for tokens cannot be used",
             StartError::NotJoined(_) => "A member cannot join",
             StartError::Flags(_) | StartError::Discovery(_) => "The members are not found",
             StartError::LostData(_) => "A member has lost its data",
@@ -250,8 +254,11 @@ impl fmt::Display for StartError {
             StartError::Full => f.write_str("no space is left on the data directory's file system"),
             StartError::Disk(error) => error.fmt(f),
             StartError::Storage(what) | StartError::DamagedTree(what) => f.write_str(what),
-            StartError::Tls(what) | StartError::NotJoined(what) => f.write_str(what),
+            StartError::Tls(what) | StartError::Audit(what) | StartError::NotJoined(what) => {
+                f.write_str(what)
+            }
             StartError::LostData(what) => f.write_str(what),
+            StartError::TokenKeys(what) => write!(f, "--auth-token: {what}"),
             StartError::Listen { url, error } => write!(f, "cannot listen on {url}: {error}"),
             StartError::CoresNotAllowed { asked, allowed } => write!(
                 f,
@@ -333,6 +340,8 @@ mod tests {
         for error in [
             StartError::OldKernel(what()),
             StartError::Tls(what()),
+            StartError::TokenKeys(what()),
+            StartError::Audit(what()),
             StartError::NoIoUring {
                 call: "io_uring_enter",
                 error: io(io::ErrorKind::PermissionDenied),

@@ -373,6 +373,7 @@ impl Simulation {
             | FrontInput::PagesLoaded(_)
             | FrontInput::Time { .. }
             | FrontInput::Password(_)
+            | FrontInput::AuditPage(_)
             | FrontInput::Tick
             | FrontInput::Stop => {
                 unreachable!("only workers send these")

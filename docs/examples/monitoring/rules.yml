@@ -111,6 +111,13 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value }} files open, more than 80 % of its limit"
           description: "Each connection needs one. Raise LimitNOFILE."
 
+      - alert: QuoinAuditLogLosesRecords
+        expr: quoin_audit_failing == 1 or increase(quoin_audit_lost_records_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The audit log of {{ $labels.instance }} cannot be written, or drops records"
+          description: "Run quoin explain 'The audit log has a gap'."
+
       - alert: QuoinCertificateExpires
         expr: quoin_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m

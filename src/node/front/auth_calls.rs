@@ -116,6 +116,8 @@ impl AuthCalls {
             .root()
             .and_then(|root| passwords::password_hash(root, user));
         let is_short = user.len() <= AUTH_NAME_BYTES_MAX && password.len() <= PASSWORD_BYTES_MAX;
+        // Only an unknown name fails in this way before its password is compared.
+        let is_known = !matches!(hash, Ok(Err(AuthError::LoginFailed)));
         let error = match hash.map_err(|error| client.shared.report_damage(error))? {
             Ok(_) if is_short => {
                 let purpose = Purpose::Login(user.to_owned());
@@ -126,7 +128,11 @@ impl AuthCalls {
             Ok(_) => AuthError::LoginFailed,
             Err(error) => error,
         };
-        end_login(client, (info.number, user), Err(error.into()));
+        end_login(
+            client,
+            (info.number, is_known.then_some(user)),
+            Err(error.into()),
+        );
         Ok(())
     }
 
@@ -136,7 +142,9 @@ impl AuthCalls {
         info: &RequestInfo<'_>,
         (password, purpose): (&[u8], Purpose),
     ) -> Result<(), api::Error> {
-        if !self.passwords.has_room(address(client)) {
+        if !self.passwords.has_room(address(client), &purpose) {
+            let is_login = matches!(purpose, Purpose::Login(_));
+            client.shared.access.counts.throttled_logins += u64::from(is_login);
             return Err(api::Error::TooManyRequests);
         }
         let deadline_ns = client.shared.now_ns + limits::PASSWORD_WAIT_MS * MS;
@@ -249,7 +257,7 @@ fn finish(
         return;
     };
     match (user, result) {
-        (Some(user), result) => end_login(&mut client, (waiter.request, &user), result),
+        (Some(user), result) => end_login(&mut client, (waiter.request, Some(&user)), result),
         (None, Err(refusal)) => client.deny(waiter.request, refusal),
         (None, Ok(_)) => unreachable!("a change that waits is proposed"),
     }
@@ -258,9 +266,16 @@ fn finish(
 /// Answers a login with a password.
 fn end_login(
     client: &mut Client<'_>,
-    (number, _user): (u64, &str),
+    (number, user): (u64, Option<&str>),
     token: Result<String, Refusal>,
 ) {
+    client.audit_login(user, token.as_ref().err());
+    let counts = &mut client.shared.access.counts;
+    match token {
+        Ok(_) => counts.logins += 1,
+        Err(Refusal::Denied(AuthError::NotEnabled)) => {}
+        Err(_) => counts.failed_logins += 1,
+    }
     let token = match token {
         Ok(token) => token,
         Err(refusal) => return client.deny(number, refusal),

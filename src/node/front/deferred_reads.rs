@@ -13,6 +13,7 @@ use super::requests::pending::{Pending, RequestInfo, Waiter, encode_body};
 use super::requests::reads::Reads;
 use super::turn::TurnContext;
 use crate::api::{self, Request};
+use crate::audit::Call;
 use crate::auth::Class;
 use crate::limits;
 use crate::node::loading::{PageWait, probes};
@@ -159,7 +160,11 @@ impl DeferredReads {
             && let Err(refusal) =
                 (client.shared).check_again(call.caller.as_ref(), Class::of(request), turn)
         {
-            client.deny(call.number, refusal);
+            client.deny_call(
+                (call.number, call.caller.as_ref()),
+                Call::of(request),
+                refusal,
+            );
             return Ok(());
         }
         let (loading, at) = (

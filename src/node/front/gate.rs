@@ -14,8 +14,9 @@ use super::router::Router;
 use super::turn::TurnContext;
 use crate::api::{self, WatchRequest};
 use crate::auth::Class;
-use crate::auth::calls::AuthCall;
+use crate::auth::calls::{AuthCall, Query};
 use crate::etcd::Method;
+use crate::etcd::election::election_denial;
 use crate::wire::{Frame, Login};
 use std::rc::Rc;
 
@@ -158,11 +159,13 @@ impl Router {
                 // The token permits no more than this member's state does, and a backup of the last
                 // member needs one.
                 (_, Operation::Auth(AuthCall::Login { .. })) => {}
+                // A search reveals no more than a backup, and is needed most after an accident.
+                (_, Operation::SearchAudit(_)) => {}
                 _ => admitted = Err(api::Error::NoLeader),
             }
         }
         let (access, now_ns) = (&mut client.shared.access, client.shared.now_ns);
-        let checked = match operation.class() {
+        let checked = match class_for(operation, info.caller) {
             _ if admitted.is_err() => Ok(Clearance::default()),
             // These work even if the store is damaged.
             Class::Public => Ok(Clearance::default()),
@@ -189,6 +192,7 @@ impl Router {
             Err(refusal) => {
                 // A signature may have been verified in vain.
                 turn.cost += 16;
+                client.audit_verdict(info.caller, operation, Some(&refusal));
                 deny(client, (info.number, operation), refusal);
                 return Served::Yes;
             }
@@ -199,6 +203,9 @@ impl Router {
         if client.shared.prefix_counter.is_on() {
             let call = (client.id, info.number);
             (client.shared.prefix_counter).begin(call, operation, info.bytes, now_ns);
+        }
+        if admitted.is_ok() {
+            client.audit_verdict(info.caller, operation, None);
         }
         client.count_answer(info.number, |client| {
             let served = admitted.and_then(|()| self.dispatch(client, &info, operation, turn));
@@ -213,6 +220,8 @@ impl Router {
     fn needs_newest(&self, operation: &Operation<'_>, turn: &mut TurnContext<'_>) -> bool {
         match operation {
             Operation::Auth(call) => matches!(call, AuthCall::Login { .. } | AuthCall::Query(_)),
+            // A search must find every change that was acknowledged.
+            Operation::SearchAudit(_) => true,
             // Without users, these calls have more precise errors for a lost quorum.
             Operation::ChangeMembers(_) | Operation::MoveLeader(_) => {
                 turn.root().is_ok_and(|(_, state)| state.revision > 1)
@@ -222,13 +231,30 @@ impl Router {
     }
 }
 
+/// Returns the class of a request. As in etcd, `AuthStatus` needs no token, but refuses an invalid one.
+#[inline]
+fn class_for<'o>(operation: &'o Operation<'_>, caller: Option<&Rc<Caller>>) -> Class<'o> {
+    match operation {
+        Operation::Auth(AuthCall::Query(Query::Status))
+            if caller.is_some_and(|of| of.has_token()) =>
+        {
+            Class::User
+        }
+        operation => operation.class(),
+    }
+}
+
 /// Refuses a request for its user. The stream of a watch stays open.
 #[cold]
 fn deny(client: &mut Client<'_>, (number, operation): (u64, &Operation<'_>), refusal: Refusal) {
+    if let (Operation::Lock(_), Refusal::Denied(error)) = (operation, &refusal) {
+        return client.close_call(number, Some(election_denial(*error)));
+    }
     let (Operation::Watch(WatchRequest::Create(_)), Refusal::Denied(error)) = (operation, &refusal)
     else {
         return client.deny(number, refusal);
     };
+    client.shared.access.counts.add_refusal(*error);
     let (header, reason) = (
         client.shared.header,
         respond::watch_denial(client.connection, *error),

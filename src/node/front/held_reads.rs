@@ -8,6 +8,7 @@ use super::requests::pending::{HeldKind, HeldRead, Waiter};
 use super::router::Router;
 use super::turn::TurnContext;
 use crate::api;
+use crate::audit::Call;
 use crate::auth::Class;
 use crate::limits;
 use crate::wire;
@@ -64,12 +65,16 @@ impl Router {
                     let begun = self.begin_snapshot(client, number, ok);
                     client.finish(number, begun);
                 }
-                Err(refusal) => client.deny(number, refusal),
+                Err(refusal) => {
+                    client.deny_call((number, caller), Call("Snapshot", Class::Root), refusal)
+                }
             },
             HeldKind::Members if !ok => client.refuse(number, api::Error::NoLeader),
             HeldKind::Members => match client.shared.check_again(caller, Class::User, turn) {
                 Ok(_) => self.list_members(client, number, turn),
-                Err(refusal) => client.deny(number, refusal),
+                Err(refusal) => {
+                    client.deny_call((number, caller), Call("MemberList", Class::User), refusal)
+                }
             },
             HeldKind::Keys(kind) => client.count_answer(number, |client| {
                 let served = match wire::decode_request(kind, &held.body) {

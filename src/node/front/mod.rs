@@ -17,6 +17,8 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod audit;
+mod audit_searches;
 mod auth_calls;
 mod config;
 mod connections;
@@ -41,6 +43,7 @@ mod watches;
 #[cfg(test)]
 mod tests;
 
+use crate::audit::{Batch, ClientRecorder, Query};
 use crate::auth::passwords::PasswordJob;
 use crate::etcd::http::MemberMetrics;
 use crate::limits;
@@ -58,7 +61,7 @@ pub use config::FrontConfig;
 pub use connections::call_response::{CallResponse, CallResponses};
 pub use connections::clients::Notice;
 pub use connections::connection::{HttpVersion, SocketAction};
-pub use counts::FrontCounts;
+pub use counts::{AccessCounts, FrontCounts};
 pub use front_connection::FrontConnection;
 pub use ids::ConnectionId;
 pub use requests::prefix_counts::{CallCounts, PrefixCounts};
@@ -206,6 +209,9 @@ impl Front {
             FrontInput::Password(result) => {
                 (router.auth).end_job((clients, &mut router.pending), result)
             }
+            FrontInput::AuditPage(found) => router
+                .audit_searches
+                .end((clients, &mut router.pending), *found),
             FrontInput::Tick => self.tick(),
             FrontInput::Stop => self.stop(),
         }
@@ -260,6 +266,26 @@ impl Front {
     pub fn begin_password(&mut self) -> Option<PasswordJob> {
         let router = &mut self.router;
         (router.auth).begin_job((&mut self.clients, &mut router.pending), &self.reader)
+    }
+
+    /// Records logins and refusals for the audit log, and serves searches of it. The caller then has to
+    /// call the next two functions after each turn.
+    pub fn enable_audit(&mut self) {
+        self.clients.shared.audit = Some(ClientRecorder::default());
+    }
+
+    /// Returns the records since the last call, if there are any, and the number of suppressed ones.
+    pub fn take_audit_records(&mut self) -> Option<(Batch, u64)> {
+        let shared = &mut self.clients.shared;
+        shared
+            .audit
+            .as_mut()?
+            .take(shared.now_ns, self.router.admission.stopping)
+    }
+
+    /// Returns a search of the audit log; [`FrontInput::AuditPage`] reports its result.
+    pub fn begin_audit_search(&mut self) -> Option<Query> {
+        self.router.audit_searches.begin()
     }
 
     /// Returns whether there is work for another turn.
@@ -363,6 +389,7 @@ impl Front {
             watch_streams: watch_streams as u64,
             watches: watches as u64,
             lagging: lagging as u64,
+            access: self.clients.shared.access.counts,
             ..self.router.counts
         }
     }

@@ -2,6 +2,7 @@
 //! dispatched to the part that serves it. The replies of the replica come back here.
 #![forbid(unsafe_code)]
 
+use super::audit_searches::AuditSearches;
 use super::auth_calls::AuthCalls;
 use super::config::FrontConfig;
 use super::connections::budget::Budgets;
@@ -41,6 +42,7 @@ use quoin_storage::tree::Reader;
 pub struct Router {
     pub admission: Admission,
     pub auth: AuthCalls,
+    pub audit_searches: AuditSearches,
     pub member: MemberState,
     pub pending: Pending,
     pub leases: LeaseCalls,
@@ -62,6 +64,7 @@ impl Router {
         Router {
             admission: Admission::new(&config),
             auth: AuthCalls::new(&config),
+            audit_searches: AuditSearches::default(),
             pending: Pending::new(&config, now_ns),
             leases: LeaseCalls::new(config.front),
             reads: Reads::default(),
@@ -156,6 +159,11 @@ impl Router {
                 return self
                     .auth
                     .serve((client, &mut self.pending), (info, call), context);
+            }
+            Operation::SearchAudit(query) => {
+                return self
+                    .audit_searches
+                    .add((client, &mut self.pending), (info, query));
             }
             Operation::UseToken => {
                 let header = client.shared.header;
@@ -368,6 +376,9 @@ impl Router {
         let Some(waiter) = (self.pending).take(reply.waiter, &mut clients.shared.budgets) else {
             return;
         };
+        if let Outcome::Denied { error, .. } = reply.outcome {
+            clients.shared.access.counts.add_refusal(error);
+        }
         let outcome = match waiter.no_space && !matches!(reply.outcome, Outcome::Denied { .. }) {
             true => Outcome::Failed {
                 revision,

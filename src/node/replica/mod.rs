@@ -53,6 +53,7 @@ use self::writes::proposals::Proposals;
 use super::fatal::Fatal;
 use super::messages::{PeerBody, RaftStatus, ReplicaOutput};
 use crate::api::Error;
+use crate::audit::{Batch, ChangeRecorder};
 use crate::consensus::confchange::Membership;
 use crate::consensus::{
     Committed, CommittedData, EntryId, InitialState, RaftCore, RaftOutput, RecoveredLog, StartError,
@@ -489,6 +490,17 @@ impl Replica {
     /// [`Replica::begin_load`].
     pub fn probe_with(&mut self, reader: quoin_storage::tree::Reader) {
         self.applier.reader = Some(reader);
+    }
+
+    /// Records changes for the audit log. The caller then has to call [`Replica::take_audit_records`] after
+    /// each turn.
+    pub fn audit_with(&mut self, recorder: ChangeRecorder) {
+        self.applier.machine.audit = Some(recorder);
+    }
+
+    /// Returns the records for the audit log since the last call, if there are any.
+    pub fn take_audit_records(&mut self) -> Option<Batch> {
+        self.applier.machine.audit.as_mut()?.take()
     }
 
     /// Returns pages to read into memory; [`ReplicaInput::PagesLoaded`] reports the end.

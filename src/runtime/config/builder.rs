@@ -27,8 +27,6 @@ pub struct ConfigBuilder {
     pub discovery_service: DiscoveryService,
     pub compaction_mode: String,
     pub compaction_retention: String,
-    /// The flags that a discovery service cannot be used with, each with the reason.
-    pub discovery_conflicts: Vec<(&'static str, &'static str)>,
     gates: Vec<GateSetting>,
 }
 
@@ -195,7 +193,7 @@ impl ConfigBuilder {
             // As in etcd, the discovery token is also the cluster token, which distinguishes
             // clusters with the same URLs.
             self.config.cluster_token.clone_from(&service.token);
-            return Ok(Some(Discovery::Registry(service.clone())));
+            return Ok(Some(Discovery::Registry(with_login(service.clone())?)));
         }
         Ok((!dns.domain.is_empty()).then(|| Discovery::Dns(dns.clone())))
     }
@@ -234,15 +232,9 @@ impl ConfigBuilder {
             check_members(&members, &config)?;
             config.cluster = members;
         }
-        for (name, why) in self.discovery_conflicts {
-            if matches!(config.discovery, Some(Discovery::Registry(_))) {
-                return Err(FlagError(format!("--{name} {why}")));
-            }
-            let text = format!("--{name} has no effect with the other settings");
-            config.notices.push(FlagNotice::info(text));
-        }
         check_tls(&mut config)?;
         check_ranges(&config)?;
+        config.audit.check()?;
         Ok(config)
     }
 }
@@ -259,6 +251,21 @@ impl Config {
         check_members(&members, self)?;
         self.cluster = members;
         Ok(())
+    }
+}
+
+/// Separates the password from `--discovery-user`, if it has no flag of its own.
+fn with_login(mut service: DiscoveryService) -> Result<DiscoveryService, FlagError> {
+    if service.password.0.is_empty()
+        && let Some((user, password)) = service.user.split_once(':')
+    {
+        (service.user, service.password.0) = (user.to_owned(), password.to_owned());
+    }
+    match service.user.is_empty() == service.password.0.is_empty() {
+        true => Ok(service),
+        false => Err(FlagError(
+            "--discovery-user and --discovery-password need each other".to_owned(),
+        )),
     }
 }
 

@@ -39,8 +39,6 @@ pub enum Support {
     Unsupported(&'static str),
     /// Asks for something that the server must not run without; the text says what is missing.
     Rejected(&'static str),
-    /// Like `Rejected` if a discovery service is used, and without any effect otherwise.
-    RejectedWithDiscovery(&'static str),
 }
 
 /// A flag: its name, type, default, treatment and help text.
@@ -90,21 +88,12 @@ const fn etcd_flag(
 const ENGINE: Support =
     Support::Ignored("it tunes etcd's storage engine, and quoin has a different one");
 const PEERS: Support = Support::Ignored("quoin's members have no such setting");
-const USERS: Support =
-    Support::Ignored("this version has no users, so there are no passwords and tokens");
 const OLD_DISCOVERY: Support = Support::Rejected(
     "asks for etcd's old discovery service: use --discovery-endpoints and --discovery-token",
 );
 const OLD_DISCOVERY_DETAIL: Support = Support::Ignored("it concerns etcd's old discovery service");
 const DISCOVERY_CONNECTION: Support =
     Support::Ignored("the server sends the discovery service single calls");
-const DISCOVERY_USERS: Support = Support::RejectedWithDiscovery(
-    "asks for users at the discovery service, which this version does not offer",
-);
-const PROTECTION: Support = Support::Rejected(
-    "asks for protection by users, which this version does not offer: remove the flag, and require \
-     certificates of clients instead",
-);
 const TRACING: Support = Support::Unsupported("the server does not export traces");
 
 /// All flags.
@@ -162,6 +151,10 @@ pub const FLAGS: &[Flag] = &[
         "false uses TLS there, also without https:// and without these files"),
     flag("discovery-insecure-skip-tls-verify", Bool, "false", |b, value| set(&mut b.discovery_service.skips_verification, Ok(value.is_true())),
         "accepts every certificate there"),
+    flag("discovery-user", Text, "", |b, value| set(&mut b.discovery_service.user, Ok(value.text.to_owned())),
+        "the user as which this server logs in there, as NAME or NAME:PASSWORD"),
+    flag("discovery-password", Text, "", |b, value| set(&mut b.discovery_service.password.0, Ok(value.text.to_owned())),
+        "the password of --discovery-user; unlike a flag, ETCD_DISCOVERY_PASSWORD is hidden from other users of the machine"),
     flag("auto-compaction-mode", Text, "periodic", |b, value| set(&mut b.compaction_mode, Ok(value.text.to_owned())),
         "what --auto-compaction-retention counts: periodic (time) or revision"),
     flag("auto-compaction-retention", Text, "0", |b, value| set(&mut b.compaction_retention, Ok(value.or_default().text.to_owned())),
@@ -210,6 +203,16 @@ pub const FLAGS: &[Flag] = &[
         "json or console"),
     flag("log-outputs", List, "default", |b, value| set(&mut b.config.log_outputs, syntax::log_outputs(value)),
         "stderr, stdout or files, separated by commas"),
+    flag("audit-log", Text, "", |b, value| set(&mut b.config.audit.path, Ok(value.non_empty())),
+        "the file that records who has changed which key, and logins and refusals"),
+    flag("audit-prefix", List, "", |b, value| b.config.audit.add_prefixes(value),
+        "record changes only for keys with these prefixes; may be repeated; if not given, for all keys"),
+    flag("audit-log-max-bytes", Number, "104857600", |b, value| set(&mut b.config.audit.file_bytes, value.number()),
+        "the size at which the audit log is rotated"),
+    flag("audit-log-max-files", Number, "10", |b, value| set(&mut b.config.audit.files, value.number()),
+        "the number of files of the audit log, the current one included"),
+    flag("audit-buffer-bytes", Number, "33554432", |b, value| set(&mut b.config.audit.buffer_bytes, value.number()),
+        "the memory for records that wait for the disk of the audit log; further ones are dropped, and recorded as a gap"),
     flag("cores", Text, "", |b, value| set(&mut b.config.cores, syntax::cores(value).map(Some)),
         "the cores to run on, for example 0-3,5; if not given, all"),
     flag("fronts", Text, "", |b, value| set(&mut b.config.fronts, value.number().map(Some)),
@@ -252,9 +255,12 @@ pub const FLAGS: &[Flag] = &[
     etcd_flag("distributed-tracing-service-name", Text, "etcd", TRACING),
     etcd_flag("distributed-tracing-instance-id", Text, "", TRACING),
     etcd_flag("distributed-tracing-sampling-rate", Number, "0", TRACING),
-    etcd_flag("auth-token", Text, "simple", PROTECTION),
-    etcd_flag("auth-token-ttl", Number, "300", USERS),
-    etcd_flag("bcrypt-cost", Number, "10", USERS),
+    flag("auth-token", Text, "simple", |b, value| b.config.auth.set_token(value, &mut b.config.notices),
+        "the kind of tokens: simple, or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m with one or both of the keys"),
+    flag("auth-token-ttl", Number, "300", |b, value| b.config.auth.set_ttl(value, &mut b.config.notices),
+        "for how many seconds a simple token stays valid after its last use"),
+    flag("bcrypt-cost", Number, "10", |b, value| b.config.auth.set_cost(value, &mut b.config.notices),
+        "the cost of new password hashes, from 4 to 31; each step doubles the time of a login"),
     flag("cert-file", Text, "", |b, value| set(&mut b.config.tls.clients.cert_file, Ok(value.non_empty())),
         "the certificate for clients, followed by its intermediates; read again when it changes"),
     flag("key-file", Text, "", |b, value| set(&mut b.config.tls.clients.key_file, Ok(value.non_empty())),
@@ -264,7 +270,7 @@ pub const FLAGS: &[Flag] = &[
     flag("trusted-ca-file", Text, "", |b, value| set(&mut b.config.tls.clients.trusted_ca_file, Ok(value.non_empty())),
         "the authorities of clients; a client then needs a certificate"),
     flag("client-cert-auth", Bool, "false", |b, value| set(&mut b.config.tls.clients.client_cert_auth, Ok(value.is_true())),
-        "require a certificate from an authority in --trusted-ca-file"),
+        "require a certificate from an authority in --trusted-ca-file; its common name is the user of requests without a token"),
     flag("client-cert-file", Text, "", |b, value| set(&mut b.config.tls.clients.client_cert_file, Ok(value.non_empty())),
         "only checked: the server does not connect to its own addresses"),
     flag("client-key-file", Text, "", |b, value| set(&mut b.config.tls.clients.client_key_file, Ok(value.non_empty())),
@@ -311,8 +317,6 @@ pub const FLAGS: &[Flag] = &[
     etcd_flag("discovery-dial-timeout", Duration, "2s", Support::Ignored("--discovery-request-timeout includes the time to connect")),
     etcd_flag("discovery-keepalive-time", Duration, "2s", DISCOVERY_CONNECTION),
     etcd_flag("discovery-keepalive-timeout", Duration, "6s", DISCOVERY_CONNECTION),
-    etcd_flag("discovery-user", Text, "", DISCOVERY_USERS),
-    etcd_flag("discovery-password", Text, "", DISCOVERY_USERS),
 ];
 
 impl Flag {
@@ -371,10 +375,7 @@ mod tests {
         for row in table.lines().skip(2) {
             let cells: Vec<&str> = row.split('|').map(str::trim).collect();
             for name in cells[1].split('`').skip(1).step_by(2) {
-                // `jwt` is the value of a flag, not a flag.
-                if name != "jwt" {
-                    listed.entry(name).or_default().push(cells[2]);
-                }
+                listed.entry(name).or_default().push(cells[2]);
             }
         }
         for flag in FLAGS {
@@ -385,9 +386,7 @@ mod tests {
                 Support::Supported(_) => !said.starts_with("not"),
                 Support::Ignored(_) => said.starts_with("not needed"),
                 Support::Unsupported(_) => said.starts_with("not yet: the server runs"),
-                Support::Rejected(_) | Support::RejectedWithDiscovery(_) => {
-                    said.starts_with("not yet: refused")
-                }
+                Support::Rejected(_) => said.starts_with("not yet: refused"),
             });
             assert!(
                 fits,

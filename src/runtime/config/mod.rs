@@ -6,6 +6,8 @@
 
 #![forbid(unsafe_code)]
 
+mod audit;
+mod auth;
 mod builder;
 mod error;
 mod file;
@@ -23,6 +25,8 @@ mod url;
 mod value;
 mod yaml;
 
+pub use audit::AuditSettings;
+pub use auth::{AuthSettings, JwtSettings, Password};
 pub use error::{FlagError, FlagNotice};
 pub use help::help;
 pub use parse::{Command, decode_variables, parse};

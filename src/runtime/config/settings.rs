@@ -1,5 +1,7 @@
 //! The settings of a server.
 
+use super::audit::AuditSettings;
+use super::auth::{AuthSettings, Password};
 use super::error::{FlagError, FlagNotice};
 use super::tls::TlsSettings;
 use super::url::Url;
@@ -30,6 +32,8 @@ pub struct Config {
     pub listen_metrics: Vec<Url>,
     /// The certificates, and what else concerns TLS.
     pub tls: TlsSettings,
+    /// The settings for passwords and tokens.
+    pub auth: AuthSettings,
     /// Whether other processes may listen on the same ports.
     pub reuse_port: bool,
     /// The client URLs that this member advertises.
@@ -90,6 +94,8 @@ pub struct Config {
     pub log_format: Format,
     /// The destinations of the log.
     pub log_outputs: Vec<LogOutput>,
+    /// The audit log.
+    pub audit: AuditSettings,
     /// Whether the metrics include the durations of gRPC calls.
     pub extensive_metrics: bool,
     /// etcd's feature gates as configured.
@@ -147,6 +153,10 @@ pub struct DiscoveryService {
     pub requires_tls: bool,
     /// Whether every certificate of the service is accepted.
     pub skips_verification: bool,
+    /// The user as which this server logs in there; empty if it does not.
+    pub user: String,
+    /// The password of that user.
+    pub password: Password,
 }
 
 /// A member as `--initial-cluster` lists it.

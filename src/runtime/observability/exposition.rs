@@ -2,6 +2,8 @@
 //!
 //! The cost depends only on the number of workers, not on anything that clients can increase.
 
+use super::access_metrics::put_access;
+use super::audit_metrics::put_audit;
 use super::call_metrics::{put_calls, put_requests};
 use super::certificate_metrics::put_certificates;
 use super::metrics::{DurationHistogram, Metrics, WorkerMetrics};
@@ -24,10 +26,12 @@ pub fn text(metrics: &Metrics, member_metrics: &MemberMetrics, keys: u64) -> Str
     put_store(&mut text, metrics, keys);
     put_calls(&mut text, metrics);
     put_requests(&mut text, metrics);
+    put_access(&mut text, metrics);
     put_checks(&mut text, metrics, &member_metrics.member_status);
     put_threads(&mut text, metrics);
     put_peers(&mut text, &lock(&metrics.peers), member_metrics.member_id);
     put_certificates(&mut text, &metrics.settings.tls);
+    put_audit(&mut text, &metrics.settings.audit);
     process::put_metrics(&mut text);
     text
 }

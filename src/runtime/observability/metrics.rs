@@ -230,6 +230,23 @@ pub struct ScrubMetrics {
     pub passes: Counter,
 }
 
+/// The counters of the audit log.
+#[derive(Debug, Default)]
+pub struct AuditMetrics {
+    /// Records that have reached the writer.
+    pub records: AtomicU64,
+    /// Records that did not fit into the queue.
+    pub lost: AtomicU64,
+    /// Gaps that were recorded.
+    pub gaps: AtomicU64,
+    /// Records of floods that were only counted.
+    pub suppressed: AtomicU64,
+    /// The memory of the records in the queue, and of those that the writer has taken.
+    pub queued_bytes: AtomicU64,
+    /// 1 while the file cannot be written.
+    pub is_failing: AtomicU64,
+}
+
 /// The counters for one other member.
 #[derive(Debug, Default)]
 pub struct PeerMetrics {
@@ -331,6 +348,8 @@ pub struct MetricsSettings {
     pub io_backend: IoBackend,
     /// The certificates, whose expiry is a metric.
     pub tls: Vec<Arc<TlsContext>>,
+    /// The counters that the audit log shares with the metrics.
+    pub audit: Arc<AuditMetrics>,
 }
 
 impl Metrics {

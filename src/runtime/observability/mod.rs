@@ -6,6 +6,8 @@
 
 #![forbid(unsafe_code)]
 
+mod access_metrics;
+mod audit_metrics;
 mod call_metrics;
 mod certificate_metrics;
 pub mod exposition;

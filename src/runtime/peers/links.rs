@@ -148,6 +148,7 @@ mod tests {
             slow_call_ns: 0,
             io_backend: IoBackend::Epoll,
             tls: Vec::new(),
+            audit: Arc::default(),
         };
         let process = Arc::new(Process {
             tree,

@@ -6,12 +6,14 @@
 mod member;
 mod settings;
 mod store;
+mod tokens;
 
 use self::store::{Disks, Store};
-use crate::node::front::FrontConfig;
+use crate::node::front::{AuthConfig, FrontConfig};
 use crate::node::replica::Replica;
 use crate::runtime::async_io::IoBackend;
 use crate::runtime::async_io::executor::IdleExecutor;
+use crate::runtime::audit::writer::AuditWriter;
 use crate::runtime::cgroup::CgroupLimits;
 use crate::runtime::clock::Clock;
 use crate::runtime::config::Config;
@@ -52,6 +54,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     if !config.data_dir.join(IDENTITY).exists() {
         check_first_start(config)?;
     }
+    let auth = settings::auth(config, tokens::open(&config.auth)?)?;
     let (placement, core_claim) = choose_placement(config, CgroupLimits::read().cores())?;
     let addresses = [
         &config.listen_client,
@@ -81,7 +84,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     };
     let parts = (placement.fronts(), io.backend, tls);
     Ok(OpenedServer {
-        node: Node::open(config, (&dir, &disks), clock, parts)?,
+        node: Node::open((config, auth), (&dir, &disks), clock, parts)?,
         placement,
         executors: io.executors,
         core_claim,
@@ -201,26 +204,33 @@ pub struct Node {
     pub metrics: MetricsSettings,
     /// How to reach the other members.
     pub peers: PeerSettings,
+    /// Writes the audit log, if there is one.
+    pub audit: Option<AuditWriter>,
 }
 
 impl Node {
     /// Recovers the state in the data directory. `io_backend` is how the workers access all sockets,
     /// and `tls` secures them.
     fn open(
-        config: &Config,
+        (config, auth): (&Config, AuthConfig),
         (dir, disks): (&DataDir, &Disks),
         clock: Clock,
         (fronts, io_backend, tls): (usize, IoBackend, TlsContexts),
     ) -> Result<Node, StartError> {
         let mut member = member::open(config, dir, &disks.data, tls.peers.as_deref())?;
         let store = Store::open(config, (dir, disks), &mut member)?;
+        let (audit, recorder) = settings::open_audit(config, (&member, &store))?.unzip();
         let boot = ids::random()?;
         let settings = settings::replica(config, (&member, &store), boot, fronts);
-        let front = settings::front(config, (&member, &store), boot)?;
+        let mut front = settings::front(config, (&member, &store), boot, auth)?;
+        front.auth.stamps_always = audit.is_some();
         let peers = settings::peers(config, (member, &store), &disks.data, tls.peers.clone())?;
         let (log, machine) = (store.recovered, store.machine);
-        let replica = Replica::new(settings, log, machine, ids::random()?, clock.now_ns())
+        let mut replica = Replica::new(settings, log, machine, ids::random()?, clock.now_ns())
             .map_err(|error| StartError::Storage(error.to_string()))?;
+        if let Some(recorder) = recorder {
+            replica.audit_with(recorder);
+        }
         Ok(Node {
             replica,
             log: store.log,
@@ -235,7 +245,11 @@ impl Node {
                 slow_call_ns: config.slow_call_ns,
                 io_backend,
                 tls: tls.iter().cloned().collect(),
+                audit: audit
+                    .as_ref()
+                    .map_or_else(Arc::default, |writer| Arc::clone(&writer.queue.metrics)),
             },
+            audit,
         })
     }
 }

@@ -3,13 +3,15 @@
 use super::member::OpenedMember;
 use super::store::Store;
 use crate::apply::validate;
-use crate::auth::tokens::Secret;
+use crate::audit::ChangeRecorder;
+use crate::auth::tokens::{Secret, Tokens};
 use crate::consensus::bootstrap_log;
 use crate::node::front::AuthConfig;
 use crate::node::front::{FrontConfig, WatchLimits};
 use crate::node::messages::{ClusterId, FrontId};
 use crate::node::replica::ReplicaConfig;
 use crate::propose::MemberRun;
+use crate::runtime::audit::writer::{AuditWriter, MemberStart};
 use crate::runtime::config::Config;
 use crate::runtime::data_dir::ids;
 use crate::runtime::memory;
@@ -24,6 +26,7 @@ pub fn front(
     config: &Config,
     (member, store): (&OpenedMember, &Store),
     boot: u64,
+    auth: AuthConfig,
 ) -> Result<FrontConfig, StartError> {
     let identity = &member.identity;
     Ok(FrontConfig {
@@ -48,7 +51,16 @@ pub fn front(
         election_ns: config.election_ms * 1_000_000,
         members: member.book.get().members.into(),
         has_no_store: store.missing.is_some(),
-        auth: AuthConfig::new(secret()?),
+        auth,
+    })
+}
+
+/// Returns the settings of the fronts for users.
+pub fn auth(config: &Config, tokens: Tokens) -> Result<AuthConfig, StartError> {
+    Ok(AuthConfig {
+        tokens: Arc::new(tokens),
+        bcrypt_cost: config.auth.bcrypt_cost,
+        ..AuthConfig::new(secret()?)
     })
 }
 
@@ -133,7 +145,29 @@ pub fn peers(
         listeners,
         addresses: (config.listen_peer.clone(), config.reuse_port),
         checks_addresses: !config.tls.skips_peer_addresses,
+        requires_certificates: config.tls.peers.trusted_ca_file.is_some()
+            && config.listen_peer.iter().all(|url| url.secure),
         disk: Arc::clone(disk),
         missing_store: store.missing,
     })
+}
+
+/// Opens the audit log, if the member has one. A stand-in has none, because its log is not the member's.
+pub fn open_audit(
+    config: &Config,
+    (member, store): (&OpenedMember, &Store),
+) -> Result<Option<(AuditWriter, ChangeRecorder)>, StartError> {
+    let start = MemberStart {
+        cluster_id: member.identity.cluster_id,
+        member_id: member.identity.member_id,
+        applied_index: store.machine.meta().applied_index,
+        last_index: store.recovered.last_index,
+    };
+    let path = config
+        .audit
+        .path
+        .as_deref()
+        .filter(|_| store.missing.is_none());
+    path.map(|path| AuditWriter::open((path, &config.audit), start))
+        .transpose()
 }

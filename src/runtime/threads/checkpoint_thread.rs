@@ -3,6 +3,7 @@
 use crate::limits;
 use crate::node::messages::ReplicaInput;
 use crate::node::replica::ReplicaCounts;
+use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::threads::messages::{CheckpointJob, WorkerInput};
 use crate::runtime::threads::queue::{Receiver, Sender};
@@ -22,6 +23,7 @@ pub struct CheckpointThread {
     /// The replica, to which finished checkpoints are reported.
     pub replica: Sender<WorkerInput>,
     pub metrics: Arc<Metrics>,
+    pub audit: Option<Arc<AuditQueue>>,
 }
 
 impl CheckpointThread {
@@ -37,6 +39,10 @@ impl CheckpointThread {
             for job in jobs.drain(..) {
                 let since_last = last.map_or(Duration::MAX, |last| last.elapsed());
                 last = Some(Instant::now());
+                // What a checkpoint contains is not replayed, so its records could not be made again.
+                if let Some(audit) = &self.audit {
+                    audit.flush();
+                }
                 self.write(*job, since_last);
             }
         }

@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod audit_threads;
 mod checkpoint_thread;
 mod group_commit;
 mod load_thread;

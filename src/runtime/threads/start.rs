@@ -1,11 +1,13 @@
 //! Starts all threads of a server, and connects them with queues.
 
+use super::audit_threads::AuditThreads;
 use super::load_thread::LoadThread;
 use super::password_thread;
 use crate::limits;
 use crate::node::front::FrontConfig;
 use crate::node::messages::{FrontInput, ReplicaInput};
 use crate::runtime::async_io::executor::IdleExecutor;
+use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::clock::Clock;
 use crate::runtime::data_dir::book_file::BookFile;
 use crate::runtime::notify;
@@ -42,6 +44,7 @@ pub struct RunningThreads {
     /// The workers of the fronts, by number.
     pub fronts: Vec<Sender<WorkerInput>>,
     pub book: Arc<BookFile>,
+    pub audit: Option<Arc<AuditQueue>>,
 }
 
 /// The receiving ends of the queues.
@@ -80,7 +83,11 @@ pub fn start(
     };
     peers::start(node.peers, process, peers)?;
     start_log(node.log, receivers.log, &senders, placement, &metrics)?;
-    let checkpoints = receivers.checkpoints;
+    let start_audit =
+        |writer| AuditThreads::start(writer, &senders.fronts, &placement.background_cores);
+    let audit = node.audit.map(start_audit).transpose()?;
+    let records = audit.as_ref().map(|audit| Arc::clone(&audit.records));
+    let checkpoints = (receivers.checkpoints, records.clone());
     start_tree_threads(&node.tree, checkpoints, &senders, placement, &metrics)?;
     let mut running = Vec::new();
     let mut replica = node.replica;
@@ -101,6 +108,7 @@ pub fn start(
             metrics: (Arc::clone(&metrics), Arc::clone(counters)),
             inbox,
             senders: senders.clone(),
+            audit: audit.clone(),
             clock,
         };
         start_worker(executor, parts)?;
@@ -112,6 +120,7 @@ pub fn start(
         replica: senders.replica,
         fronts: senders.fronts,
         book,
+        audit: records,
     })
 }
 
@@ -240,13 +249,14 @@ fn start_log(
 /// Starts the threads that write and check the tree file.
 fn start_tree_threads(
     tree: &TreeHandle,
-    jobs: Receiver<Box<CheckpointJob>>,
+    (jobs, audit): (Receiver<Box<CheckpointJob>>, Option<Arc<AuditQueue>>),
     senders: &ThreadSenders,
     placement: &Placement,
     metrics: &Arc<Metrics>,
 ) -> Result<(), StartError> {
     let thread = CheckpointThread {
         jobs,
+        audit,
         tree: tree.clone(),
         replica: senders.replica.clone(),
         metrics: Arc::clone(metrics),

@@ -6,6 +6,7 @@
 //! tasks that are ready now and sends everything that has accumulated: one proposal to the replica,
 //! one message to each other worker, one wake-up to each connection that has something to send.
 
+use super::audit_threads::AuditThreads;
 use super::queue::Sender;
 use crate::auth::passwords::PasswordJob;
 use crate::limits;
@@ -58,6 +59,7 @@ pub struct WorkerParts {
     pub inbox: Receiver<WorkerInput>,
     pub senders: ThreadSenders,
     pub helpers: Helpers,
+    pub audit: Option<AuditThreads>,
     pub clock: Clock,
 }
 
@@ -78,6 +80,7 @@ pub struct Worker {
     senders: ThreadSenders,
     helpers: Helpers,
     clock: Clock,
+    audit: Option<AuditThreads>,
     /// The tree file, whose size is reported as the size of the store.
     file: Arc<dyn PageFile>,
     metrics: Arc<Metrics>,
@@ -138,6 +141,7 @@ impl Worker {
             inbox: parts.inbox,
             senders: parts.senders,
             helpers: parts.helpers,
+            audit: parts.audit,
             clock: parts.clock,
             file: parts.tree.page_file(),
             metrics,
@@ -153,6 +157,9 @@ impl Worker {
             last_tick_ns: 0,
             has_stopped: false,
         };
+        if let (Some(context), Some(_)) = (&worker.front, &worker.audit) {
+            context.front.borrow_mut().enable_audit();
+        }
         worker.send_stats();
         worker
     }
@@ -330,6 +337,9 @@ impl Worker {
         let has_ordered = !outputs.is_empty();
         self.send_outputs(&mut outputs, now_ns);
         let next = replica.borrow_mut().end_turn(now_ns, &mut outputs);
+        if let Some(audit) = &self.audit {
+            audit.send_changes(&mut replica.borrow_mut());
+        }
         if has_ordered || next.now || !outputs.is_empty() {
             let took_ns = self.clock.now_ns().saturating_sub(began_ns);
             self.record_turn(took_ns, replica.borrow().costliest_request());
@@ -444,6 +454,9 @@ impl Worker {
             passwords.send(job);
         }
         front.end_turn(now_ns, output);
+        if let Some(audit) = &self.audit {
+            audit.serve_front(context.id, &mut front);
+        }
         if let Some(since_ns) = output.delivered_since_ns {
             let took_ns = self.clock.now_ns().saturating_sub(since_ns);
             self.counters.watch_latency.record(took_ns);

@@ -11,6 +11,7 @@ use super::respond;
 use super::waiting::WaitingConnections;
 use crate::api;
 use crate::apply::Failure;
+use crate::audit::ClientRecorder;
 use crate::auth::Class;
 use crate::etcd::Status;
 use crate::limits;
@@ -58,6 +59,8 @@ pub struct Shared {
     /// The header of responses; its revision is the newest one seen.
     pub header: api::Header,
     pub access: Access,
+    /// Records logins and refusals, if the member has an audit log.
+    pub audit: Option<ClientRecorder>,
     pub budgets: Budgets,
     pub waiting: WaitingConnections,
     /// The pages that requests wait for.
@@ -101,6 +104,7 @@ impl Clients {
                     raft_term: 0,
                 },
                 access: Access::new(&config.auth),
+                audit: None,
                 budgets: Budgets::default(),
                 waiting: WaitingConnections::default(),
                 message_bytes_max: config.message_bytes_max(),
@@ -358,6 +362,9 @@ impl Client<'_> {
     /// refused.
     #[cold]
     pub fn deny(&mut self, request: u64, refusal: Refusal) {
+        if let Refusal::Denied(error) = refusal {
+            self.shared.access.counts.add_refusal(error);
+        }
         let header = self.shared.header;
         match refusal {
             Refusal::Denied(error) => {

@@ -20,6 +20,7 @@ use super::turn::TurnContext;
 use super::watches::FrontWatches;
 use crate::api::{self, Header, OwnedKeyValue, RangeResponse, Request, Response, WatchCreate};
 use crate::apply::{self, Failure, validate};
+use crate::audit::Call;
 use crate::auth::{Class, Stamp};
 use crate::etcd::election::{
     ElectionRequest, LeaderKey, election_status, encode_campaign_response, encode_leader_response,
@@ -352,8 +353,17 @@ fn check(
     }
     let checked =
         (clients.shared).check_again(lock_workflow.caller.as_ref(), Class::of(request), turn);
+    if let Err(refusal) = &checked {
+        let origin = (lock_workflow.caller.as_ref(), lock_workflow.address);
+        clients
+            .shared
+            .audit_refusal(origin, Call::of(request), refusal);
+    }
     checked.map_err(|refusal| match refusal {
-        Refusal::Denied(error) => LockEvent::Denied(error),
+        Refusal::Denied(error) => {
+            clients.shared.access.counts.add_refusal(error);
+            LockEvent::Denied(error)
+        }
         Refusal::Damaged(error) => clients.shared.report_damage(error).into(),
     })
 }

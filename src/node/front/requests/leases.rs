@@ -6,6 +6,7 @@
 use super::pending::{Pending, RequestInfo, Waiter};
 use crate::api::{self, LeaseKeepAliveResponse, Request, Response};
 use crate::apply::{Failure, LeaseReader};
+use crate::audit::Call;
 use crate::auth::Class;
 use crate::limits;
 use crate::node::front::connections::clients::{Client, Clients};
@@ -125,7 +126,11 @@ impl LeaseCalls {
                             .shared
                             .check_again(caller, Class::of(&Request::Leases), turn)
                     {
-                        client.deny(waiter.request, refusal);
+                        client.deny_call(
+                            (waiter.request, caller),
+                            Call::of(&Request::Leases),
+                            refusal,
+                        );
                         continue;
                     }
                     self.list = Rc::downgrade(&leases);
@@ -164,7 +169,7 @@ fn answer_time_to_live(
         match (client.shared).check_again(waiter.caller.as_ref(), Class::of(asked), &mut turn) {
             Ok(clearance) => clearance,
             Err(refusal) => {
-                client.deny(number, refusal);
+                client.deny_call((number, waiter.caller.as_ref()), Call::of(asked), refusal);
                 return Ok(());
             }
         };

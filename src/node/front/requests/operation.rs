@@ -3,6 +3,7 @@
 
 use crate::api::{Error, Request, WatchRequest};
 use crate::apply;
+use crate::audit::Query;
 use crate::auth::calls::AuthCall;
 use crate::auth::{Class, Subject};
 use crate::etcd::cluster::MemberRequest;
@@ -39,6 +40,8 @@ pub enum Operation<'a> {
     Auth(AuthCall<'a>),
     /// A native login with a token, which is the request's caller.
     UseToken,
+    /// A step of a search of the audit log.
+    SearchAudit(Query),
     /// Another call about the member or its cluster, with its message.
     Member(Method, &'a [u8]),
 }
@@ -83,6 +86,7 @@ impl<'a> Operation<'a> {
             Operation::MoveLeader(_)
             | Operation::Snapshot
             | Operation::Hash { .. }
+            | Operation::SearchAudit(_)
             | Operation::ChangeMembers(_) => Class::Root,
             Operation::Member(method, _) => class_of(*method),
         }
@@ -140,6 +144,7 @@ impl<'a> Operation<'a> {
                 return Ok(decode_election(method, message)?.map(Operation::Lock));
             }
             Method::HealthWatch => Operation::WatchHealth(Health::of(message).map_err(malformed)?),
+            Method::AuditPage => Operation::SearchAudit(Query::decode(message).map_err(malformed)?),
             Method::MoveLeader => {
                 Operation::MoveLeader(etcd::maintenance::decode_move_leader(message)?)
             }
@@ -190,11 +195,10 @@ fn class_of(method: Method) -> Class<'static> {
         Range | RangeStream | Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke
         | LeaseKeepAlive | LeaseTimeToLive | LeaseLeases | Watch | MemberList | MemberAdd
         | MemberRemove | MemberUpdate | MemberPromote | Alarm | Hash | HashKv | Snapshot
-        | MoveLeader | HealthWatch | Lock | Unlock | Campaign | Proclaim | Leader | Observe
-        | Resign | AuthStatus | AuthDisable | UserList | RoleList | AuthEnable | Authenticate
-        | UserAdd | UserGet | UserDelete | UserChangePassword | UserGrantRole | UserRevokeRole
-        | RoleAdd | RoleGet | RoleDelete | RoleGrantPermission | RoleRevokePermission => {
-            Class::Root
-        }
+        | AuditPage | MoveLeader | HealthWatch | Lock | Unlock | Campaign | Proclaim | Leader
+        | Observe | Resign | AuthStatus | AuthDisable | UserList | RoleList | AuthEnable
+        | Authenticate | UserAdd | UserGet | UserDelete | UserChangePassword | UserGrantRole
+        | UserRevokeRole | RoleAdd | RoleGet | RoleDelete | RoleGrantPermission
+        | RoleRevokePermission => Class::Root,
     }
 }

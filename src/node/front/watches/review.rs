@@ -4,6 +4,7 @@
 //! root. That may take several turns.
 
 use crate::api::{AuthError, WatchCreate};
+use crate::audit::Call;
 use crate::auth::{AuthState, Class, Subject};
 use crate::limits;
 use crate::node::front::access::check::{Moment, Refusal};
@@ -103,7 +104,15 @@ impl Review {
                     range_end,
                     ..WatchCreate::default()
                 };
-                match access.check(root, by, Class::Keys(Subject::Watch(&create))) {
+                let class = Class::Keys(Subject::Watch(&create));
+                let verdict = client.shared.access.check(root, by, class);
+                if let Err(refusal) = &verdict {
+                    let origin = (by.0, client.connection.identity.address);
+                    client
+                        .shared
+                        .audit_refusal(origin, Call("Watch", class), refusal);
+                }
+                match verdict {
                     Ok(_) => {}
                     Err(Refusal::Denied(error)) => {
                         self.denied.push_back(((client.id, number), watch, error))
@@ -127,6 +136,7 @@ fn cancel(
     if !stream.is_some_and(|stream| watches.cancel(stream, watch)) {
         return;
     }
+    client.shared.access.counts.add_refusal(error);
     if let Some(workflow) = client.connection.lock_workflows.get(&number) {
         return workflows.deny_watch(*workflow, error);
     }

@@ -1,0 +1,48 @@
+//! Passes the commands that are applied on to the audit log.
+
+use super::command::{Action, Command, Origin};
+use super::outcome::Outcome;
+use crate::audit::{Author, ChangeRecorder};
+use quoin_storage::mvcc::{Error, Meta};
+use quoin_storage::tree::TreeRead;
+
+/// Records what a command has done in this turn. It has no outcome if it needs another one.
+#[inline]
+pub(super) fn record<W>(
+    recorder: &mut ChangeRecorder,
+    (tree, meta): (&impl TreeRead, &Meta),
+    command: &Command<'_, W>,
+    outcome: Option<&Outcome>,
+) -> Result<(), Error> {
+    let author = &match command.origin {
+        Origin::Unstamped => Author::default(),
+        Origin::Replica => Author {
+            is_automatic: true,
+            ..Author::default()
+        },
+        Origin::Stamped(stamp) => Author {
+            unix_ms: stamp.unix_ms,
+            user: stamp.user,
+            address: stamp.address,
+            is_automatic: stamp.is_by_member,
+        },
+    };
+    match (&command.action, outcome) {
+        (Action::Auth(_), None) => {}
+        (Action::Auth(change), Some(Outcome::Denied { error, .. })) => {
+            recorder.users(author, change, Some(*error))
+        }
+        (Action::Auth(change), Some(_)) => recorder.users(author, change, None),
+        (Action::Store(request, _), Some(Outcome::Denied { error, .. })) => {
+            recorder.refused(author, request, *error)
+        }
+        (Action::Store(request, _), outcome) => {
+            // A command may have changed keys although it has failed, if only its response is too large.
+            recorder.keys((tree, meta), author, request)?;
+            if matches!(outcome, Some(Outcome::Done { .. })) {
+                recorder.succeeded(tree, author, request)?;
+            }
+        }
+    }
+    Ok(())
+}

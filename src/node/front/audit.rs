@@ -1,0 +1,188 @@
+//! Passes logins, refusals and the calls that manage the cluster on to the audit log, if there is one.
+
+use super::access::check::Refusal;
+use super::access::identity::Caller;
+use super::connections::clients::{Client, Shared};
+use super::requests::operation::Operation;
+use crate::api::AuthError;
+use crate::audit::{Author, Call, ClientRecorder, JsonFields, request_name};
+use crate::auth::calls::{AuthCall, Query};
+use crate::etcd::cluster::MemberRequest;
+use crate::etcd::election::ElectionRequest;
+use core::net::SocketAddr;
+use std::rc::Rc;
+
+/// A caller, and the address of its connection.
+type Origin<'a> = (Option<&'a Rc<Caller>>, Option<SocketAddr>);
+
+impl Shared {
+    fn record(
+        &mut self,
+        (user, address): (impl FnOnce() -> Option<String>, Option<SocketAddr>),
+        record: impl FnOnce(&mut ClientRecorder, (&Author<'_>, u64)),
+    ) {
+        if let Some(recorder) = &mut self.audit {
+            let (unix_ms, user) = (
+                self.access.unix_ms(self.now_ns),
+                &user().unwrap_or_default(),
+            );
+            record(
+                recorder,
+                (
+                    &Author {
+                        unix_ms,
+                        user,
+                        address,
+                        is_automatic: false,
+                    },
+                    self.now_ns,
+                ),
+            );
+        }
+    }
+
+    /// Records that a call has failed the check of permissions.
+    #[cold]
+    pub fn audit_refusal(
+        &mut self,
+        (caller, address): Origin<'_>,
+        call: Call<'_>,
+        refusal: &Refusal,
+    ) {
+        if let Refusal::Denied(error) = *refusal {
+            self.record((|| caller?.user(), address), |recorder, by| {
+                recorder.refusal(by, call, error)
+            });
+        }
+    }
+}
+
+impl Client<'_> {
+    /// Answers a request that has failed a later check of permissions, and records that.
+    #[cold]
+    pub fn deny_call(
+        &mut self,
+        (number, caller): (u64, Option<&Rc<Caller>>),
+        call: Call<'_>,
+        refusal: Refusal,
+    ) {
+        self.shared
+            .audit_refusal((caller, self.connection.identity.address), call, &refusal);
+        self.deny(number, refusal);
+    }
+
+    /// Records a login with a password. `user` must be `None` unless that user exists: people type their
+    /// passwords in the wrong place.
+    pub fn audit_login(&mut self, user: Option<&str>, refusal: Option<&Refusal>) {
+        let error = match refusal {
+            None => None,
+            // Clients with credentials try a login wherever they connect.
+            Some(Refusal::Denied(AuthError::NotEnabled) | Refusal::Damaged(_)) => return,
+            Some(Refusal::Denied(error)) => Some(*error),
+        };
+        let who = (|| user.map(str::to_owned), self.connection.identity.address);
+        self.shared.record(who, |recorder, by| {
+            recorder.login(by, "Authenticate", error)
+        });
+    }
+
+    /// Records the verdict on a new request: every refusal, and those permits that leave no other trace of
+    /// their user.
+    #[inline]
+    pub fn audit_verdict(
+        &mut self,
+        caller: Option<&Rc<Caller>>,
+        operation: &Operation<'_>,
+        refusal: Option<&Refusal>,
+    ) {
+        if self.shared.audit.is_none() {
+            return;
+        }
+        let address = self.connection.identity.address;
+        let who = (|| caller?.user(), address);
+        match (operation, refusal) {
+            (Operation::UseToken, None) => {
+                // Without authentication, no token is verified.
+                if caller.is_some_and(|caller| caller.user().is_some()) {
+                    self.shared.record(who, |recorder, by| {
+                        recorder.login(by, name(operation), None)
+                    });
+                }
+            }
+            (Operation::UseToken, Some(Refusal::Denied(error))) => {
+                self.shared.record(who, |recorder, by| {
+                    recorder.login(by, name(operation), Some(*error))
+                });
+            }
+            (_, Some(refusal)) => {
+                let call = Call(name(operation), operation.class());
+                self.shared.audit_refusal((caller, address), call, refusal);
+            }
+            (
+                Operation::ChangeMembers(_) | Operation::MoveLeader(_) | Operation::Snapshot,
+                None,
+            ) => {
+                self.shared.record(who, |recorder, by| {
+                    recorder.request(by, name(operation), |fields| describe(operation, fields));
+                });
+            }
+            (_, None) => {}
+        }
+    }
+}
+
+fn describe(operation: &Operation<'_>, fields: &mut JsonFields) {
+    match operation {
+        Operation::ChangeMembers(MemberRequest::Add {
+            peer_urls,
+            is_learner,
+        }) => {
+            fields
+                .texts("peer_urls", peer_urls)
+                .flag("learner", *is_learner);
+        }
+        Operation::ChangeMembers(MemberRequest::Update(id, peer_urls)) => {
+            fields.id("member", *id).texts("peer_urls", peer_urls);
+        }
+        Operation::ChangeMembers(MemberRequest::Remove(id) | MemberRequest::Promote(id))
+        | Operation::MoveLeader(id) => {
+            fields.id("member", *id);
+        }
+        _ => {}
+    }
+}
+
+fn name(operation: &Operation<'_>) -> &'static str {
+    match operation {
+        Operation::Store(call) => request_name(&call.request),
+        Operation::Watch(_) => "Watch",
+        Operation::Lock(ElectionRequest::Lock { .. }) => "Lock",
+        Operation::Lock(ElectionRequest::Unlock { .. }) => "Unlock",
+        Operation::Lock(ElectionRequest::Campaign { .. }) => "Campaign",
+        Operation::Lock(ElectionRequest::Proclaim { .. }) => "Proclaim",
+        Operation::Lock(ElectionRequest::Leader { .. }) => "Leader",
+        Operation::Lock(ElectionRequest::Observe { .. }) => "Observe",
+        Operation::Lock(ElectionRequest::Resign { .. }) => "Resign",
+        Operation::MoveLeader(_) => "MoveLeader",
+        Operation::Snapshot => "Snapshot",
+        Operation::Hash { all: true, .. } => "Hash",
+        Operation::Hash { .. } => "HashKV",
+        Operation::ListMembers(_) => "MemberList",
+        Operation::ChangeMembers(MemberRequest::Add { .. }) => "MemberAdd",
+        Operation::ChangeMembers(MemberRequest::Remove(_)) => "MemberRemove",
+        Operation::ChangeMembers(MemberRequest::Update(..) | MemberRequest::Claim(..)) => {
+            "MemberUpdate"
+        }
+        Operation::ChangeMembers(MemberRequest::Promote(_)) => "MemberPromote",
+        Operation::Auth(AuthCall::Change(change, _)) => change.name(),
+        Operation::Auth(AuthCall::Query(Query::Users)) => "UserList",
+        Operation::Auth(AuthCall::Query(Query::Roles)) => "RoleList",
+        Operation::Auth(AuthCall::Query(Query::User(_))) => "UserGet",
+        Operation::Auth(AuthCall::Query(Query::Role(_))) => "RoleGet",
+        Operation::Auth(_) => "Auth",
+        Operation::UseToken => "UseToken",
+        Operation::SearchAudit(_) => "Audit",
+        Operation::Member(method, _) => method.name().1,
+        Operation::ServerInfo(_) | Operation::Cancel | Operation::WatchHealth(_) => "Status",
+    }
+}

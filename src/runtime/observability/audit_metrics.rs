@@ -1,0 +1,43 @@
+//! The metrics of the audit log.
+
+use super::metrics::AuditMetrics;
+use super::text_format::{counter, gauge};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Appends the metrics. Without an audit log, they stay 0.
+pub fn put_audit(text: &mut String, audit: &AuditMetrics) {
+    let read = |value: &AtomicU64| value.load(Ordering::Relaxed);
+    for (name, what, value) in [
+        (
+            "quoin_audit_records_total",
+            "Records that the writer of the audit log has received.",
+            &audit.records,
+        ),
+        (
+            "quoin_audit_lost_records_total",
+            "Records that were dropped because the buffer was full.",
+            &audit.lost,
+        ),
+        (
+            "quoin_audit_gaps_total",
+            "Gaps that the audit log has recorded.",
+            &audit.gaps,
+        ),
+        (
+            "quoin_audit_suppressed_records_total",
+            "Logins and refusals that were only counted.",
+            &audit.suppressed,
+        ),
+    ] {
+        counter(text, name, what, read(value));
+    }
+    let what = "The memory of the records that wait for the disk.";
+    gauge(
+        text,
+        "quoin_audit_buffer_bytes",
+        what,
+        read(&audit.queued_bytes),
+    );
+    let what = "1 while the audit log cannot be written.";
+    gauge(text, "quoin_audit_failing", what, read(&audit.is_failing));
+}

@@ -1,0 +1,194 @@
+//! `audit`: who has changed or deleted a key, according to the audit log of a member.
+
+use crate::context::Context;
+use crate::error::{CommandError, exit, exit_code};
+use crate::output::Format;
+use clap::Args;
+use quoin::audit::{Cursor, Page, Query};
+use quoin::runtime::audit::files;
+use serde_json::Value;
+use std::ffi::OsString;
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Args)]
+pub struct AuditArgs {
+    /// The key
+    key: OsString,
+    /// Show only the newest changes
+    #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
+    limit: usize,
+    /// Search this audit log and its rotated files, instead of asking a server
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+}
+
+pub fn audit(context: &mut Context<'_>, arguments: &AuditArgs) -> Result<(), CommandError> {
+    if !matches!(context.output.format, Format::Simple | Format::Json) {
+        let message = "this command prints only the formats simple and json";
+        return Err(exit(exit_code::BAD_FEATURE, message));
+    }
+    let key = arguments.key.as_bytes();
+    if let Some(path) = &arguments.file {
+        let first = search_files(path, key, None)?;
+        return print(context, arguments, first, |from| {
+            search_files(path, key, Some(from))
+        });
+    }
+    // A cursor is valid only on the member that has returned it.
+    let (remote, first) =
+        context.first_remote(|remote| Ok((remote.clone(), remote.audit_page(key, None)?)))?;
+    print(context, arguments, first, |from| {
+        remote.audit_page(key, Some(from))
+    })
+}
+
+fn search_files(path: &Path, key: &[u8], from: Option<Cursor>) -> Result<Page, CommandError> {
+    let found = files::numbers(path).and_then(|numbers| match numbers.len() > 1 || path.exists() {
+        true => files::search(path, &Query::new(key, from)),
+        false => Err(ErrorKind::NotFound.into()),
+    });
+    found.map_err(|error| {
+        exit(
+            exit_code::ERROR,
+            format_args!("{} cannot be read: {error}", path.display()),
+        )
+    })
+}
+
+/// Prints the changes in all pages, and warns where the audit log may lack some.
+fn print(
+    context: &mut Context<'_>,
+    arguments: &AuditArgs,
+    mut page: Page,
+    next_page: impl Fn(Cursor) -> Result<Page, CommandError>,
+) -> Result<(), CommandError> {
+    let (mut shown, mut coverage) = (0, Coverage::default());
+    loop {
+        for line in page.lines.lines() {
+            if shown == arguments.limit {
+                return Ok(());
+            }
+            // The server writes only printable ASCII, so the line is safe for a terminal.
+            let is_plain = line.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+            let record = serde_json::from_str(line).ok().filter(|_| is_plain);
+            let record: Value = record.unwrap_or_default();
+            if matches!(record["event"].as_str(), Some("put" | "delete")) {
+                shown += 1;
+                match context.output.format {
+                    Format::Json => context.line(line)?,
+                    _ => context.line(describe(&record))?,
+                }
+            } else if let Some(warning) = coverage.warning(&record, arguments.key.as_bytes()) {
+                note(context, &format!("Warning: {warning}"))?;
+            }
+        }
+        match page.next.filter(|_| shown < arguments.limit) {
+            Some(from) => page = next_page(from)?,
+            None => break,
+        }
+    }
+    match shown == 0 && arguments.limit > 0 {
+        true => note(context, &coverage.nothing_found()),
+        false => Ok(()),
+    }
+}
+
+/// Writes a line to standard error, after the output so far.
+fn note(context: &mut Context<'_>, text: &str) -> Result<(), CommandError> {
+    context.output.printer.to.flush()?;
+    // If standard error is closed, nobody reads the note.
+    let _ = writeln!(io::stderr(), "{text}");
+    Ok(())
+}
+
+/// Returns a field as text in which nothing can control a terminal.
+fn field(record: &Value, name: &str) -> Option<String> {
+    match &record[name] {
+        Value::String(text) => Some(text.escape_debug().to_string()),
+        Value::Number(number) => Some(number.to_string()),
+        _ => None,
+    }
+}
+
+fn describe(record: &Value) -> String {
+    let [time, revision, call, user, address, lease] =
+        ["time", "revision", "call", "user", "address", "lease"].map(|name| field(record, name));
+    let [time, revision, call] = [time, revision, call].map(Option::unwrap_or_default);
+    let is_delete = record["event"] == "delete";
+    let action = if is_delete { "deleted" } else { "written" };
+    let head = format!("{time}  revision {revision}  {action}");
+    if call == "LeaseExpire" {
+        return format!("{head} because lease {} expired", lease.unwrap_or_default());
+    }
+    let user = user.map_or("a client without a user".to_owned(), |user| {
+        format!("user \"{user}\"")
+    });
+    let by = if record["automatic"] == true {
+        "by the server for"
+    } else {
+        "by"
+    };
+    let address = address.map_or(String::new(), |address| format!(" at {address}"));
+    let lease = lease.map_or(String::new(), |lease| format!(", lease {lease}"));
+    format!("{head} {by} {user}{address} ({call}{lease})")
+}
+
+/// What the lines so far, from the newest on, say about the completeness of the audit log.
+#[derive(Default)]
+struct Coverage {
+    /// The time of the oldest event `open`.
+    begins: Option<String>,
+    /// Whether the prefixes of that event exclude the key.
+    is_excluded: bool,
+}
+
+impl Coverage {
+    fn warning(&mut self, record: &Value, key: &[u8]) -> Option<String> {
+        let time = field(record, "time").unwrap_or_default();
+        match record["event"].as_str() {
+            Some("open") => {
+                let prefixes = record["prefixes"].as_array().map_or(&[][..], Vec::as_slice);
+                let has_key = |prefix: &Value| {
+                    prefix
+                        .as_str()
+                        .is_some_and(|it| key.starts_with(it.as_bytes()))
+                };
+                let is_excluded = !prefixes.is_empty() && !prefixes.iter().any(has_key);
+                let was_excluded = std::mem::replace(&mut self.is_excluded, is_excluded);
+                self.begins = Some(time.clone());
+                if is_excluded && !was_excluded {
+                    return Some(format!(
+                        "--audit-prefix excluded this key at {time}, so changes may be missing"
+                    ));
+                }
+                (record["reason"] == "replaced")
+                    .then(|| format!("another program moved or removed the records before {time}"))
+            }
+            // A gap without indexes concerns only logins and refusals.
+            Some("gap") => {
+                let (first, last) = (field(record, "from_index")?, field(record, "to_index")?);
+                let reason = field(record, "reason").unwrap_or_default();
+                Some(format!(
+                    "changes of the log entries {first} to {last}, before {time}, may be missing ({reason}); ask another member"
+                ))
+            }
+            Some("behind") => Some(
+                "the newest records still wait for the member's disk; ask another member"
+                    .to_owned(),
+            ),
+            _ => {
+                Some("a part of the audit log is damaged or missing; ask another member".to_owned())
+            }
+        }
+    }
+
+    fn nothing_found(&self) -> String {
+        let since = self
+            .begins
+            .as_ref()
+            .map_or(String::new(), |time| format!(", which begins at {time},"));
+        format!("The audit log{since} has no change of this key.")
+    }
+}
