@@ -24,8 +24,9 @@ fn main() -> ExitCode {
     for arg in std::env::args_os().skip(1) {
         match arg.into_string() {
             Ok(arg) => args.push(arg),
-            Err(arg) => {
-                eprintln!("quoin: the argument {arg:?} is not UTF-8");
+            // The argument may contain a password.
+            Err(_) => {
+                eprintln!("quoin: argument {} is not UTF-8", args.len() + 1);
                 return ExitCode::FAILURE;
             }
         }

@@ -3,6 +3,9 @@
 //! A simple token is signed with a key of the cluster, so every front of every member can verify it,
 //! and a login writes nothing to the log.
 
+pub use super::claims::{Claims, Login};
+
+use super::jwt::Jwt;
 use crate::api::AuthError;
 use aws_lc_rs::hmac;
 use base64::Engine as _;
@@ -13,35 +16,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 pub enum Tokens {
     /// Simple tokens, which expire when they have not been used for this many milliseconds.
     Simple(u64),
-}
-
-/// What a valid token says.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Claims {
-    /// The user's name.
-    pub user: String,
-    /// The revision of the auth store at the login.
-    pub revision: u64,
-    /// When the token expires, in milliseconds since 1970.
-    pub expires_ms: u64,
-    /// For how many milliseconds each use keeps the token valid; 0 if use does not extend it.
-    pub renewal_ms: u64,
-    /// Whether keys may be used with the token only until the auth store changes, as with etcd's JWT.
-    pub is_tied_to_revision: bool,
-}
-
-/// A login that is to get a token.
-pub struct Login {
-    /// The user's name.
-    pub user: String,
-    /// The revision of the auth store from which the user's password was read.
-    pub revision: u64,
-    /// The time, in milliseconds since 1970.
-    pub unix_ms: u64,
-    /// The cluster's key, if [`Tokens::need_key`].
-    pub key: Vec<u8>,
-    /// Makes the tokens of simultaneous logins differ.
-    pub nonce: u64,
+    /// JSON Web Tokens, which are signed with a key of the operator.
+    Jwt(Jwt),
 }
 
 impl Tokens {
@@ -54,6 +30,7 @@ impl Tokens {
     pub fn issue(&self, login: &Login) -> Result<String, AuthError> {
         match self {
             Tokens::Simple(_) => Ok(issue_simple(login)),
+            Tokens::Jwt(jwt) => jwt.issue(login),
         }
     }
 
@@ -61,6 +38,7 @@ impl Tokens {
     pub fn verify(&self, token: &[u8], key: Option<&[u8]>) -> Option<Claims> {
         match self {
             Tokens::Simple(ttl_ms) => verify_simple(token, key?, *ttl_ms),
+            Tokens::Jwt(jwt) => jwt.verify(token),
         }
     }
 }
@@ -84,6 +62,7 @@ fn verify_simple(token: &[u8], key: &[u8], ttl_ms: u64) -> Option<Claims> {
     Some(Claims {
         user: String::from_utf8(user.to_vec()).ok()?,
         revision: u64::from_le_bytes(*revision),
+        begins_ms: 0,
         expires_ms: u64::from_le_bytes(*unix_ms).saturating_add(ttl_ms),
         renewal_ms: ttl_ms,
         is_tied_to_revision: false,

@@ -1,6 +1,6 @@
 //! The HTTP/1.1 endpoints: their paths and their responses.
 
-use super::json::schema::{GATEWAY_CALLS, GatewayCall, UNSUPPORTED_CALLS};
+use super::json::schema::{GATEWAY_CALLS, GatewayCall};
 use super::json::{put_json, quoted, to_protobuf};
 use super::member::{
     CLUSTER_MINOR_VERSION, CLUSTER_VERSION, ETCD_VERSION, MemberStatus, STORAGE_VERSION,
@@ -9,13 +9,15 @@ use super::message::too_long;
 use super::status::{Code, Status};
 use std::fmt::Write as _;
 
+/// Replaces the errors of the JSON parsers, which quote their input, for calls with a password.
+const INVALID_WITH_PASSWORD: &str = "quoin: the body must be a JSON object in which name and password \
+    are strings; the error is not quoted, because it could contain the password";
+
 /// The endpoint that a request addresses.
 #[derive(Debug, Clone, Copy)]
 pub enum Route {
     /// A call through the JSON gateway.
     Call(&'static GatewayCall),
-    /// A call of etcd's gateway that is refused; contains its name.
-    UnsupportedCall(&'static str),
     /// `/health`.
     Health,
     /// `/readyz`, or `/livez` if the flag is set, or a single check of either.
@@ -94,12 +96,6 @@ pub fn route(method: &str, path: &str) -> Route {
         return Route::GatewayRoot;
     }
     if let Some(call) = behind.filter(|rest| rest.starts_with('/')) {
-        if let Some((_, name)) = UNSUPPORTED_CALLS.iter().find(|(known, _)| *known == call) {
-            return match method {
-                "POST" => Route::UnsupportedCall(name),
-                _ => Route::CallMethodNotAllowed,
-            };
-        }
         return match GATEWAY_CALLS.iter().find(|(known, ..)| *known == call) {
             Some(found) if method == "POST" => Route::Call(found),
             Some(_) => Route::CallMethodNotAllowed,
@@ -218,9 +214,11 @@ pub fn http_status(code: Code) -> u16 {
 /// Converts the JSON text of a call to protobuf. The size limit applies to the protobuf message, as
 /// with gRPC, however long the text is.
 pub fn message(path: &GatewayCall, text: &[u8], bytes_max: usize) -> Result<Vec<u8>, Status> {
-    let (_, _, fields, _) = path;
-    let message =
-        to_protobuf(fields, text).map_err(|what| Status::new(Code::InvalidArgument, what))?;
+    let (_, method, fields, _) = path;
+    let message = to_protobuf(fields, text).map_err(|what| match method.has_password() {
+        true => Status::new(Code::InvalidArgument, INVALID_WITH_PASSWORD),
+        false => Status::new(Code::InvalidArgument, what),
+    })?;
     match message.len() <= bytes_max {
         true => Ok(message),
         false => Err(too_long(message.len(), bytes_max)),
@@ -283,6 +281,10 @@ pub struct MemberMetrics {
     pub revision: i64,
     /// The oldest readable revision; negative if nothing has been compacted yet.
     pub compacted: i64,
+    /// Whether authentication is enabled.
+    pub is_auth_enabled: bool,
+    /// The revision of the auth store.
+    pub auth_revision: u64,
 }
 
 /// Returns the data in Prometheus' text format, under etcd's names.
@@ -290,6 +292,7 @@ pub fn metrics(member_metrics: &MemberMetrics, product: &str) -> String {
     let mut text = String::new();
     put_store_metrics(&mut text, member_metrics);
     put_alarm_metrics(&mut text, member_metrics);
+    put_auth_metrics(&mut text, member_metrics);
     let server_id = format!("{{server_id=\"{:x}\"}}", member_metrics.member_id);
     for (name, what, label) in [
         (
@@ -387,6 +390,23 @@ fn put_store_metrics(text: &mut String, member_metrics: &MemberMetrics) {
     }
 }
 
+fn put_auth_metrics(text: &mut String, member_metrics: &MemberMetrics) {
+    for (name, what, value) in [
+        (
+            "etcd_debugging_auth_revision",
+            "The revision of the auth store.",
+            member_metrics.auth_revision,
+        ),
+        (
+            "quoin_auth_enabled",
+            "Whether authentication is enabled.",
+            member_metrics.is_auth_enabled.into(),
+        ),
+    ] {
+        put_metric(text, (name, "gauge", what), "", value);
+    }
+}
+
 fn put_alarm_metrics(text: &mut String, member_metrics: &MemberMetrics) {
     let member_status = &member_metrics.member_status;
     let name = "etcd_debugging_server_alarms";
@@ -422,6 +442,7 @@ pub fn put_metric(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::etcd::Method;
 
     #[test]
     fn paths_lead_where_etcds_do() {
@@ -478,6 +499,34 @@ mod tests {
         let failed = [(Check::LinearizableRead, Err("no leader".to_owned()))];
         let text = "[-]linearizable_read failed: no leader\n\n".to_owned();
         assert_eq!(format_checks(&failed, false), (false, text));
+    }
+
+    #[test]
+    fn the_gateway_has_every_call_of_the_auth_service() {
+        for method in Method::ALL.into_iter().filter(|method| method.is_auth()) {
+            assert!(
+                GATEWAY_CALLS.iter().any(|call| call.1 == method),
+                "{method:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn errors_of_calls_with_a_password_quote_nothing() {
+        for path in GATEWAY_CALLS {
+            let has_password = path.2.iter().any(|field| field.name == "password");
+            assert_eq!(has_password, path.1.has_password(), "{}", path.0);
+            for text in [
+                r#"{"password":4711}"#,
+                r#""4711""#,
+                r#"{"password":"a"4711"}"#,
+            ] {
+                if has_password {
+                    let refusal = message(path, text.as_bytes(), 100).unwrap_err();
+                    assert_eq!(refusal.message, INVALID_WITH_PASSWORD);
+                }
+            }
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Responses about the member: Maintenance, Auth, and gRPC's health service.
+//! Responses about the member: Maintenance, and gRPC's health service.
 
 use super::pb::{Fields, Malformed, put_bool, put_bytes, put_i64, put_message, put_u64};
 use super::request::DecodeError;

@@ -6,10 +6,16 @@ use super::MIB;
 pub const PASSWORDS_WAITING: usize = 2_048;
 /// The part of [`PASSWORDS_WAITING`] that may come from one client address.
 pub const PASSWORDS_WAITING_PER_ADDRESS: usize = 512;
+/// The part of [`PASSWORDS_WAITING_PER_ADDRESS`] that may be for one user, so that the other users of
+/// the address can still log in.
+pub const PASSWORDS_WAITING_PER_USER: usize = 384;
 /// How long a call with a password may wait for the password thread and for its response.
 pub const PASSWORD_WAIT_MS: u64 = 60_000;
 /// The longest token that is verified.
 pub const TOKEN_BYTES_MAX: usize = 16_384;
+/// An open gRPC call counts as one more for each this many bytes of its token, so that the limit on calls
+/// bounds the memory of their tokens.
+pub const TOKEN_BYTES_PER_CALL: usize = 1_024;
 /// The memory in which a front remembers valid tokens. Beyond it, a token is verified again for each
 /// connection, and its use on one connection does not extend its life on another.
 pub const KNOWN_TOKEN_BYTES: usize = 8 * MIB;

@@ -285,7 +285,7 @@ fn flags_that_cannot_be_followed_are_refused() {
             "did you mean --quota-backend-bytes?",
         ),
         (&["--cert-file", "x"], "needs --key-file"),
-        (&["--auth-token", "jwt"], "protection"),
+        (&["--auth-token", "jwt"], "sign-method"),
         (&["--cores", "4000"], "this process may only use"),
         (&["stray"], "not a flag"),
     ] {

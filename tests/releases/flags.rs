@@ -84,7 +84,7 @@ fn parses(line: &str) -> bool {
 
 /// Without a discovery service, the first release has accepted the flag, and so does today's server.
 #[test]
-fn flags_for_missing_features_are_refused_where_they_would_matter() {
+fn a_user_without_a_password_is_refused_only_with_a_discovery_service() {
     let flag = "--discovery-user=a";
     let service = "--discovery-endpoints=127.0.0.1:1 --discovery-token=t";
     assert!(parses(flag) && parses(service));

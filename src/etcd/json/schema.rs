@@ -507,6 +507,79 @@ pub static GATEWAY_CALLS: &[GatewayCall] = &[
             field(3, "authRevision", Uint64),
         ],
     ),
+    ("/auth/enable", Method::AuthEnable, &[], HEADER_ONLY),
+    (
+        "/auth/authenticate",
+        Method::Authenticate,
+        &[NAME, PASSWORD],
+        &[HEADER, field(2, "token", Text)],
+    ),
+    (
+        "/auth/user/add",
+        Method::UserAdd,
+        &[
+            NAME,
+            PASSWORD,
+            field(3, "options", Message(&[field(1, "no_password", Bool)])),
+            field(4, "hashedPassword", Text),
+        ],
+        HEADER_ONLY,
+    ),
+    (
+        "/auth/user/get",
+        Method::UserGet,
+        &[NAME],
+        &[HEADER, repeated(2, "roles", Text)],
+    ),
+    (
+        "/auth/user/delete",
+        Method::UserDelete,
+        &[NAME],
+        HEADER_ONLY,
+    ),
+    (
+        "/auth/user/changepw",
+        Method::UserChangePassword,
+        &[NAME, PASSWORD, field(3, "hashedPassword", Text)],
+        HEADER_ONLY,
+    ),
+    (
+        "/auth/user/grant",
+        Method::UserGrantRole,
+        &[field(1, "user", Text), field(2, "role", Text)],
+        HEADER_ONLY,
+    ),
+    (
+        "/auth/user/revoke",
+        Method::UserRevokeRole,
+        &[NAME, field(2, "role", Text)],
+        HEADER_ONLY,
+    ),
+    ("/auth/role/add", Method::RoleAdd, &[NAME], HEADER_ONLY),
+    (
+        "/auth/role/get",
+        Method::RoleGet,
+        &[ROLE],
+        &[HEADER, repeated(2, "perm", PERMISSION)],
+    ),
+    (
+        "/auth/role/delete",
+        Method::RoleDelete,
+        &[ROLE],
+        HEADER_ONLY,
+    ),
+    (
+        "/auth/role/grant",
+        Method::RoleGrantPermission,
+        &[NAME, field(2, "perm", PERMISSION)],
+        HEADER_ONLY,
+    ),
+    (
+        "/auth/role/revoke",
+        Method::RoleRevokePermission,
+        &[ROLE, field(2, "key", Bytes), field(3, "range_end", Bytes)],
+        HEADER_ONLY,
+    ),
 ];
 
 const WATCH: &str = "etcdserverpb.WatchRequest.request_union";
@@ -535,29 +608,17 @@ const LEADER: FieldType = Message(&[
 
 const LEADER_RESPONSE: &[Field] = &[HEADER, field(2, "kv", PAIR)];
 
-/// The paths and names of the calls of etcd's gateway that are refused, whatever their requests
-/// contain.
-pub static UNSUPPORTED_CALLS: &[(&str, &str)] = &[
-    ("/auth/enable", "/etcdserverpb.Auth/AuthEnable"),
-    ("/auth/authenticate", "/etcdserverpb.Auth/Authenticate"),
-    ("/auth/user/add", "/etcdserverpb.Auth/UserAdd"),
-    ("/auth/user/get", "/etcdserverpb.Auth/UserGet"),
-    ("/auth/user/delete", "/etcdserverpb.Auth/UserDelete"),
-    (
-        "/auth/user/changepw",
-        "/etcdserverpb.Auth/UserChangePassword",
-    ),
-    ("/auth/user/grant", "/etcdserverpb.Auth/UserGrantRole"),
-    ("/auth/user/revoke", "/etcdserverpb.Auth/UserRevokeRole"),
-    ("/auth/role/add", "/etcdserverpb.Auth/RoleAdd"),
-    ("/auth/role/get", "/etcdserverpb.Auth/RoleGet"),
-    ("/auth/role/delete", "/etcdserverpb.Auth/RoleDelete"),
-    ("/auth/role/grant", "/etcdserverpb.Auth/RoleGrantPermission"),
-    (
-        "/auth/role/revoke",
-        "/etcdserverpb.Auth/RoleRevokePermission",
-    ),
-];
+const NAME: Field = field(1, "name", Text);
+
+const ROLE: Field = field(1, "role", Text);
+
+const PASSWORD: Field = field(2, "password", Text);
+
+const PERMISSION: FieldType = Message(&[
+    field(1, "permType", Enum(&["READ", "WRITE", "READWRITE"])),
+    field(2, "key", Bytes),
+    field(3, "range_end", Bytes),
+]);
 
 const TIME_TO_LIVE: &[Field] = &[field(1, "ID", Int64), field(2, "keys", Bool)];
 

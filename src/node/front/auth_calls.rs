@@ -18,8 +18,8 @@ use crate::limits;
 use crate::node::front::FrontConfig;
 use crate::propose::waiters::WaiterId;
 use crate::wire;
+use core::net::IpAddr;
 use quoin_storage::tree::Reader;
-use std::net::IpAddr;
 
 const MS: u64 = 1_000_000;
 

@@ -1,6 +1,8 @@
 //! A front's metrics.
 #![forbid(unsafe_code)]
 
+use crate::api::AuthError;
+
 /// Counters since the process started, and current values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct FrontCounts {
@@ -22,4 +24,39 @@ pub struct FrontCounts {
     pub watches: u64,
     /// Lagging watches.
     pub lagging: u64,
+    /// Logins and refusals, since the start.
+    pub access: AccessCounts,
+}
+
+/// The logins with a password by their result, and the requests that were refused for their user.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct AccessCounts {
+    /// Logins that have received a token.
+    pub logins: u64,
+    /// Logins that were refused while authentication was enabled.
+    pub failed_logins: u64,
+    /// Logins that were not examined, because too many were waiting.
+    pub throttled_logins: u64,
+    /// Refusals, in the order of [`AccessCounts::REASONS`].
+    pub refusals: [u64; AccessCounts::REASONS.len()],
+}
+
+impl AccessCounts {
+    /// The errors that count as refusals, each with its label.
+    pub const REASONS: [(AuthError, &'static str); 4] = [
+        (AuthError::UserEmpty, "no_user"),
+        (AuthError::InvalidToken, "invalid_token"),
+        (AuthError::OldRevision, "old_revision"),
+        (AuthError::PermissionDenied, "permission_denied"),
+    ];
+
+    /// Counts an error that a client receives, if it is one of the reasons.
+    pub(super) fn add_refusal(&mut self, error: AuthError) {
+        if let Some(at) = Self::REASONS
+            .iter()
+            .position(|(reason, _)| *reason == error)
+        {
+            self.refusals[at] += 1;
+        }
+    }
 }

@@ -30,8 +30,9 @@ pub fn decode_variables(
         let key = key.to_string_lossy().into_owned();
         match value.into_string() {
             Ok(value) => decoded.push((key, value)),
-            Err(value) if FLAGS.iter().any(|flag| variable_name(flag.name) == key) => {
-                return Err(FlagError(format!("{key}: {value:?} is not UTF-8")));
+            // The value may be a password.
+            Err(_) if FLAGS.iter().any(|flag| variable_name(flag.name) == key) => {
+                return Err(FlagError(format!("the value of {key} is not UTF-8")));
             }
             Err(_) => {}
         }
@@ -236,9 +237,7 @@ fn set_flag(builder: &mut ConfigBuilder, flag: &'static Flag, text: &str) -> Res
         Support::Rejected(why) if !flag.is_default(text) => {
             return Err(FlagError(format!("--{name} {why}")));
         }
-        Support::RejectedWithDiscovery(why) if !flag.is_default(text) => {
-            builder.discovery_conflicts.push((flag.name, why));
-        }
+
         Support::Ignored(why) => {
             builder.add_notice(FlagNotice::info(format!("--{name} has no effect: {why}")))
         }
@@ -247,7 +246,7 @@ fn set_flag(builder: &mut ConfigBuilder, flag: &'static Flag, text: &str) -> Res
                 "--{name} is not supported: {what}"
             )));
         }
-        Support::Rejected(_) | Support::RejectedWithDiscovery(_) | Support::Unsupported(_) => {}
+        Support::Rejected(_) | Support::Unsupported(_) => {}
     }
     Ok(())
 }

@@ -342,7 +342,7 @@ fn invalid_values_are_refused_with_an_explanation() {
         (&["--data-dri", "x"][..], "did you mean --data-dir?"),
         (&["--zzzzzzzz"], "--help"),
         (&["--cert-file", "x"], "needs --key-file"),
-        (&["--auth-token=jwt,pub-key=x"], "protection"),
+        (&["--auth-token=jwt,pub-key=x"], "sign-method"),
         (&["--discovery-token", "x"], "need each other"),
         (&["--discovery", "http://x"], "old discovery service"),
         (&["--discovery-endpoints", "ftp://a:1"], "must begin with"),

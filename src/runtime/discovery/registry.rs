@@ -1,13 +1,16 @@
 //! Finds members through a discovery service: a running cluster of quoin or etcd, in which each
 //! member registers itself. An operator first stores the number of members there.
 
+use crate::api::AuthError;
 use crate::etcd::pb::{Fields, Malformed, put_bytes, put_u64};
-use crate::runtime::config::{Config, DiscoveryService};
+use crate::runtime::config::{Config, DiscoveryService, Password};
 use crate::runtime::data_dir::ids;
 use crate::tls::{DialSettings, Dialler};
-use crate::transport::grpc::Channel;
+use crate::transport::grpc::{CallError, Channel};
 use crate::transport::{Connector, with_default_scheme};
 use bytes::Bytes;
+use http::HeaderValue;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -103,6 +106,10 @@ struct Registry {
     endpoints: Vec<String>,
     connector: Connector,
     timeout: Duration,
+    /// The user and the password, if this server logs in.
+    login: Option<(String, Password)>,
+    /// The token of the last call, if that has succeeded.
+    token: Cell<Option<HeaderValue>>,
 }
 
 impl Registry {
@@ -124,7 +131,43 @@ impl Registry {
                 .collect(),
             connector: Connector::new(Dialler::new(settings)?),
             timeout: service.timeout,
+            login: (!service.user.is_empty())
+                .then(|| (service.user.clone(), service.password.clone())),
+            token: Cell::new(None),
         })
+    }
+
+    /// Makes a call. Logs in first, unless the token of the previous call was accepted.
+    fn call(&self, channel: &Channel, method: &str, message: &[u8]) -> Result<Bytes, CallError> {
+        let token = match self.token.take() {
+            None => self.log_in(channel)?,
+            token => token,
+        };
+        let response = channel.call_as(token.as_ref(), method, message, self.timeout)?;
+        self.token.set(token);
+        Ok(response)
+    }
+
+    /// Returns a new token; `None` if there is no user, or the service has no authentication.
+    fn log_in(&self, channel: &Channel) -> Result<Option<HeaderValue>, CallError> {
+        let Some((user, password)) = &self.login else {
+            return Ok(None);
+        };
+        let mut message = Vec::new();
+        put_bytes(&mut message, 1, user.as_bytes());
+        put_bytes(&mut message, 2, password.0.as_bytes());
+        let response = match channel.call("/etcdserverpb.Auth/Authenticate", &message, self.timeout)
+        {
+            Err(CallError::Refused(_, why)) if why == AuthError::NotEnabled.message() => {
+                return Ok(None);
+            }
+            response => response?,
+        };
+        // Without a usable token, the call that follows is refused.
+        let mut fields = Fields::of(&response);
+        let mut fields = std::iter::from_fn(|| fields.field().ok().flatten());
+        let token = fields.find_map(|(number, value)| value.bytes().filter(|_| number == 2));
+        Ok(token.and_then(|token| HeaderValue::from_bytes(token).ok()))
     }
 }
 
@@ -137,7 +180,7 @@ fn call_any(service: &Registry, method: &str, message: &[u8]) -> Result<Bytes, S
             &service.connector,
             Instant::now() + service.timeout,
         );
-        match channel.and_then(|channel| channel.call(method, message, service.timeout)) {
+        match channel.and_then(|channel| service.call(&channel, method, message)) {
             Ok(response) => return Ok(response),
             Err(error) => last = format!("{endpoint}: {error}"),
         }

@@ -68,6 +68,9 @@ impl ConnectionHandle {
 
     /// Passes a message of the call `number` to the front; returns its cost, as counted for
     /// [`limits::TURN_COST`].
+    ///
+    /// The response to [`Method::PrefixesPage`] only says whether the client may read the page, so that
+    /// a refused client neither starts the counting nor causes the work.
     pub fn call(
         &self,
         by: Credentials<'_>,
@@ -75,19 +78,36 @@ impl ConnectionHandle {
         now_ns: u64,
     ) -> usize {
         self.context.begin_http_request();
-        let text = match method {
-            Method::MetricsPage => self.context.metrics_text(),
-            Method::PrefixesPage => self.context.prefixes_text(),
-            _ => {
-                return self
-                    .with_front(|front| front.call_as(by, (number, method, message), now_ns));
-            }
+        let call = |message: &[u8]| {
+            self.with_front(|front| front.call_as(by, (number, method, message), now_ns))
         };
-        // The page passes through the front, so that it is admitted and counted like any response.
-        let mut page = Vec::new();
-        pb::put_bytes(&mut page, 2, text.as_bytes());
-        self.with_front(|front| front.call_as(by, (number, method, &page), now_ns))
-            + limits::TURN_COST
+        match method {
+            Method::MetricsPage => call(&page(&self.context.metrics_text())) + limits::TURN_COST,
+            Method::PrefixesPage => call(&[]) + limits::TURN_COST,
+            _ => call(message),
+        }
+    }
+
+    /// Answers a call of [`Method::PrefixesPage`] that the front has permitted. `cached` is filled by the
+    /// first of several calls that are answered together.
+    pub fn send_prefixes(
+        &self,
+        (by, number): (Credentials<'_>, u64),
+        cached: &mut Option<Vec<u8>>,
+    ) {
+        self.context.begin_http_request();
+        let page = cached.get_or_insert_with(|| page(&self.context.prefixes_text()));
+        let (call, now_ns) = ((number, Method::PrefixesPage, &page[..]), self.now_ns());
+        self.with_front(|front| front.call_as(by, call, now_ns));
+    }
+
+    /// Counts `count` new calls, or none if there are too many.
+    pub fn open_calls(&self, count: usize) -> bool {
+        let opened = (0..count).take_while(|_| self.open_call()).count();
+        if opened < count {
+            self.close_calls(opened);
+        }
+        opened == count
     }
 
     /// Whether the front accepts a message of `bytes` now. A lease must not expire because of the
@@ -141,6 +161,14 @@ impl ConnectionHandle {
             self.context.request_turn_for_work();
         }
     }
+}
+
+/// Returns a page as the message of a call. It passes through the front, so that it is admitted and
+/// counted like any response.
+fn page(text: &str) -> Vec<u8> {
+    let mut page = Vec::new();
+    pb::put_bytes(&mut page, 2, text.as_bytes());
+    page
 }
 
 /// Passes calls on to the method of [`FrontConnection`] with the same name.

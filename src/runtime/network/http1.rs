@@ -11,6 +11,7 @@ mod json_chunks;
 mod json_lines;
 mod json_text;
 mod metadata;
+mod prefixes;
 mod router;
 
 use crate::limits;

@@ -73,7 +73,7 @@ pub struct Listener {
     /// How it secures its connections, if it does.
     pub tls: Option<ListenerTls>,
     /// The address for clients.
-    address: String,
+    pub address: String,
 }
 
 impl Listener {

@@ -1,13 +1,14 @@
 //! The token in the headers of a call.
 
+use crate::limits;
 use crate::node::front::Credentials;
 use http::{HeaderMap, HeaderValue, header};
 
 /// What the headers of a call say about its user.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub enum CallToken {
-    /// This header contains a token.
-    Header(HeaderValue),
+    /// A header contains this token.
+    Header(Box<[u8]>),
     /// There is no token, so the connection's certificate counts.
     Absent,
     /// There is no token, and a page in a browser has made the call. The certificate does not count,
@@ -21,7 +22,7 @@ impl CallToken {
         let token = headers
             .get("token")
             .or_else(|| headers.get(header::AUTHORIZATION));
-        token.map_or(CallToken::Absent, CallToken::hide)
+        token.map_or(CallToken::Absent, CallToken::copy)
     }
 
     /// Reads the headers of a request over HTTP/1.1.
@@ -32,28 +33,39 @@ impl CallToken {
             "grpc-metadata-authorization",
         ];
         match names.iter().find_map(|name| headers.get(*name)) {
-            Some(token) => CallToken::hide(token),
+            Some(token) => CallToken::copy(token),
             None if headers.contains_key(header::ORIGIN) => CallToken::AbsentInBrowser,
             None => CallToken::Absent,
         }
     }
 
-    /// Keeps a token so that it cannot be printed.
-    fn hide(token: &HeaderValue) -> CallToken {
-        let mut token = token.clone();
-        token.set_sensitive(true);
-        CallToken::Header(token)
+    /// The header shares a buffer of the codec, which a long call must not keep alive.
+    fn copy(header: &HeaderValue) -> CallToken {
+        let token = header.as_bytes();
+        CallToken::Header(token.strip_prefix(b"Bearer ").unwrap_or(token).into())
+    }
+
+    /// Returns as how many open calls a call with this token counts.
+    pub fn weight(&self) -> usize {
+        match self {
+            CallToken::Header(token) => 1 + token.len() / limits::TOKEN_BYTES_PER_CALL,
+            CallToken::Absent | CallToken::AbsentInBrowser => 1,
+        }
     }
 
     /// Returns the proof for the front.
     pub fn credentials(&self) -> Credentials<'_> {
         match self {
-            CallToken::Header(token) => {
-                let token = token.as_bytes();
-                Credentials::Token(token.strip_prefix(b"Bearer ").unwrap_or(token))
-            }
+            CallToken::Header(token) => Credentials::Token(token),
             CallToken::Absent => Credentials::Certificate,
             CallToken::AbsentInBrowser => Credentials::None,
         }
+    }
+}
+
+impl std::fmt::Debug for CallToken {
+    /// Leaves out the token.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("CallToken")
     }
 }

@@ -7,6 +7,7 @@ use crate::apply::Failure;
 use crate::etcd::Member;
 use crate::node::cluster::roster::Roster;
 use crate::runtime::config::Url;
+use crate::runtime::exposure::has_users;
 use crate::runtime::network::listen::{self, PeerListener};
 use crate::runtime::start_error::StartError;
 use crate::runtime::threads::messages::LifecycleEvent;
@@ -41,6 +42,10 @@ pub struct MemberFollower {
     /// The addresses for peers, until they are open, and whether their ports may be shared.
     pub unopened: (Vec<Url>, bool),
     pub started: Instant,
+    /// Whether only members can connect to the addresses for peers.
+    pub requires_certificates: bool,
+    /// Whether these addresses are a way around the permissions of users, and the log says so.
+    pub is_exposed: bool,
 }
 
 impl MemberFollower {
@@ -103,6 +108,7 @@ impl MemberFollower {
         links.local.set_roster(roster.clone());
         links.follow(&roster);
         let has_others = roster.members.len() > 1;
+        self.review_exposure(has_others);
         let stored = match roster.member(links.local.id) {
             Some(_) => links
                 .local
@@ -117,6 +123,20 @@ impl MemberFollower {
                 .map_err(|error| format!("the other members cannot reach this one: {error}"))?;
         }
         stored.map_err(|error| format!("the list of members is not stored: {error}"))
+    }
+
+    /// Warns when the cluster gets users while its members need no certificates, or the reverse.
+    fn review_exposure(&mut self, has_others: bool) {
+        let is_exposed = has_others
+            && !self.requires_certificates
+            && self.reader.as_ref().and_then(has_users) == Some(true);
+        if !std::mem::replace(&mut self.is_exposed, is_exposed) && is_exposed {
+            crate::log_warn!(
+                "authentication is enabled, but members need no certificates, so anyone who can connect \
+                 to --listen-peer-urls can read and change every key: use https:// there, with \
+                 --peer-trusted-ca-file (quoin explain 'The server is open to everyone')"
+            );
+        }
     }
 
     /// Returns for which founders this member waits, if any, and passes that on to `/readyz`.

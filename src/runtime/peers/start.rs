@@ -25,6 +25,8 @@ pub struct PeerSettings {
     pub addresses: (Vec<Url>, bool),
     /// Whether the certificate of a member must name the address from which it connects.
     pub checks_addresses: bool,
+    /// Whether every address for peers requires a certificate from an authority.
+    pub requires_certificates: bool,
     /// The data directory, for snapshots.
     pub disk: Arc<dyn Disk>,
     pub missing_store: Option<MissingStore>,
@@ -62,6 +64,8 @@ pub fn start(
         forced_at: book.forced_at,
         unopened: settings.addresses,
         started: Instant::now(),
+        requires_certificates: settings.requires_certificates,
+        is_exposed: false,
     };
     // The first connections must meet the cluster version, and the first messages their links. The
     // thread reports a store that cannot be read.

@@ -5,7 +5,7 @@ use super::credentials::{Credentials, Expiry};
 use super::protocol::Protocol;
 use crate::runtime::config::{CertificateSettings, Side};
 use crate::sync::lock;
-use crate::tls::certificate::server_name;
+use crate::tls::certificate::{common_name, parse, server_name};
 use crate::tls::pem::{self, FileStamps};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CommonState, Error};
@@ -34,6 +34,8 @@ struct State {
 #[derive(Debug)]
 pub struct Admission {
     chain: Vec<CertificateDer<'static>>,
+    /// The common name of the certificate, if that names a user.
+    user: Option<String>,
     /// The name that was dialled; `None` for an accepted connection.
     server: Option<ServerName<'static>>,
     /// The time of the handshake. A certificate that expires later does not end its connections.
@@ -45,6 +47,11 @@ impl Admission {
     /// Returns the certificate of the other end, if it has presented one.
     pub fn certificate(&self) -> Option<&CertificateDer<'static>> {
         self.chain.first()
+    }
+
+    /// Returns the user for whom the certificate stands, if it does.
+    pub fn user(&self) -> Option<&str> {
+        self.user.as_deref()
     }
 
     /// Fails if the connection has to end.
@@ -112,8 +119,16 @@ impl TlsContext {
             !session.is_handshaking(),
             "the certificate is not verified yet"
         );
+        let chain = session.peer_certificates().unwrap_or_default();
+        // As in etcd, authorities alone make a certificate mandatory, but not the proof of a user.
+        let names_user = self.side == Side::Clients && self.settings.client_cert_auth;
+        let leaf = chain
+            .first()
+            .filter(|_| names_user)
+            .and_then(|der| parse(der).ok());
         let admission = Arc::new(Admission {
-            chain: session.peer_certificates().unwrap_or_default().to_vec(),
+            chain: chain.to_vec(),
+            user: leaf.map(|leaf| common_name(&leaf).to_owned()),
             server: host.map(server_name).transpose()?,
             since: UnixTime::now(),
             closer,

@@ -7,10 +7,11 @@ use crate::apply::replicated_limits::AUTH_NAME_BYTES_MAX;
 use crate::auth::tokens::{Claims, Tokens};
 use crate::auth::{AuthState, Class, Rights, RightsCache, Stamp, Subject, records};
 use crate::limits;
+use crate::node::front::counts::AccessCounts;
+use core::net::SocketAddr;
 use quoin_storage::mvcc;
 use quoin_storage::tree::TreeRead;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -71,6 +72,7 @@ pub struct Access {
     wants_stamps: bool,
     /// Whether all members understand stamps.
     pub may_stamp: bool,
+    pub counts: AccessCounts,
 }
 
 impl Access {
@@ -84,6 +86,7 @@ impl Access {
             origin_ms: 0,
             wants_stamps: config.stamps_always,
             may_stamp: false,
+            counts: AccessCounts::default(),
         }
     }
 
@@ -196,7 +199,7 @@ impl Access {
         }
         if let (Moment::Arrival(now_ns), Some((_, claims))) = (moment, &mut known.claims) {
             let now_ms = self.unix_ms(now_ns);
-            if now_ms >= claims.expires_ms {
+            if !(claims.begins_ms..claims.expires_ms).contains(&now_ms) {
                 return Err(AuthError::InvalidToken.into());
             }
             claims.expires_ms = claims

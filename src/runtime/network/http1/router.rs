@@ -3,9 +3,9 @@
 
 use super::body::{Body, JSON, PLAIN, build_response, empty_response, error_response};
 use super::connection::{ActiveRequest, Http1Connection};
-use super::{gateway, health};
+use super::{gateway, health, prefixes};
 use crate::etcd::http::{self as pages, Route};
-use crate::etcd::{Code, Method, Status};
+use crate::etcd::{Code, Status};
 use crate::runtime::network::access::disallowed_host_text;
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::listen::ListenerKind;
@@ -63,9 +63,7 @@ pub async fn handle_request(
     Ok(response)
 }
 
-/// Answers a request if its host is allowed. Every request over HTTP/1.1 passes through here. Those
-/// for pages such as `/metrics` and `/quoin/prefixes` never reach `Admission::admit`, so a
-/// permission check for them belongs here, before the first call of [`respond`].
+/// Answers a request if its host is allowed. Every request over HTTP/1.1 passes through here.
 async fn respond_if_allowed(
     conn: &Rc<Http1Connection>,
     request: Request<Incoming>,
@@ -108,11 +106,6 @@ async fn respond(conn: &Rc<Http1Connection>, head: &Parts, body: Incoming) -> Re
     }
     match route {
         Route::Call(path) => gateway::respond(conn, path, head, body).await,
-        Route::UnsupportedCall(name) => match Method::from_path(name) {
-            Err(status) => error_response(&status),
-            // The method exists, but the gateway does not offer it.
-            Ok(_) => error_response(&Status::new(Code::NotFound, "Not Found")),
-        },
         Route::Health => health::respond(conn, query).await,
         Route::Checks(checks, is_liveness) => {
             health::respond_to_checks(conn, (checks, is_liveness), query).await
@@ -126,7 +119,7 @@ async fn respond(conn: &Rc<Http1Connection>, head: &Parts, body: Incoming) -> Re
             exposition::CONTENT_TYPE,
             conn.handle.context.metrics_text(),
         ),
-        Route::Prefixes => build_response(200, JSON, conn.handle.context.prefixes_text()),
+        Route::Prefixes => prefixes::respond(conn, head).await,
         Route::Preflight(_) => empty_response(StatusCode::OK),
         Route::UnknownCall | Route::GatewayRoot => {
             error_response(&Status::new(Code::NotFound, "Not Found"))
@@ -164,7 +157,6 @@ fn log_not_found(handle: &ConnectionHandle, head: &Parts) {
 fn restrict_route(handle: &ConnectionHandle, route: Route) -> Route {
     let gateway = match route {
         Route::Call(_)
-        | Route::UnsupportedCall(_)
         | Route::UnknownCall
         | Route::GatewayRoot
         | Route::CallMethodNotAllowed

@@ -18,6 +18,8 @@ pub struct Call {
     pub number: u64,
     pub method: Method,
     pub token: CallToken,
+    /// Whether the call is for [`Method::PrefixesPage`], and the front has yet to permit it.
+    pub awaits_check: bool,
     pub began_ns: u64,
     pub content_type: ContentType,
     pub deadline_ns: u64,

@@ -427,7 +427,7 @@ impl Http2Connection {
             !self.calls.is_empty() || self.queued_bytes == 0 && self.queued_watch_bytes == 0,
             "bytes are queued without a call"
         );
-        self.handle.close_calls(1);
+        self.handle.close_calls(call.token.weight());
         if call.unanswered > 0 || call.method.is_long_running() {
             self.handle.end_call(call.number);
         }

@@ -77,7 +77,7 @@ impl Http2Connection {
             Ok(headers) => headers,
             Err(rejection) => return rejection.send(&mut respond),
         };
-        if !self.handle.open_call() {
+        if !self.handle.open_calls(token.weight()) {
             let status = api::Error::TooManyRequests.into();
             return stream::refuse(&mut respond, &content_type, &status);
         }
@@ -101,6 +101,7 @@ impl Http2Connection {
             number: u64::from(self.generation) << 32 | key as u64,
             method,
             token,
+            awaits_check: method == Method::PrefixesPage,
             began_ns: now_ns,
             deadline_ns,
             requires_leader,

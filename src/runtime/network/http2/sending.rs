@@ -20,12 +20,18 @@ impl Http2Connection {
         let mut responses = self.handle.take_responses();
         // Join the events of a watch, so that they share frames instead of having one each.
         responses.join_unasked();
-        let bytes = responses.bytes.len();
+        let (bytes, mut prefixes) = (responses.bytes.len(), None);
         for (response, message) in responses.into_messages() {
             let Some((key, call)) = find_call(&mut self.calls, response.stream) else {
                 self.in_flight.add(message.len());
                 continue;
             };
+            if response.refused.is_none() && std::mem::take(&mut call.awaits_check) {
+                self.in_flight.add(message.len());
+                self.handle
+                    .send_prefixes((call.token.credentials(), call.number), &mut prefixes);
+                continue;
+            }
             call.more = response.more;
             if !response.unsolicited && !response.more {
                 call.unanswered = call.unanswered.saturating_sub(1);

@@ -101,6 +101,9 @@ async fn shake_hands(
         };
         write_all(transport, &stepped.output).await?;
         if let Some(admission) = admission {
+            if let Some(user) = admission.user() {
+                handle.with_front(|front| front.set_common_name(user));
+            }
             transport.encrypt(TlsSession::new(handshake.connection, admission));
             return permit.finish().then_some(());
         }
