@@ -13,6 +13,10 @@ mod programs;
 #[path = "../support/server.rs"]
 mod server;
 
+#[allow(dead_code, reason = "shared with other tests, which use more of it")]
+#[path = "../support/gateway.rs"]
+mod gateway;
+
 #[path = "../support/skip.rs"]
 mod skip;
 
@@ -22,3 +26,4 @@ mod files;
 mod flags;
 mod process;
 mod reading;
+mod tokens;

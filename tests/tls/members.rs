@@ -1,5 +1,6 @@
 //! TLS between the members of a cluster.
 
+use crate::gateway::Gateway;
 use crate::pki::{Authority, Files};
 use crate::server::ports::free_address;
 use crate::server::{Server, command, open_tcp};
@@ -221,6 +222,7 @@ fn dawdle(address: SocketAddr, first: &[u8], is_over: &AtomicBool) {
     }
 }
 
+/// CVE-2026-73500 (GHSA-6vch-q96h-7gc3), at the address for peers.
 #[test]
 fn slow_strangers_do_not_keep_a_member_out() {
     for (scheme, flags, first) in [
@@ -257,5 +259,44 @@ fn members_replicate_over_unix_sockets() {
         assert_replicates(&members, 0);
         members.remove(0).kill();
         assert_replicates(&members, 10);
+    }
+}
+
+#[test]
+fn members_without_certificates_warn_when_they_get_users_and_at_each_later_start() {
+    const WARNING: &str = "members need no certificates";
+    let count = |lines: &[String]| lines.iter().filter(|line| line.contains(WARNING)).count();
+    for (scheme, flags) in [
+        ("http", ""),
+        ("https", "--peer-auto-tls"),
+        ("https", CERTIFICATES),
+    ] {
+        let cluster = Cluster {
+            scheme,
+            ..Cluster::new(2)
+        };
+        let warns = flags != CERTIFICATES;
+        let flags =
+            format!("{flags} --bcrypt-cost=4 --heartbeat-interval=20 --election-timeout=200");
+        let mut members = cluster.start(|_| flags.clone());
+        assert_eq!(count(&members[0].start_log), 0);
+        Gateway::new(members[0].address).enable("password");
+        if warns {
+            members
+                .iter()
+                .for_each(|member| drop(member.wait_for_log(WARNING)));
+        }
+        members.remove(1).kill();
+        let restarted = Server::start_as(&mut cluster.command(1, &flags));
+        if !warns {
+            assert_eq!(count(&restarted.start_log), 0);
+        } else if count(&restarted.start_log) == 0 {
+            restarted.wait_for_log(WARNING);
+        }
+        assert_eq!(
+            count(&members.remove(0).terminate().1),
+            0,
+            "it warns once at most"
+        );
     }
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 /// The beginning of a handshake whose first message has 16,000 bytes.
 const LONG_HELLO: [u8; 9] = [0x16, 3, 1, 0x3e, 0x84, 1, 0, 0x3e, 0x80];
 
+/// In etcd, handshakes had no deadline (CVE-2026-73500, GHSA-6vch-q96h-7gc3).
 #[test]
 fn a_slow_handshake_ends_at_one_deadline_and_keeps_nobody_out() {
     let files = Files::new();
