@@ -1,7 +1,7 @@
 //! The note with which a front sends a write to the log: who asked for it, and when it was checked.
 //! docs/FORMAT.md describes the bytes.
 
-use std::net::{IpAddr, SocketAddr};
+use core::net::{IpAddr, SocketAddr};
 
 /// The stamp of a command; see the module.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -134,6 +134,7 @@ const PURE: &[&str] = &[
     "src/consensus/",
     "src/apply/",
     "src/audit/",
+    "src/auth/",
     "src/watch/",
     "src/lease/",
     "src/node/",

@@ -9,8 +9,8 @@ use super::router::Router;
 use super::turn::TurnContext;
 use crate::etcd::Method;
 use crate::limits;
+use core::net::SocketAddr;
 use quoin_storage::tree::Reader;
-use std::net::SocketAddr;
 
 /// A connection of a front; see [`Front::connection`](super::Front::connection).
 pub struct FrontConnection<'f> {

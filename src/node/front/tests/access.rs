@@ -279,23 +279,34 @@ fn a_token_lives_while_any_connection_uses_it_and_ends_with_the_password() {
 }
 
 #[test]
-fn logins_beyond_the_budget_of_an_address_are_refused_and_cancelled_ones_make_room() {
+fn logins_beyond_the_budget_of_a_user_or_an_address_are_refused_and_cancelled_ones_make_room() {
     let mut bench = Bench::guarded();
     let id = bench.front.connect_http(None, 0).unwrap();
-    let most = limits::PASSWORDS_WAITING_PER_ADDRESS as u64;
-    let log_in = |bench: &mut Bench, stream| {
-        bench
-            .front
-            .call(id, stream, Method::Authenticate, b"\x0a\x03app\x12\x01x", 0);
-        bench.results(id)
+    let mut streams = 0..;
+    let mut accepted = |bench: &mut Bench, message: &[u8]| {
+        let is_accepted = |stream: &u64| {
+            bench
+                .front
+                .call(id, *stream, Method::Authenticate, message, 0);
+            let refusals = bench.results(id);
+            assert!(
+                refusals
+                    .iter()
+                    .all(|refusal| *refusal == Err(Error::TooManyRequests.into()))
+            );
+            refusals.is_empty()
+        };
+        streams.by_ref().take_while(is_accepted).count()
     };
-    assert!((0..most).all(|stream| log_in(&mut bench, stream).is_empty()));
-    assert_eq!(
-        log_in(&mut bench, most),
-        [Err(Error::TooManyRequests.into())]
+    let (app, root) = (b"\x0a\x03app\x12\x01x", b"\x0a\x04root\x12\x01x");
+    let (of_user, of_address) = (
+        limits::PASSWORDS_WAITING_PER_USER,
+        limits::PASSWORDS_WAITING_PER_ADDRESS,
     );
+    assert_eq!(accepted(&mut bench, app), of_user);
+    assert_eq!(accepted(&mut bench, root), of_address - of_user);
     bench.front.end_call(id, 7);
-    assert!(log_in(&mut bench, most + 1).is_empty());
+    assert_eq!(accepted(&mut bench, app), 1);
     bench.front.disconnect(id);
     assert!(
         bench.front.begin_password().is_none(),
