@@ -5,7 +5,7 @@ use super::pb::{Fields, Malformed, put_bytes, put_i64, put_message};
 use super::request::DecodeError;
 use super::response::{put_kv, put_response};
 use super::status::{Code, Status};
-use crate::api::{Error, Header, KeyValue};
+use crate::api::{AuthError, Error, Header, KeyValue};
 
 /// A request of the Lock or Election service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -175,6 +175,11 @@ fn leader_key(message: &[u8]) -> Result<LeaderKey<'_>, Malformed> {
 /// code `Unknown`. In etcd these services are clients of the store, and the code is lost on the
 /// way.
 pub fn election_status(error: Error) -> Status {
+    Status::new(Code::Unknown, error.message())
+}
+
+/// Like [`election_status`], for a call that is refused for its user.
+pub fn election_denial(error: AuthError) -> Status {
     Status::new(Code::Unknown, error.message())
 }
 

@@ -172,6 +172,11 @@ impl AuthCalls {
         }
     }
 
+    /// Returns whether [`AuthCalls::begin_job`] has a new call to deal with.
+    pub fn has_job(&self) -> bool {
+        self.passwords.has_next()
+    }
+
     /// Returns the next work for the password thread, if that is idle. Answers the calls that turn out to
     /// need none.
     pub fn begin_job(

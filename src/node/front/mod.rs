@@ -268,6 +268,12 @@ impl Front {
         (router.auth).begin_job((&mut self.clients, &mut router.pending), &self.reader)
     }
 
+    /// Returns whether [`Front::begin_password`] needs another turn. [`Front::end_turn`] causes that
+    /// when it releases a login from its barrier.
+    pub fn has_password_work(&self) -> bool {
+        self.router.auth.has_job()
+    }
+
     /// Records logins and refusals for the audit log, and serves searches of it. The caller then has to
     /// call the next two functions after each turn.
     pub fn enable_audit(&mut self) {

@@ -477,7 +477,7 @@ impl Worker {
             }
         }
         // `wake_busy` must run in any case, so it comes first.
-        context.tasks.wake_busy() | front.has_work()
+        context.tasks.wake_busy() | front.has_work() | front.has_password_work()
     }
 
     fn report_stopped(&mut self) {

@@ -135,6 +135,8 @@ impl Access {
         if !state.is_enabled || matches!(class, Class::Public) {
             return Ok(Clearance::default());
         }
+        // The next tick would find this out, too, but a write of the member may need a stamp before it.
+        self.may_stamp = true;
         let caller = caller.ok_or(AuthError::UserEmpty)?;
         let known = &mut *caller.known.borrow_mut();
         let rights = match &caller.proof {

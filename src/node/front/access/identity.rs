@@ -6,8 +6,8 @@
 use crate::auth::tokens::Claims;
 use crate::auth::{AuthState, Rights};
 use crate::propose::waiters::WaiterId;
+use core::net::SocketAddr;
 use std::cell::RefCell;
-use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Weak;
 
@@ -54,6 +54,11 @@ impl Caller {
     /// Returns the caller for whom a verified certificate with this common name stands.
     pub fn named(common_name: &str) -> Rc<Caller> {
         Caller::new(Proof::Name(common_name.to_owned()))
+    }
+
+    /// Returns whether the proof is a token, valid or not.
+    pub fn has_token(&self) -> bool {
+        matches!(self.proof, Proof::Token(_))
     }
 
     /// Returns the user that the proof names, as far as that is known to be genuine.

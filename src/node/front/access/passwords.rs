@@ -11,9 +11,9 @@ use crate::limits;
 use crate::node::front::ids::ConnectionId;
 use crate::propose::FrontId;
 use crate::propose::waiters::WaiterId;
+use core::net::IpAddr;
 use quoin_storage::mvcc;
 use quoin_storage::tree::TreeRead;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Distinguish what is derived from the secret.
@@ -26,6 +26,17 @@ pub enum Purpose {
     Login(String),
     /// This change, which is proposed with this stamp when it has the hash.
     Change(Change, Vec<u8>),
+}
+
+impl Purpose {
+    /// Returns the user in whose turn the call runs. Changes take turns with the logins, as if they
+    /// were those of one more user.
+    fn user(&self) -> &str {
+        match self {
+            Purpose::Login(user) => user,
+            Purpose::Change(..) => "",
+        }
+    }
 }
 
 /// A call with a password.
@@ -73,18 +84,16 @@ impl Passwords {
         }
     }
 
-    /// Returns whether another call of this address may wait.
-    pub fn has_room(&self, address: Option<IpAddr>) -> bool {
+    /// Returns whether another call of this address and user may wait.
+    pub fn has_room(&self, address: Option<IpAddr>, purpose: &Purpose) -> bool {
         self.waiting.len() < limits::PASSWORDS_WAITING
             && self.waiting.len_of(address) < limits::PASSWORDS_WAITING_PER_ADDRESS
+            && self.waiting.len_of_user((address, purpose.user()))
+                < limits::PASSWORDS_WAITING_PER_USER
     }
 
     pub fn add(&mut self, address: Option<IpAddr>, call: PasswordCall) {
-        let user = match &call.purpose {
-            Purpose::Login(user) => user.clone(),
-            // Changes take turns with the logins, as if they were those of one more user.
-            Purpose::Change(..) => String::new(),
-        };
+        let user = call.purpose.user().to_owned();
         self.waiting.push((address, &user), call);
     }
 
@@ -95,6 +104,11 @@ impl Passwords {
         call: (ConnectionId, u64),
     ) -> Option<WaiterId> {
         Some(self.waiting.remove(address, |of| of.call == call)?.waiter)
+    }
+
+    /// Returns whether a call waits although no other one has its turn.
+    pub fn has_next(&self) -> bool {
+        self.current.is_none() && self.waiting.len() > 0
     }
 
     /// Returns the call for which the thread can work now.

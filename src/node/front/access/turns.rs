@@ -1,7 +1,7 @@
 //! A queue in which client addresses take turns, and within an address the users.
 
+use core::net::IpAddr;
 use std::collections::{BTreeMap, VecDeque};
-use std::net::IpAddr;
 use std::ops::Bound;
 
 /// Values by key, of which the keys take turns in ascending order.
@@ -61,6 +61,14 @@ impl<T> Turns<T> {
     pub fn len_of(&self, address: Option<IpAddr>) -> usize {
         let users = self.addresses.values.get(&address);
         users.map_or(0, |users| users.values.values().map(VecDeque::len).sum())
+    }
+
+    /// Returns the number of items of one user at an address.
+    pub fn len_of_user(&self, (address, user): (Option<IpAddr>, &str)) -> usize {
+        let users = self.addresses.values.get(&address);
+        users
+            .and_then(|users| users.values.get(user))
+            .map_or(0, VecDeque::len)
     }
 
     pub fn push(&mut self, (address, user): (Option<IpAddr>, &str), item: T) {

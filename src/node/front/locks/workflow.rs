@@ -13,11 +13,11 @@ use crate::api::{
 };
 use crate::etcd::Status;
 use crate::etcd::election::{
-    ElectionRequest, election_status, no_leader, not_leader, session_expired,
+    ElectionRequest, election_denial, election_status, no_leader, not_leader, session_expired,
 };
 use crate::node::front::access::identity::Caller;
 use crate::node::front::ids::ConnectionId;
-use std::net::SocketAddr;
+use core::net::SocketAddr;
 use std::rc::Rc;
 
 /// The kind of call.
@@ -302,10 +302,10 @@ impl LockWorkflow {
             LockEvent::Failed(error) => self.failed(election_status(error)),
             // A candidate who may not lead must not stay in line.
             LockEvent::Denied(error) if self.waited && !self.is_deleting_key() => {
-                self.failure.get_or_insert(error.into());
+                self.failure.get_or_insert(election_denial(error));
                 self.delete_key()
             }
-            LockEvent::Denied(error) => self.failed(error.into()),
+            LockEvent::Denied(error) => self.failed(election_denial(error)),
             LockEvent::Changed if self.state == State::Watching => {
                 self.ignores_events = false;
                 self.search()

@@ -96,7 +96,9 @@ impl Bench {
             b"\x0a\x03app\x12\x06secret",
             self.now_ns,
         );
+        assert!(self.front.has_password_work(), "a turn has to follow");
         let job = self.front.begin_password().unwrap();
+        assert!(!self.front.has_password_work());
         self.front
             .step(FrontInput::Password(job.run()), self.now_ns);
         field(&self.results(id).remove(0).unwrap(), 2)
