@@ -333,6 +333,7 @@ mod tests {
         }
     }
 
+    /// A forged heartbeat of this kind makes etcd panic (its issue 21518).
     #[test]
     fn a_heartbeat_cannot_commit_what_is_not_there() {
         let mut m = message(MessageType::MsgHeartbeat);

@@ -57,6 +57,7 @@ pub struct Etcd {
     pub address: SocketAddr,
     peer: SocketAddr,
     dir: tempfile::TempDir,
+    flags: String,
 }
 
 impl Drop for Etcd {
@@ -67,10 +68,16 @@ impl Drop for Etcd {
 
 impl Etcd {
     pub fn start(program: &Path) -> Etcd {
+        Etcd::start_at(program, free_address(), "")
+    }
+
+    /// Like `start`, at an address and with more flags, which are separated by spaces.
+    pub fn start_at(program: &Path, address: SocketAddr, flags: &str) -> Etcd {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let (address, peer) = (free_address(), free_address());
+        let peer = free_address();
         Etcd {
-            child: run_etcd(program, dir.path(), address, peer),
+            child: run_etcd((program, flags), dir.path(), address, peer),
+            flags: flags.to_owned(),
             address,
             peer,
             dir,
@@ -80,7 +87,12 @@ impl Etcd {
     /// Kills etcd and restarts it with the same data.
     pub fn restart(&mut self, program: &Path) {
         self.kill();
-        self.child = run_etcd(program, self.dir.path(), self.address, self.peer);
+        self.child = run_etcd(
+            (program, &self.flags),
+            self.dir.path(),
+            self.address,
+            self.peer,
+        );
     }
 
     fn kill(&mut self) {
@@ -89,7 +101,12 @@ impl Etcd {
     }
 }
 
-fn run_etcd(program: &Path, dir: &Path, address: SocketAddr, peer: SocketAddr) -> Child {
+fn run_etcd(
+    (program, flags): (&Path, &str),
+    dir: &Path,
+    address: SocketAddr,
+    peer: SocketAddr,
+) -> Child {
     let url = format!("http://{address}");
     let child = Command::new(program)
         .arg("--data-dir")
@@ -99,6 +116,7 @@ fn run_etcd(program: &Path, dir: &Path, address: SocketAddr, peer: SocketAddr) -
         .args(["--listen-peer-urls", &format!("http://{peer}")])
         // Only the process is killed, not the machine, so syncs are not needed.
         .arg("--unsafe-no-fsync")
+        .args(flags.split_whitespace())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
         .spawn()
@@ -112,7 +130,7 @@ fn run_etcd(program: &Path, dir: &Path, address: SocketAddr, peer: SocketAddr) -
 }
 
 /// Runs a program that uses a server and prints `ok …` for each successful step.
-fn run_client(command: &mut Command, address: SocketAddr, steps: usize) {
+pub fn run_client(command: &mut Command, address: impl ToString, steps: usize) {
     let mut child = command
         .arg(address.to_string())
         .stdin(Stdio::null())
@@ -133,7 +151,7 @@ fn run_client(command: &mut Command, address: SocketAddr, steps: usize) {
     println!("{said}");
     assert!(
         output.status.success(),
-        "{}: {said}{}",
+        "{command:?}: {}: {said}{}",
         output.status,
         String::from_utf8_lossy(&output.stderr)
     );
@@ -141,13 +159,18 @@ fn run_client(command: &mut Command, address: SocketAddr, steps: usize) {
     assert_eq!(held, steps, "{said}");
 }
 
+pub fn is_long_run() -> bool {
+    std::env::var("QUOIN_TEST_BUDGET").is_ok_and(|budget| budget != "1")
+}
+
 /// Runs a program with quoin, and in long runs also with etcd: if a step fails
 /// with both, quoin is not the cause.
 fn both(command: &str, args: &[&str], steps: usize) {
     let server = start();
     run_client(Command::new(command).args(args), server.address, steps);
-    let long = std::env::var("QUOIN_TEST_BUDGET").is_ok_and(|budget| budget != "1");
-    if long && let Some(etcd) = program("etcd") {
+    if is_long_run()
+        && let Some(etcd) = program("etcd")
+    {
         let etcd = Etcd::start(&etcd);
         run_client(Command::new(command).args(args), etcd.address, steps);
     }
@@ -165,12 +188,12 @@ fn also_with_tls(command: &str, args: &[&str], steps: usize) {
 }
 
 /// Returns the full path of a file, given its path in the repository.
-fn client(place: &str) -> String {
+pub fn client(place: &str) -> String {
     format!("{}/{place}", env!("CARGO_MANIFEST_DIR"))
 }
 
 /// Returns whether `tools/test` has installed a client; reports a skip if not.
-fn installed(name: &str) -> bool {
+pub fn installed(name: &str) -> bool {
     let there = Path::new(&client(&format!("build/clients/{name}/built"))).exists();
     if !there {
         skip(&format!("build/clients/{name} is missing"));

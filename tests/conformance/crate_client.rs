@@ -9,6 +9,8 @@ use etcd_client::{
     WatchOptions, WatchResponse, WatchStream,
 };
 use std::future::Future;
+use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 /// Runs a client's actions with a time limit.
@@ -155,5 +157,68 @@ fn mutual_tls() {
         client.put("key", &*value, None).await.expect("a put");
         let read = client.get("key", None).await.expect("a read");
         assert!(read.kvs()[0].value() == value);
+    });
+}
+
+/// Makes a call of each kind that carries a token in its own way. After each `pause`, the token has
+/// expired.
+async fn use_own_keys(client: &mut Client, pause: Option<Duration>) {
+    let lease = client.lease_grant(60, None).await.expect("a grant").id();
+    tokio::time::sleep(pause.unwrap_or_default()).await;
+    let leased = PutOptions::new().with_lease(lease);
+    let put = client.put("r/a", "1", Some(leased)).await.expect("a put");
+    let since = WatchOptions::new().with_start_revision(put.header().expect("a header").revision());
+    let (mut keeper, mut kept) = client.lease_keep_alive(lease).await.expect("a stream");
+    if pause.is_none() {
+        keeper.keep_alive().await.expect("it is sent");
+        assert_eq!(
+            kept.message()
+                .await
+                .expect("an answer")
+                .map(|answer| answer.ttl()),
+            Some(60)
+        );
+        let mut stream = client.watch("r/a", Some(since)).await.expect("a watch");
+        assert_eq!(event(&mut stream).await, (EventType::Put, b"1".to_vec()));
+    }
+    let lock = etcd_client::LockOptions::new().with_lease(lease);
+    let held = client.lock("r/lock", Some(lock)).await.expect("the lock");
+    client.unlock(held.key()).await.expect("its end");
+}
+
+/// Acts as the user `app` of `users::clients`: with the certificate in a folder, or else with its
+/// password. The token expires during `pause`.
+pub fn as_user(addresses: &[SocketAddr], certificates: Option<&Path>, pause: Option<Duration>) {
+    let login = |password: &str| {
+        ConnectOptions::new()
+            .with_user("app", password)
+            .with_auto_token_refresh(true)
+    };
+    let (scheme, options) = certificates.map_or(("http", login("app-password")), |folder| {
+        let read = |name: &str| std::fs::read(folder.join(name)).expect("a file");
+        let tls = TlsOptions::new().ca_certificate(Certificate::from_pem(read("ca")));
+        let tls = tls.identity(Identity::from_pem(read("cert"), read("key")));
+        ("https", ConnectOptions::new().with_tls(tls))
+    });
+    let urls: Vec<String> = addresses
+        .iter()
+        .map(|address| format!("{scheme}://{address}"))
+        .collect();
+    run_for(Duration::from_secs(60), async {
+        let mut client = Client::connect(&urls, Some(options))
+            .await
+            .expect("a login");
+        use_own_keys(&mut client, pause).await;
+        let refusal = client.get("secret", None).await.expect_err("no permission");
+        assert!(
+            refusal.to_string().contains("permission denied"),
+            "{refusal}"
+        );
+        if certificates.is_none() {
+            let refusal = Client::connect(&urls, Some(login("wrong"))).await.err();
+            assert!(
+                refusal.is_some_and(|error| error.to_string().contains("authentication failed"))
+            );
+        }
     });
 }

@@ -1,6 +1,7 @@
 //! Sends the same random histories of all calls to etcd and to quoin, through a program that uses
 //! etcd's own client (`tests/conformance/go/alike.go`): responses, errors and events must be equal,
-//! before and after both have been restarted.
+//! before and after both have been restarted. A second test does this with authentication enabled
+//! (`tests/conformance/go/callers.go`).
 //!
 //! `QUOIN_ALIKE_CALLS` sets the number of calls (default 3000), `QUOIN_ALIKE_SEED` the seed;
 //! `tools/test` chooses a random seed for long runs.
@@ -10,22 +11,23 @@ use crate::programs::{ClientProcess, number, program};
 use crate::server::ports::free_address;
 use crate::server::{Server, from_env};
 
-#[test]
-fn random_histories_are_alike_on_etcd_and_on_quoin() {
-    let (Some(client), Some(etcd_program)) = (program("conformance"), program("etcd")) else {
-        return;
-    };
+/// The cost makes logins cheap, and no token expires during a run.
+const FLAGS: &str = "--bcrypt-cost=4 --auth-token-ttl=86400";
+
+/// Runs a command of the program; returns its last totals, and the number of calls that it was to make.
+fn compare(command: &str) -> Option<(String, u64)> {
+    let (client, etcd_program) = (program("conformance")?, program("etcd")?);
     let calls = from_env("QUOIN_ALIKE_CALLS", 3000);
     let seed = from_env("QUOIN_ALIKE_SEED", 20_261_122);
     println!("QUOIN_ALIKE_SEED={seed} QUOIN_ALIKE_CALLS={calls}");
     let parent = tempfile::tempdir().expect("a temporary directory");
     let dir = parent.path().join("quoin");
-    let address = free_address();
-    let start = || Server::start_at(&dir, address);
-    let mut etcd = Etcd::start(&etcd_program);
+    let flags = format!("--listen-client-urls=http://{} {FLAGS}", free_address());
+    let start = || Server::start_with(&dir, &flags.split(' ').collect::<Vec<_>>());
+    let mut etcd = Etcd::start_at(&etcd_program, free_address(), FLAGS);
     let mut server = start();
     let (theirs, ours) = (etcd.address.to_string(), server.address.to_string());
-    let mut worker = ClientProcess::start(&client, &[&theirs, "alike", &ours, &seed.to_string()]);
+    let mut worker = ClientProcess::start(&client, &[&theirs, command, &ours, &seed.to_string()]);
     // A restart about every thousand calls, alternately by a kill and by a stop.
     let rounds = (calls / 1000).max(2);
     let mut said = String::new();
@@ -45,8 +47,26 @@ fn random_histories_are_alike_on_etcd_and_on_quoin() {
         }
     }
     worker.end();
+    assert!(number(&said, "calls") >= calls, "{said}");
+    Some((said, calls))
+}
+
+#[test]
+fn random_histories_are_alike_with_users_and_roles() {
+    let Some((said, calls)) = compare("users") else {
+        return;
+    };
+    for name in ["changes", "served", "denied"] {
+        assert!(number(&said, name) > calls / 200, "{said}");
+    }
+}
+
+#[test]
+fn random_histories_are_alike_on_etcd_and_on_quoin() {
+    let Some((said, calls)) = compare("alike") else {
+        return;
+    };
     let count = |name: &str| number(&said, name);
-    assert!(count("calls") >= calls, "{said}");
     assert!(
         count("events") > calls / 10 && count("revision") > calls / 10,
         "{said}"

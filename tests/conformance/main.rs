@@ -72,6 +72,8 @@ mod snapshots;
 
 mod unix;
 
+mod users;
+
 mod watch_streams;
 
 use raw::grpc_messages;

@@ -99,7 +99,6 @@ fn may_differ(metric: &str, label: &str) -> bool {
     match name {
         "le" => !metric.starts_with("etcd_disk_"),
         "server_id" | "op" => true,
-        "grpc_method" => starts(&["Auth", "Role", "User"]),
         "grpc_code" => !FAILURES.split(' ').any(|code| code == value),
         "type" => starts(&["Auth", "Cluster", "ReadonlyTxn"]),
         _ => false,

@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
 # Uses etcdctl: etcdctl.sh PROGRAM HOST:PORT. Prints the name of each successful step.
+# tests/conformance/users/clients.rs describes the variable LOGIN.
 set -euo pipefail
 program=$1 address=$2
-export ETCDCTL_ENDPOINTS=http://$address
+export ETCDCTL_ENDPOINTS=http://${address//,/,http://}
 release=$("$program" version | sed -n 's/^etcdctl version: //p')
 work=$(mktemp -d)
 trap 'jobs -p | xargs -r kill 2>/dev/null || true; rm -rf "$work"' EXIT
 
-ctl() { "$program" "$@"; }
+login=()
+ctl() { "$program" "${login[@]}" "$@"; }
 
 same() {
     [ "$1" = "$2" ] || {
@@ -178,7 +180,79 @@ mirror() {
     same "$(ctl get --prefix ctl/copy/ --print-value-only | tr '\n' ' ')" '1 2 3 4 '
 }
 
-for step in keys transactions watches leases locks member alarms mirror; do
+# refused TEXT ARGUMENT...: the command must fail with this text.
+refused() {
+    local text=$1 said
+    shift
+    if said=$(ctl "$@" 2>&1); then said="no error: $*"; fi
+    [[ $said = *"$text"* ]] || same "$said" "$text"
+}
+
+own_keys() {
+    local lease
+    lease=$(ctl lease grant 60 | cut -d ' ' -f 2)
+    same "$(ctl put --lease "$lease" ctl/a 1)" OK
+    same "$(ctl get ctl/a --print-value-only)" 1
+    same "$(ctl lease keep-alive --once "$lease")" "lease $lease keepalived with TTL(60)"
+    same "$(ctl lock ctl/lock echo held)" held
+    same "$(ctl lease revoke "$lease")" "lease $lease revoked"
+}
+
+refusals() {
+    refused 'permission denied' get secret
+    refused 'permission denied' user list
+    refused 'authentication failed' --user nobody:wrong get ctl/a
+}
+
+# Each command logs in anew, so only a long one outlives its token.
+expiry() {
+    local revision
+    revision=$(ctl put ctl/late 0 -w json | sed 's/.*"revision":\([0-9]*\).*/\1/')
+    "$program" "${login[@]}" watch --rev "$revision" ctl/late >"$work/late" &
+    heard "$work/late" 'PUT ctl/late 0'
+    same "$(ctl lock ctl/lock -- sh -c "sleep $PAUSE_SECONDS; echo held")" held
+    same "$(ctl get --prefix ctl/lock/)" ''
+    ctl put ctl/late 1 >/dev/null
+    heard "$work/late" 'PUT ctl/late 1'
+}
+
+additions() {
+    same "$(ctl user add ann:first)" 'User ann created'
+    same "$(ctl role add readers)" 'Role readers created'
+    ctl role grant-permission --prefix readers read ctl/ >/dev/null
+    ctl user grant-role ann readers >/dev/null
+    same "$(ctl user get ann)" $'User: ann\nRoles: readers'
+    same "$(ctl role get readers)" $'Role readers\nKV Read:\n\t[ctl/, ctl0) (prefix ctl/)\nKV Write:'
+    ctl put ctl/a 2 >/dev/null
+    same "$(ctl --user ann:first get ctl/a --print-value-only)" 2
+    refused 'permission denied' --user ann:first del ctl/a
+}
+
+removals() {
+    ctl user passwd --interactive=false ann <<<second >/dev/null
+    refused 'authentication failed' --user ann:first get ctl/a
+    ctl role revoke-permission --prefix readers ctl/ >/dev/null
+    refused 'permission denied' --user ann:second get ctl/a
+    ctl user revoke-role ann readers >/dev/null
+    same "$(ctl role delete readers && ctl user delete ann)" $'Role readers deleted\nUser ann deleted'
+    same "$(ctl user list && ctl role list)" $'app\nidle\nroot\napp'
+    same "$(ctl auth status | sed -n 1p)" 'Authentication Status: true'
+}
+
+steps=(keys transactions watches leases locks member alarms mirror)
+case ${LOGIN:-} in
+password) login=(--user app:app-password) steps=(own_keys refusals) ;;
+expiring) login=(--user app:app-password) steps=(own_keys expiry) ;;
+root) login=(--user root:root-password) steps=(additions removals) ;;
+certificate)
+    login=(--cacert "$CERTIFICATES/ca" --cert "$CERTIFICATES/cert" --key "$CERTIFICATES/key") steps=(own_keys refusals)
+    ETCDCTL_ENDPOINTS=${ETCDCTL_ENDPOINTS//http:/https:}
+    ;;
+esac
+# A login has the time limit of dialing, which is too short for a busy machine.
+[ -z "${LOGIN:-}" ] || login+=(--dial-timeout 20s --command-timeout 20s)
+
+for step in "${steps[@]}"; do
     $step
     echo "ok etcdctl $release: $step"
 done

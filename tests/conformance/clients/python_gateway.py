@@ -1,13 +1,17 @@
-"""Uses etcd3gw (JSON gateway): python_gateway.py HOST:PORT. Prints each successful step."""
+"""Uses etcd3gw (JSON gateway): python_gateway.py HOST:PORT. Prints each successful step.
+
+tests/conformance/users/clients.rs describes the variable LOGIN.
+"""
 
 import os
 import base64
 import sys
 import threading
+import time
 
 import etcd3gw
 
-host, port = sys.argv[1].rsplit(":", 1)
+host, port = sys.argv[1].split(",")[-1].rsplit(":", 1)
 pki = os.environ.get("CERTIFICATES")
 tls = {"ca_cert": f"{pki}/ca", "cert_cert": f"{pki}/cert", "cert_key": f"{pki}/key"} if pki else {}
 etcd = etcd3gw.client(host=host, port=int(port), protocol="https" if pki else "http", timeout=20, **tls)
@@ -100,6 +104,36 @@ def member():
     same(len(etcd.members()), 1)
 
 
-for step in (keys, transactions, leases, watches, locks, member):
+def log_in(password):
+    """This client knows no users, so its caller has to obtain the token, and to renew it."""
+    answer = etcd.post(etcd.get_url("/auth/authenticate"), json={"name": "app", "password": password})
+    etcd.session.headers["Authorization"] = answer["token"]
+
+
+def refused(text, call):
+    try:
+        call()
+    except etcd3gw.exceptions.Etcd3Exception as error:
+        same(text in error.detail_text, True)
+    else:
+        raise AssertionError(f"no error: {text}")
+
+
+def refusals():
+    refused("permission denied", lambda: etcd.get("secret"))
+    refused("authentication failed", lambda: log_in("wrong"))
+
+
+def expiry():
+    time.sleep(int(os.environ["PAUSE_SECONDS"]))
+    refused("invalid auth token", lambda: etcd.get("gw/a"))
+
+
+steps = (keys, transactions, leases, watches, locks, member)
+if login := os.environ.get("LOGIN"):
+    steps = (expiry,) if login == "expiring" else (transactions, leases, watches, refusals)
+    if not pki:
+        log_in("app-password")
+for step in steps:
     step()
     print("ok etcd3gw:", step.__name__, flush=True)

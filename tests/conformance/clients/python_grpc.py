@@ -1,4 +1,7 @@
-"""Uses etcd-sdk-python (gRPC): python_grpc.py HOST:PORT. Prints each successful step."""
+"""Uses etcd-sdk-python (gRPC): python_grpc.py HOST:PORT. Prints each successful step.
+
+tests/conformance/users/clients.rs describes the variable LOGIN.
+"""
 
 import os
 import sys
@@ -8,10 +11,15 @@ import time
 import grpc
 import pyetcd
 
-host, port = sys.argv[1].rsplit(":", 1)
+host, port = sys.argv[1].split(",")[-1].rsplit(":", 1)
 pki = os.environ.get("CERTIFICATES")
 tls = {"ca_cert": f"{pki}/ca", "cert_cert": f"{pki}/cert", "cert_key": f"{pki}/key"} if pki else {}
-etcd = pyetcd.client(host=host, port=int(port), timeout=20, **tls)
+login, user = os.environ.get("LOGIN"), {}
+if login and not pki:
+    # This client refuses to send a token without TLS.
+    host, port = os.environ["TLS_ADDRESS"].rsplit(":", 1)
+    tls, user = {"ca_cert": os.environ["TLS_AUTHORITY"]}, {"user": "app", "password": "app-password"}
+etcd = pyetcd.client(host=host, port=int(port), timeout=20, **tls, **user)
 
 
 def open_channel(address, **options):
@@ -171,6 +179,30 @@ def deadlines():
             raise AssertionError("somebody leads")
 
 
-for step in (keys, transactions, watches, leases, locks, member, compression, deadlines):
+def refused(text, call):
+    try:
+        call()
+    except grpc.RpcError as error:
+        same(error.details(), f"etcdserver: {text}")
+    else:
+        raise AssertionError(f"no error: {text}")
+
+
+def refusals():
+    refused("permission denied", lambda: etcd.get("secret"))
+    refused("authentication failed, invalid user ID or password",
+            lambda: pyetcd.client(host=host, port=int(port), timeout=20, user="app", password="wrong", **tls))
+
+
+def expiry():
+    """This client never renews its token."""
+    time.sleep(int(os.environ["PAUSE_SECONDS"]))
+    refused("invalid auth token", lambda: etcd.get("py/a"))
+
+
+steps = (keys, transactions, watches, leases, locks, member, compression, deadlines)
+if login:
+    steps = (expiry,) if login == "expiring" else (transactions, watches, locks, refusals)
+for step in steps:
     step()
     print("ok etcd-sdk-python:", step.__name__, flush=True)

@@ -22,7 +22,7 @@ import (
 
 // Sends the same random histories of calls to two servers, over gRPC and through the JSON gateway.
 // Every response, every error and every event must be equal. The histories contain all calls that
-// quoin serves, except those that change users, roles or members. Commands on standard input:
+// quoin serves, except those that change members or enable authentication. Commands on standard input:
 //
 //	run N      make N more calls, and print the totals
 //	restarted  both servers have been restarted
@@ -53,10 +53,15 @@ type side struct {
 	health      healthpb.HealthClient
 	endpoint    string
 	heard       *heard
+	conn        *grpc.ClientConn
+	peerURLs    []string
+	// The token of the next calls; empty for none.
+	token string
 }
 
 type alike struct {
 	*random
+	accounts
 	sides  [2]*side
 	calls  int
 	events int
@@ -73,11 +78,21 @@ type alike struct {
 	// The number of locks and elections so far.
 	episodes int64
 	runs     int
+	// The last response or error.
+	outcome string
+}
+
+func newAlike(source *rand.Rand, etcd, quoin *side) *alike {
+	return &alike{random: &random{Rand: source, revision: 1}, compacted: map[int64]bool{}, sides: [2]*side{etcd, quoin},
+		accounts: accounts{passwords: map[string]string{}, tokens: map[string][2]string{}}}
 }
 
 func newSide(name, endpoint string) *side {
-	conn := quick(endpoint).ActiveConnection()
-	return &side{name: name, kv: pb.NewKVClient(conn), lease: pb.NewLeaseClient(conn), watch: pb.NewWatchClient(conn),
+	return sideOn(name, endpoint, quick(endpoint).ActiveConnection())
+}
+
+func sideOn(name, endpoint string, conn *grpc.ClientConn) *side {
+	return &side{name: name, conn: conn, kv: pb.NewKVClient(conn), lease: pb.NewLeaseClient(conn), watch: pb.NewWatchClient(conn),
 		cluster: pb.NewClusterClient(conn), maintenance: pb.NewMaintenanceClient(conn), auth: pb.NewAuthClient(conn),
 		health: healthpb.NewHealthClient(conn), endpoint: endpoint}
 }
@@ -119,7 +134,7 @@ func both[T any](a *alike, what string, call func(context.Context, *side) (T, er
 		all.Add(1)
 		go func() {
 			defer all.Done()
-			answer, err := call(ctx, s)
+			answer, err := call(s.withToken(ctx), s)
 			if err != nil {
 				refusal := status.Convert(err)
 				texts[n] = fmt.Sprintf("%s: %s", refusal.Code(), refusal.Message())
@@ -133,7 +148,8 @@ func both[T any](a *alike, what string, call func(context.Context, *side) (T, er
 	}
 	all.Wait()
 	a.calls++
-	if texts[0] != texts[1] {
+	a.outcome = texts[0]
+	if texts[0] != texts[1] && !a.isRefusedEarlier(texts[0], texts[1]) {
 		a.fault("call %d, %s:\n%s: %s\n%s: %s", a.calls, what, a.sides[0].name, texts[0], a.sides[1].name, texts[1])
 	}
 	a.last = append(a.last, cut(what+" -> "+texts[0]))
@@ -412,8 +428,7 @@ func (a *alike) run(count int) {
 }
 
 func beAlike(endpoint, other string, seed int64) {
-	a := &alike{random: &random{Rand: rand.New(rand.NewSource(seed)), revision: 1}, compacted: map[int64]bool{},
-		sides: [2]*side{newSide("etcd", endpoint), newSide("quoin", other)}}
+	a := newAlike(rand.New(rand.NewSource(seed)), newSide("etcd", endpoint), newSide("quoin", other))
 	a.listen()
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {

@@ -104,6 +104,9 @@ func (s *side) post(ctx context.Context, path string, text []byte) (*said, error
 	if err != nil {
 		return nil, err
 	}
+	if s.token != "" {
+		request.Header.Set("Authorization", s.token)
+	}
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return nil, err

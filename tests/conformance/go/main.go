@@ -3,6 +3,8 @@
 //
 //	conformance ENDPOINT script          the fixed list of calls
 //	conformance ETCD alike QUOIN SEED    random calls, sent to both servers
+//	conformance ETCD users QUOIN SEED    the same with authentication enabled
+//	conformance ENDPOINTS logins         logs in, and uses the keys of a role
 //	conformance ENDPOINT packages        the packages of etcd's client
 //	conformance ENDPOINT apiserver       what kube-apiserver does with its storage
 //	conformance ENDPOINT survive SEED    writes, and keeps a journal, while the server is killed
@@ -30,7 +32,7 @@ func number(text string) int {
 
 func main() {
 	if len(os.Args) < 3 {
-		fmt.Fprintln(os.Stderr, "usage: conformance ENDPOINT script | alike QUOIN SEED | packages | apiserver | survive SEED | steady | load | kubeadm")
+		fmt.Fprintln(os.Stderr, "usage: conformance ENDPOINT script | alike QUOIN SEED | users QUOIN SEED | logins | packages | apiserver | survive SEED | steady | load | kubeadm")
 		os.Exit(2)
 	}
 	endpoint := os.Args[1]
@@ -45,6 +47,10 @@ func main() {
 		a.member()
 	case "alike":
 		beAlike(endpoint, os.Args[3], int64(number(os.Args[4])))
+	case "users":
+		beAlikeWithUsers(endpoint, os.Args[3], int64(number(os.Args[4])))
+	case "logins":
+		logins(endpoint)
 	case "packages":
 		packages(quick(endpoint))
 	case "apiserver":

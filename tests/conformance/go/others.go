@@ -65,34 +65,11 @@ func (a *alike) maintains() {
 			return s.health.Check(ctx, &healthpb.HealthCheckRequest{Service: name})
 		})
 	case 6:
-		a.authenticates()
+		a.managesUsers()
 	default:
 		if a.chance(4) {
 			a.snapshots()
 		}
-	}
-}
-
-// authenticates makes the calls whose response is the same while authentication is off. The other
-// calls create users and roles in etcd, and quoin refuses them: see docs/compatibility.md.
-func (a *alike) authenticates() {
-	switch a.Intn(4) {
-	case 0:
-		both(a, "auth disable", func(ctx context.Context, s *side) (*pb.AuthDisableResponse, error) {
-			return s.auth.AuthDisable(ctx, &pb.AuthDisableRequest{})
-		})
-	case 1:
-		both(a, "authenticate", func(ctx context.Context, s *side) (*pb.AuthenticateResponse, error) {
-			return s.auth.Authenticate(ctx, &pb.AuthenticateRequest{Name: "a", Password: "b"})
-		})
-	case 2:
-		both(a, "users", func(ctx context.Context, s *side) (*pb.AuthUserListResponse, error) {
-			return s.auth.UserList(ctx, &pb.AuthUserListRequest{})
-		})
-	default:
-		both(a, "roles", func(ctx context.Context, s *side) (*pb.AuthRoleListResponse, error) {
-			return s.auth.RoleList(ctx, &pb.AuthRoleListRequest{})
-		})
 	}
 }
 

@@ -9,6 +9,10 @@ import (
 type random struct {
 	*rand.Rand
 	revision int64
+	// Whether no interval ends before its first key, which is lastKey. The permission that etcd
+	// demands for such an interval is unspecified: see docs/compatibility.md.
+	ordersEnds bool
+	lastKey    []byte
 }
 
 func (r *random) pick(texts ...string) []byte { return b(texts[r.Intn(len(texts))]) }
@@ -20,10 +24,19 @@ func (r *random) key() []byte {
 	if r.chance(60) {
 		return nil
 	}
-	return r.pick("a", "aa", "ab", "b", "ba", "c", "c\x00", "\xff", "\x00")
+	r.lastKey = r.pick("a", "aa", "ab", "b", "ba", "c", "c\x00", "\xff", "\x00")
+	return r.lastKey
 }
 
 func (r *random) end() []byte {
+	end := r.anyEnd()
+	if r.ordersEnds && string(end) != "\x00" && string(end) <= string(r.lastKey) {
+		return nil
+	}
+	return end
+}
+
+func (r *random) anyEnd() []byte {
 	return r.pick("", "", "\x00", "a", "ab", "b", "c", "d", "\xff\xff")
 }
 

@@ -24,6 +24,7 @@ import io.etcd.jetcd.options.WatchOption;
 import io.etcd.jetcd.watch.WatchEvent;
 import io.grpc.stub.StreamObserver;
 import java.util.ArrayList;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.BlockingQueue;
@@ -32,7 +33,10 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 
-/** Uses jetcd: Use HOST:PORT. Prints the name of each successful step. */
+/**
+ * Uses jetcd: Use HOST:PORT. Prints the name of each successful step.
+ * tests/conformance/users/clients.rs describes the variable LOGIN.
+ */
 public final class Use {
     private static Client client;
 
@@ -201,19 +205,72 @@ public final class Use {
         of(client.getMaintenanceClient().defragmentMember(address));
     }
 
+    private static void refused(String text, CompletableFuture<?> call) throws Exception {
+        try {
+            of(call);
+            throw new AssertionError("no error: " + text);
+        } catch (ExecutionException error) {
+            Throwable first = error;
+            while (first.getCause() != null) {
+                first = first.getCause();
+            }
+            if (!first.getMessage().contains(text)) {
+                throw error;
+            }
+        }
+    }
+
+    private static void refusals() throws Exception {
+        refused("permission denied", client.getKVClient().get(bytes("secret")));
+        refused("authentication failed", connect("wrong").getKVClient().get(bytes("java/a")));
+    }
+
+    private static void expiry() throws Exception {
+        of(client.getKVClient().put(bytes("java/a"), bytes("1")));
+        Thread.sleep(1000 * Long.parseLong(System.getenv("PAUSE_SECONDS")));
+        same(of(client.getKVClient().get(bytes("java/a"))).getCount(), 1L);
+    }
+
+    private static final String PKI = System.getenv("CERTIFICATES");
+    private static final String SCHEME = PKI == null ? "http://" : "https://";
+    private static String[] addresses;
     private static String target;
 
-    public static void main(String[] args) throws Exception {
-        String pki = System.getenv("CERTIFICATES");
-        target = (pki == null ? "http://" : "https://") + args[0];
-        var builder = Client.builder().endpoints(target);
-        if (pki != null) {
+    private static Client connect(String password) throws Exception {
+        var builder = Client.builder().endpoints(Arrays.stream(addresses).map(SCHEME::concat).toArray(String[]::new));
+        if (PKI != null) {
             builder.sslContext(tls -> tls
-                .trustManager(new java.io.File(pki, "ca"))
-                .keyManager(new java.io.File(pki, "cert"), new java.io.File(pki, "key")));
-            builder.authority(args[0]);
+                .trustManager(new java.io.File(PKI, "ca"))
+                .keyManager(new java.io.File(PKI, "cert"), new java.io.File(PKI, "key")));
+            builder.authority(addresses[0]);
         }
-        client = builder.build();
+        if (password != null) {
+            builder.user(bytes("app")).password(bytes(password));
+        }
+        return builder.build();
+    }
+
+    private static void asUser(String login) throws Exception {
+        if (login.equals("expiring")) {
+            step("expiry", Use::expiry);
+            return;
+        }
+        step("transactions", Use::transactions);
+        step("leases", Use::leases);
+        step("locks", Use::locks);
+        step("elections", Use::elections);
+        step("refusals", Use::refusals);
+    }
+
+    public static void main(String[] args) throws Exception {
+        addresses = args[0].split(",");
+        target = SCHEME + addresses[0];
+        String login = System.getenv("LOGIN");
+        client = connect(login != null && PKI == null ? "app-password" : null);
+        if (login != null) {
+            asUser(login);
+            System.exit(0);
+        }
         step("keys", Use::keys);
         step("transactions", Use::transactions);
         step("watches", Use::watches);

@@ -1,4 +1,5 @@
 // Uses etcd3, the client for Node.js: use.js HOST:PORT. Prints the name of each successful step.
+// tests/conformance/users/clients.rs describes the variable LOGIN.
 'use strict';
 
 const assert = require('node:assert/strict');
@@ -9,7 +10,10 @@ const read = (name) => require('node:fs').readFileSync(`${pki}/${name}`);
 const credentials = pki && { rootCertificate: read('ca'), certChain: read('cert'), privateKey: read('key') };
 // Node.js announces no IP address as the name of a server.
 const grpcOptions = pki && { 'grpc.ssl_target_name_override': 'localhost' };
-const etcd = new Etcd3({ hosts: `${pki ? 'https' : 'http'}://${process.argv[2]}`, credentials, grpcOptions });
+const hosts = process.argv[2].split(',').map((address) => `${pki ? 'https' : 'http'}://${address}`);
+const login = process.env.LOGIN;
+const connect = (password) => new Etcd3({ hosts, credentials, grpcOptions, auth: password && { username: 'app', password } });
+const etcd = connect(login && !pki ? 'app-password' : undefined);
 // The library's isolation levels. It exports their names only for TypeScript.
 const [snapshot, serializable, repeatable] = [0, 1, 2];
 const pause = (ms) => new Promise((done) => setTimeout(done, ms));
@@ -120,8 +124,35 @@ const steps = {
   },
 };
 
+const asUser = {
+  async ownKeys() {
+    const lease = etcd.lease(60);
+    const { header } = await lease.put('node/a').value('1');
+    assert.equal((await lease.keepaliveOnce()).TTL, '60');
+    const past = etcd.watch().key('node/a').startRevision(header.revision).watcher();
+    assert.equal((await heard(past, 'put')).value.toString(), '1');
+    await past.cancel();
+    await lease.revoke();
+  },
+  transactions: steps.transactions,
+  locks: steps.locks,
+  namespaces: steps.namespaces,
+
+  async refusals() {
+    await assert.rejects(async () => etcd.get('secret').exec(), /permission denied/);
+    await assert.rejects(async () => connect('wrong').get('node/a').exec(), /authentication failed/);
+  },
+};
+
+// The client renews its token when a call with a single response is refused.
+async function expiry() {
+  await etcd.put('node/a').value('1');
+  await pause(1000 * process.env.PAUSE_SECONDS);
+  assert.equal(await etcd.get('node/a').string(), '1');
+}
+
 (async () => {
-  for (const [name, step] of Object.entries(steps)) {
+  for (const [name, step] of Object.entries(login === 'expiring' ? { expiry } : login ? asUser : steps)) {
     await step();
     console.log(`ok etcd3 for Node.js: ${name}`);
   }

@@ -1,0 +1,7 @@
+//! Tests real servers on which authentication is enabled.
+
+mod advisories;
+mod clients;
+mod deployment;
+mod members;
+mod protocols;

@@ -1,0 +1,137 @@
+//! Servers with users. `root` has the role `root`, `app` may read and write the prefixes that a test
+//! names, and `idle` has no role. Each password is the name followed by `-password`.
+
+use super::protocols::{Caller, Protocol, key};
+use crate::pki::Files;
+use crate::server::ports::free_address;
+use crate::server::{Server, command};
+use quoin::api::AuthError;
+use quoin::etcd::Method;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The members of a cluster. They serve clients without TLS at `Server::address`.
+pub struct Deployment {
+    pub members: Vec<Server>,
+    /// A second address of each member, for tests that give it TLS.
+    pub secure: Vec<SocketAddr>,
+    pub files: Files,
+}
+
+impl Deployment {
+    /// Starts members with the users above, of which `app` has the prefix `app/`.
+    pub fn start(size: usize) -> Deployment {
+        Deployment::start_with(size, (Files::new(), "--fronts=1"), &["app/"])
+    }
+
+    /// Like `start`, in the folder of `files`, with flags that are separated by spaces.
+    pub fn start_with(size: usize, (files, flags): (Files, &str), prefixes: &[&str]) -> Deployment {
+        let addresses = || -> Vec<SocketAddr> { (0..size).map(|_| free_address()).collect() };
+        let (plain, secure, peers) = (addresses(), addresses(), addresses());
+        let all = (peers.iter().enumerate()).map(|(at, peer)| format!("m{at}=http://{peer}"));
+        let all = all.collect::<Vec<_>>().join(",");
+        let start = |at: usize| {
+            let mut urls = format!("http://{}", plain[at]);
+            if flags.contains("--cert-file") {
+                urls += &format!(",https://{}", secure[at]);
+            }
+            let mut command = command(&files.path(&format!("m{at}")));
+            command.current_dir(files.dir.path());
+            command.args(["--name", &format!("m{at}"), "--listen-client-urls", &urls]);
+            for flag in ["--listen-peer-urls", "--initial-advertise-peer-urls"] {
+                command.args([flag, &format!("http://{}", peers[at])]);
+            }
+            command.args(["--initial-cluster", &all, "--bcrypt-cost=4"]);
+            command.args(flags.split_whitespace());
+            // No member serves before all run.
+            thread::spawn(move || Server::start_as(&mut command))
+        };
+        let starting: Vec<_> = (0..size).map(start).collect();
+        let members = starting
+            .into_iter()
+            .map(|member| member.join().expect("it serves"));
+        let members: Vec<Server> = members.collect();
+        enable_users(members[0].address, prefixes);
+        Deployment {
+            members,
+            secure,
+            files,
+        }
+    }
+
+    /// Logs a user in at the first member.
+    pub fn log_in(&self, user: &str) -> Caller {
+        log_in(self.members[0].address, user)
+    }
+
+    /// Returns a caller of the first member that has no token.
+    pub fn anonymous(&self) -> Caller {
+        anonymous(self.members[0].address)
+    }
+}
+
+pub fn anonymous(address: SocketAddr) -> Caller {
+    Caller {
+        address,
+        token: None,
+    }
+}
+
+/// Returns the request for a login of one of the users above, or for adding it.
+pub fn credentials(user: &str) -> Value {
+    json!({"name": user, "password": format!("{user}-password")})
+}
+
+pub fn log_in(address: SocketAddr, user: &str) -> Caller {
+    let response = anonymous(address).expect(Method::Authenticate, credentials(user));
+    let token = Some(response["token"].as_str().expect("a token").to_owned());
+    Caller { address, token }
+}
+
+/// Returns the keys with a prefix that ends in a slash, as the fields of a request.
+pub fn prefix(prefix: &str) -> Value {
+    let stem = prefix.strip_suffix('/').expect("a slash");
+    json!({"key": key(prefix), "range_end": key(&format!("{stem}0"))})
+}
+
+/// Returns the request that grants the role `app` a kind of permission for some keys.
+pub fn grant(kind: &str, mut keys: Value) -> Value {
+    keys["permType"] = kind.into();
+    json!({"name": "app", "perm": keys})
+}
+
+/// Adds the users above to quoin or etcd, and enables authentication.
+pub fn enable_users(address: SocketAddr, prefixes: &[&str]) {
+    let anyone = anonymous(address);
+    // Each member publishes its version after its start.
+    wait_until("all members support users", || {
+        let added = anyone.call(Protocol::Grpc, Method::RoleAdd, &json!({"name": "app"}));
+        added
+            .inspect_err(|text| assert_eq!(text, AuthError::OldMember.message()))
+            .is_ok()
+    });
+    for user in ["root", "app", "idle"] {
+        anyone.expect(Method::UserAdd, credentials(user));
+    }
+    for name in ["root", "app"] {
+        anyone.expect(Method::UserGrantRole, json!({"user": name, "role": name}));
+    }
+    for name in prefixes {
+        anyone.expect(
+            Method::RoleGrantPermission,
+            grant("READWRITE", prefix(name)),
+        );
+    }
+    anyone.expect(Method::AuthEnable, json!({}));
+}
+
+#[track_caller]
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    let since = Instant::now();
+    while !holds() {
+        assert!(since.elapsed() < Duration::from_secs(30), "never: {what}");
+        thread::sleep(Duration::from_millis(10));
+    }
+}
