@@ -276,11 +276,18 @@ fn members_without_certificates_warn_when_they_get_users_and_at_each_later_start
             ..Cluster::new(2)
         };
         let warns = flags != CERTIFICATES;
-        let flags =
-            format!("{flags} --bcrypt-cost=4 --heartbeat-interval=20 --election-timeout=200");
+        let flags = format!("{flags} --bcrypt-cost=4");
         let mut members = cluster.start(|_| flags.clone());
         assert_eq!(count(&members[0].start_log), 0);
-        Gateway::new(members[0].address).enable("password");
+        let client = Gateway::new(members[0].address);
+        // Users can be added once both members have published their versions.
+        let supports_users = (0..3_000).any(|_| {
+            thread::sleep(Duration::from_millis(10));
+            let version = serde_json::from_str::<serde_json::Value>(&client.send("/version", "").1);
+            version.expect("JSON")["quoincluster"].as_u64() >= Some(3)
+        });
+        assert!(supports_users);
+        client.enable("password");
         if warns {
             members
                 .iter()
