@@ -1,6 +1,7 @@
 //! The log's content at the start of a member.
 
 use super::entry::{EntryId, LogEntry};
+use crate::propose::command::{Batch, CommandKind};
 use bytes::Bytes;
 use quoin_storage::log::{self, HardState, LogError, LogWriter, Terms};
 
@@ -38,6 +39,21 @@ pub struct RecoveredLog {
     pub last_index: u64,
     /// The last entries: at least those that the state machine has not applied yet.
     pub entries: Vec<LogEntry>,
+}
+
+impl RecoveredLog {
+    /// Returns the index of the last entry after `applied` that has a command of this kind.
+    pub fn last_with(&self, kind: CommandKind, applied: u64) -> Option<u64> {
+        let has_kind = |entry: &&LogEntry| {
+            Batch::decode(&entry.data).is_ok_and(|batch| batch.commands().any(|of| of.kind == kind))
+        };
+        let mut unapplied = self
+            .entries
+            .iter()
+            .rev()
+            .take_while(|entry| entry.index > applied);
+        Some(unapplied.find(has_kind)?.index)
+    }
 }
 
 impl From<log::Recovered> for RecoveredLog {

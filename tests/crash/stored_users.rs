@@ -87,3 +87,22 @@ fn a_restored_cluster_checks_and_changes_users_before_its_last_member_has_starte
     call(first.address, &root, "auth/disable", &json!({})).expect("root may");
     assert_eq!(read(second.address, "", "other"), Ok(()));
 }
+
+#[test]
+fn a_member_that_crashes_after_authentication_was_enabled_stays_closed() {
+    let mut cluster = Cluster::start_with(3, &[CHEAP_HASHES]);
+    enable(cluster.addresses[0].clients);
+    // This member has applied the change when it has answered.
+    let refusal = read(cluster.addresses[1].clients, "", "config");
+    (0..3).for_each(|at| cluster.kill(at));
+    assert!(refusal.is_err());
+    let mut alone = cluster.command(1).spawn().expect("it starts");
+    let range = json!({"key": "Y29uZmln", "serializable": true});
+    wait_until("it answers", || cluster.metrics(1).is_some());
+    let response = cluster.post(1, "kv/range", &range).to_string();
+    alone.kill().expect("the process is ours");
+    alone.wait().expect("the process is ours");
+    // Which of the two it is depends on whether its checkpoint was complete.
+    let is_refused = response.contains("no leader") || response.contains("user name is empty");
+    assert!(is_refused, "{response}");
+}

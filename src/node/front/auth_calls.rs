@@ -105,12 +105,7 @@ impl AuthCalls {
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         if client.connection.calls.is_none() {
-            // Unless the login succeeds, later requests must not run as an earlier user.
-            let identity = &mut client.connection.identity;
-            client
-                .shared
-                .access
-                .caller(identity, Credentials::Token(b""));
+            client.forget_user();
         }
         let hash = turn
             .root()

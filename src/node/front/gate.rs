@@ -8,16 +8,18 @@ use super::access::check::{Clearance, Moment, Refusal};
 use super::access::identity::{Caller, Credentials, Freshness};
 use super::connections::clients::Client;
 use super::connections::respond;
+use super::requests::admission::needs_no_store;
 use super::requests::operation::Operation;
 use super::requests::pending::{HeldKind, HeldRead, RequestInfo, Waiter};
 use super::router::Router;
 use super::turn::TurnContext;
 use crate::api::{self, WatchRequest};
-use crate::auth::Class;
 use crate::auth::calls::{AuthCall, Query};
+use crate::auth::{Change, Class};
 use crate::etcd::Method;
 use crate::etcd::election::election_denial;
 use crate::wire::{Frame, Login};
+use quoin_storage::mvcc::Meta;
 use std::rc::Rc;
 
 /// Whether a request has been dealt with.
@@ -151,19 +153,13 @@ impl Router {
         if self.pending.local_reads {
             freshness = Freshness::Current;
         }
-        let mut admitted = self.admission.admit(operation);
-        if admitted.is_ok() && freshness != Freshness::Current && self.needs_newest(operation, turn)
-        {
-            match (freshness, operation) {
-                (Freshness::Unknown, _) => return Served::AfterBarrier,
-                // The token permits no more than this member's state does, and a backup of the last
-                // member needs one.
-                (_, Operation::Auth(AuthCall::Login { .. })) => {}
-                // A search reveals no more than a backup, and is needed most after an accident.
-                (_, Operation::SearchAudit(_)) => {}
-                _ => admitted = Err(api::Error::NoLeader),
-            }
-        }
+        let Some(mut admitted) = self.admit(
+            (operation, info.caller),
+            (freshness, client.shared.now_ns),
+            turn,
+        ) else {
+            return Served::AfterBarrier;
+        };
         let (access, now_ns) = (&mut client.shared.access, client.shared.now_ns);
         let checked = match class_for(operation, info.caller) {
             _ if admitted.is_err() => Ok(Clearance::default()),
@@ -199,7 +195,13 @@ impl Router {
         };
         let address = client.connection.identity.address;
         let stamp = access.stamp((&clearance, info.caller), address, now_ns);
-        let info = RequestInfo { stamp, ..info };
+        // A token that nobody has verified must not count if authentication is enabled later.
+        let caller = (info.caller).filter(|of| clearance.rights.is_some() || !of.has_token());
+        let info = RequestInfo {
+            stamp,
+            caller,
+            ..info
+        };
         if client.shared.prefix_counter.is_on() {
             let call = (client.id, info.number);
             (client.shared.prefix_counter).begin(call, operation, info.bytes, now_ns);
@@ -214,18 +216,68 @@ impl Router {
         Served::Yes
     }
 
+    /// Admits or refuses a request before its permissions are checked; `None` if it needs a barrier first.
+    #[inline]
+    fn admit(
+        &mut self,
+        (operation, caller): (&Operation<'_>, Option<&Rc<Caller>>),
+        (freshness, now_ns): (Freshness, u64),
+        turn: &mut TurnContext<'_>,
+    ) -> Option<Result<(), api::Error>> {
+        let admitted = self.admission.admit(operation);
+        if freshness == Freshness::Current {
+            self.admission.unapplied_change = None;
+        }
+        if let Operation::Auth(AuthCall::Change(change, _)) = operation
+            && admitted.is_ok()
+            && *change != Change::Disable
+            && self.member.awaits_versions(turn.reader, now_ns)
+        {
+            return (freshness == Freshness::Unconfirmed).then_some(Err(api::Error::NoLeader));
+        }
+        if admitted.is_err() || freshness == Freshness::Current {
+            return Some(admitted);
+        }
+        let may_be_undone = self.has_unapplied_change(turn)
+            && !needs_no_store(operation)
+            && !caller.is_some_and(|caller| caller.is_server());
+        match (freshness, operation) {
+            _ if !may_be_undone && !self.needs_newest(operation) => Some(Ok(())),
+            (Freshness::Unknown, _) => None,
+            // A token permits no more than this member's state does, and a search reveals no more than a
+            // backup. Both are needed when only this member is left.
+            (_, Operation::Auth(AuthCall::Login { .. }) | Operation::SearchAudit(_))
+                if !may_be_undone =>
+            {
+                Some(Ok(()))
+            }
+            _ => Some(Err(api::Error::NoLeader)),
+        }
+    }
+
+    /// Returns whether a crash may have undone a change of users on this member.
+    #[inline]
+    fn has_unapplied_change(&mut self, turn: &mut TurnContext<'_>) -> bool {
+        let is_applied = |index: &mut u64| {
+            let meta = turn
+                .root()
+                .and_then(|(tree, _)| Meta::decode(tree.user_data()));
+            meta.is_ok_and(|meta| meta.applied_index >= *index)
+        };
+        self.admission.unapplied_change.take_if(is_applied);
+        self.admission.unapplied_change.is_some()
+    }
+
     /// Returns whether an operation must not be served by old users and roles: it reads them, or it changes
     /// the cluster without a command that is checked again when it is applied.
     #[inline]
-    fn needs_newest(&self, operation: &Operation<'_>, turn: &mut TurnContext<'_>) -> bool {
+    fn needs_newest(&self, operation: &Operation<'_>) -> bool {
         match operation {
             Operation::Auth(call) => matches!(call, AuthCall::Login { .. } | AuthCall::Query(_)),
             // A search must find every change that was acknowledged.
-            Operation::SearchAudit(_) => true,
-            // Without users, these calls have more precise errors for a lost quorum.
-            Operation::ChangeMembers(_) | Operation::MoveLeader(_) => {
-                turn.root().is_ok_and(|(_, state)| state.revision > 1)
-            }
+            Operation::SearchAudit(_) | Operation::ChangeMembers(_) => true,
+            // Any other member refuses it.
+            Operation::MoveLeader(_) => self.member.is_leader(),
             _ => false,
         }
     }

@@ -295,6 +295,7 @@ impl FrontConnection<'_> {
             }
             (Err(malformed), _) if !unknown(malformed) => client.refuse_undecodable(id, malformed),
             (_, Err(malformed)) if may_log_in && !unknown(malformed) => {
+                client.forget_user();
                 client.refuse_undecodable(id, malformed)
             }
             _ => client.refuse_undecodable(id, what),

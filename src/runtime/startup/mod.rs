@@ -11,6 +11,7 @@ mod tokens;
 use self::store::{Disks, Store};
 use crate::node::front::{AuthConfig, FrontConfig};
 use crate::node::replica::Replica;
+use crate::propose::command::CommandKind;
 use crate::runtime::async_io::IoBackend;
 use crate::runtime::async_io::executor::IdleExecutor;
 use crate::runtime::audit::writer::AuditWriter;
@@ -224,6 +225,8 @@ impl Node {
         let settings = settings::replica(config, (&member, &store), boot, fronts);
         let mut front = settings::front(config, (&member, &store), boot, auth)?;
         front.auth.stamps_always = audit.is_some();
+        let applied = store.machine.meta().applied_index;
+        front.auth.unapplied_change = store.recovered.last_with(CommandKind::Auth, applied);
         let peers = settings::peers(config, (member, &store), &disks.data, tls.peers.clone())?;
         let (log, machine) = (store.recovered, store.machine);
         let mut replica = Replica::new(settings, log, machine, ids::random()?, clock.now_ns())

@@ -61,6 +61,11 @@ impl Caller {
         matches!(self.proof, Proof::Token(_))
     }
 
+    /// Returns whether the server itself is the caller.
+    pub fn is_server(&self) -> bool {
+        matches!(self.proof, Proof::Server)
+    }
+
     /// Returns the user that the proof names, as far as that is known to be genuine.
     pub fn user(&self) -> Option<String> {
         match &self.proof {

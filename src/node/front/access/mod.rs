@@ -22,6 +22,10 @@ pub struct AuthConfig {
     pub secret: Secret,
     /// Whether writes say who has sent them even while authentication is disabled.
     pub stamps_always: bool,
+    /// The index of the last change of users that the log has and the store lacks at the start. The
+    /// member may have applied it before a crash, so the store's rights may be older than ones that it
+    /// has already enforced.
+    pub unapplied_change: Option<u64>,
 }
 
 impl AuthConfig {
@@ -32,6 +36,7 @@ impl AuthConfig {
             bcrypt_cost: crate::auth::passwords::COST_DEFAULT,
             secret,
             stamps_always: false,
+            unapplied_change: None,
         }
     }
 }

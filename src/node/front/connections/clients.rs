@@ -16,7 +16,7 @@ use crate::auth::Class;
 use crate::etcd::Status;
 use crate::limits;
 use crate::node::front::access::check::{Access, Clearance, Moment, Refusal};
-use crate::node::front::access::identity::Caller;
+use crate::node::front::access::identity::{Caller, Credentials};
 use crate::node::front::config::FrontConfig;
 use crate::node::front::ids::ConnectionId;
 use crate::node::front::requests::prefix_counts::PrefixCounter;
@@ -375,6 +375,11 @@ impl Client<'_> {
                 self.refuse(request, error);
             }
         }
+    }
+
+    /// Begins a native login. Unless it succeeds, later requests must not run as an earlier user.
+    pub fn forget_user(&mut self) {
+        (self.shared.access).caller(&mut self.connection.identity, Credentials::Token(b""));
     }
 
     /// Answers a native request that this version cannot decode. A newer client finds out in this

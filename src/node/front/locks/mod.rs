@@ -348,11 +348,16 @@ fn check(
     clients: &mut Clients,
     turn: &mut TurnContext<'_>,
 ) -> Result<Clearance, LockEvent> {
-    if lock_workflow.is_deleting_key() {
+    if lock_workflow.is_cleaning_up() {
         return Ok(Clearance::default());
     }
-    let checked =
-        (clients.shared).check_again(lock_workflow.caller.as_ref(), Class::of(request), turn);
+    let caller = lock_workflow.caller.as_ref();
+    let mut checked = (clients.shared).check_again(caller, Class::of(request), turn);
+    if checked.is_ok() && lock_workflow.is_in_line() {
+        // Who could not release a lock must not get it.
+        let release = Request::DeleteRange(api::DeleteRangeRequest::new(&lock_workflow.key, b""));
+        checked = (clients.shared).check_again(caller, Class::of(&release), turn);
+    }
     if let Err(refusal) = &checked {
         let origin = (lock_workflow.caller.as_ref(), lock_workflow.address);
         clients

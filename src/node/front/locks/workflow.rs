@@ -143,6 +143,8 @@ pub struct LockWorkflow {
     owns_lease: bool,
     /// Whether the call had to wait for an older key.
     waited: bool,
+    /// Whether the call was refused for its user, and searches only to decide about its key.
+    is_refused: bool,
     /// Why the call has failed.
     failure: Option<Status>,
     /// Whether the client has cancelled the call.
@@ -204,6 +206,7 @@ impl LockWorkflow {
             state: State::Granting,
             owns_lease: false,
             waited: false,
+            is_refused: false,
             failure: None,
             cancelled: false,
             ignores_events: false,
@@ -231,6 +234,17 @@ impl LockWorkflow {
     /// such a call watches for the first key under the name.
     pub fn is_following_leader(&self) -> bool {
         self.call_kind == CallKind::Observe && self.rev != 0
+    }
+
+    /// Returns whether the call has its key, and finds out whether that is the first.
+    pub fn is_in_line(&self) -> bool {
+        matches!(self.call_kind, CallKind::Lock | CallKind::Campaign)
+            && matches!(self.state, State::Searching | State::Confirming)
+    }
+
+    /// Returns whether the member makes the next request on its own, to clean up after the call.
+    pub fn is_cleaning_up(&self) -> bool {
+        self.is_refused || self.is_deleting_key()
     }
 
     /// Returns whether the call's key is being deleted, because the client has left or the call has
@@ -304,6 +318,12 @@ impl LockWorkflow {
             LockEvent::Denied(error) if self.waited && !self.is_deleting_key() => {
                 self.failure.get_or_insert(election_denial(error));
                 self.delete_key()
+            }
+            // Only the search can tell whether the key waits, or may hold the lock; see `give_up`.
+            LockEvent::Denied(error) if self.is_in_line() && !self.is_refused => {
+                self.failure.get_or_insert(election_denial(error));
+                self.is_refused = true;
+                self.search()
             }
             LockEvent::Denied(error) => self.failed(election_denial(error)),
             LockEvent::Changed if self.state == State::Watching => {
@@ -406,7 +426,7 @@ impl LockWorkflow {
     }
 
     fn search_done(&mut self, revision: i64, found: Vec<OwnedKeyValue>) -> Action {
-        if self.cancelled {
+        if self.cancelled || self.is_refused {
             return self.give_up(!found.is_empty());
         }
         let found = found.into_iter().next();

@@ -35,6 +35,8 @@ pub struct MemberState {
     pub raft: RaftStatus,
     /// When the last leader was lost.
     leader_lost_ns: u64,
+    /// When a leader was last found after a time without one.
+    leader_found_ns: u64,
     /// Bytes that the store uses on disk and in unflushed pages, as last reported.
     pub total_bytes: u64,
     /// The newest log entry known to be committed, as last reported.
@@ -55,6 +57,7 @@ impl MemberState {
             config,
             raft: RaftStatus::default(),
             leader_lost_ns: 0,
+            leader_found_ns: 0,
             total_bytes: 0,
             commit_index: 0,
         }
@@ -101,10 +104,24 @@ impl MemberState {
         self.raft.leader != 0
     }
 
+    /// Returns whether the cluster may be about to support users: members publish their versions only
+    /// when they have a leader.
+    pub fn awaits_versions(&self, reader: &Reader, now_ns: u64) -> bool {
+        let is_early = now_ns < self.leader_found_ns + limits::VERSIONS_WAIT_MS * 1_000_000;
+        (is_early || !self.has_leader()) && !self.supports_users(reader)
+    }
+
+    /// Returns whether this member leads.
+    pub fn is_leader(&self) -> bool {
+        self.raft.leader == self.config.member_id
+    }
+
     /// Records the status of Raft.
     pub fn set_raft_status(&mut self, status: RaftStatus, now_ns: u64) {
         if self.has_leader() {
             self.leader_lost_ns = now_ns;
+        } else {
+            self.leader_found_ns = now_ns;
         }
         self.raft = status;
     }
@@ -134,7 +151,7 @@ impl MemberState {
     /// Checks, as etcd does, whether this member can make another one the leader.
     pub fn check_successor(&self, target: u64, reader: &Reader) -> Result<(), Status> {
         let refused = |text: &'static str| Err(Status::new(Code::FailedPrecondition, text));
-        if self.raft.leader != self.config.member_id {
+        if !self.is_leader() {
             return refused("etcdserver: not leader");
         }
         match self

@@ -14,13 +14,15 @@ pub struct Admission {
     limits: Limits,
     /// See [`FrontConfig::has_no_store`].
     has_no_store: bool,
+    /// See `AuthConfig::unapplied_change`; `None` once the member has caught up.
+    pub unapplied_change: Option<u64>,
     /// Whether the server is stopping.
     pub stopping: bool,
 }
 
 /// Returns whether a member serves this while it waits for a snapshot. It has no users to check then, so
 /// it serves only probes, and the status from which an operator learns why it waits.
-fn needs_no_store(operation: &Operation<'_>) -> bool {
+pub fn needs_no_store(operation: &Operation<'_>) -> bool {
     match operation {
         Operation::ServerInfo(_) | Operation::WatchHealth(_) => true,
         Operation::Member(method, _) => {
@@ -35,6 +37,7 @@ impl Admission {
         Admission {
             limits: config.limits,
             has_no_store: config.has_no_store,
+            unapplied_change: config.auth.unapplied_change,
             stopping: false,
         }
     }

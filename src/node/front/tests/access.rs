@@ -316,3 +316,212 @@ fn logins_beyond_the_budget_of_a_user_or_an_address_are_refused_and_cancelled_on
     );
     assert_eq!(bench.front.waiting(), (0, 0));
 }
+
+#[test]
+fn a_watch_that_began_without_authentication_is_checked_when_it_is_enabled() {
+    let mut bench = Bench::guarded();
+    let [named, with_token] = [(); 2].map(|()| bench.front.connect_http(None, 0).unwrap());
+    bench
+        .front
+        .connection(named)
+        .unwrap()
+        .set_common_name("app");
+    let token = bench.log_in(with_token);
+    assert_eq!(bench.get_with(with_token, &token), Ok(()));
+    let (own, other) = (&b"\x0a\x05\x0a\x03own"[..], b"\x0a\x05\x0a\x03not");
+    bench.front.call(named, 5, Method::Watch, own, 0);
+    bench.change_users(Change::Disable);
+    bench.front.call(named, 5, Method::Watch, other, 0);
+    let mut connection = bench.front.connection(with_token).unwrap();
+    connection.call_as(Credentials::Token(&token), (5, Method::Watch, own), 0);
+    bench.turn();
+    assert_eq!(
+        [named, with_token].map(|id| bench.results(id).len()),
+        [2, 1]
+    );
+    bench.change_users(Change::Enable);
+    bench.publish(b"not", b"secret");
+    bench.publish(b"own", b"value");
+    bench.turn();
+    let mut cancelled = |id| -> Vec<bool> {
+        let messages = bench.results(id).into_iter();
+        messages
+            .map(|message| field(&message.unwrap(), 6).is_some())
+            .collect()
+    };
+    assert_eq!(
+        (cancelled(named), cancelled(with_token)),
+        (vec![true, false], vec![true])
+    );
+}
+
+#[test]
+fn a_member_that_has_never_seen_a_user_catches_up_before_it_changes_the_members() {
+    let mut bench = Bench::new();
+    bench.become_follower();
+    let id = bench.front.connect_http(None, 0).unwrap();
+    bench
+        .front
+        .call(id, 1, Method::MemberRemove, b"\x08\x09", 0);
+    let (user, role) = ("root".to_owned(), "root".to_owned());
+    bench.change_users(Change::AddUser {
+        user: user.clone(),
+        hash: None,
+    });
+    bench.change_users(Change::GrantRole { user, role });
+    bench.change_users(Change::Enable);
+    bench.pass_barrier(true);
+    assert_eq!(bench.results(id), [Err(AuthError::UserEmpty.into())]);
+}
+
+#[test]
+fn a_member_that_may_have_lost_a_change_of_users_serves_only_after_a_barrier() {
+    let mut bench = Bench::configured(|config| config.auth.unapplied_change = Some(9));
+    bench.set_local_reads(false);
+    let id = bench.front.connect_http(None, 0).unwrap();
+    let read = (1, Method::Range, &b"\x0a\x01k\x38\x01"[..]);
+    for (credentials, barrier, is_served) in [
+        (Credentials::None, Some(false), false),
+        (Credentials::Server, None, true),
+        (Credentials::None, Some(true), true),
+        (Credentials::None, None, true),
+    ] {
+        bench
+            .front
+            .connection(id)
+            .unwrap()
+            .call_as(credentials, read, 0);
+        if let Some(ok) = barrier {
+            bench.pass_barrier(ok);
+        }
+        assert_eq!(
+            bench.results(id).remove(0).is_ok(),
+            is_served,
+            "{barrier:?}"
+        );
+    }
+}
+
+#[test]
+fn a_candidate_who_loses_the_right_before_its_first_search_leaves_the_line() {
+    let mut bench = Bench::guarded();
+    let permission = Permission {
+        kind: Permission::READ_WRITE,
+        key: b"l/".to_vec(),
+        range_end: b"l0".to_vec(),
+    };
+    bench.change_users(Change::Grant {
+        role: "app".into(),
+        permission: permission.clone(),
+    });
+    let id = bench.front.connect_http(None, 0).unwrap();
+    bench.front.connection(id).unwrap().set_common_name("app");
+    bench.publish(b"l/1", b"");
+    bench
+        .front
+        .call(id, 1, Method::Campaign, b"\x0a\x01l\x10\x07", 0);
+    bench.publish(b"l/7", b"");
+    let creation = bench.next_write();
+    bench.change_users(Change::Revoke {
+        role: "app".into(),
+        permission,
+    });
+    bench.complete_txn(creation);
+    assert!(bench.results(id).is_empty(), "it deletes its key first");
+    let deletion = bench.next_write();
+    bench.complete_txn(deletion);
+    let denied = crate::etcd::election::election_denial(AuthError::PermissionDenied);
+    assert_eq!(bench.results(id), [Err(denied)]);
+}
+
+impl Bench {
+    /// Returns the waiter of the write that a lock proposes next.
+    fn next_write(&mut self) -> crate::propose::waiters::WaiterId {
+        (0..5).for_each(|_| self.turn());
+        Bench::waiters(&self.batches())[0]
+    }
+
+    /// Reports that a transaction has succeeded at revision 3.
+    fn complete_txn(&mut self, waiter: crate::propose::waiters::WaiterId) {
+        let response = crate::api::Response::Txn(crate::api::TxnResponse {
+            succeeded: true,
+            responses: Vec::new(),
+        });
+        let outcome = Outcome::Done {
+            revision: 3,
+            response: Box::new(response),
+        };
+        self.reply(vec![Reply { waiter, outcome }], 0);
+        (0..5).for_each(|_| self.turn());
+    }
+}
+
+#[test]
+fn a_waiter_who_may_no_longer_write_its_key_does_not_get_the_lock() {
+    let mut bench = Bench::guarded();
+    let grant = |kind| Change::Grant {
+        role: "app".into(),
+        permission: Permission {
+            kind,
+            key: b"l/".to_vec(),
+            range_end: b"l0".to_vec(),
+        },
+    };
+    bench.change_users(grant(Permission::READ_WRITE));
+    let id = bench.front.connect_http(None, 0).unwrap();
+    bench.front.connection(id).unwrap().set_common_name("app");
+    bench.publish(b"l/1", b"");
+    bench
+        .front
+        .call(id, 1, Method::Lock, b"\x0a\x01l\x10\x07", 0);
+    let complete = |bench: &mut Bench| {
+        let waiter = bench.next_write();
+        bench.complete_txn(waiter);
+    };
+    bench.publish(b"l/7", b"");
+    complete(&mut bench);
+    assert!(bench.results(id).is_empty(), "it waits");
+    bench.write(|write| write(b"l/1", None));
+    bench.change_users(grant(Permission::READ));
+    // The call deletes its key.
+    complete(&mut bench);
+    let denied = crate::etcd::election::election_denial(AuthError::PermissionDenied);
+    assert_eq!(bench.results(id), [Err(denied)]);
+}
+
+#[test]
+fn a_malformed_login_leaves_the_connection_without_a_user() {
+    let mut bench = Bench::guarded();
+    let mut client = bench.connect_app();
+    client.send(&mut bench);
+    let mut frames = Vec::new();
+    wire::encode_negotiate(wire::Features::SUPPORTED, 1, &mut frames);
+    let start = frames.len();
+    wire::encode_login(wire::Login::Token(b""), 2, &mut frames).unwrap();
+    frames[start + wire::FRAME_HEADER_BYTES] = 9;
+    let crc = crc32fast::hash(&frames[start + 4..]);
+    frames[start..start + 4].copy_from_slice(&crc.to_le_bytes());
+    bench.front.received(client.id, &frames, 0);
+    client.put(b"own", 3);
+    client.send(&mut bench);
+    assert!(bench.batches().is_empty());
+    let output = bench.front.output(client.id);
+    assert!(String::from_utf8_lossy(&output).contains("invalid auth token"));
+}
+
+#[test]
+fn the_first_change_of_users_waits_a_while_for_the_versions_of_the_members() {
+    let member = |id| crate::etcd::Member {
+        id,
+        ..Default::default()
+    };
+    let mut bench = Bench::configured(|config| config.members = [member(2), member(9)].into());
+    bench.become_follower();
+    let id = bench.front.connect_http(None, 0).unwrap();
+    bench.front.call(id, 1, Method::RoleAdd, b"\x0a\x01r", 0);
+    bench.pass_barrier(true);
+    assert!(bench.results(id).is_empty());
+    bench.later(limits::VERSIONS_WAIT_MS);
+    bench.pass_barrier(true);
+    assert_eq!(bench.results(id), [Err(AuthError::OldMember.into())]);
+}

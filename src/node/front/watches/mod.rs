@@ -178,6 +178,7 @@ impl FrontWatches {
                     stream.permitted_at = 0;
                     self.review.add(client.id, owner.stream);
                 }
+                stream.permitted_at = stream.permitted_at.min(permitted_at);
                 stream.caller = caller.cloned();
                 stream.id
             }

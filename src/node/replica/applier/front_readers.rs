@@ -71,9 +71,11 @@ impl FrontReaders {
         }
     }
 
-    /// Records the state of users and roles in the newest root.
-    pub fn set_users(&mut self, users: AuthState) {
-        self.must_notify |= std::mem::replace(&mut self.users, users) != users;
+    /// Records the state of users and roles in the newest root; returns whether it is new.
+    pub fn set_users(&mut self, users: AuthState) -> bool {
+        let is_new = std::mem::replace(&mut self.users, users) != users;
+        self.must_notify |= is_new;
+        is_new
     }
 
     /// Reports a newer root to the fronts that have watches. When a purge is done, also notifies

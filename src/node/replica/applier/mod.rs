@@ -183,7 +183,10 @@ impl Applier {
         let horizon = self.machine.meta().horizon();
         // A damaged summary stops the next command.
         let users = AuthState::decode(&self.machine.meta().extra).unwrap_or_default();
-        self.readers.set_users(users);
+        // After a crash, a member that lacks a change of users serves nothing without a leader.
+        if self.readers.set_users(users) && self.machine.store().changed() {
+            self.checkpoints.request();
+        }
         self.readers.notify_fronts(&horizon, now_ns, out);
     }
 
