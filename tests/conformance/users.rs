@@ -3,5 +3,6 @@
 mod advisories;
 mod clients;
 mod deployment;
+mod differences;
 mod members;
 mod protocols;
