@@ -11,6 +11,11 @@ type Span = (Box<[u8]>, Option<Box<[u8]>>);
 pub struct KeySet {
     /// Invariant: in ascending order; none is empty, and no two overlap or touch.
     spans: Vec<Span>,
+    /// The number of bytes with which the first keys of all spans begin alike.
+    common: usize,
+    /// The next bytes of each of these keys; see [`head`]. A search among these numbers takes a fraction
+    /// of the time of one among keys, and it is part of every request.
+    heads: Vec<u64>,
 }
 
 impl KeySet {
@@ -34,13 +39,40 @@ impl KeySet {
             }
             touches
         });
-        KeySet { spans }
+        let (first, last) = (spans.first(), spans.last());
+        let alike =
+            |(a, b): (&Span, &Span)| a.0.iter().zip(&b.0).take_while(|(a, b)| a == b).count();
+        let common = first.zip(last).map_or(0, alike);
+        let heads = spans
+            .iter()
+            .map(|(start, _)| head(&start[common..]))
+            .collect();
+        KeySet {
+            spans,
+            common,
+            heads,
+        }
+    }
+
+    /// Returns the number of spans that begin with `key` or before it.
+    #[inline]
+    fn count_up_to(&self, key: &[u8]) -> usize {
+        let Some((first, _)) = self.spans.first() else {
+            return 0;
+        };
+        let Some(rest) = key.strip_prefix(&first[..self.common]) else {
+            return if *key < **first { 0 } else { self.spans.len() };
+        };
+        let own = head(rest);
+        let before = self.heads.partition_point(|head| *head < own);
+        let equal = self.heads[before..].partition_point(|head| *head == own);
+        before + self.spans[before..][..equal].partition_point(|(start, _)| **start <= *key)
     }
 
     /// If the set contains `key`, returns the first larger key that it lacks: `None` if it has them all.
     #[inline]
     pub fn gap_after(&self, key: &[u8]) -> Option<Option<&[u8]>> {
-        let after = self.spans.partition_point(|(start, _)| **start <= *key);
+        let after = self.count_up_to(key);
         let end = self.spans[after.checked_sub(1)?].1.as_deref();
         end.is_none_or(|end| key < end).then_some(end)
     }
@@ -61,6 +93,49 @@ impl KeySet {
     /// Returns the approximate bytes of memory.
     pub fn bytes(&self) -> usize {
         let keys = |(start, end): &Span| start.len() + end.as_ref().map_or(0, |end| end.len());
-        self.spans.iter().map(keys).sum::<usize>() + self.spans.capacity() * size_of::<Span>()
+        self.spans.iter().map(keys).sum::<usize>()
+            + self.spans.capacity() * size_of::<(Span, u64)>()
+    }
+}
+
+/// Returns the first eight bytes as a number, which never falls as the bytes grow.
+#[inline]
+fn head(bytes: &[u8]) -> u64 {
+    let mut first = [0; 8];
+    first
+        .iter_mut()
+        .zip(bytes)
+        .for_each(|(to, byte)| *to = *byte);
+    u64::from_be_bytes(first)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    /// Keys that often share more than eight bytes, and end in zeros.
+    fn key() -> impl Strategy<Value = Vec<u8>> {
+        let byte = prop_oneof![6 => Just(0u8), 1 => Just(1u8)];
+        (0..2u8, prop::collection::vec(byte, 0..14))
+            .prop_map(|(first, rest)| [vec![first], rest].concat())
+    }
+
+    proptest! {
+        #[test]
+        fn a_set_of_long_keys_has_what_one_of_its_ranges_has(
+            ranges in prop::collection::vec((key(), prop_oneof![Just(Vec::new()), key()]), 0..8),
+            keys in prop::collection::vec(key(), 40),
+        ) {
+            let set = KeySet::new(ranges.iter().map(|(key, end)| (&key[..], &end[..])));
+            for key in keys.iter().chain(ranges.iter().map(|(key, _)| key)) {
+                let has = |(start, end): &(Vec<u8>, Vec<u8>)| match end[..] {
+                    [] => key == start,
+                    [0] => key >= start,
+                    _ => key >= start && key < end,
+                };
+                prop_assert_eq!(set.covers(key, b""), ranges.iter().any(has));
+            }
+        }
     }
 }

@@ -51,9 +51,8 @@ pub fn token(server: SocketAddr, user: &str) -> Option<String> {
 pub fn change(server: SocketAddr, path: &str, body: Value) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while let Err(response) = post(server, path, &body, token(server, "root").as_deref()) {
-        // A new cluster may not have agreed on its version yet, and tokens may be short-lived.
-        let is_temporary =
-            response.contains("not every member") || response.contains("invalid auth token");
+        // Tokens may be short-lived.
+        let is_temporary = response.contains("invalid auth token");
         assert!(
             is_temporary && Instant::now() < deadline,
             "{path}: {response}"
