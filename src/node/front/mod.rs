@@ -167,7 +167,7 @@ impl Front {
         match input {
             FrontInput::Replies(replies) => {
                 for reply in router.pending.receive(replies, now_ns) {
-                    router.reply(reply, clients);
+                    router.reply(reply, clients, reader);
                 }
             }
             FrontInput::ReadReady { token, ok } => router.pending.release_reads(token, ok),

@@ -2,6 +2,7 @@
 //! dispatched to the part that serves it. The replies of the replica come back here.
 #![forbid(unsafe_code)]
 
+use super::access::check::Refusal;
 use super::audit_searches::AuditSearches;
 use super::auth_calls::AuthCalls;
 use super::config::FrontConfig;
@@ -31,6 +32,7 @@ use super::watches::writer::{self as watch_writer, EventBuffers};
 use super::watches::{FrontWatches, WatchState};
 use crate::api::{self, Request};
 use crate::apply;
+use crate::auth::Class;
 use crate::etcd::Method;
 use crate::etcd::range_chunks::range_stream_error;
 use crate::limits;
@@ -370,7 +372,7 @@ impl Router {
     // ---- replies
 
     /// Passes the reply to a write on to its client, or to its lock workflow.
-    pub fn reply(&mut self, reply: Reply, clients: &mut Clients) {
+    pub fn reply(&mut self, reply: Reply, clients: &mut Clients, reader: &Reader) {
         let revision = reply.outcome.revision();
         let header = clients.shared.header_at(revision);
         let Some(waiter) = (self.pending).take(reply.waiter, &mut clients.shared.budgets) else {
@@ -415,6 +417,12 @@ impl Router {
                 client.write(|connection| respond::refusal(connection, &header, error, request));
             }
             Outcome::Denied { error, .. } => {
+                // If the token has ended meanwhile, say that: more clients log in again after this error.
+                let (caller, turn) = (waiter.caller.as_ref(), &mut TurnContext::new(reader));
+                let error = match client.shared.check_again(caller, Class::User, turn) {
+                    Err(Refusal::Denied(ended)) if error == api::AuthError::OldRevision => ended,
+                    _ => error,
+                };
                 client.write(|connection| respond::denial(connection, &header, error, request));
             }
         });

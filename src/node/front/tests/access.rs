@@ -525,3 +525,27 @@ fn the_first_change_of_users_waits_a_while_for_the_versions_of_the_members() {
     bench.pass_barrier(true);
     assert_eq!(bench.results(id), [Err(AuthError::OldMember.into())]);
 }
+
+#[test]
+fn a_write_that_a_new_password_overtakes_reports_that_its_token_has_ended() {
+    let mut bench = Bench::guarded();
+    let id = bench.front.connect_http(None, 0).unwrap();
+    let token = bench.log_in(id);
+    let put = (2, Method::Put, &b"\x0a\x03own"[..]);
+    bench
+        .front
+        .connection(id)
+        .unwrap()
+        .call_as(Credentials::Token(&token), put, 0);
+    let waiter = Bench::waiters(&bench.batches())[0];
+    bench.change_users(Change::SetPassword {
+        user: "app".into(),
+        hash: Vec::new(),
+    });
+    let outcome = Outcome::Denied {
+        revision: 1,
+        error: AuthError::OldRevision,
+    };
+    bench.reply(vec![Reply { waiter, outcome }], 0);
+    assert_eq!(bench.results(id), [Err(AuthError::InvalidToken.into())]);
+}
