@@ -126,6 +126,11 @@ build_image() {
     ln -s quoin "$work/root/usr/bin/etcd"
     ln -s quoinctl "$work/root/usr/bin/etcdctl"
     ln -s quoinctl "$work/root/usr/bin/etcdutl"
+    # Operators and Talos call them by the paths that they have in etcd's image.
+    mkdir -p "$work/root/usr/local/bin"
+    ln -s ../../bin/quoin "$work/root/usr/local/bin/etcd"
+    ln -s ../../bin/quoinctl "$work/root/usr/local/bin/etcdctl"
+    ln -s ../../bin/quoinctl "$work/root/usr/local/bin/etcdutl"
     chmod 1777 "$work/root/tmp"
     chmod 700 "$work/root/var/lib/quoin"
     third_party_licences >"$work/root/THIRD-PARTY-LICENCES"
