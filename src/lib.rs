@@ -62,6 +62,10 @@ pub mod audit;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod apply;
 
+#[cfg(feature = "data")]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod etcd_file;
+
 #[cfg(feature = "server")]
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod lease;

@@ -54,7 +54,10 @@ pub use member::{RosterChange, member_record, roster_record, version_floor};
 pub use outcome::Outcome;
 pub use progress::CommandProgress;
 pub use range::{PairSize, RangeReader, RangeWalk, StopReason, key_only, range};
-pub use restore::{RestoreError, RestorePurpose, check_store, finish_restore, restore_batch};
+pub use restore::{
+    RestoreError, RestorePurpose, check_state, check_store, finish_restore, restore_batch,
+    set_restored_revision,
+};
 pub use space_estimate::{LargeChange, SpaceEstimate, large_changes};
 pub use state_machine::{BatchLimits, Entry, ResponseBudget, StateMachine};
 pub use store::{Store, StoreTxn};

@@ -149,21 +149,29 @@ fn restore_user_or_role(
     }
 }
 
-/// Completes a store that contains all records: sets its revision to the snapshot's plus `bump`,
-/// and checks everything that cannot be checked on a single record. `mark_compacted` makes that
-/// revision the oldest readable one.
+/// Completes a store that contains all records: checks everything that cannot be checked on a single
+/// record, and sets its revision. For `changes`, see [`set_restored_revision`].
 pub fn finish_restore<T: TreeRead, R: Read>(
     tree: &T,
     meta: &mut Meta,
     reader: &SnapshotReader<R>,
-    (bump, mark_compacted): (i64, bool),
+    changes: (i64, bool),
 ) -> Result<(), RestoreError> {
     let header = reader.header();
     meta.extra = header.extra().to_vec();
     if let Err(mvcc::Error::Corrupt { what, .. }) = check_state(tree, meta) {
         return Err(reader.damaged(what).into());
     }
-    let from = header.revision;
+    set_restored_revision(meta, header.revision, changes)
+}
+
+/// Sets the revision of a restored store to `from`, which is the snapshot's, plus `bump`.
+/// `mark_compacted` makes that revision the oldest readable one.
+pub fn set_restored_revision(
+    meta: &mut Meta,
+    from: i64,
+    (bump, mark_compacted): (i64, bool),
+) -> Result<(), RestoreError> {
     let bumped = from.checked_add(bump);
     meta.revision = bumped
         .filter(|bumped| bump == 0 || bump > 0 && *bumped < REVISION_MAX)
@@ -182,7 +190,7 @@ pub fn check_store(tree: &impl TreeRead, meta: &Meta) -> Result<(), mvcc::Error>
 
 /// Checks that leases, alarms, users and roles are consistent with each other and with the rest of the
 /// state.
-fn check_state(tree: &impl TreeRead, meta: &Meta) -> Result<(), mvcc::Error> {
+pub fn check_state(tree: &impl TreeRead, meta: &Meta) -> Result<(), mvcc::Error> {
     lease::check(tree)?;
     let mut too_long = None;
     lease::all(tree, &mut |id, lease| {

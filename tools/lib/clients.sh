@@ -22,6 +22,17 @@ client_of() {
     echo "$stamp" >"$work/built"
 }
 
+# debians_etcd: unpacks Debian's etcd into build/etcd-3.4. Installing the package would start a
+# service.
+debians_etcd() {
+    local work=build/etcd-3.4
+    [ ! -x "$work/etcd" ] || return 0
+    rm -rf "$work"
+    mkdir -p "$work"
+    (cd "$work" && apt-get download -qq etcd-server && dpkg-deb --extract ./*.deb package &&
+        mv package/usr/bin/etcd . && rm -r package ./*.deb) >&2
+}
+
 # need_clients: installs all clients that can be installed; prints the others, one per line.
 need_clients() {
     if ! command -v go >/dev/null 2>&1; then
@@ -38,6 +49,7 @@ need_clients() {
             echo "the comparison with a running etcd (it could not be built)"
     fi
     need_packages etcdctl=etcd-client >&2 || echo "Debian's etcdctl (could not be installed)"
+    debians_etcd || echo "Debian's etcd (could not be downloaded)"
     need_promtool || echo "promtool (could not be installed)"
     need_packages curl=curl >&2 || echo "curl (could not be installed)"
     if ! python3 -c 'import venv, ensurepip' 2>/dev/null; then

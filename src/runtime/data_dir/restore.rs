@@ -2,16 +2,16 @@
 
 use crate::apply::{self, RestorePurpose};
 use crate::auth::Change;
-use crate::limits;
+use crate::etcd_file::FileError;
 use crate::runtime::data_dir::ids;
-use crate::runtime::data_dir::{DataDir, Identity, MEMBERS, TREE};
+use crate::runtime::data_dir::unfinished::{self, NewFiles, NewTree};
+use crate::runtime::data_dir::{DataDir, Identity, MEMBERS};
 use crate::runtime::start_error::StartError;
 use quoin_storage::disk::{Disk, RealDisk};
 use quoin_storage::mvcc::{self, Meta};
 use quoin_storage::snapshot::{SnapshotError, SnapshotHeader, SnapshotReader};
-use quoin_storage::tree::{self, TreeError, TreeOptions};
+use quoin_storage::tree::{TreeError, TreeWrite};
 use std::fmt;
-use std::fs;
 use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
@@ -56,6 +56,8 @@ impl Default for RestoreOptions {
 pub enum RestoreError {
     /// The snapshot or the requested revision is invalid, or the tree could not be written.
     Contents(apply::RestoreError),
+    /// A database of etcd is damaged, or could not be read.
+    EtcdFile(FileError),
     /// The directory already contains a store. Other files in it do no harm.
     NotEmpty,
     /// The directory could not be created or written.
@@ -66,6 +68,7 @@ impl fmt::Display for RestoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             RestoreError::Contents(error) => error.fmt(f),
+            RestoreError::EtcdFile(error) => error.fmt(f),
             RestoreError::NotEmpty => f.write_str(
                 "the data directory already contains a store; restore into another directory",
             ),
@@ -84,6 +87,18 @@ impl From<apply::RestoreError> for RestoreError {
 
 impl From<SnapshotError> for RestoreError {
     fn from(error: SnapshotError) -> RestoreError {
+        RestoreError::Contents(error.into())
+    }
+}
+
+impl From<FileError> for RestoreError {
+    fn from(error: FileError) -> RestoreError {
+        RestoreError::EtcdFile(error)
+    }
+}
+
+impl From<mvcc::Error> for RestoreError {
+    fn from(error: mvcc::Error) -> RestoreError {
         RestoreError::Contents(error.into())
     }
 }
@@ -109,14 +124,9 @@ pub fn restore(
     options: &RestoreOptions,
 ) -> Result<SnapshotHeader, RestoreError> {
     let mut reader = SnapshotReader::open(input)?;
-    let new = !path.exists();
-    let dir = DataDir::open_around_log(path)?;
+    let (dir, _created) = unfinished::open_directory(path)?;
     let disk: Arc<dyn Disk> = Arc::new(dir.disk()?);
-    let created = create_store(&dir, &disk, &mut reader, options);
-    if created.is_err() && new {
-        let _ = fs::remove_dir(path);
-    }
-    created?;
+    create_store(&dir, &disk, &mut reader, options)?;
     Ok(*reader.header())
 }
 
@@ -127,27 +137,20 @@ fn create_store<R: Read>(
     reader: &mut SnapshotReader<R>,
     options: &RestoreOptions,
 ) -> Result<(), RestoreError> {
-    let occupied = disk.list().map_err(StartError::from)?;
-    if dir.identity(&**disk)?.is_some() || occupied.iter().any(|name| name == TREE) {
-        return Err(RestoreError::NotEmpty);
-    }
-    let created = write_tree(disk, reader, options, RestorePurpose::NewCluster)
-        .and_then(|()| write_identity(&**disk, reader.checksum(), options));
-    if created.is_err() {
-        for name in disk.list().unwrap_or_default() {
-            if !occupied.contains(&name) {
-                let _ = disk.remove(&name);
-            }
-        }
-    }
-    created
+    let files = NewFiles::begin(dir, Arc::clone(disk))?.ok_or(RestoreError::NotEmpty)?;
+    write_tree(disk, reader, options, RestorePurpose::NewCluster)?;
+    write_identity(&**disk, reader.checksum(), options, None)?;
+    files.keep();
+    Ok(())
 }
 
 /// Records to which member and cluster the store belongs. `snapshot` is the snapshot's checksum.
-fn write_identity(
+/// `given_ids` are those of the cluster and of the member, if they do not follow from `options`.
+pub(super) fn write_identity(
     disk: &dyn Disk,
     snapshot: u64,
     options: &RestoreOptions,
+    given_ids: Option<(u64, u64)>,
 ) -> Result<(), RestoreError> {
     // An old member, or a member with another backup, must not take part in the new cluster: their
     // histories differ.
@@ -165,6 +168,10 @@ fn write_identity(
     let others = options.other_members.iter().map(id);
     let members: Vec<u64> = others.chain([member_id]).collect();
     let cluster_id = ids::cluster_id(&members, restored_state);
+    let (cluster_id, member_id, restored_state) = match given_ids {
+        Some((cluster_id, member_id)) => (cluster_id, member_id, 0),
+        None => (cluster_id, member_id, restored_state),
+    };
     // The identity comes last: only now does the directory belong to a member.
     let identity = Identity {
         cluster_id,
@@ -197,37 +204,27 @@ fn write_tree<R: Read>(
     options: &RestoreOptions,
     purpose: RestorePurpose,
 ) -> Result<(), RestoreError> {
-    let defaults = TreeOptions::default();
-    let tree_options = TreeOptions {
-        unflushed_bytes_max: limits::UNFLUSHED_BYTES_MAX,
-        reserve_file_bytes: match purpose {
-            RestorePurpose::Check => 0,
-            RestorePurpose::NewCluster | RestorePurpose::SameCluster => defaults.reserve_file_bytes,
-        },
-        ..defaults
-    };
-    let (mut writer, _shared) = tree::open(Arc::clone(disk), TREE, tree_options)?;
-    let mut meta = Meta::to_restore(reader.header().compacted);
-    let mut more = true;
-    while more {
-        let mut txn = writer.begin();
-        more = apply::restore_batch(&mut txn, &mut meta, reader, purpose)?;
-        if !more {
-            let revisions = (options.bump_revision, options.mark_compacted);
-            apply::finish_restore(&txn, &mut meta, reader, revisions)?;
-            if options.disable_auth {
-                apply::change_users(&mut txn, &mut meta, &Change::Disable)
-                    .map_err(StartError::from)?;
-            }
-        }
-        txn.commit(&meta.encode());
-        if writer.unflushed_bytes() >= limits::UNFLUSHED_BYTES_CHECKPOINT {
-            writer.checkpoint_now()?;
-        }
-    }
-    // On a full disk a checkpoint returns no error, but the store is not durable.
-    if !writer.checkpoint_now()? && writer.changed() {
-        return Err(TreeError::NoSpace.into());
+    let has_reserve = purpose != RestorePurpose::Check;
+    let mut tree = NewTree::create(disk, reader.header().compacted, has_reserve)?;
+    while tree.edit(|txn, meta| {
+        apply::restore_batch(txn, meta, reader, purpose).map_err(RestoreError::from)
+    })? {}
+    tree.edit(|txn, meta| {
+        let revisions = (options.bump_revision, options.mark_compacted);
+        apply::finish_restore(&*txn, meta, reader, revisions)?;
+        apply_disable_auth(txn, meta, options)
+    })?;
+    Ok(tree.flush()?)
+}
+
+/// Disables authentication in a new store, if the options say so.
+pub(super) fn apply_disable_auth(
+    tree: &mut impl TreeWrite,
+    meta: &mut Meta,
+    options: &RestoreOptions,
+) -> Result<(), RestoreError> {
+    if options.disable_auth {
+        apply::change_users(tree, meta, &Change::Disable).map_err(StartError::from)?;
     }
     Ok(())
 }
@@ -235,9 +232,11 @@ fn write_tree<R: Read>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::runtime::data_dir::TREE;
     use quoin_storage::disk::sim::{Fault, SimDisk};
     use quoin_storage::mvcc::{View, WriteTxn};
     use quoin_storage::snapshot::SnapshotWriter;
+    use quoin_storage::tree::{self, TreeOptions};
 
     /// Returns a snapshot of a store whose newest revision is 2.
     fn snapshot() -> Vec<u8> {

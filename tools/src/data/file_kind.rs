@@ -1,6 +1,7 @@
-//! Recognizes files that are not quoin snapshots, and says what to do with each.
+//! Recognizes files that are not snapshots of quoin or etcd, and says what to do with each.
 
 use crate::error::{CommandError, failed};
+use quoin::etcd_file::layout::is_bolt;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
@@ -18,7 +19,7 @@ const COMPRESSED: [(&[u8], &str, &str); 5] = [
     (b"\x04\x22\x4d\x18", "lz4", "unlz4"),
 ];
 
-/// Refuses a file that is not a quoin snapshot, and names what it is. Accepts everything that
+/// Refuses a file that is not a snapshot, and names what it is. Accepts everything that
 /// begins like one.
 pub fn check(file: impl AsRef<Path>) -> Result<(), CommandError> {
     let file = file.as_ref();
@@ -42,7 +43,7 @@ pub fn check(file: impl AsRef<Path>) -> Result<(), CommandError> {
             "{path} is empty: the snapshot was never written, or a copy failed; take it again"
         )));
     }
-    match describe_file(path, &head) {
+    match describe_file(&head) {
         None => Ok(()),
         Some(what) => Err(not_a_snapshot(path, what)),
     }
@@ -53,10 +54,10 @@ fn not_a_snapshot(path: &str, what: String) -> CommandError {
 }
 
 /// Describes a file that begins with these bytes; `None` if it is a snapshot.
-fn describe_file(path: &str, head: &[u8]) -> Option<String> {
+fn describe_file(head: &[u8]) -> Option<String> {
     let starts = |with: &[u8]| head.starts_with(with);
     // The file may be shorter than the magic.
-    if starts(b"quoinsnp") || b"quoinsnp".starts_with(head) {
+    if starts(b"quoinsnp") || b"quoinsnp".starts_with(head) || is_bolt(head) {
         return None;
     }
     for (magic, packed, unpack) in COMPRESSED {
@@ -68,14 +69,6 @@ fn describe_file(path: &str, head: &[u8]) -> Option<String> {
     }
     if head.get(257..262) == Some(b"ustar") {
         return Some("it is a tar archive; unpack it first, with tar -xf".to_owned());
-    }
-    // bbolt's magic follows the 16 bytes of the page header.
-    if head.get(16..20) == Some(&0xed0c_daed_u32.to_le_bytes()) {
-        return Some(format!(
-            "it is a database of etcd (bbolt), which quoin does not read. To move its data, start \
-             etcd on it ('etcdutl snapshot restore {path} --data-dir DIR', 'etcd --data-dir DIR'), \
-             then copy the keys to a running quoin with 'etcdctl make-mirror'"
-        ));
     }
     if starts(b"quoinid\n") || starts(b"quointr") || starts(b"QUOINLOG") {
         return Some(
@@ -105,8 +98,8 @@ fn describe_directory(path: &Path) -> String {
          --data-dir"
             .to_owned()
     } else if has("member") {
-        "it is the data directory of an etcd member, which quoin does not read; start \
-         etcd on it, then copy the keys to a running quoin with 'etcdctl make-mirror'"
+        "it is the data directory of an etcd member; after a clean stop of etcd, start a quoin \
+         server on it with --data-dir, or name its file member/snap/db"
             .to_owned()
     } else {
         "it is a directory; name the file that 'etcdctl snapshot save' wrote".to_owned()

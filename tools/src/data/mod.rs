@@ -1,6 +1,8 @@
 //! The commands for the files of a stopped server, and for snapshots.
 
 mod check;
+mod etcd_snapshots;
+pub mod export;
 mod file_kind;
 mod node;
 pub mod part_file;

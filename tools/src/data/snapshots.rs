@@ -1,5 +1,6 @@
 //! Snapshots: shows and checks them, and restores data directories from them.
 
+use super::etcd_snapshots::EtcdSnapshot;
 use super::file_kind;
 use super::show::describe_auth;
 use crate::error::{CommandError, failed};
@@ -9,6 +10,9 @@ use crate::output::SnapshotStatus;
 use clap::Args;
 use quoin::apply;
 use quoin::auth::AuthState;
+use quoin::etcd::member::STORAGE_VERSION;
+use quoin::etcd_file::layout::is_bolt;
+use quoin::runtime::data_dir::member_folder;
 use quoin::runtime::data_dir::restore::{self, RestoreError, RestoreOptions};
 use quoin_storage::snapshot::{
     HEADER_BYTES, SnapshotError, SnapshotHeader, SnapshotReader, SnapshotRecord,
@@ -23,9 +27,16 @@ use std::path::{Path, PathBuf};
 use tempfile::{NamedTempFile, TempDir};
 
 /// A reader that computes the checksum of what it reads.
-struct HashingReader<R> {
+pub(super) struct HashingReader<R> {
     input: R,
     sum: Sha256,
+}
+
+impl<R> HashingReader<R> {
+    pub(super) fn new(input: R) -> HashingReader<R> {
+        let sum = Sha256::new();
+        HashingReader { input, sum }
+    }
 }
 
 impl<R: Read> Read for HashingReader<R> {
@@ -36,18 +47,33 @@ impl<R: Read> Read for HashingReader<R> {
     }
 }
 
+/// A reader of a snapshot in quoin's format, whose first bytes have been read in advance.
+type OwnReader = SnapshotReader<HashingReader<BufReader<io::Chain<io::Cursor<Vec<u8>>, File>>>>;
+
+/// An open snapshot.
+enum Snapshot {
+    Own(Box<OwnReader>),
+    Etcd(Box<EtcdSnapshot>),
+}
+
 /// Opens a snapshot whose length matches its header, or returns an error that says what the file
 /// is.
-fn open(file: &Path) -> Result<SnapshotReader<HashingReader<BufReader<File>>>, CommandError> {
-    file_kind::check(file)?;
-    let path = file.display();
+fn open(name: &Path) -> Result<Snapshot, CommandError> {
+    file_kind::check(name)?;
+    let path = name.display();
     let failed = |error| failed(format_args!("{path}: {error}"));
-    let file = File::open(file).map_err(failed)?;
+    let file = File::open(name).map_err(failed)?;
     let bytes = file.metadata().map_err(failed)?;
-    let input = HashingReader {
-        input: BufReader::with_capacity(1 << 20, file),
-        sum: Sha256::new(),
-    };
+    let mut head = Vec::new();
+    let read = (&file).take(HEADER_BYTES as u64).read_to_end(&mut head);
+    read.map_err(failed)?;
+    if is_bolt(&head) {
+        return Ok(Snapshot::Etcd(
+            EtcdSnapshot::open(name, &head, file)?.into(),
+        ));
+    }
+    let file = io::Cursor::new(head).chain(file);
+    let input = HashingReader::new(BufReader::with_capacity(1 << 20, file));
     let cut = |of: String| {
         CommandError::Damaged(format!(
             "{path} is cut off: it has {} of {of} bytes; copy it again, or take another snapshot",
@@ -61,11 +87,11 @@ fn open(file: &Path) -> Result<SnapshotReader<HashingReader<BufReader<File>>>, C
     let whole = reader.header().file_bytes();
     match bytes.is_file() && bytes.len() < whole {
         true => Err(cut(whole.to_string())),
-        false => Ok(reader),
+        false => Ok(Snapshot::Own(reader.into())),
     }
 }
 
-fn snapshot_error(error: SnapshotError) -> CommandError {
+pub(super) fn snapshot_error(error: SnapshotError) -> CommandError {
     match error {
         SnapshotError::Io(error) => failed(error),
         damaged => CommandError::Damaged(damaged.to_string()),
@@ -74,7 +100,7 @@ fn snapshot_error(error: SnapshotError) -> CommandError {
 
 /// Compares the data with the SHA-256 that the server appends to a snapshot. Returns false if the
 /// file has none.
-fn check_sum(input: &mut HashingReader<BufReader<File>>) -> Result<bool, CommandError> {
+pub(super) fn check_sum(input: &mut HashingReader<impl Read>) -> Result<bool, CommandError> {
     let sum = std::mem::take(&mut input.sum).finalize();
     let mut rest = Vec::new();
     let read = (&mut input.input).take(33).read_to_end(&mut rest);
@@ -117,12 +143,18 @@ fn show(header: &SnapshotHeader, out: &mut dyn Write) -> Result<(), CommandError
 
 /// Shows the header of a snapshot, without reading the rest.
 pub fn show_header(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
-    show(open(path)?.header(), out)
+    match open(path)? {
+        Snapshot::Own(reader) => show(reader.header(), out),
+        Snapshot::Etcd(snapshot) => snapshot.show(out),
+    }
 }
 
 /// Reads a whole snapshot, and counts its keys.
 pub fn status(path: &Path) -> Result<SnapshotStatus, CommandError> {
-    let mut reader = open(path)?;
+    let mut reader = match open(path)? {
+        Snapshot::Own(reader) => reader,
+        Snapshot::Etcd(snapshot) => return snapshot.status(),
+    };
     // A long key takes no more memory than a short one.
     let mut keys = HashSet::new();
     while let Some(record) = reader.next_record().map_err(snapshot_error)? {
@@ -140,27 +172,40 @@ pub fn status(path: &Path) -> Result<SnapshotStatus, CommandError> {
         revision: reader.header().revision,
         keys: keys.len() as u64,
         bytes: reader.header().file_bytes(),
+        version: STORAGE_VERSION.to_owned(),
     })
 }
 
 /// Reads a whole snapshot and checks it as `restore` would.
 pub fn check(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
-    let mut reader = open(path)?;
+    let snapshot = open(path)?;
     let scratch = private_directory();
     let scratch = scratch.map_err(|e| {
         failed(format_args!(
             "no temporary directory could be created: {e}; set TMPDIR to another place"
         ))
     })?;
-    restore::check(&mut reader, scratch.path()).map_err(|error| match restore_error(error) {
+    let name_scratch = |error| match error {
         CommandError::Failed(what) => failed(format_args!(
             "{what}, in {}; set TMPDIR to use another place",
             scratch.path().display()
         )),
         damaged => damaged,
-    })?;
-    show(reader.header(), out)?;
-    let summed = match check_sum(&mut reader.into_inner())? {
+    };
+    let has_sum = match snapshot {
+        Snapshot::Own(mut reader) => {
+            let checked = restore::check(&mut *reader, scratch.path());
+            checked.map_err(restore_error).map_err(name_scratch)?;
+            show(reader.header(), out)?;
+            check_sum(&mut reader.into_inner())?
+        }
+        Snapshot::Etcd(snapshot) => {
+            snapshot.check(scratch.path()).map_err(name_scratch)?;
+            snapshot.show(out)?;
+            snapshot.check_sum()?
+        }
+    };
+    let summed = match has_sum {
         true => "sound, and its SHA-256 matches",
         false => "sound; it has no SHA-256",
     };
@@ -263,19 +308,17 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     }
     let copy = copy_of_pipe(&arguments.file)?;
     let file = copy.as_ref().map_or(&*arguments.file, NamedTempFile::path);
-    // The checksums are verified before anything is written.
-    let mut reader = open(file)?;
-    while reader.next_record().map_err(snapshot_error)?.is_some() {}
-    if !arguments.skip_hash_check {
-        check_sum(&mut reader.into_inner())?;
-    }
-    let input = File::open(file).map_err(|e| failed(format_args!("{}: {e}", file.display())))?;
-    let mut input = BufReader::with_capacity(1 << 20, input);
-    let restored = restore::restore(&mut input, &dir, &options);
-    let header = restored.map_err(restore_error)?;
-    let revision = header.revision + options.bump_revision;
+    let skip_hash_check = arguments.skip_hash_check;
+    let (revision, auth) = match open(file)? {
+        Snapshot::Own(reader) => {
+            verify(*reader, skip_hash_check)?;
+            restore_own(file, &dir, &options)?
+        }
+        Snapshot::Etcd(snapshot) => snapshot.restore(&dir, &options, skip_hash_check)?,
+    };
+    member_folder::offer_restored(&dir).map_err(failed)?;
     writeln!(out, "restored revision {revision} to {}", dir.display())?;
-    report_auth(auth_state(&header)?, options.disable_auth, out)?;
+    report_auth(auth, options.disable_auth, out)?;
     if options.bump_revision == 0 || !options.mark_compacted {
         eprintln!(
             "If clients of the old server will use this one, their watches may miss changes. To \
@@ -283,6 +326,31 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
         );
     }
     Ok(())
+}
+
+/// Verifies the checksums of a snapshot, before anything is written.
+fn verify(mut reader: OwnReader, skip_hash_check: bool) -> Result<(), CommandError> {
+    while reader.next_record().map_err(snapshot_error)?.is_some() {}
+    if !skip_hash_check {
+        check_sum(&mut reader.into_inner())?;
+    }
+    Ok(())
+}
+
+/// Restores a snapshot in quoin's format; returns the revision of the new store, and the state of
+/// authentication in the file.
+fn restore_own(
+    file: &Path,
+    dir: &Path,
+    options: &RestoreOptions,
+) -> Result<(i64, AuthState), CommandError> {
+    let input = File::open(file).map_err(|e| failed(format_args!("{}: {e}", file.display())))?;
+    let mut input = BufReader::with_capacity(1 << 20, input);
+    let header = restore::restore(&mut input, dir, options).map_err(restore_error)?;
+    Ok((
+        header.revision + options.bump_revision,
+        auth_state(&header)?,
+    ))
 }
 
 /// Says who can use the restored store, whose backup has this state.
@@ -440,7 +508,7 @@ mod tests {
         let path = parent.path().join("given.db");
         let given = path.to_str().unwrap();
         for (bytes, expected) in [
-            (&etcds[..], &["etcd", "make-mirror"][..]),
+            (&etcds[..], &["etcd", "at byte 0", "checksum"][..]),
             (b"\x1f\x8b\x08\0\0\0", &["gzip", "gunzip"]),
             (&tar, &["tar"]),
             (b"quoinid\n123", &["single file"]),
@@ -480,6 +548,84 @@ mod tests {
                 panic!("it is a directory");
             };
             assert!(what.contains(expected), "{what}");
+        }
+    }
+
+    /// A snapshot that etcd has made.
+    const ETCDS: &[u8] = include_bytes!("../../../tests/bbolt/etcd-3.7.3.db");
+
+    #[test]
+    fn a_snapshot_of_etcd_is_shown_checked_and_restored() {
+        let parent = private_directory().unwrap();
+        let path = parent.path().join("etcd.db");
+        for (name, bytes, verdict) in [
+            ("snapshot", ETCDS, "sound, and its SHA-256 matches\n"),
+            ("copy", &ETCDS[..49_152], "sound; it has no SHA-256\n"),
+        ] {
+            fs::write(&path, bytes).unwrap();
+            // These are the figures of etcdutl.
+            let shown = status(&path).unwrap();
+            let figures = (shown.hash, shown.revision, shown.keys, shown.bytes);
+            assert_eq!(figures, (2_688_984_236, 124, 18, 49_152));
+            assert_eq!(shown.version, "3.7.0");
+            let header = "format      etcd 3.7.0\nrevision    124\ncompacted   40\nleases      2\n\
+                          alarms      0\nauth        enabled, revision 7, 3 users and roles\n\
+                          bytes       49152\n";
+            assert_eq!(text(|out| show_header(&path, out)).unwrap(), header);
+            assert_eq!(
+                text(|out| check(&path, out)).unwrap(),
+                [header, verdict].concat()
+            );
+            let dir = parent.path().join(name);
+            let (file, dir) = (path.to_str().unwrap(), dir.to_str().unwrap());
+            let arguments = restore_args(&[file, "--data-dir", dir, "--bump-revision=76"]);
+            let restored = text(|out| restore(&arguments, out)).unwrap();
+            assert!(restored.starts_with("restored revision 200 "), "{restored}");
+            assert!(restored.contains("authentication is enabled"), "{restored}");
+        }
+        let locked = File::open(&path).unwrap();
+        rustix::fs::flock(&locked, rustix::fs::FlockOperation::LockExclusive).unwrap();
+        let Err(CommandError::Failed(what)) = status(&path) else {
+            panic!("etcd may change the file");
+        };
+        assert!(what.contains("running etcd"), "{what}");
+    }
+
+    #[test]
+    fn a_damaged_snapshot_of_etcd_is_refused_with_the_place() {
+        let parent = private_directory().unwrap();
+        let (path, dir) = (
+            parent.path().join("etcd.db"),
+            parent.path().join("new/x.etcd"),
+        );
+        let in_value = ETCDS
+            .windows(100)
+            .position(|part| part == [b'x'; 100])
+            .unwrap();
+        let changed = |at: usize| [&ETCDS[..at], &[!ETCDS[at]], &ETCDS[at + 1..]].concat();
+        for (bytes, place) in [
+            (ETCDS[..30_000].to_vec(), "byte 30000: the file is cut off"),
+            (ETCDS[..49_160].to_vec(), "byte 49152: the file is cut off"),
+            (
+                changed(4_096 + 40),
+                "byte 4096: the checksum of a meta page",
+            ),
+            (changed(in_value), "byte 49152: the SHA-256"),
+        ] {
+            fs::write(&path, bytes).unwrap();
+            let arguments =
+                restore_args(&[path.to_str().unwrap(), "--data-dir", dir.to_str().unwrap()]);
+            for refused in [
+                status(&path).map(|_| String::new()),
+                text(|out| check(&path, out)),
+                text(|out| restore(&arguments, out)),
+            ] {
+                let Err(CommandError::Damaged(what)) = refused else {
+                    panic!("not noticed: {place}");
+                };
+                assert!(what.contains("etcd.db") && what.contains(place), "{what}");
+            }
+            assert!(!parent.path().join("new").exists());
         }
     }
 

@@ -4,7 +4,6 @@ use super::endpoints::format_bytes;
 use super::message::{Message, Value};
 use super::table::Table;
 use super::{Printable, Printer};
-use quoin::etcd::member::STORAGE_VERSION;
 use std::io;
 
 /// What a snapshot contains.
@@ -16,6 +15,8 @@ pub struct SnapshotStatus {
     /// The keys that exist at that revision.
     pub keys: u64,
     pub bytes: u64,
+    /// The version of etcd's storage; empty for a snapshot of etcd 3.4 or 3.5.
+    pub version: String,
 }
 
 impl SnapshotStatus {
@@ -25,7 +26,7 @@ impl SnapshotStatus {
             self.revision.to_string(),
             self.keys.to_string(),
             format_bytes(self.bytes),
-            STORAGE_VERSION.to_owned(),
+            self.version.clone(),
         ]
     }
 }
@@ -40,7 +41,7 @@ impl Printable for SnapshotStatus {
         to.field("Revision", self.revision)?;
         to.field("Keys", self.keys)?;
         to.field("Size", self.bytes)?;
-        to.field("Version", STORAGE_VERSION)
+        to.field("Version", &self.version)
     }
 
     fn json(&self, _hex: bool) -> Value {
@@ -49,7 +50,7 @@ impl Printable for SnapshotStatus {
             .json_field("revision", Value::Int(self.revision))
             .json_field("totalKey", Value::Uint(self.keys))
             .json_field("totalSize", Value::Uint(self.bytes))
-            .json_field("version", Value::Text(STORAGE_VERSION.to_owned()));
+            .json_field("version", Value::Text(self.version.clone()));
         Value::Message(message)
     }
 

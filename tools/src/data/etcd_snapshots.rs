@@ -1,0 +1,177 @@
+//! Snapshots of etcd, and copies of its file `member/snap/db`: shows, checks and restores them.
+
+use super::show::describe_auth;
+use crate::error::{CommandError, failed};
+use crate::output::SnapshotStatus;
+use quoin::auth::AuthState;
+use quoin::etcd_file::{EtcdFile, FileError};
+use quoin::runtime::data_dir::convert::{self, Converted};
+use quoin::runtime::data_dir::restore::{RestoreError, RestoreOptions};
+use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+
+/// The number of missing leases whose ids are printed.
+const LISTED_LEASES: usize = 20;
+
+/// An open database of etcd.
+pub struct EtcdSnapshot {
+    file: EtcdFile,
+    /// The name for error messages.
+    path: PathBuf,
+}
+
+fn file_error(path: &Path, error: FileError) -> CommandError {
+    let text = format!("{}: {error}", path.display());
+    match error {
+        FileError::Io(_) => failed(text),
+        FileError::Damaged { .. } => CommandError::Damaged(text),
+    }
+}
+
+impl EtcdSnapshot {
+    /// Opens a file of which `head` has been read already. A pipe is copied to a temporary file,
+    /// because the pages are not in the order of their keys.
+    pub fn open(path: &Path, head: &[u8], mut file: File) -> Result<EtcdSnapshot, CommandError> {
+        if !file.metadata().is_ok_and(|it| it.is_file()) {
+            let copy = tempfile::tempfile().and_then(|mut copy| {
+                io::copy(&mut head.chain(&file), &mut copy)?;
+                Ok(copy)
+            });
+            file = copy.map_err(|error| {
+                failed(format_args!(
+                    "{} could not be copied to a temporary file: {error}; set TMPDIR to use another place",
+                    path.display()
+                ))
+            })?;
+        }
+        // etcd holds an exclusive lock, and reuses pages while they would be read.
+        if flock(&file, FlockOperation::NonBlockingLockShared) == Err(Errno::WOULDBLOCK) {
+            return Err(failed(format_args!(
+                "{} is in use by a running etcd; take a snapshot with 'etcdctl snapshot save'",
+                path.display()
+            )));
+        }
+        let file = EtcdFile::from_file(file).map_err(|error| file_error(path, error))?;
+        let path = path.to_owned();
+        Ok(EtcdSnapshot { file, path })
+    }
+
+    fn error(&self, error: FileError) -> CommandError {
+        file_error(&self.path, error)
+    }
+
+    fn restore_error(&self, error: RestoreError) -> CommandError {
+        match error {
+            RestoreError::EtcdFile(error) => self.error(error),
+            other => failed(other),
+        }
+    }
+
+    /// Compares the file with its SHA-256; returns `false` if it has none.
+    pub fn check_sum(&self) -> Result<bool, CommandError> {
+        self.file.check_sha256().map_err(|mismatch| {
+            // The pages may show where the damage is.
+            let file = &self.file;
+            let found = file.users().and_then(|_| file.try_leases(|_, _| Ok(())));
+            let found = found.and_then(|()| file.events(&mut |_| ()));
+            self.error(found.err().unwrap_or(mismatch))
+        })
+    }
+
+    /// Shows the state of the store, without reading its history.
+    pub fn show(&self, out: &mut dyn Write) -> Result<(), CommandError> {
+        let summary = self.file.summary();
+        let users = self.file.users().map_err(|error| self.error(error))?;
+        let mut leases = 0;
+        let counted = self.file.try_leases(|_, _| {
+            leases += 1;
+            Ok(())
+        });
+        counted.map_err(|error| self.error(error))?;
+        let version = summary
+            .storage_version
+            .as_ref()
+            .or(summary.cluster_version.as_ref());
+        let version = version.map(|version| format!(" {}", version.escape_debug()));
+        writeln!(out, "format      etcd{}", version.unwrap_or_default())?;
+        writeln!(out, "revision    {}", summary.revision)?;
+        match summary.compacted {
+            ..0 => writeln!(out, "compacted   never")?,
+            compacted => writeln!(out, "compacted   {compacted}")?,
+        }
+        writeln!(out, "leases      {leases}")?;
+        writeln!(out, "alarms      {}", summary.alarms.len())?;
+        let auth = AuthState {
+            is_enabled: users.is_enabled,
+            revision: users.revision,
+            bytes: 0,
+        };
+        if auth != AuthState::default() {
+            let (state, records) = (describe_auth(auth), users.users.len() + users.roles.len());
+            writeln!(out, "auth        {state}, {records} users and roles")?;
+        }
+        Ok(writeln!(out, "bytes       {}", summary.bytes)?)
+    }
+
+    /// Reads the whole file, and returns the same figures as etcdutl.
+    pub fn status(&self) -> Result<SnapshotStatus, CommandError> {
+        self.check_sum()?;
+        let status = self.file.status().map_err(|error| self.error(error))?;
+        let summary = self.file.summary();
+        Ok(SnapshotStatus {
+            hash: status.hash,
+            revision: status.revision,
+            keys: status.keys,
+            bytes: summary.bytes,
+            version: summary.storage_version.clone().unwrap_or_default(),
+        })
+    }
+
+    /// Checks the contents as `restore` would, with temporary data in the empty directory `scratch`.
+    pub fn check(&self, scratch: &Path) -> Result<(), CommandError> {
+        let checked = convert::check(&self.file, scratch);
+        self.warn(&checked.map_err(|error| self.restore_error(error))?);
+        Ok(())
+    }
+
+    /// Creates a data directory; returns its revision, and the state of authentication in the file.
+    pub fn restore(
+        &self,
+        dir: &Path,
+        options: &RestoreOptions,
+        skip_hash_check: bool,
+    ) -> Result<(i64, AuthState), CommandError> {
+        if !skip_hash_check && !self.check_sum()? {
+            eprintln!(
+                "{} has no SHA-256. If it is a copy of member/snap/db, it lacks the newest writes \
+                 unless etcd was stopped cleanly before it was copied",
+                self.path.display()
+            );
+        }
+        let converted = convert::convert(&self.file, dir, options, None, &mut |_| ());
+        let converted = converted.map_err(|error| self.restore_error(error))?;
+        self.warn(&converted);
+        Ok((converted.revision, converted.auth))
+    }
+
+    /// Says in what a restored store differs from etcd's.
+    fn warn(&self, converted: &Converted) {
+        let missing = &converted.granted_leases;
+        if !missing.is_empty() {
+            let ids = missing.iter().take(LISTED_LEASES);
+            let ids: Vec<String> = ids.map(|id| format!("{id:016x}")).collect();
+            eprintln!(
+                "WARNING: keys are attached to leases that etcd has lost ({} in all): {}. A restore \
+                 grants them with the longest TTL; 'quoinctl lease revoke' deletes their keys",
+                missing.len(),
+                ids.join(", ")
+            );
+        }
+        if !self.file.summary().alarms.is_empty() {
+            eprintln!("WARNING: etcd had raised an alarm; a restored store has none");
+        }
+    }
+}
