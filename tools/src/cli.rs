@@ -10,6 +10,7 @@ use crate::commands::kv::{CompactionArgs, DelArgs, GetArgs, PutArgs};
 use crate::commands::lease::LeaseCommand;
 use crate::commands::lock::{ElectArgs, LockArgs};
 use crate::commands::member::MemberCommand;
+use crate::commands::migrate::MigrateArgs;
 use crate::commands::role::RoleCommand;
 use crate::commands::snapshot::SnapshotCommand;
 use crate::commands::top::TopArgs;
@@ -142,6 +143,12 @@ pub enum ServerCommand {
     Check(CheckCommand),
     /// Copies all keys and values to another server, then each change, until it is stopped
     MakeMirror(MirrorArgs),
+    /// Moves a running etcd cluster into a new data directory of quoin
+    ///
+    /// The endpoints, certificates and user are those of etcd. Copies the store while etcd serves,
+    /// compares the hashes, stops the writes, and says when to stop etcd. Revisions, leases, users and
+    /// roles are kept. After Ctrl-C or an error, etcd serves as before.
+    Migrate(MigrateArgs),
     /// Prints keys and values as lines of JSON, and at the end their number
     Export(ExportArgs),
     /// Writes the keys and values that 'export' has printed

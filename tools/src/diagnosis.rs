@@ -59,7 +59,7 @@ impl fmt::Display for Finding {
                 return write!(
                     f,
                     "is etcd {version}; use etcdctl for this command. With etcd, quoinctl has only \
-                     member, endpoint, move-leader, defrag, auth, user, role, downgrade and \
+                     member, endpoint, move-leader, defrag, auth, user, role, downgrade, migrate and \
                      snapshot save"
                 );
             }

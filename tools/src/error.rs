@@ -138,6 +138,11 @@ impl CommandError {
         }
     }
 
+    /// Adds a line to an error of any kind.
+    pub fn with_note(self, note: impl Display) -> CommandError {
+        exit(self.exit_code(), format!("{self}\n{note}").trim_start())
+    }
+
     /// Returns the exit code of the program.
     pub fn exit_code(&self) -> u8 {
         match self {

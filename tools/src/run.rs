@@ -4,7 +4,7 @@ use crate::certs;
 use crate::cli::{Cli, Command, ServerCommand};
 use crate::commands::audit;
 use crate::commands::{
-    admin, check, cluster, history, kv, lease, lock, member, recover, role, snapshot, top,
+    admin, check, cluster, history, kv, lease, lock, member, migrate, recover, role, snapshot, top,
     transfer, txn, usage, user, watch,
 };
 use crate::context::{self, Context};
@@ -79,6 +79,7 @@ fn run_on_server(context: &mut Context<'_>, command: ServerCommand) -> Result<()
         ServerCommand::Elect(arguments) => lock::elect(context, &arguments),
         ServerCommand::Check(command) => check::check(context, &command),
         ServerCommand::MakeMirror(arguments) => transfer::make_mirror(context, &arguments),
+        ServerCommand::Migrate(arguments) => migrate::migrate(context, &arguments),
         ServerCommand::Export(arguments) => transfer::export(context, &arguments),
         ServerCommand::Import(arguments) => transfer::import(context, &arguments),
         ServerCommand::History(arguments) => history::history(context, &arguments),

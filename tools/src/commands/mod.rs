@@ -13,6 +13,7 @@ pub mod lease;
 pub mod lock;
 pub mod member;
 mod membership;
+pub mod migrate;
 mod pages;
 pub mod recover;
 mod replace;

@@ -49,6 +49,14 @@ impl Remote {
         self.as_user(channel.as_ref(), |way| self.call_once(way, path, request))
     }
 
+    /// Like [`Remote::call`], for several requests in turn on one connection.
+    pub fn call_each(&self, path: &str, requests: &[Value]) -> Result<Vec<Value>, CommandError> {
+        let channel = self.open()?;
+        let call =
+            |request| self.as_user(channel.as_ref(), |way| self.call_once(way, path, request));
+        requests.iter().map(call).collect()
+    }
+
     /// Sends a request and passes on each message of the response, as protobuf.
     pub fn stream(
         &self,

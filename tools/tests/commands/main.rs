@@ -9,11 +9,13 @@ mod directories;
 mod dns;
 mod etcdctl;
 mod etcdutl;
+mod exports;
 mod history;
 mod inputs;
 mod keys;
 mod long_running;
 mod members;
+mod migrate;
 mod other_servers;
 #[path = "../../../bench/src/compare/ports.rs"]
 mod ports;

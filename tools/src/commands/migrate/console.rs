@@ -1,0 +1,166 @@
+//! The terminal of a move: its steps, progress bars, typed lines and signals.
+
+use crate::context::Context;
+use crate::error::{CommandError, exit, exit_code, failed};
+use std::fmt::Display;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Receiver, TryRecvError};
+use std::thread;
+use std::time::{Duration, Instant};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// How long a step sleeps before it looks again at what it waits for.
+const POLL: Duration = Duration::from_millis(1);
+/// The length of a progress bar in characters.
+const BAR_WIDTH: usize = 30;
+
+/// Returns a size for people.
+pub fn megabytes(bytes: u64) -> String {
+    format!("{:.1} MB", bytes as f64 / 1e6)
+}
+
+/// Prints the steps, and notices when the user interrupts them.
+pub struct Console<'c, 'o> {
+    context: &'c mut Context<'o>,
+    is_interrupted: Arc<AtomicBool>,
+    /// Standard input is read only once a step needs it.
+    input: Option<Receiver<String>>,
+    has_input_ended: bool,
+}
+
+impl<'c, 'o> Console<'c, 'o> {
+    /// From here on, signals do not end the program, so that it can undo its steps.
+    pub fn new(context: &'c mut Context<'o>) -> Result<Console<'c, 'o>, CommandError> {
+        let caught = catch_signals();
+        Ok(Console {
+            context,
+            is_interrupted: caught.map_err(|e| failed(format_args!("signals: {e}")))?,
+            input: None,
+            has_input_ended: false,
+        })
+    }
+
+    /// Prints a line at once.
+    pub fn line(&mut self, text: impl Display) -> Result<(), CommandError> {
+        self.context.line_now(text)
+    }
+
+    /// Announces a step and the way back from it, unless the move is interrupted.
+    pub fn step(&mut self, title: impl Display, back: &str) -> Result<(), CommandError> {
+        self.check()?;
+        self.line(format_args!("{title}\n    to go back: {back}"))
+    }
+
+    /// Fails if a signal has arrived.
+    pub fn check(&self) -> Result<(), CommandError> {
+        match self.is_interrupted.load(Ordering::Relaxed) {
+            true => Err(exit(exit_code::INTERRUPTED, "the move was interrupted")),
+            false => Ok(()),
+        }
+    }
+
+    /// Calls `poll` until it has a result; fails with the text `late` after `limit`.
+    pub fn wait<T>(
+        &self,
+        (limit, late): (Duration, &str),
+        mut poll: impl FnMut() -> Result<Option<T>, CommandError>,
+    ) -> Result<T, CommandError> {
+        let began = Instant::now();
+        loop {
+            self.check()?;
+            if let Some(result) = poll()? {
+                return Ok(result);
+            }
+            if began.elapsed() > limit {
+                return Err(exit(exit_code::INTERRUPTED, late));
+            }
+            thread::sleep(POLL);
+        }
+    }
+
+    /// Returns the next line of standard input, if one has arrived. Fails after a signal.
+    pub fn typed(&mut self) -> Result<Option<String>, CommandError> {
+        self.check()?;
+        let input = self.input.get_or_insert_with(|| {
+            let (lines, input) = mpsc::sync_channel(0);
+            thread::spawn(move || {
+                let mut typed = io::stdin().lines().map_while(Result::ok);
+                typed.try_for_each(|line| lines.send(line))
+            });
+            input
+        });
+        let line = input.try_recv();
+        self.has_input_ended = line == Err(TryRecvError::Disconnected);
+        Ok(line.ok())
+    }
+
+    /// Whether [`Console::typed`] has reached the end of standard input.
+    pub fn has_no_more_input(&self) -> bool {
+        self.has_input_ended
+    }
+}
+
+/// Returns a flag that is set at Ctrl-C, at SIGTERM, and when the terminal is lost.
+fn catch_signals() -> io::Result<Arc<AtomicBool>> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build()?;
+    let (mut interrupt, mut terminate, mut hangup) = {
+        let _entered = runtime.enter();
+        (
+            signal(SignalKind::interrupt())?,
+            signal(SignalKind::terminate())?,
+            signal(SignalKind::hangup())?,
+        )
+    };
+    let flag = Arc::new(AtomicBool::new(false));
+    let shared = Arc::clone(&flag);
+    thread::spawn(move || {
+        runtime.block_on(async {
+            tokio::select! {
+                _ = interrupt.recv() => {}
+                _ = terminate.recv() => {}
+                _ = hangup.recv() => {}
+            }
+        });
+        shared.store(true, Ordering::Relaxed);
+    });
+    Ok(flag)
+}
+
+/// A progress bar on standard error, if that is a terminal. It disappears when it is dropped.
+pub struct Bar {
+    label: &'static str,
+    /// The percentage that is shown.
+    shown: Option<u64>,
+    is_terminal: bool,
+}
+
+impl Bar {
+    pub fn new(label: &'static str) -> Bar {
+        Bar {
+            label,
+            shown: None,
+            is_terminal: io::stderr().is_terminal(),
+        }
+    }
+
+    pub fn show(&mut self, done: u64, total: u64) {
+        let percent = (done.saturating_mul(100) / total.max(1)).min(100);
+        if self.is_terminal && self.shown.replace(percent) != Some(percent) {
+            let filled = "#".repeat(percent as usize * BAR_WIDTH / 100);
+            let line = format!("\r    {} [{filled:<BAR_WIDTH$}] {percent:3}%", self.label);
+            // The move does not depend on its progress bar.
+            let _ = io::stderr().write_all(line.as_bytes());
+        }
+    }
+}
+
+impl Drop for Bar {
+    fn drop(&mut self) {
+        if self.shown.is_some() {
+            let _ = io::stderr().write_all(b"\r\x1b[K");
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! Watches at a member of etcd, each on a thread of its own.
+
+use super::cluster::ZERO_KEY;
+use super::console::Console;
+use crate::error::{CommandError, exit, exit_code};
+use crate::remote::Remote;
+use crate::remote::fields::no_fields;
+use quoin::etcd::pb::{Fields, Malformed};
+use quoin_storage::mvcc::{Event, Revision};
+use serde_json::{Value, json};
+use std::fmt::Display;
+use std::sync::mpsc::{self, Receiver, TryRecvError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+/// A watch is silent while nothing is written, so it has practically no time limit.
+const SILENCE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+/// How long a member may take to send what it has already written.
+pub const PATIENCE: (Duration, &str) = (
+    Duration::from_secs(60),
+    "etcd's watch has sent nothing for a minute; run this command again",
+);
+
+/// An open watch, whose thread passes the responses to a `T`. When this is dropped, the thread
+/// ends at the next response.
+pub struct Watch<T> {
+    endpoint: String,
+    state: Arc<Mutex<T>>,
+    /// Receives `Ok` when etcd has created the watch, and the reason when it has ended.
+    status: Receiver<Result<(), CommandError>>,
+}
+
+/// Takes a response that has only whole revisions.
+type Sink<T> = fn(&mut T, &[u8]) -> Result<(), CommandError>;
+
+/// Returns the request for all changes from a revision; from the next one if it is 0.
+pub fn all_keys(from: i64) -> Value {
+    let from = from.to_string();
+    json!({"key": ZERO_KEY, "range_end": ZERO_KEY, "start_revision": from, "fragment": true})
+}
+
+/// Returns the error for a watch that cannot go on.
+pub fn broken(why: impl Display) -> CommandError {
+    let message = format!("the watch of etcd has failed: {why}; run this command again");
+    exit(exit_code::INTERRUPTED, message)
+}
+
+impl<T: Send + 'static> Watch<T> {
+    /// Opens a watch, and waits until etcd has created it.
+    pub fn open(
+        console: &Console<'_, '_>,
+        remote: &Remote,
+        request: Value,
+        (state, sink): (T, Sink<T>),
+    ) -> Result<Watch<T>, CommandError> {
+        // This call renews an expired token; a watch would only be canceled.
+        remote.call("/auth/user/list", &no_fields())?;
+        let state = Arc::new(Mutex::new(state));
+        let (report, status) = mpsc::channel();
+        let (weak, endpoint) = (Arc::downgrade(&state), remote.endpoint.clone());
+        let remote = Remote {
+            timeout: SILENCE_MAX,
+            ..remote.clone()
+        };
+        thread::spawn(move || {
+            let mut whole = Vec::new();
+            let request = json!({"create_request": request});
+            let ended = remote.stream("/watch", &request, |response| {
+                let state = weak.upgrade().ok_or_else(|| broken("it is not needed"))?;
+                let flags = Flags::read(response).map_err(broken)?;
+                flags.check()?;
+                if flags.is_created {
+                    let _ = report.send(Ok(()));
+                }
+                whole.extend_from_slice(response);
+                match flags.is_fragment {
+                    true => Ok(()),
+                    false => sink(&mut lock(&state), &std::mem::take(&mut whole)),
+                }
+            });
+            let _ = report.send(ended.and(Err(broken("etcd has ended it"))));
+        });
+        let watch = Watch {
+            endpoint,
+            state,
+            status,
+        };
+        console.wait(PATIENCE, || watch.poll())?;
+        Ok(watch)
+    }
+
+    fn poll(&self) -> Result<Option<()>, CommandError> {
+        match self.status.try_recv() {
+            Ok(Err(error)) if error.is_unreachable() => Err(broken(format_args!(
+                "the connection to {} was lost",
+                self.endpoint
+            ))),
+            Ok(status) => status.map(Some),
+            Err(TryRecvError::Empty) => Ok(None),
+            Err(TryRecvError::Disconnected) => Err(broken("it has ended")),
+        }
+    }
+
+    /// Returns what has received the responses; fails if the watch has ended.
+    pub fn state(&self) -> Result<MutexGuard<'_, T>, CommandError> {
+        self.poll().map(|_| lock(&self.state))
+    }
+}
+
+fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
+    state.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The fields of a response other than its events.
+#[derive(Default)]
+struct Flags<'m> {
+    is_created: bool,
+    is_canceled: bool,
+    compacted: i64,
+    reason: &'m [u8],
+    is_fragment: bool,
+}
+
+impl<'m> Flags<'m> {
+    fn read(response: &'m [u8]) -> Result<Flags<'m>, Malformed> {
+        let (mut flags, mut fields) = (Flags::default(), Fields::of(response));
+        while let Some((number, value)) = fields.field()? {
+            match number {
+                3 => value.set_bool(&mut flags.is_created),
+                4 => value.set_bool(&mut flags.is_canceled),
+                5 => value.set_i64(&mut flags.compacted),
+                6 => value.set_bytes(&mut flags.reason),
+                7 => value.set_bool(&mut flags.is_fragment),
+                _ => {}
+            }
+        }
+        Ok(flags)
+    }
+
+    fn check(&self) -> Result<(), CommandError> {
+        match (self.is_canceled, self.compacted) {
+            (false, 0) => Ok(()),
+            (true, 0) => Err(broken(String::from_utf8_lossy(self.reason))),
+            _ => Err(broken("a compaction has overtaken it")),
+        }
+    }
+}
+
+/// Returns the events of a response. They get their positions from their order, because a watch of
+/// all keys sees each change of a revision.
+pub fn events(response: &[u8]) -> Result<Vec<Event<'_>>, Malformed> {
+    let (mut events, mut fields) = (Vec::<Event<'_>>::new(), Fields::of(response));
+    while let Some((number, value)) = fields.field()? {
+        if let (11, Some(message)) = (number, value.bytes()) {
+            let mut event = read_event(message)?;
+            let last = events.last().map(|last| last.revision);
+            if let Some(last) = last.filter(|last| last.main == event.revision.main) {
+                event.revision.sub = last.sub.saturating_add(1);
+            }
+            events.push(event);
+        }
+    }
+    Ok(events)
+}
+
+fn read_event(message: &[u8]) -> Result<Event<'_>, Malformed> {
+    let mut event = Event {
+        revision: Revision::NONE,
+        tombstone: false,
+        key: b"",
+        value: b"",
+        create_revision: 0,
+        version: 0,
+        lease: 0,
+        prev: Revision::NONE,
+    };
+    let (mut pair, mut fields) = (&b""[..], Fields::of(message));
+    while let Some((number, value)) = fields.field()? {
+        match number {
+            1 => value.set_bool(&mut event.tombstone),
+            2 => value.set_bytes(&mut pair),
+            _ => {}
+        }
+    }
+    let mut fields = Fields::of(pair);
+    while let Some((number, value)) = fields.field()? {
+        match number {
+            1 => value.set_bytes(&mut event.key),
+            2 => value.set_i64(&mut event.create_revision),
+            3 => value.set_i64(&mut event.revision.main),
+            4 => value.set_i64(&mut event.version),
+            5 => value.set_bytes(&mut event.value),
+            6 => value.set_i64(&mut event.lease),
+            _ => {}
+        }
+    }
+    Ok(event)
+}
