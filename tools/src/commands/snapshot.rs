@@ -1,6 +1,7 @@
-//! `snapshot`: saves a backup of a running server, and checks and restores it.
+//! `snapshot`: saves a backup of a running server, and checks, restores and exports it.
 
 use crate::context::{Context, GlobalFlags};
+use crate::data::export::{export_backup, export_stream};
 use crate::data::part_file::PartFile;
 use crate::data::snapshots::{self, RestoreArgs};
 use crate::error::{CommandError, exit, exit_code, failed};
@@ -9,9 +10,9 @@ use crate::remote::Remote;
 use crate::remote::fields::{no_fields, number};
 use clap::Subcommand;
 use sha2::{Digest as _, Sha256};
-use std::fs::File;
-use std::io::Write;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::thread;
 use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
@@ -37,6 +38,14 @@ pub enum SnapshotCommand {
     },
     /// Creates a data directory from a snapshot
     Restore(RestoreArgs),
+    /// Saves the whole store of a running server, or a backup, as a snapshot that etcdutl restores
+    Export {
+        /// The file; a file of that name is replaced once the snapshot is complete
+        file: PathBuf,
+        /// Convert this backup instead of asking a server
+        #[arg(long, value_name = "BACKUP")]
+        from: Option<PathBuf>,
+    },
 }
 
 /// The time limit for the next part of a snapshot, which may have to wait for a purge.
@@ -63,6 +72,17 @@ pub fn snapshot(
         SnapshotCommand::Status { file, .. } => flags.output(out).print(&snapshots::status(file)?),
         SnapshotCommand::Check { file } => snapshots::check(file, out),
         SnapshotCommand::Restore(arguments) => snapshots::restore(arguments, out),
+        SnapshotCommand::Export { file, from } => {
+            match from {
+                Some(backup) => export_backup(backup, file)?,
+                None => {
+                    let context = Context::new(flags, &mut *out)?;
+                    export(&context, file).map_err(|error| context.explain(error))?;
+                }
+            }
+            let path = file.display();
+            Ok(writeln!(out, "Snapshot saved at {path}, in etcd's format")?)
+        }
     }
 }
 
@@ -77,7 +97,9 @@ fn save(context: &mut Context<'_>, file: &Path) -> Result<(), CommandError> {
     let path = &*file.to_string_lossy();
     let failed = |error| failed(format_args!("{path}: {error}"));
     let mut part = PartFile::create(file).map_err(failed)?;
-    let version = download(context, path, part.file())?;
+    let version = download(context, |bytes| {
+        part.file().write_all(bytes).map_err(failed)
+    })?;
     part.complete().map_err(failed)?;
     context.line(format_args!("Snapshot saved at {path}"))?;
     match version.is_empty() {
@@ -86,9 +108,36 @@ fn save(context: &mut Context<'_>, file: &Path) -> Result<(), CommandError> {
     }
 }
 
-/// Writes the snapshot to a file, verifies its checksum, and returns the version of the server.
-/// Errors name `path`.
-fn download(context: &Context<'_>, path: &str, file: &mut File) -> Result<String, CommandError> {
+/// Converts the snapshot on another thread while it arrives, so that only the result takes space.
+fn export(context: &Context<'_>, path: &Path) -> Result<(), CommandError> {
+    let unwritable = |error| failed(format_args!("{}: {error}", path.display()));
+    let mut part = PartFile::create(path).map_err(unwritable)?;
+    let (input, mut pipe) = io::pipe().map_err(unwritable)?;
+    let file = part.file();
+    thread::scope(|scope| {
+        let converter = scope.spawn(|| export_stream(input, file, path));
+        let mut converter_has_ended = false;
+        let downloaded = download(context, |bytes| {
+            let written = pipe.write_all(bytes);
+            converter_has_ended = written.is_err();
+            written.map_err(unwritable)
+        });
+        drop(pipe);
+        let converted = converter.join().expect("the conversion does not panic");
+        // If one side fails, the other fails because of that. The first error is the cause.
+        match converter_has_ended {
+            true => converted.and(downloaded.map(drop)),
+            false => downloaded.and(converted),
+        }
+    })?;
+    part.complete().map_err(unwritable)
+}
+
+/// Passes the snapshot to `write`, verifies its checksum, and returns the version of the server.
+fn download(
+    context: &Context<'_>,
+    mut write: impl FnMut(&[u8]) -> Result<(), CommandError>,
+) -> Result<String, CommandError> {
     let endpoint = &context.endpoints[..];
     let [endpoint] = endpoint else {
         return Err(exit(
@@ -96,7 +145,6 @@ fn download(context: &Context<'_>, path: &str, file: &mut File) -> Result<String
             "a snapshot is taken from one member: name a single address with --endpoints",
         ));
     };
-    let failed = |error| failed(format_args!("{path}: {error}"));
     let remote = context.remote(endpoint)?;
     let patient = Remote {
         timeout: PATIENCE,
@@ -110,7 +158,7 @@ fn download(context: &Context<'_>, path: &str, file: &mut File) -> Result<String
             warn_without_leader(&remote);
         }
         let [blob, server_version] = remote.bytes_of(message, [3, 4])?;
-        file.write_all(blob).map_err(failed)?;
+        write(blob)?;
         last.extend_from_slice(blob);
         let data = last.len().saturating_sub(SUM_BYTES);
         sum.update(&last[..data]);

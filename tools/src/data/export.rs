@@ -1,0 +1,98 @@
+//! Converts a snapshot of quoin to one of etcd.
+
+use super::file_kind;
+use super::part_file::PartFile;
+use super::snapshots::{HashingReader, check_sum, snapshot_error};
+use crate::error::{CommandError, failed};
+use quoin::etcd_file::layout::is_bolt;
+use quoin::etcd_file::write::{EtcdWriter, HEAD_BYTES};
+use quoin_storage::snapshot::SnapshotReader;
+use sha2::{Digest as _, Sha256};
+use std::fs::File;
+use std::io::{self, BufReader, Read, Seek, Write};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+/// The bytes that are read or written at a time.
+const BUFFER_BYTES: usize = 1 << 20;
+/// Enough bytes to recognize a file of etcd.
+const MAGIC_BYTES: u64 = 64;
+
+/// Writes a backup to `path` in etcd's format.
+pub fn export_backup(backup: &Path, path: &Path) -> Result<(), CommandError> {
+    file_kind::check(backup)?;
+    let input = File::open(backup);
+    let input = input.map_err(|error| failed(format_args!("{}: {error}", backup.display())))?;
+    let unwritable = |error| unwritable(path, error);
+    let mut part = PartFile::create(path).map_err(unwritable)?;
+    let (is_etcd, input) = peek(input)?;
+    if is_etcd {
+        return Err(failed(format_args!(
+            "{} is in etcd's format already; give it to etcdutl as it is",
+            backup.display()
+        )));
+    }
+    convert(input, part.file(), path)?;
+    part.complete().map_err(unwritable)
+}
+
+/// Writes the snapshot that a server sends to `file` in etcd's format. Errors name `path`. The caller
+/// must verify the server's SHA-256.
+pub fn export_stream(input: impl Read, file: &mut File, path: &Path) -> Result<(), CommandError> {
+    let (is_etcd, mut input) = peek(input)?;
+    if !is_etcd {
+        return convert(input, file, path);
+    }
+    let copied = io::copy(&mut input, file);
+    copied.map(drop).map_err(|error| unwritable(path, error))
+}
+
+fn unwritable(path: &Path, error: io::Error) -> CommandError {
+    failed(format_args!("{}: {error}", path.display()))
+}
+
+/// Returns whether the input is in etcd's format, and the whole input.
+fn peek(mut input: impl Read) -> Result<(bool, impl Read), CommandError> {
+    let mut head = Vec::new();
+    let read = input.by_ref().take(MAGIC_BYTES).read_to_end(&mut head);
+    read.map_err(|error| failed(format_args!("the snapshot could not be read: {error}")))?;
+    let is_etcd = is_bolt(&head);
+    let whole = io::Cursor::new(head).chain(input);
+    Ok((is_etcd, BufReader::with_capacity(BUFFER_BYTES, whole)))
+}
+
+/// Reads the input once, so that it may be a pipe.
+fn convert(input: impl Read, file: &mut File, path: &Path) -> Result<(), CommandError> {
+    let unwritable = |error| unwritable(path, error);
+    let mut reader = SnapshotReader::open(HashingReader::new(input)).map_err(snapshot_error)?;
+    let mut writer = EtcdWriter::new(reader.header())
+        .map_err(|_| snapshot_error(reader.damaged("the summary of users and roles is invalid")))?;
+    let mut pages = vec![0; HEAD_BYTES];
+    while let Some(record) = reader.next_record().map_err(snapshot_error)? {
+        if let Err(what) = writer.add(&record, &mut pages) {
+            return Err(snapshot_error(reader.damaged(what)));
+        }
+        if pages.len() >= BUFFER_BYTES {
+            file.write_all(&pages).map_err(unwritable)?;
+            pages.clear();
+        }
+    }
+    check_sum(&mut reader.into_inner())?;
+    let mut head = Vec::new();
+    writer.finish(&mut pages).encode(&mut head);
+    file.write_all(&pages).map_err(unwritable)?;
+    file.write_all_at(&head, 0).map_err(unwritable)?;
+    append_sum(file).map_err(unwritable)
+}
+
+/// Appends the SHA-256 of a file. It begins with the head, so it cannot be computed earlier.
+fn append_sum(file: &mut File) -> io::Result<()> {
+    file.rewind()?;
+    let (mut sum, mut buffer) = (Sha256::new(), vec![0; BUFFER_BYTES]);
+    loop {
+        match file.read(&mut buffer)? {
+            0 => return file.write_all(&sum.finalize()),
+            count => sum.update(&buffer[..count]),
+        }
+    }
+}

@@ -1,0 +1,239 @@
+//! Snapshots in etcd's format: etcd's own tools restore them, and etcd then serves the same data.
+
+mod stores;
+
+use super::ports::free_address;
+use super::workplace::{Workplace, etcd_program};
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use stores::{PASSWORD, Store};
+
+/// A release of etcd: the server, and the program that restores its snapshots.
+struct Etcd(PathBuf, PathBuf);
+
+fn etcd() -> Option<Etcd> {
+    Some(Etcd(etcd_program("etcd")?, etcd_program("etcdutl")?))
+}
+
+fn serve(place: &mut Workplace, command: &str, dir: &str) -> Store {
+    let (client, peer) = (free_address(), free_address());
+    place.serve(&format!(
+        "{command} --data-dir {dir} --listen-client-urls http://{client} --bcrypt-cost 4 \
+         --advertise-client-urls http://{client} --listen-peer-urls http://{peer} \
+         --heartbeat-interval 20 --election-timeout 200"
+    ));
+    Store::new(client)
+}
+
+impl Etcd {
+    /// Checks a snapshot, restores it, and starts etcd on it.
+    fn serve(&self, place: &mut Workplace, file: &str) -> Store {
+        let (etcd, utl) = (self.0.display(), self.1.display());
+        place.run(&format!(
+            "{utl} snapshot status {file}; {utl} snapshot restore {file} --data-dir {file}.etcd"
+        ));
+        serve(place, &etcd.to_string(), &format!("{file}.etcd"))
+    }
+}
+
+/// Returns the flags with which quoinctl or etcdctl reaches a store, with or without users.
+fn flags(store: &Store) -> String {
+    let address = store.address;
+    format!("--endpoints {address} --user root:{PASSWORD} --dial-timeout 60s --command-timeout 60s")
+}
+
+#[track_caller]
+fn assert_equal(place: &Workplace, expected: &Store, found: &Store) {
+    let [expected, found] = [expected, found].map(|store| {
+        let hash = place.run(&format!(
+            "quoinctl {} endpoint hashkv -w json",
+            flags(store)
+        ));
+        let hash: Value = serde_json::from_str(&hash).expect("JSON");
+        let hash = &hash[0]["HashKV"];
+        assert!(hash["hash"].is_u64(), "{hash}");
+        let mut contents = store.contents();
+        contents.push(json!([hash["hash"], hash["compact_revision"]]));
+        contents
+    });
+    for (expected, found) in expected.iter().zip(&found) {
+        assert!(
+            expected == found,
+            "{:.900}\n{:.900}",
+            expected.to_string(),
+            found.to_string()
+        );
+    }
+    assert_eq!(expected.len(), found.len());
+}
+
+/// Gives a store leases, users and a random history, of which the older part is compacted.
+fn fill(store: &mut Store, seed: u64) {
+    store.add_leases();
+    store.write_history(seed, 50);
+    store.call("lease/revoke", json!({"ID": "77"}));
+    store.call("lease/grant", json!({"ID": "77", "TTL": 200_000}));
+    store.write_history(seed + 1, 10);
+    // With an odd seed, the compacted revision is that of the revocation, which has only deletes.
+    let revision = store.revision() - if seed % 2 == 1 { 10 } else { 45 };
+    store.call("kv/compaction", json!({"revision": revision}));
+    store.add_users();
+}
+
+/// Checks that etcd serves what a filled store has, and that both then change in the same way.
+fn check_continuation(place: &mut Workplace, etcd: &Etcd, original: &Store, file: &str) {
+    let mut restored = etcd.serve(place, file);
+    restored.check_permissions();
+    restored.log_in("root");
+    assert_equal(place, original, &restored);
+    for store in [original, &restored] {
+        store.write_history(1_000, 10);
+        store.call("lease/revoke", json!({"ID": "1"}));
+        // etcd deletes most records, and so merges the pages of the file.
+        let compaction = json!({"revision": store.revision() - 2, "physical": true});
+        store.call("kv/compaction", compaction);
+    }
+    assert_equal(place, original, &restored);
+    let (flags, utl) = (flags(&restored), etcd.1.display());
+    place.run(&format!(
+        "quoinctl {flags} snapshot save later.db; {utl} snapshot status later.db"
+    ));
+}
+
+/// Runs a script that saves a filled server as `export.db`; `$ctl` reaches that server.
+fn check_export(etcd: &Etcd, (server, seed): (&str, u64), script: &str) {
+    let mut place = Workplace::new();
+    let mut quoin = serve(&mut place, server, "data");
+    fill(&mut quoin, seed);
+    place.exports = format!("flags='{}'; ctl=\"quoinctl $flags\"", flags(&quoin));
+    place.run(script);
+    check_continuation(&mut place, etcd, &quoin, "export.db");
+}
+
+#[test]
+fn etcd_continues_from_the_export_of_a_server() {
+    let Some(etcd) = etcd() else { return };
+    check_export(&etcd, ("quoin", 1), "$ctl snapshot export export.db");
+}
+
+#[test]
+fn etcd_continues_from_the_export_of_a_backup() {
+    let Some(etcd) = etcd() else { return };
+    let script = "$ctl snapshot save backup.db
+        quoinctl snapshot export export.db --from backup.db
+        quoinctl snapshot export piped.db --from <(cat backup.db)
+        cmp export.db piped.db
+        test $(stat -c %a export.db) = 600";
+    check_export(&etcd, ("quoin", 2), script);
+}
+
+#[test]
+fn etcd_3_4_continues_from_an_export() {
+    let Some(etcd) = etcd_program("../etcd-3.4/etcd") else {
+        return;
+    };
+    // That release has no etcdutl.
+    let etcdctl = PathBuf::from("/usr/bin/etcdctl");
+    if !etcdctl.exists() {
+        return crate::skip::skip("Debian's etcdctl is not installed");
+    }
+    let etcd = Etcd(etcd, etcdctl);
+    check_export(&etcd, ("quoin", 4), "$ctl snapshot export export.db");
+}
+
+#[test]
+fn a_store_comes_back_to_etcd_as_it_left() {
+    let Some(etcd) = etcd() else { return };
+    let mut place = Workplace::new();
+    let mut original = serve(&mut place, &etcd.0.to_string_lossy(), "original");
+    fill(&mut original, 5);
+    place.run(&format!(
+        "quoinctl {} snapshot save etcd.db; quoinctl snapshot restore etcd.db --data-dir data",
+        flags(&original)
+    ));
+    let quoin = serve(&mut place, "quoin", "data");
+    let flags = flags(&quoin);
+    place.run(&format!("quoinctl {flags} snapshot export export.db"));
+    check_continuation(&mut place, &etcd, &original, "export.db");
+}
+
+#[test]
+fn etcd_removes_the_compacted_changes_of_an_export() {
+    let Some(etcd) = etcd() else { return };
+    let mut place = Workplace::new();
+    let original = serve(&mut place, "quoin", "data");
+    original.add_leases();
+    original.write_history(6, 60);
+    // No server has run on the new directory, so it still has all compacted changes.
+    place.run(&format!(
+        "quoinctl --endpoints {} snapshot save backup.db
+        quoinctl snapshot restore backup.db --data-dir marked --mark-compacted
+        quoinctl data save marked marked.db; quoinctl snapshot export export.db --from marked.db",
+        original.address
+    ));
+    let restored = etcd.serve(&mut place, "export.db");
+    place.wait_for_log(1, "finished scheduled compaction", 1);
+    place.run(r#"grep -q '"number-of-keys-compacted":[1-9]' log1"#);
+    let marked = serve(&mut place, "quoin", "marked");
+    assert_equal(&place, &marked, &restored);
+}
+
+#[test]
+fn the_revision_is_kept_even_if_no_change_has_it() {
+    let Some(etcd) = etcd() else { return };
+    let mut place = Workplace::new();
+    let empty = serve(&mut place, "quoin", "empty");
+    place.exports = format!("export QUOINCTL_ENDPOINTS={}", empty.address);
+    place.run("quoinctl snapshot export empty.db");
+    let restored = etcd.serve(&mut place, "empty.db");
+    assert_equal(&place, &empty, &restored);
+
+    place.run(
+        "quoinctl put a 1; quoinctl put a 2; quoinctl snapshot save backup.db
+        quoinctl snapshot restore backup.db --data-dir raised --bump-revision 997 --mark-compacted",
+    );
+    let raised = serve(&mut place, "quoin", "raised");
+    place.exports = format!("export QUOINCTL_ENDPOINTS={}", raised.address);
+    place.run("quoinctl snapshot export raised.db");
+    let restored = etcd.serve(&mut place, "raised.db");
+    assert_eq!(restored.revision(), 1_000);
+    assert_eq!(restored.contents(), raised.contents());
+}
+
+#[test]
+fn a_failed_export_changes_no_file() {
+    let mut place = Workplace::new();
+    let quoin = serve(&mut place, "quoin", "data");
+    quoin.add_leases();
+    quoin.write_history(7, 80);
+    place.exports = format!("export QUOINCTL_ENDPOINTS={}", quoin.address);
+    place.run(
+        "quoinctl snapshot save backup.db; quoinctl snapshot export etcd.db; mkdir out
+        echo old >out/export.db; head -c 200000 backup.db >cut.db; gzip <cut.db >packed.db
+        (head -c -32 backup.db; head -c 32 /dev/zero) >sum.db
+        (cat cut.db; echo damage; tail -c +200008 backup.db) >damaged.db",
+    );
+    let export = "quoinctl snapshot export out/export.db";
+    let full_disk = format!("trap '' XFSZ; ulimit -f 100; {export}");
+    for (script, expected) in [
+        (format!("{export} --from cut.db"), "ends too early"),
+        (format!("{export} --from damaged.db"), "block 3"),
+        (format!("{export} --from sum.db"), "SHA-256"),
+        (format!("{export} --from packed.db"), "gunzip"),
+        (format!("{export} --from missing.db"), "missing.db"),
+        (format!("{export} --from etcd.db"), "etcd's format already"),
+        (
+            format!("QUOINCTL_ENDPOINTS=127.0.0.1:1,127.0.0.1:2 {export}"),
+            "one member",
+        ),
+        (
+            format!("{full_disk} --from backup.db"),
+            "export.db: File too large",
+        ),
+        (full_disk, "export.db: File too large"),
+    ] {
+        let said = place.refusal(&script);
+        assert!(said.contains(expected), "{script}: {said}");
+        assert_eq!(place.run("ls -A out; cat out/*"), "export.db\nold\n");
+    }
+}
