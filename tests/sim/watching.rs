@@ -62,6 +62,7 @@ pub fn front_config(front: FrontId, (member_id, boot): (u64, u64), seed: u64) ->
         election_ns: 1_000 * MS,
         members: Arc::default(),
         has_no_store: false,
+        snapshot_format: Default::default(),
         auth: quoin::node::front::AuthConfig::new(quoin::auth::tokens::Secret([7; 32])),
     }
 }

@@ -9,6 +9,16 @@ use crate::node::messages::FrontId;
 use crate::watch::WatchLimits;
 use std::sync::Arc;
 
+/// The format in which `Maintenance/Snapshot` sends the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum SnapshotFormat {
+    /// The format of docs/FORMAT.md.
+    #[default]
+    Quoin,
+    /// A bbolt file, as etcd sends it.
+    Etcd,
+}
+
 /// The settings of a front, and the limits of its member.
 #[derive(Debug, Clone)]
 pub struct FrontConfig {
@@ -42,6 +52,8 @@ pub struct FrontConfig {
     pub members: Arc<[Member]>,
     /// Whether the member waits for a snapshot, and its store is only an empty stand-in.
     pub has_no_store: bool,
+    /// The format of backups.
+    pub snapshot_format: SnapshotFormat,
     /// The settings for users.
     pub auth: AuthConfig,
 }

@@ -57,7 +57,7 @@ use router::Router;
 pub use crate::watch::WatchLimits;
 pub use access::AuthConfig;
 pub use access::identity::Credentials;
-pub use config::FrontConfig;
+pub use config::{FrontConfig, SnapshotFormat};
 pub use connections::call_response::{CallResponse, CallResponses};
 pub use connections::clients::Notice;
 pub use connections::connection::{HttpVersion, SocketAction};

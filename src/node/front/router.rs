@@ -323,7 +323,8 @@ impl Router {
     ) -> Result<(), api::Error> {
         match self.member.check_backup() {
             Ok(()) if is_current || !self.member.has_leader() => {
-                self.reads.streams.add_snapshot(client, request)
+                let format = self.member.snapshot_format();
+                self.reads.streams.add_snapshot(client, request, format)
             }
             Ok(()) => Err(api::Error::NoLeader),
             Err(refused) => {

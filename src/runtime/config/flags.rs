@@ -213,6 +213,8 @@ pub const FLAGS: &[Flag] = &[
         "the number of files of the audit log, the current one included"),
     flag("audit-buffer-bytes", Number, "33554432", |b, value| set(&mut b.config.audit.buffer_bytes, value.number()),
         "the memory for records that wait for the disk of the audit log; further ones are dropped, and recorded as a gap"),
+    flag("snapshot-format", Text, "quoin", |b, value| set(&mut b.config.snapshot_format, syntax::snapshot_format(value)),
+        "the format of the backups that 'snapshot save' receives: quoin, or etcd, which etcdutl restores"),
     flag("cores", Text, "", |b, value| set(&mut b.config.cores, syntax::cores(value).map(Some)),
         "the cores to run on, for example 0-3,5; if not given, all"),
     flag("fronts", Text, "", |b, value| set(&mut b.config.fronts, value.number().map(Some)),

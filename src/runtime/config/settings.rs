@@ -6,6 +6,7 @@ use super::error::{FlagError, FlagNotice};
 use super::tls::TlsSettings;
 use super::url::Url;
 use crate::node::cluster::changes::ChangeRules;
+use crate::node::front::SnapshotFormat;
 use crate::node::replica::AutoCompaction;
 use crate::runtime::async_io::IoBackend;
 use crate::runtime::observability::logger::{Format, Level, LogOutput};
@@ -94,6 +95,8 @@ pub struct Config {
     pub log_format: Format,
     /// The destinations of the log.
     pub log_outputs: Vec<LogOutput>,
+    /// The format of backups.
+    pub snapshot_format: SnapshotFormat,
     /// The audit log.
     pub audit: AuditSettings,
     /// Whether the metrics include the durations of gRPC calls.

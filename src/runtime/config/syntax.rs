@@ -2,6 +2,7 @@
 
 use super::error::FlagError;
 use super::value::FlagValue;
+use crate::node::front::SnapshotFormat;
 use crate::runtime::async_io::IoBackend;
 use crate::runtime::observability::logger::{Format, Level, LogOutput};
 
@@ -91,6 +92,15 @@ pub fn io_backend(value: FlagValue<'_>) -> Result<Option<IoBackend>, FlagError> 
         "io_uring" => Ok(Some(IoBackend::IoUring)),
         "epoll" => Ok(Some(IoBackend::Epoll)),
         _ => Err(value.error("auto, io_uring or epoll")),
+    }
+}
+
+/// Parses the format of backups.
+pub fn snapshot_format(value: FlagValue<'_>) -> Result<SnapshotFormat, FlagError> {
+    match value.text {
+        "" | "quoin" => Ok(SnapshotFormat::Quoin),
+        "etcd" => Ok(SnapshotFormat::Etcd),
+        _ => Err(value.error("quoin or etcd")),
     }
 }
 

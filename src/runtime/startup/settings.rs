@@ -51,6 +51,7 @@ pub fn front(
         election_ns: config.election_ms * 1_000_000,
         members: member.book.get().members.into(),
         has_no_store: store.missing.is_some(),
+        snapshot_format: config.snapshot_format,
         auth,
     })
 }

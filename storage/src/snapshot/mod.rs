@@ -7,7 +7,9 @@
 
 mod auth_copy;
 mod format;
+mod moment;
 mod read;
+mod records;
 #[cfg(test)]
 pub(crate) mod tests;
 mod write;
@@ -15,4 +17,5 @@ mod write;
 pub use auth_copy::AuthCopy;
 pub use format::{BLOCK_BYTES, FORMAT, FORMAT_WITH_USERS, HEADER_BYTES, SnapshotHeader};
 pub use read::{SnapshotError, SnapshotReader, SnapshotRecord};
+pub use records::SnapshotRecords;
 pub use write::SnapshotWriter;

@@ -158,6 +158,38 @@ fn a_restored_store_has_the_same_history() {
 }
 
 #[test]
+fn each_pass_over_a_store_visits_the_records_of_its_file() {
+    let describe = |record: &SnapshotRecord<'_>| match *record {
+        SnapshotRecord::Event(mut event) => {
+            event.prev = Revision::NONE;
+            format!("{event:?}")
+        }
+        other => format!("{other:?}"),
+    };
+    let (mut tree, mut meta) = store();
+    let (file, mut expected) = (written(&tree, &meta), Vec::new());
+    let mut reader = SnapshotReader::open(&file[..]).unwrap();
+    while let Some(record) = reader.next_record().unwrap() {
+        expected.push(describe(&record));
+    }
+    let mut records = SnapshotRecords::begin(AuthCopy::default(), &tree, &meta, (3, 4)).unwrap();
+    change_users(&mut tree, &mut meta, 1);
+    let view = View::new(&tree, meta.horizon());
+    for slice in [(1, 9), (usize::MAX, 1), (20_000, 9)] {
+        let (mut found, mut steps) = (Vec::new(), 1);
+        let mut visit = |record: &SnapshotRecord<'_>| {
+            found.push(describe(record));
+            Ok(())
+        };
+        while !records.step(&view, &meta, slice, &mut visit).unwrap() {
+            steps += 1;
+        }
+        assert!(found == expected && steps > 9, "{slice:?}: {steps} steps");
+        records.rewind();
+    }
+}
+
+#[test]
 fn an_empty_store_has_a_snapshot() {
     let file = written(&ModelTree::new(), &Meta::default());
     assert_eq!(file.len(), 512);

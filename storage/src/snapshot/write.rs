@@ -1,14 +1,11 @@
 //! Writes a snapshot in slices.
 
 use super::auth_copy::AuthCopy;
-use super::format::{
-    ALARM_BYTES, BLOCK_BYTES, BLOCK_HEADER, EVENT_BYTES, FORMAT, FORMAT_WITH_USERS, LEASE_BYTES,
-    SnapshotHeader, TOMBSTONE, block_crc,
-};
-use crate::mvcc::lease::{self, LEASE_COST, LeaseRecord};
-use crate::mvcc::state::{self, StateKind};
-use crate::mvcc::{EVENT_COST, Error, Event, Meta, Revision, View, users_summary};
-use crate::tree::{Interval, TreeId, TreeRead};
+use super::format::{BLOCK_BYTES, BLOCK_HEADER, SnapshotHeader, TOMBSTONE, block_crc};
+use super::moment::{Moment, check_not_purged, size_mismatch};
+use crate::mvcc::lease::LeaseRecord;
+use crate::mvcc::{Error, Event, Meta, Revision, View};
+use crate::tree::TreeRead;
 use std::collections::VecDeque;
 
 /// A snapshot that is being written.
@@ -45,63 +42,17 @@ impl SnapshotWriter {
     /// Like [`SnapshotWriter::begin`], for a caller that has copied users and roles in slices. Whatever
     /// the copy lacks is copied at once.
     pub fn begin_with<T: TreeRead>(
-        mut users: AuthCopy,
+        users: AuthCopy,
         tree: &T,
         meta: &Meta,
-        (cluster_id, member_id): (u64, u64),
+        ids: (u64, u64),
     ) -> Result<SnapshotWriter, Error> {
-        users.step(tree, meta, (usize::MAX, usize::MAX))?;
-        let format = match (users_summary(&meta.extra), users.records) {
-            ([], 0) => FORMAT,
-            ([], _) => {
-                return Err(Error::corrupt(
-                    TreeId::State,
-                    b"",
-                    "users without a summary",
-                ));
-            }
-            _ => FORMAT_WITH_USERS,
-        };
-        let mut leases = Vec::new();
-        lease::all(tree, &mut |id, record| leases.push((id, record)))?;
-        let mut alarms = Vec::new();
-        state::scan(tree, StateKind::ALARM, b"", &mut |name, _| {
-            alarms.push(name.to_vec());
-            true
-        })?;
-        if alarms.iter().any(|name| name.len() != ALARM_BYTES) {
-            return Err(Error::corrupt(TreeId::State, b"", "the name of no alarm"));
-        }
-        let events = tree.count(TreeId::Revision, Interval::ALL)?;
-        let (lease_count, alarm_count) = (leases.len() as u64, alarms.len() as u64);
-        let costs = events * EVENT_COST + lease_count * LEASE_COST;
-        let contents = meta.live_bytes.checked_sub(costs);
-        let contents = contents.ok_or_else(size_mismatch)?;
-        let mut header = SnapshotHeader {
-            format,
-            revision: meta.revision,
-            compacted: meta.compacted,
-            events,
-            leases: lease_count,
-            alarms: alarm_count,
-            auth_records: users.records,
-            record_bytes: contents
-                + users.bytes
-                + events * EVENT_BYTES as u64
-                + lease_count * LEASE_BYTES as u64
-                + alarm_count * ALARM_BYTES as u64,
-            cluster_id,
-            member_id,
-            ..SnapshotHeader::default()
-        };
-        if !header.set_extra(&meta.extra) {
-            return Err(Error::corrupt(TreeId::State, b"", "too much small state"));
-        }
+        let moment = Moment::of(users, tree, meta, ids)?;
         Ok(SnapshotWriter {
-            header,
-            leases: leases.into_iter(),
-            alarms: alarms.into_iter(),
-            users: users.pieces,
+            header: moment.header,
+            leases: moment.leases.into_iter(),
+            alarms: moment.alarms.into_iter(),
+            users: moment.users,
             next: Some(Revision::NONE),
             pending: Vec::new(),
             block: 0,
@@ -134,12 +85,7 @@ impl SnapshotWriter {
         (bytes, events_max): (usize, usize),
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        let beyond = Revision::first(self.header.revision + 1).to_key();
-        let events = Interval::new(b"", &beyond);
-        if view.tree().count(TreeId::Revision, events)? != self.header.events {
-            let compacted = meta.compacted;
-            return Err(Error::Compacted { compacted });
-        }
+        check_not_purged(&self.header, view.tree(), meta)?;
         let before = out.len();
         if self.written == 0 {
             out.extend_from_slice(&self.header.encode());
@@ -212,14 +158,6 @@ impl SnapshotWriter {
         self.finished_bytes += used as u64;
         self.pending.drain(..used);
     }
-}
-
-fn size_mismatch() -> Error {
-    Error::corrupt(
-        TreeId::Revision,
-        b"",
-        "the sizes of the events do not add up to the recorded size",
-    )
 }
 
 fn encode_event(out: &mut Vec<u8>, event: &Event<'_>) {

@@ -128,6 +128,21 @@ fn etcd_continues_from_the_export_of_a_backup() {
 }
 
 #[test]
+fn with_the_flag_a_backup_job_of_etcd_works_unchanged() {
+    let (Some(etcd), Some(etcdctl)) = (etcd(), etcd_program("etcdctl")) else {
+        return;
+    };
+    let script = format!(
+        "{} $flags snapshot save export.db
+        $ctl snapshot export copied.db; {} snapshot status copied.db
+        $ctl snapshot save backup.db; quoinctl snapshot restore backup.db",
+        etcdctl.display(),
+        etcd.1.display()
+    );
+    check_export(&etcd, ("quoin --snapshot-format etcd", 3), &script);
+}
+
+#[test]
 fn etcd_3_4_continues_from_an_export() {
     let Some(etcd) = etcd_program("../etcd-3.4/etcd") else {
         return;

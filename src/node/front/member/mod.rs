@@ -5,7 +5,7 @@
 pub mod changes;
 pub mod leader_transfers;
 
-use super::config::FrontConfig;
+use super::config::{FrontConfig, SnapshotFormat};
 use super::connections::clients::Client;
 use super::connections::connection::{HttpVersion, Phase};
 use super::connections::respond;
@@ -161,6 +161,11 @@ impl MemberState {
             true => Ok(()),
             false => refused("etcdserver: bad leader transferee"),
         }
+    }
+
+    /// Returns the format of backups.
+    pub fn snapshot_format(&self) -> SnapshotFormat {
+        self.config.snapshot_format
     }
 
     /// Refuses a backup if there is a leader and this member cannot catch up with it, because the

@@ -18,6 +18,7 @@ pub mod range;
 pub mod snapshot;
 pub mod task;
 
+use super::config::SnapshotFormat;
 use super::connections::budget::Budgets;
 use super::connections::clients::{Client, Clients};
 use super::connections::connection::Connection;
@@ -102,8 +103,14 @@ impl ResponseStreams {
     }
 
     /// Registers a snapshot, which begins when the purge is held.
-    pub fn add_snapshot(&mut self, client: &mut Client<'_>, stream: u64) -> Result<(), api::Error> {
-        let work = StreamTask::Snapshot(Box::new(SnapshotStream::new(&client.shared.header)));
+    pub fn add_snapshot(
+        &mut self,
+        client: &mut Client<'_>,
+        stream: u64,
+        format: SnapshotFormat,
+    ) -> Result<(), api::Error> {
+        let snapshot = SnapshotStream::new(&client.shared.header, format);
+        let work = StreamTask::Snapshot(Box::new(snapshot));
         self.add_waiting(client, stream, work)?;
         self.snapshot_holds.add(client.id, stream);
         Ok(())

@@ -9,23 +9,50 @@
 use crate::api;
 use crate::apply::Failure;
 use crate::etcd::{Code, Status, maintenance};
+use crate::etcd_file::write::EtcdStream;
 use crate::limits;
+use crate::node::front::config::SnapshotFormat;
 use crate::node::front::ids::ConnectionId;
 use crate::node::front::turn::SliceResult;
-use quoin_storage::mvcc::{Meta, Revision, View};
-use quoin_storage::snapshot::{AuthCopy, SnapshotWriter};
+use quoin_storage::mvcc::{self, Meta, Revision, View};
+use quoin_storage::snapshot::{AuthCopy, SnapshotRecords, SnapshotWriter};
 use quoin_storage::tree::Snapshot;
 use sha2::{Digest as _, Sha256};
 
 /// A snapshot that is being streamed.
 #[derive(Debug)]
 pub struct SnapshotStream {
+    format: SnapshotFormat,
     cluster_id: u64,
     member_id: u64,
     users: AuthCopy,
     /// `None` until the purge is held, and users and roles are copied.
-    writer: Option<SnapshotWriter>,
+    writer: Option<Writer>,
     sum: Sha256,
+}
+
+/// The writer of one of the formats.
+#[derive(Debug)]
+enum Writer {
+    Quoin(Box<SnapshotWriter>),
+    Etcd(Box<EtcdStream>),
+}
+
+impl Writer {
+    fn position(&self) -> Option<Revision> {
+        match self {
+            Writer::Quoin(writer) => writer.position(),
+            Writer::Etcd(writer) => writer.position(),
+        }
+    }
+
+    /// Returns the number of bytes still to be written; `None` until the length is known.
+    fn remaining(&self) -> Option<u64> {
+        match self {
+            Writer::Quoin(writer) => Some(writer.remaining()),
+            Writer::Etcd(writer) => writer.remaining(),
+        }
+    }
 }
 
 /// The error for a snapshot that took too long: compacted history is kept for snapshots for
@@ -38,8 +65,9 @@ pub fn snapshot_too_slow() -> Status {
 
 impl SnapshotStream {
     /// Creates a snapshot that has not begun.
-    pub fn new(header: &api::Header) -> SnapshotStream {
+    pub fn new(header: &api::Header, format: SnapshotFormat) -> SnapshotStream {
         SnapshotStream {
+            format,
             cluster_id: header.cluster_id,
             member_id: header.member_id,
             users: AuthCopy::default(),
@@ -50,7 +78,21 @@ impl SnapshotStream {
 
     /// Returns the next change to write; `None` after the last one.
     pub fn position(&self) -> Option<Revision> {
-        (self.writer.as_ref()).map_or(Some(Revision::NONE), SnapshotWriter::position)
+        (self.writer.as_ref()).map_or(Some(Revision::NONE), Writer::position)
+    }
+
+    fn begin(&mut self, tree: &Snapshot<'_>, meta: &Meta) -> Result<Writer, mvcc::Error> {
+        let users = std::mem::take(&mut self.users);
+        let ids = (self.cluster_id, self.member_id);
+        Ok(match self.format {
+            SnapshotFormat::Quoin => {
+                Writer::Quoin(SnapshotWriter::begin_with(users, tree, meta, ids)?.into())
+            }
+            SnapshotFormat::Etcd => {
+                let records = SnapshotRecords::begin(users, tree, meta, ids)?;
+                Writer::Etcd(EtcdStream::new(records)?.into())
+            }
+        })
     }
 
     /// Processes one slice.
@@ -64,14 +106,12 @@ impl SnapshotStream {
         let writer = match &mut self.writer {
             Some(writer) => writer,
             None if !self.users.step(view.tree(), meta, most)? => return Ok(SliceResult::Working),
-            none => none.insert(SnapshotWriter::begin_with(
-                std::mem::take(&mut self.users),
-                view.tree(),
-                meta,
-                (self.cluster_id, self.member_id),
-            )?),
+            None => {
+                let writer = self.begin(view.tree(), meta)?;
+                self.writer.insert(writer)
+            }
         };
-        if writer.remaining() == 0 {
+        if writer.remaining() == Some(0) {
             let sum = std::mem::take(&mut self.sum).finalize();
             maintenance::encode_snapshot_part(0, &sum, out);
             return Ok(SliceResult::Complete);
@@ -79,12 +119,15 @@ impl SnapshotStream {
         // The buffer is not kept between slices, because a client may pause here for as long as it
         // likes.
         let mut blob = Vec::new();
-        writer.step(view, meta, most, &mut blob)?;
-        if blob.is_empty() {
-            return Ok(SliceResult::Working);
+        match writer {
+            Writer::Quoin(writer) => writer.step(view, meta, most, &mut blob)?,
+            Writer::Etcd(writer) => writer.step(view, meta, most, &mut blob)?,
         }
+        let Some(remaining) = writer.remaining().filter(|_| !blob.is_empty()) else {
+            return Ok(SliceResult::Working);
+        };
         self.sum.update(&blob);
-        maintenance::encode_snapshot_part(writer.remaining(), &blob, out);
+        maintenance::encode_snapshot_part(remaining, &blob, out);
         Ok(SliceResult::Chunk)
     }
 }

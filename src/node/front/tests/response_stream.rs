@@ -4,9 +4,11 @@ use super::parts::{key, message};
 use super::*;
 use crate::etcd::pb::{Fields, Value};
 use crate::etcd::{Code, Method, Status};
-use crate::node::front::CallResponse;
+use crate::etcd_file::EtcdFile;
+use crate::node::front::{CallResponse, SnapshotFormat};
 use quoin_storage::mvcc;
 use quoin_storage::snapshot::SnapshotReader;
+use sha2::{Digest as _, Sha256};
 
 /// Every key from `a` on.
 pub(super) const ALL: &[u8] = b"\x0a\x01a\x12\x01\0";
@@ -447,6 +449,72 @@ fn who_gives_up_a_long_answer_is_charged_no_more() {
     assert!(bench.front.is_drained());
 }
 
+/// Returns the file in the messages of a snapshot, after checking their lengths and the checksum.
+fn snapshot_file(bytes: &[u8]) -> Vec<u8> {
+    let (mut file, mut ends) = (Vec::new(), Vec::new());
+    for message in messages(bytes) {
+        let (mut fields, mut remaining) = (Fields::of(&message), 0);
+        while let Some(field) = fields.field().unwrap() {
+            match field {
+                (2, value) => remaining = value.number().unwrap() as usize,
+                (3, Value::Bytes(blob)) => file.extend(blob),
+                _ => {}
+            }
+        }
+        ends.push(file.len() + remaining);
+    }
+    let sum = file.split_off(file.len() - 32);
+    assert_eq!(sum[..], Sha256::digest(&file)[..]);
+    ends.pop();
+    assert!(ends.iter().all(|end| *end == file.len()), "{ends:?}");
+    file
+}
+
+/// Begins a snapshot in etcd's format, and runs its first turn.
+fn begin_etcd_snapshot(bench: &mut Bench) -> ConnectionId {
+    let id = bench.connect_http();
+    bench.front.call(id, 1, Method::Snapshot, b"", 0);
+    assert_eq!(bench.front.take_purge_hold(), Some(true));
+    bench.front.step(FrontInput::PurgeHeld, 0);
+    bench.front.begin_turn(0);
+    assert!(bench.pieces(id).is_empty(), "it takes several turns");
+    id
+}
+
+#[test]
+fn a_snapshot_in_etcds_format_takes_turns_and_shows_one_moment() {
+    let mut bench = Bench::configured(|config| config.snapshot_format = SnapshotFormat::Etcd);
+    bench.publish_many(b'1');
+    let id = begin_etcd_snapshot(&mut bench);
+    // The store changes during both passes.
+    bench.publish_many(b'2');
+    bench.compact_at(3);
+    let write = |bench: &mut Bench| bench.write(|write| write(b"later", Some(b"v")));
+    let (bytes, ended) = bench.take_long(id, write);
+    assert_eq!(ended, None);
+    assert_eq!(bench.front.take_purge_hold(), Some(false));
+    let file = EtcdFile::from_bytes(snapshot_file(&bytes)).unwrap();
+    assert_eq!((file.summary().revision, file.summary().compacted), (2, -1));
+    let mut pairs = Vec::new();
+    file.events(&mut |event| pairs.push((event.key.to_vec(), event.value.to_vec())))
+        .unwrap();
+    let expected = (0..PAIRS).map(|n| (key(n).to_vec(), vec![b'1'; VALUE]));
+    assert!(pairs.into_iter().eq(expected));
+}
+
+#[test]
+fn a_purge_ends_a_snapshot_in_etcds_format() {
+    let mut bench = Bench::configured(|config| config.snapshot_format = SnapshotFormat::Etcd);
+    bench.publish_many(b'1');
+    bench.publish_many(b'2');
+    let id = begin_etcd_snapshot(&mut bench);
+    bench.compact_at(3);
+    bench.purge_up_to(4);
+    let (bytes, ended) = bench.take_long(id, |_| {});
+    assert!(bytes.is_empty());
+    assert_eq!(ended.map(|status| status.code), Some(Code::Aborted));
+}
+
 #[test]
 fn a_snapshot_waits_until_the_purge_is_held_and_lets_it_go() {
     let mut bench = Bench::new();
@@ -462,23 +530,7 @@ fn a_snapshot_waits_until_the_purge_is_held_and_lets_it_go() {
     // The response does not contain later writes.
     let (bytes, ended) = bench.take_long(id, |bench| bench.publish_many(b'2'));
     assert_eq!(ended, None);
-    let parts = messages(&bytes);
-    let blobs: Vec<&[u8]> = parts
-        .iter()
-        .map(|part| {
-            let mut fields = Fields::of(part);
-            loop {
-                match fields.field().unwrap() {
-                    Some((3, Value::Bytes(blob))) => break blob,
-                    Some(_) => {}
-                    None => panic!("no blob"),
-                }
-            }
-        })
-        .collect();
-    let (sum, rest) = blobs.split_last().unwrap();
-    assert_eq!(sum.len(), 32);
-    let file = rest.concat();
+    let file = snapshot_file(&bytes);
     let mut reader = SnapshotReader::open(&file[..]).unwrap();
     let mut events = 0;
     while reader.next_record().unwrap().is_some() {

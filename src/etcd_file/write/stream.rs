@@ -1,0 +1,80 @@
+//! Writes a snapshot of etcd from its first byte to its last, while the store keeps changing.
+
+use super::buckets::EtcdWriter;
+use super::pages::Head;
+use quoin_storage::mvcc::{Error, Meta, Revision, View};
+use quoin_storage::snapshot::SnapshotRecords;
+use quoin_storage::tree::{TreeId, TreeRead};
+
+/// A snapshot of etcd that is written in slices.
+///
+/// The first pass over the records builds all pages and discards them, only to compute the head. The
+/// second pass builds the same pages again.
+#[derive(Debug)]
+pub struct EtcdStream {
+    records: SnapshotRecords,
+    writer: EtcdWriter,
+    /// `None` during the first pass.
+    head: Option<Head>,
+    written: u64,
+}
+
+impl EtcdStream {
+    /// Begins a file with these records.
+    pub fn new(records: SnapshotRecords) -> Result<EtcdStream, Error> {
+        Ok(EtcdStream {
+            writer: EtcdWriter::new(records.header())?,
+            records,
+            head: None,
+            written: 0,
+        })
+    }
+
+    /// Returns the next change to read; `None` after the last one.
+    pub fn position(&self) -> Option<Revision> {
+        self.records.position()
+    }
+
+    /// Returns the number of bytes still to be written; `None` during the first pass.
+    pub fn remaining(&self) -> Option<u64> {
+        (self.head).map(|head| head.file_bytes().saturating_sub(self.written))
+    }
+
+    /// Reads a slice, as [`SnapshotRecords::step`] does, and appends the next part of the file, which
+    /// may be empty. The file is complete when nothing remains.
+    pub fn step<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        meta: &Meta,
+        slice: (usize, usize),
+        out: &mut Vec<u8>,
+    ) -> Result<(), Error> {
+        let (before, writer) = (out.len(), &mut self.writer);
+        let is_last = self.records.step(view, meta, slice, &mut |record| {
+            let added = writer.add(record, out);
+            added.map_err(|what| Error::corrupt(TreeId::State, b"", what))
+        })?;
+        let mut computed = None;
+        if is_last {
+            let next = EtcdWriter::new(self.records.header())?;
+            computed = Some(std::mem::replace(writer, next).finish(out));
+        }
+        if self.head.is_none() {
+            out.truncate(before);
+        }
+        match (self.head, computed) {
+            (None, Some(head)) => {
+                head.encode(out);
+                self.head = computed;
+                self.records.rewind();
+            }
+            (Some(sent), Some(head)) if sent != head => {
+                let what = "the history has changed during a snapshot";
+                return Err(Error::corrupt(TreeId::Revision, b"", what));
+            }
+            _ => {}
+        }
+        self.written += (out.len() - before) as u64;
+        Ok(())
+    }
+}
