@@ -64,6 +64,14 @@ pub enum StartError {
         path: PathBuf,
         what: String,
     },
+    NotConverted {
+        path: PathBuf,
+        what: String,
+    },
+    OtherMemberFolder {
+        path: PathBuf,
+        what: &'static str,
+    },
     BadIdentity {
         path: PathBuf,
         what: String,
@@ -160,6 +168,8 @@ impl StartError {
             StartError::Flags(_) | StartError::Discovery(_) => "The members are not found",
             StartError::LostData(_) => "A member has lost its data",
             StartError::Foreign { .. } => "The data directory belongs to another program",
+            StartError::NotConverted { .. } => "The data of etcd cannot be converted",
+            StartError::OtherMemberFolder { .. } => "The folder member does not fit the data",
             StartError::BadIdentity { .. }
             | StartError::Storage(_)
             | StartError::DamagedTree(_) => "The data is damaged",
@@ -242,12 +252,11 @@ impl fmt::Display for StartError {
             StartError::Discovery(what) => write!(f, "the members are not found: {what}"),
             // The refusal of a flag says all that is needed.
             StartError::Flags(refusal) => return f.write_str(refusal),
-            StartError::Foreign { path, what } => write!(
-                f,
-                "the data directory {} does not belong to quoin: {what}; choose another with \
-                 --data-dir",
-                path.display()
-            ),
+            StartError::Foreign { path, what } => write_foreign(f, path, what),
+            StartError::NotConverted { path, what } => write_not_converted(f, path, what),
+            StartError::OtherMemberFolder { path, what } => {
+                write!(f, "the folder {} {what}", path.join("member").display())
+            }
             StartError::BadIdentity { path, what } => {
                 write!(f, "the file {} cannot be used: {what}", path.display())
             }
@@ -271,6 +280,22 @@ impl fmt::Display for StartError {
 }
 
 impl std::error::Error for StartError {}
+
+fn write_foreign(f: &mut fmt::Formatter<'_>, path: &Path, what: &str) -> fmt::Result {
+    write!(
+        f,
+        "the data directory {} does not belong to quoin: {what}; choose another with --data-dir",
+        path.display()
+    )
+}
+
+fn write_not_converted(f: &mut fmt::Formatter<'_>, path: &Path, what: &str) -> fmt::Result {
+    write!(
+        f,
+        "the etcd member in {} was not converted, and its files are unchanged: {what}",
+        path.display()
+    )
+}
 
 fn write_no_member(f: &mut fmt::Formatter<'_>, path: &Path) -> fmt::Result {
     write!(
@@ -376,6 +401,14 @@ mod tests {
             StartError::Foreign {
                 path: path.clone(),
                 what: what(),
+            },
+            StartError::NotConverted {
+                path: path.clone(),
+                what: what(),
+            },
+            StartError::OtherMemberFolder {
+                path: path.clone(),
+                what: "",
             },
             StartError::BadIdentity { path, what: what() },
             disk(DiskErrorKind::NoSpace),

@@ -13,6 +13,10 @@ mod journal;
 
 mod abuse;
 
+mod adoption;
+
+mod etcd_process;
+
 mod audit;
 
 #[path = "../support/two_users.rs"]

@@ -123,8 +123,15 @@ mod live {
     use quoin::api::AuthError;
     use std::process::Stdio;
 
+    /// Removes the guard against etcd, which releases take for etcd's data; see docs/upgrades.md.
+    fn remove_guard(data_dir: &Path) {
+        fs::remove_dir_all(data_dir.join("member")).expect("the server has created it");
+        fs::remove_file(data_dir.join("guarded")).expect("the server has created it");
+    }
+
     /// Returns why the server of a release does not start on a directory.
     fn refusal(release: &Programs, data_dir: &Path) -> String {
+        remove_guard(data_dir);
         let mut command = release.command("quoin");
         command
             .arg("--data-dir")
@@ -190,6 +197,7 @@ mod live {
         stop(server);
         let restore = ["snapshot", "restore", "backup.db", "--data-dir", "restored"];
         succeed(release.command("quoinctl").current_dir(dir).args(restore));
+        remove_guard(&dir.join("data"));
         for name in ["data", "restored"] {
             let server = release.serve(&dir.join(name), &[LARGE_REQUESTS]);
             assert_eq!(describe(&server.client()), expected, "{name}");

@@ -15,13 +15,15 @@ use std::path::{Path, PathBuf};
 /// The name of the tree file.
 pub const TREE: &str = "tree";
 /// The name of the file that holds reserve space for the tree.
-const SPARE: &str = "tree.spare";
+pub(super) const SPARE: &str = "tree.spare";
 /// The name of the file that lists the members of the cluster; see `docs/FORMAT.md`.
 pub const MEMBERS: &str = "members";
 /// The folder of the empty store with which a member waits for a snapshot. Each start removes it.
 pub const STAND_IN: &str = "waiting";
 /// The folder in which etcd keeps all its files.
-const ETCD_FOLDER: &str = "member";
+pub const MEMBER: &str = "member";
+/// In [`MEMBER`]: etcd's folder with its database, or quoin's guard.
+pub const SNAP: &str = "snap";
 
 /// The purpose of a directory, which determines which files must not be in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,8 +73,8 @@ impl DataDir {
             return Err(StartError::LogInOwnFile { log, name });
         }
         // The name may also be a symbolic link to the disk of the log.
-        let is_nested = log_place.starts_with(paths::resolve(&path.join(ETCD_FOLDER)))
-            || log_place == paths::resolve(&path.join(ETCD_FOLDER).join("wal"));
+        let is_nested = log_place.starts_with(paths::resolve(&path.join(MEMBER)))
+            || log_place == paths::resolve(&path.join(MEMBER).join("wal"));
         let dir = DataDir::create(path, Purpose::Data, is_nested)?;
         if paths::is_same_directory(path, log) {
             return Ok((dir, None));
@@ -115,25 +117,22 @@ impl DataDir {
 
     /// Locks a directory that fits the purpose; also returns whether quoin has no files in it.
     fn lock(path: &Path, purpose: Purpose, is_outer: bool) -> Result<(DataDir, bool), StartError> {
-        let failed = |error| data_dir_error(path, error);
-        let directory = File::open(path).map_err(failed)?;
-        let path_buf = || path.to_owned();
-        match lock_exclusive(&directory) {
-            Ok(true) => {}
-            Ok(false) => return Err(StartError::Locked(path_buf())),
-            Err(error) if is_unsupported(&error) => {
-                let path = path_buf();
-                return Err(StartError::NoLocks { path, error });
-            }
-            Err(error) => return Err(failed(error)),
-        }
-        let names = list_names(&directory).map_err(failed)?;
+        let dir = DataDir::lock_unchecked(path)?;
+        let names = list_names(&dir.directory).map_err(|error| data_dir_error(path, error))?;
         let is_new = check_contents(path, &names, purpose, is_outer)?;
-        let dir = DataDir {
-            path: path.to_owned(),
-            directory,
-        };
         Ok((dir, is_new))
+    }
+
+    /// Locks an existing directory, whatever it contains.
+    pub(super) fn lock_unchecked(path: &Path) -> Result<DataDir, StartError> {
+        let directory = File::open(path).map_err(|error| data_dir_error(path, error))?;
+        let path = path.to_owned();
+        match lock_exclusive(&directory) {
+            Ok(true) => Ok(DataDir { path, directory }),
+            Ok(false) => Err(StartError::Locked(path)),
+            Err(error) if is_unsupported(&error) => Err(StartError::NoLocks { path, error }),
+            Err(error) => Err(data_dir_error(&path, error)),
+        }
     }
 
     /// Returns the files of the directory, which stay accessible if the directory is moved.
@@ -186,7 +185,7 @@ impl DataDir {
     }
 }
 
-fn data_dir_error(path: &Path, error: io::Error) -> StartError {
+pub(super) fn data_dir_error(path: &Path, error: io::Error) -> StartError {
     StartError::DataDir {
         path: path.to_owned(),
         error,
@@ -222,11 +221,14 @@ fn check_contents(
         .find(|name| is_segment(name) || is_data_file(name));
     let may_be_ours = is_outer || own.is_some();
     let is_etcd_data = |name: &&String| match name.as_str() {
-        ETCD_FOLDER => !may_be_ours || has_etcd_files(&path.join(name)),
+        MEMBER => has_etcd_files(&path.join(name)) || !may_be_ours && !is_own(&path.join(name)),
         _ => is_etcd_log(&path.join(name)),
     };
     if let Some(name) = names.iter().find(is_etcd_data) {
-        return foreign(format!("'{name}' is the data of an etcd member"));
+        return foreign(format!(
+            "'{name}' is the data of an etcd member, which a starting server converts if it finds \
+             both member/snap/db and the WAL (in member/wal or --wal-dir)"
+        ));
     }
     match (purpose, own) {
         (_, None) => Ok(true),
@@ -251,7 +253,13 @@ fn is_etcd_log(path: &Path) -> bool {
     path.extension().is_some_and(|end| end == "wal") && !path.is_dir()
 }
 
-/// Whether etcd has written to this folder, which has the name [`ETCD_FOLDER`].
+/// Whether this folder, which has the name [`MEMBER`], has quoin's guard or is empty.
+fn is_own(folder: &Path) -> bool {
+    folder.join(SNAP).is_file()
+        || folder.is_dir() && paths::names(folder).is_ok_and(|it| it.is_empty())
+}
+
+/// Whether etcd has written to this folder, which has the name [`MEMBER`].
 fn has_etcd_files(folder: &Path) -> bool {
     let files = |name| {
         fs::read_dir(folder.join(name))
@@ -263,7 +271,7 @@ fn has_etcd_files(folder: &Path) -> bool {
 }
 
 /// Whether the server creates, replaces or removes this name in its data directory.
-fn is_reserved(name: &str) -> bool {
+pub(super) fn is_reserved(name: &str) -> bool {
     let name = name.strip_suffix(".tmp").unwrap_or(name);
     let others = ["cluster", "peers", "tree.new", "tree.part", "tree.install"];
     is_data_file(name)
@@ -272,11 +280,11 @@ fn is_reserved(name: &str) -> bool {
         || others.contains(&name)
 }
 
-fn is_data_file(name: &str) -> bool {
+pub(super) fn is_data_file(name: &str) -> bool {
     [IDENTITY, TREE, SPARE].contains(&name)
 }
 
-fn is_segment(name: &str) -> bool {
+pub(super) fn is_segment(name: &str) -> bool {
     let number = name
         .strip_prefix(log::FILE_PREFIX)
         .and_then(|rest| rest.strip_suffix(".seg"));
@@ -290,7 +298,7 @@ fn is_segment(name: &str) -> bool {
 /// process was killed: a process ends only after all of its threads, and on local file systems a
 /// thread cannot end while the disk executes its write. A write through io_uring can outlive its
 /// process, so the segments of the log have locks of their own.
-fn lock_exclusive(file: &File) -> io::Result<bool> {
+pub(super) fn lock_exclusive(file: &File) -> io::Result<bool> {
     match flock(file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(true),
         Err(Errno::WOULDBLOCK) => Ok(false),

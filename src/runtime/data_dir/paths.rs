@@ -1,4 +1,4 @@
-//! Creates and compares the paths of directories.
+//! Creates, lists, syncs and compares directories by their paths.
 
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -22,6 +22,23 @@ pub fn create_all(path: &Path) -> io::Result<()> {
         Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(e) => Err(e),
     }
+}
+
+/// Makes a file, or the names in a directory, durable.
+pub fn sync(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+/// Returns the sorted names in a directory, except those that are not text; none if it is missing.
+pub fn names(path: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    if path.is_dir() {
+        for entry in std::fs::read_dir(path)? {
+            names.extend(entry?.file_name().into_string().ok());
+        }
+    }
+    names.sort_unstable();
+    Ok(names)
 }
 
 /// Returns the absolute path without symbolic links that `path` has, or will have once it exists.

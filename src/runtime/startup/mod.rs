@@ -18,7 +18,7 @@ use crate::runtime::audit::writer::AuditWriter;
 use crate::runtime::cgroup::CgroupLimits;
 use crate::runtime::clock::Clock;
 use crate::runtime::config::Config;
-use crate::runtime::data_dir::{DataDir, IDENTITY, ids};
+use crate::runtime::data_dir::{DataDir, IDENTITY, adoption, ids, member_folder};
 use crate::runtime::network::access::HttpAccess;
 use crate::runtime::network::listen::{self, Listener};
 use crate::runtime::network::tls::acceptor::TlsAcceptor;
@@ -52,7 +52,7 @@ pub struct OpenedServer {
 
 /// Checks the machine, opens the files and sockets of the configuration, and recovers the state.
 pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
-    if !config.data_dir.join(IDENTITY).exists() {
+    if !config.data_dir.join(IDENTITY).exists() && !adoption::is_pending(&config.data_dir) {
         check_first_start(config)?;
     }
     let auth = settings::auth(config, tokens::open(&config.auth)?)?;
@@ -65,7 +65,7 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     let addresses = addresses.iter().map(|urls| urls.len()).sum();
     requirements::check_open_files(placement.workers.len(), addresses)?;
     let io = requirements::open_io(config.io_backend, &placement.executors())?;
-    let (dir, log_dir) = DataDir::open_with_log(&config.data_dir, config.wal_dir.as_deref())?;
+    let (dir, log_dir) = open_directories(config)?;
     for dir in std::iter::once(&dir).chain(&log_dir) {
         requirements::warn_if_not_private(dir)?;
     }
@@ -92,6 +92,31 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         listeners,
         directories: std::iter::once(dir).chain(log_dir).collect(),
     })
+}
+
+/// Opens the directories of the data and of the log, with the store that the operator expects there.
+fn open_directories(config: &Config) -> Result<(DataDir, Option<DataDir>), StartError> {
+    let (path, log) = (&config.data_dir, config.wal_dir.as_deref());
+    adoption::adopt(path, log, &|| true)?;
+    let directories = DataDir::open_with_log(path, log)?;
+    member_folder::check_owner(path, member_folder::read_identity(path)?.as_ref())?;
+    Ok(directories)
+}
+
+/// Keeps etcd from starting on the data directory. A failure is only logged, because a member must
+/// start on a full disk.
+fn guard(dir: &DataDir, log_id: u64) {
+    let path = dir.path();
+    if path.join(member_folder::GUARDED).exists() && !path.join(member_folder::MEMBER).exists() {
+        crate::log_warn!(
+            "the folder 'member' in {} was deleted, but the data lies beside it and is served; to \
+             begin with an empty store, empty the whole directory",
+            path.display()
+        );
+    }
+    if let Err(error) = member_folder::guard(path, log_id) {
+        crate::log_warn!("nothing keeps etcd from starting on the data directory: {error}");
+    }
 }
 
 /// Checks the settings that matter only if the data directory is new.
@@ -220,6 +245,7 @@ impl Node {
     ) -> Result<Node, StartError> {
         let mut member = member::open(config, dir, &disks.data, tls.peers.as_deref())?;
         let store = Store::open(config, (dir, disks), &mut member)?;
+        guard(dir, member.identity.log_id);
         let (audit, recorder) = settings::open_audit(config, (&member, &store))?.unzip();
         let boot = ids::random()?;
         let settings = settings::replica(config, (&member, &store), boot, fronts);

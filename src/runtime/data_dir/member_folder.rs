@@ -1,0 +1,199 @@
+//! The folder `member`, in which etcd keeps all its files. quoin keeps a guard there, on which etcd
+//! fails to start. After a restore the folder also holds the store, for tools that copy only this
+//! folder. `docs/FORMAT.md` specifies both.
+
+use crate::runtime::data_dir::directory::data_dir_error;
+use crate::runtime::data_dir::identity::IDENTITY_BYTES;
+use crate::runtime::data_dir::{IDENTITY, Identity, MEMBERS, TREE, paths};
+use crate::runtime::start_error::StartError;
+use quoin_storage::disk::{Disk, RealDisk};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read as _};
+use std::path::Path;
+
+pub use crate::runtime::data_dir::directory::{MEMBER, SNAP};
+
+/// In [`MEMBER`]: the folder with a restored store on which no server has started.
+pub const RESTORED: &str = "restored";
+/// In the data directory: an empty file that records that [`MEMBER`] has held the guard.
+pub const GUARDED: &str = "guarded";
+/// The files of a restored store. The identity comes last, because it marks the store as complete.
+pub const RESTORED_FILES: [&str; 3] = [TREE, MEMBERS, IDENTITY];
+
+const GUARD_MAGIC: &str = "quoin guard 1\n";
+const GUARD_NOTE: &str = "This directory belongs to quoin. Do not delete this file: it keeps etcd \
+                          from serving an empty store here.\n";
+
+/// What has the name [`SNAP`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Snap {
+    /// Nothing.
+    #[default]
+    Missing,
+    /// A folder, as etcd creates it.
+    Folder,
+    /// A guard, with the log id of its data directory, unless that cannot be read.
+    Guard(Option<u64>),
+}
+
+/// The contents of the folder.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct MemberFolder {
+    /// What has the name [`SNAP`].
+    pub snap: Snap,
+    /// Whether [`RESTORED`] exists.
+    pub has_restored: bool,
+}
+
+impl MemberFolder {
+    /// Lists the folder of the data directory `dir`. A missing folder counts as empty.
+    pub fn of(dir: &Path) -> Result<MemberFolder, StartError> {
+        let (path, mut folder) = (dir.join(MEMBER), MemberFolder::default());
+        if !path.is_dir() {
+            return Ok(folder);
+        }
+        let failed = |error| data_dir_error(&path, error);
+        for entry in fs::read_dir(&path).map_err(failed)? {
+            let entry = entry.map_err(failed)?;
+            folder.has_restored |= entry.file_name() == RESTORED;
+            if entry.file_name() == SNAP {
+                folder.snap = match entry.file_type().map_err(failed)?.is_file() {
+                    true => Snap::Guard(read_guard(&entry.path())),
+                    false => Snap::Folder,
+                };
+            }
+        }
+        Ok(folder)
+    }
+}
+
+/// Returns the contents of the guard of the data directory with this log id.
+pub fn encode_guard(log_id: u64) -> Vec<u8> {
+    format!("{GUARD_MAGIC}{log_id:016x}\n{GUARD_NOTE}").into_bytes()
+}
+
+fn read_guard(path: &Path) -> Option<u64> {
+    let mut bytes = [0; GUARD_MAGIC.len() + 16];
+    File::open(path).ok()?.read_exact(&mut bytes).ok()?;
+    let digits = str::from_utf8(&bytes).ok()?.strip_prefix(GUARD_MAGIC)?;
+    u64::from_str_radix(digits, 16).ok()
+}
+
+/// Reads the identity in a folder; `None` if there is none.
+pub fn read_identity(folder: &Path) -> Result<Option<Identity>, StartError> {
+    let (path, mut bytes) = (folder.join(IDENTITY), Vec::new());
+    let read = |file: File| file.take(2 * IDENTITY_BYTES as u64).read_to_end(&mut bytes);
+    match File::open(&path).and_then(read) {
+        Ok(_) => match Identity::decode(&bytes) {
+            Ok(identity) => Ok(Some(identity)),
+            Err(what) => Err(StartError::BadIdentity { path, what }),
+        },
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(data_dir_error(&path, error)),
+    }
+}
+
+/// Refuses a folder that comes from another data directory of quoin. The tool that has copied it expects
+/// other data than the server would serve. `identity` is that of the data directory `dir`.
+pub fn check_owner(dir: &Path, identity: Option<&Identity>) -> Result<(), StartError> {
+    let is_foreign = match (MemberFolder::of(dir)?.snap, identity) {
+        (Snap::Guard(Some(log_id)), Some(identity)) => log_id != identity.log_id,
+        (Snap::Guard(_), None) => true,
+        _ => false,
+    };
+    match is_foreign {
+        false => Ok(()),
+        true => Err(StartError::OtherMemberFolder {
+            path: dir.to_owned(),
+            what: "belongs to another store of quoin, and holds none of its data; to move a store, \
+                   copy its whole data directory, or restore a backup; to start without that store, \
+                   delete this folder",
+        }),
+    }
+}
+
+/// Creates the guard of the data directory `dir`, unless it exists.
+pub fn guard(dir: &Path, log_id: u64) -> Result<(), StartError> {
+    if !matches!(MemberFolder::of(dir)?.snap, Snap::Guard(_)) {
+        write_guard(dir, log_id)?;
+    }
+    record_guard(dir)
+}
+
+fn write_guard(dir: &Path, log_id: u64) -> Result<(), StartError> {
+    let folder = dir.join(MEMBER);
+    paths::create_all(&folder).map_err(|error| data_dir_error(&folder, error))?;
+    // This removes only an empty folder. Any other makes the next call fail.
+    let _ = fs::remove_dir(folder.join(SNAP));
+    Ok(RealDisk::open_existing(&folder)?.write_small(SNAP, &encode_guard(log_id))?)
+}
+
+/// Creates [`GUARDED`], unless it exists. The guard must exist.
+pub fn record_guard(dir: &Path) -> Result<(), StartError> {
+    if !dir.join(GUARDED).exists() {
+        RealDisk::open_existing(dir)?.write_small(GUARDED, &[])?;
+    }
+    Ok(())
+}
+
+/// Makes the store that was just restored in `dir` appear in its folder [`MEMBER`], too.
+pub fn offer_restored(dir: &Path) -> Result<(), StartError> {
+    let Some(identity) = read_identity(dir)? else {
+        return Err(data_dir_error(dir, ErrorKind::NotFound.into()));
+    };
+    let folder = dir.join(MEMBER).join(RESTORED);
+    let failed = |error| data_dir_error(&folder, error);
+    remove_restored(dir).map_err(failed)?;
+    write_guard(dir, identity.log_id)?;
+    record_guard(dir)?;
+    paths::create_all(&folder).map_err(failed)?;
+    for name in RESTORED_FILES {
+        if dir.join(name).exists() {
+            link_or_copy(&dir.join(name), &folder.join(name)).map_err(failed)?;
+            paths::sync(&folder).map_err(failed)?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes [`RESTORED`] durably, if it exists. The data directory must have the same store.
+pub fn remove_restored(dir: &Path) -> io::Result<()> {
+    let folder = dir.join(MEMBER).join(RESTORED);
+    if !folder.exists() {
+        return Ok(());
+    }
+    for name in RESTORED_FILES.iter().rev() {
+        match fs::remove_file(folder.join(name)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => paths::sync(&folder)?,
+        }
+    }
+    // The folder stays if someone else has put files there.
+    let _ = fs::remove_dir(&folder);
+    paths::sync(&dir.join(MEMBER))
+}
+
+/// Gives a file a second name, or copies it where that is impossible. Syncs its contents.
+pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
+    if fs::hard_link(from, to).is_err() {
+        fs::copy(from, to)?;
+    }
+    paths::sync(to)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{MemberFolder, Snap, guard};
+    use std::fs;
+
+    #[test]
+    fn the_format_of_a_guard_is_what_it_was() {
+        let dir = tempfile::tempdir().unwrap();
+        guard(dir.path(), 0xab).unwrap();
+        let written = fs::read(dir.path().join("member/snap")).unwrap();
+        assert!(written.starts_with(b"quoin guard 1\n00000000000000ab\n"));
+        assert_eq!(fs::read(dir.path().join("guarded")).unwrap(), b"");
+        let snap = MemberFolder::of(dir.path()).unwrap().snap;
+        assert_eq!(snap, Snap::Guard(Some(0xab)));
+    }
+}

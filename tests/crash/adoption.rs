@@ -1,0 +1,389 @@
+//! Tests starts on the files of etcd, and on a folder `member` that a tool has replaced.
+
+use crate::etcd_process::{Etcd, succeed};
+use crate::server::ports::free_address;
+use crate::server::{Server, command, refused};
+use crate::startup::assert_refused;
+use quoin::runtime::data_dir::adoption::adopt;
+use quoin::runtime::data_dir::member_folder::{offer_restored, read_identity};
+use quoin::runtime::data_dir::restore::{RestoreOptions, restore};
+use quoin_storage::disk::RealDisk;
+use quoin_storage::mvcc::Meta;
+use quoin_storage::tree::{self, TreeOptions};
+use serde_json::Value;
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use tempfile::TempDir;
+
+const NOT_CONVERTED: &str = "The data of etcd cannot be converted";
+const OTHER_FOLDER: &str = "The folder member does not fit the data";
+
+/// A folder with `etcd`, the directory of a stopped etcd, and `etcd.db`, a snapshot of it.
+struct Place {
+    root: TempDir,
+    etcd: Etcd,
+    /// What etcd has served.
+    expected: Value,
+}
+
+impl Place {
+    fn new() -> Option<Place> {
+        Etcd::find().map(Place::with)
+    }
+
+    fn with(etcd: Etcd) -> Place {
+        let root = tempfile::tempdir().expect("a folder");
+        let server = etcd.start(&root.path().join("etcd"), &["--initial-cluster-token=t"]);
+        let ctl = |line: &str| etcd.ctl(server.address, line);
+        for line in ["put k1 a", "put k1 b", "put k2 c", "del k2"] {
+            ctl(line);
+        }
+        // etcd 3.4 does not store the index of these entries.
+        ctl("compaction 3 --physical");
+        ctl("lease grant 9000");
+        ctl(&format!("snapshot save {}/etcd.db", root.path().display()));
+        let expected = etcd.describe(server.address);
+        server.stop();
+        Place {
+            root,
+            etcd,
+            expected,
+        }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    fn run(&self, line: &str) {
+        let mut words = line.split(' ');
+        let mut command = Command::new(words.next().expect("a program"));
+        succeed(command.args(words).current_dir(self.root.path()));
+    }
+
+    fn quoin(&self, dir: &str, flags: &[&str]) -> Command {
+        let mut command = command(Path::new(dir));
+        command.current_dir(self.root.path()).args(flags);
+        command
+    }
+
+    fn start(&self, dir: &str, flags: &[&str]) -> Server {
+        Server::start_as(&mut self.quoin(dir, flags))
+    }
+
+    /// Creates a store of quoin whose only key is `old`.
+    fn create_old(&self, dir: &str, flags: &[&str]) {
+        let server = self.start(dir, flags);
+        server.link().put(b"old", b"x").expect("it serves");
+    }
+
+    /// Restores the same keys with etcdutl to `by-etcd`, and with quoin to `by-quoin`.
+    fn restore_both(&self) {
+        (self.etcd).restore(&self.path("etcd.db"), &self.path("by-etcd"), &[]);
+        self.run("cp -r by-etcd source");
+        let (server, file) = (self.start("source", &[]), self.path("quoin.db"));
+        let save = format!("snapshot save {}", file.display());
+        self.etcd.ctl(server.address, &save);
+        let (mut file, dir) = (File::open(file).expect("a backup"), self.path("by-quoin"));
+        restore(&mut file, &dir, &RestoreOptions::default()).expect("it is sound");
+        offer_restored(&dir).expect("it is ours");
+    }
+
+    fn replace_member(&self, dir: &str, source: &str) {
+        self.run(&format!("rm -r {dir}/member"));
+        self.run(&format!("cp -r {source}/member {dir}/member"));
+    }
+
+    #[track_caller]
+    fn assert_restored(&self, server: &Server) {
+        let found = self.etcd.describe(server.address);
+        for part in ["/header/revision", "/kvs", "/hash", "/leases"] {
+            assert_eq!(found.pointer(part), self.expected.pointer(part), "{part}");
+        }
+    }
+
+    #[track_caller]
+    fn assert_left_alone(&self, dir: &str, what: &str, section: &str) {
+        let before = files(&self.path(dir));
+        assert_refused(refused(&mut self.quoin(dir, &[])), what, section);
+        assert_eq!(files(&self.path(dir)), before);
+    }
+
+    #[track_caller]
+    fn assert_etcd_fails(&self, dir: &str) {
+        let (mut command, _) = self.etcd.command(&self.path(dir));
+        let (code, said) = refused(command.stderr(Stdio::piped()));
+        assert!(code != Some(0) && said.contains("member/snap"), "{said}");
+    }
+}
+
+/// Returns the name, inode, length and time of the last change of each file below `dir`.
+fn files(dir: &Path) -> BTreeSet<(String, u64, u64, i64, i64)> {
+    let mut found = BTreeSet::new();
+    for entry in fs::read_dir(dir).expect("a folder") {
+        let entry = entry.expect("an entry");
+        let it = entry.metadata().expect("an entry");
+        let name = entry.file_name().into_string().expect("text");
+        match it.is_dir() {
+            true => found.extend(files(&entry.path())),
+            false => drop(found.insert((name, it.ino(), it.len(), it.mtime(), it.mtime_nsec()))),
+        }
+    }
+    found
+}
+
+fn has_old(server: &Server) -> bool {
+    !server.link().all(b"o").expect("it serves").0.is_empty()
+}
+
+fn check_swap(place: &Place) {
+    let before = files(&place.path("etcd"));
+    let server = place.start("etcd", &[]);
+    assert!(server.start_log.concat().contains("converted the data"));
+    assert_eq!(place.etcd.describe(server.address), place.expected);
+    assert_eq!(files(&place.path("etcd/etcd.1")), before);
+    assert_eq!(server.link().put(b"old", b"x").expect("it serves"), 6);
+    server.kill();
+    place.assert_etcd_fails("etcd");
+    assert!(has_old(&place.start("etcd", &[])));
+    let back = place.etcd.start(&place.path("etcd/etcd.1"), &[]);
+    assert_eq!(place.etcd.describe(back.address), place.expected);
+}
+
+#[test]
+fn a_stopped_etcd_is_converted_and_its_files_still_serve() {
+    if let Some(place) = Place::new() {
+        check_swap(&place);
+    }
+}
+
+#[test]
+fn so_is_etcd_3_4() {
+    let Some(mut etcd) = Etcd::find() else { return };
+    etcd.server = Path::new(env!("CARGO_MANIFEST_DIR")).join("build/etcd-3.4/etcd");
+    match etcd.server.exists() {
+        true => check_swap(&Place::with(etcd)),
+        false => crate::skip::skip("build/etcd-3.4/etcd is missing"),
+    }
+}
+
+#[test]
+fn what_is_not_safe_is_refused_until_the_advice_is_followed() {
+    let Some(place) = Place::new() else { return };
+    let (etcd, dir) = (&place.etcd, place.path("etcd"));
+    let server = etcd.start(&dir, &["--backend-batch-interval=1h"]);
+    let refusal = refused(&mut place.quoin("etcd", &[]));
+    assert_refused(refusal, "etcd still runs", NOT_CONVERTED);
+    etcd.ctl(server.address, "put old x");
+    drop(server);
+    place.assert_left_alone("etcd", "WAL is ahead", NOT_CONVERTED);
+
+    let server = etcd.start(&dir, &[]);
+    let add = format!(
+        "member add b --learner --peer-urls=http://{}",
+        free_address()
+    );
+    etcd.ctl(server.address, &add);
+    server.stop();
+    place.assert_left_alone("etcd", "one of 2 members", NOT_CONVERTED);
+
+    etcd.start(&dir, &["--force-new-cluster"]).stop();
+    assert!(has_old(&place.start("etcd", &[])));
+}
+
+#[test]
+fn a_restored_cluster_keeps_its_ids_and_so_does_its_last_member() {
+    let Some(place) = Place::new() else { return };
+    let etcd = &place.etcd;
+    let members = ["a", "b"].map(|name| (name, format!("http://{}", free_address())));
+    let [(_, a), (_, b)] = &members;
+    let list = format!("--initial-cluster=a={a},b={b}");
+    for (name, url) in &members {
+        let flags = ["--name", name, "--initial-advertise-peer-urls", url, &list];
+        etcd.restore(&place.path("etcd.db"), &place.path(name), &flags);
+    }
+    place.run("cp -r a alone");
+    let alone = etcd.start(&place.path("alone"), &["--force-new-cluster"]);
+    let expected = etcd.describe(alone.address);
+    alone.stop();
+    for _ in 0..2 {
+        assert_eq!(etcd.describe(place.start("alone", &[]).address), expected);
+    }
+    let servers = std::thread::scope(|scope| {
+        let starting = members.each_ref().map(|(name, url)| {
+            let mut command = place.quoin(name, &["--name", name, "--listen-peer-urls", url]);
+            scope.spawn(move || Server::start_as(&mut command))
+        });
+        starting.map(|server| server.join().expect("it starts"))
+    });
+    assert_eq!(etcd.describe(servers[0].address), expected);
+    etcd.ctl(servers[0].address, "put old x");
+    assert!(has_old(&servers[1]));
+}
+
+#[test]
+fn a_replaced_member_folder_restores_the_backup() {
+    let Some(place) = Place::new() else { return };
+    place.restore_both();
+    for (dir, flags) in [
+        ("plain", &[][..]),
+        ("nested", &["--wal-dir=nested/member/wal"]),
+        ("apart", &["--wal-dir=log"]),
+    ] {
+        place.create_old(dir, flags);
+        // The same folder restores the backup each time.
+        for source in ["by-etcd", "by-quoin", "by-quoin"] {
+            place.replace_member(dir, source);
+            let server = place.start(dir, flags);
+            assert!(!has_old(&server), "{dir} {source}");
+            place.assert_restored(&server);
+            server.link().put(b"old", b"x").expect("it serves");
+        }
+        assert!(has_old(&place.start(dir, flags)), "{dir}");
+    }
+    assert!(has_old(&place.start("plain/quoin.1", &[])));
+    assert!(has_old(
+        &place.start("apart/quoin.3", &["--wal-dir=log/quoin.3"])
+    ));
+
+    // The restored directory itself serves, and a copy of its folder restores it again.
+    place.assert_etcd_fails("by-quoin");
+    place.run("cp -r by-quoin saved");
+    place.create_old("by-quoin", &[]);
+    assert!(!place.path("by-quoin/quoin.1").exists());
+    place.replace_member("by-quoin", "saved");
+    place.assert_restored(&place.start("by-quoin", &[]));
+}
+
+#[test]
+fn a_member_folder_that_is_no_backup_is_never_adopted() {
+    let Some(place) = Place::new() else { return };
+    for dir in ["data", "other"] {
+        place.create_old(dir, &[]);
+    }
+    place.replace_member("data", "other");
+    place.assert_left_alone("data", "another store of quoin", OTHER_FOLDER);
+    place.run("mkdir new");
+    place.run("cp -r other/member new");
+    place.assert_left_alone("new", "another store of quoin", OTHER_FOLDER);
+
+    place.run("rm -r data/member");
+    place.etcd.start(&place.path("data"), &[]).stop();
+    place.assert_left_alone("data", "empty store", OTHER_FOLDER);
+    // Releases have written no guard.
+    place.run("rm data/guarded");
+    place.assert_left_alone("data", "has not replaced", OTHER_FOLDER);
+    place.replace_member("data", "etcd");
+    place.assert_left_alone("data", "has not replaced", OTHER_FOLDER);
+
+    place.run("rm -r data/member");
+    assert!(has_old(&place.start("data", &[])));
+    place.assert_etcd_fails("data");
+}
+
+#[test]
+fn the_log_stays_on_the_disk_on_which_etcd_had_it() {
+    let Some(place) = Place::new() else { return };
+    for (dir, log) in [("a", "a/member/wal"), ("b", "b.log"), ("c", "c/member/wal")] {
+        place.run(&format!("cp -r etcd {dir}"));
+        let disk = place.path(&format!("{dir}.log"));
+        if dir != "a" {
+            fs::rename(place.path(dir).join("member/wal"), &disk).expect("it is ours");
+            place.assert_left_alone(dir, "--wal-dir", "belongs to another program");
+        }
+        if dir == "c" {
+            symlink(&disk, place.path(log)).expect("a link");
+        }
+        for _ in 0..2 {
+            let server = place.start(dir, &["--wal-dir", log]);
+            assert_eq!(place.etcd.describe(server.address), place.expected);
+        }
+        assert!(place.path(log).join("log-000001.seg").exists());
+        assert_eq!(disk.join("etcd.1").exists(), dir != "a");
+        assert_eq!(disk.join("log-000001.seg").exists(), dir != "a");
+    }
+}
+
+fn stored_revision(dir: &Path) -> i64 {
+    let options = TreeOptions {
+        reserve_file_bytes: 0,
+        ..TreeOptions::default()
+    };
+    let disk = Arc::new(RealDisk::open_existing(dir).expect("a folder"));
+    let (writer, _shared) = tree::open(disk, "tree", options).expect("it is sound");
+    Meta::decode(writer.user_data()).expect("sound").revision
+}
+
+/// Interrupts the adoption in a copy of `case` at each step in turn, and the next one, too.
+fn crash_everywhere(place: &Place, case: &str) {
+    let (dir, log) = (place.path("copy/data"), place.path("copy/log"));
+    for steps in 0.. {
+        place.run("rm -rf copy");
+        place.run(&format!("cp -al {case} copy"));
+        let mut old = files(&place.path("copy"));
+        if dir.join("member/restored").exists() {
+            old.retain(|file| !files(&dir.join("member")).contains(file));
+        }
+        let run = |steps: u32| {
+            let left = Cell::new(steps);
+            let may_continue = || left.replace(left.get().saturating_sub(1)) > 0;
+            adopt(&dir, Some(&log), &may_continue)
+        };
+        let is_whole = run(steps).is_ok();
+        let member = dir.join("member");
+        let is_etcd_intact = member.join("snap/db").exists() && member.join("wal").exists();
+        assert!(is_etcd_intact || member.join("snap").is_file(), "{steps}");
+        let _ = run(steps % 7);
+        run(u32::MAX).unwrap_or_else(|error| panic!("{case} after {steps} steps: {error}"));
+
+        let mut kept = BTreeSet::new();
+        for name in ["data/etcd.1", "data/quoin.1", "log/quoin.1"] {
+            let aside = place.path("copy").join(name);
+            if aside.exists() {
+                kept.extend(files(&aside));
+            }
+        }
+        old.retain(|file| file.0 != "guarded");
+        assert_eq!(kept, old, "{case} after {steps} steps");
+        assert!(read_identity(&dir).expect("sound").is_some());
+        assert!(!dir.join("member.new").exists() && !member.join("restored").exists());
+        assert_eq!(stored_revision(&dir), 5, "{case} after {steps} steps");
+        if is_whole {
+            assert!(steps > 15, "{case} was not interrupted");
+            return place.assert_restored(&place.start("copy/data", &["--wal-dir=copy/log"]));
+        }
+    }
+}
+
+#[test]
+fn a_crash_at_any_step_loses_nothing() {
+    let Some(etcd) = Etcd::find() else { return };
+    // This test locks directories itself. The children of other tests would inherit these locks for a
+    // moment, so it runs in a process of its own.
+    const ALONE: &str = "QUOIN_TEST_ALONE";
+    if std::env::var_os(ALONE).is_none() {
+        let mut alone = Command::new(std::env::current_exe().expect("this program"));
+        alone.args(["--exact", "adoption::a_crash_at_any_step_loses_nothing"]);
+        let report = succeed(alone.env(ALONE, "1"));
+        assert!(report.contains(" 1 passed"), "{report}");
+    } else {
+        crash_in_each_case(&Place::with(etcd));
+    }
+}
+
+fn crash_in_each_case(place: &Place) {
+    place.restore_both();
+    place.run("mkdir -p first/log");
+    place.run("mv etcd first/data");
+    crash_everywhere(place, "first");
+    place.create_old("later/data", &["--wal-dir=later/log"]);
+    for source in ["by-etcd", "by-quoin"] {
+        place.replace_member("later/data", source);
+        crash_everywhere(place, "later");
+    }
+}
