@@ -5,13 +5,14 @@ use crate::error::{CommandError, failed};
 use crate::output::SnapshotStatus;
 use quoin::auth::AuthState;
 use quoin::etcd_file::{EtcdFile, FileError};
-use quoin::runtime::data_dir::convert::{self, Converted};
+use quoin::runtime::data_dir::convert::{self, Converted, NewStore};
 use quoin::runtime::data_dir::restore::{RestoreError, RestoreOptions};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use std::thread;
 
 /// The number of missing leases whose ids are printed.
 const LISTED_LEASES: usize = 20;
@@ -144,14 +145,24 @@ impl EtcdSnapshot {
         options: &RestoreOptions,
         skip_hash_check: bool,
     ) -> Result<(i64, AuthState), CommandError> {
-        if !skip_hash_check && !self.check_sum()? {
+        // The SHA-256 is computed meanwhile. No server accepts the store before it is completed.
+        let (store, has_sum) = thread::scope(|scope| {
+            let sum = (!skip_hash_check).then(|| scope.spawn(|| self.check_sum()));
+            let store = NewStore::import(&self.file, dir, &mut |_| ());
+            (
+                store,
+                sum.map(|sum| sum.join().expect("reading does not panic")),
+            )
+        });
+        let store = store.map_err(|error| self.restore_error(error))?;
+        if has_sum.transpose()? == Some(false) {
             eprintln!(
                 "{} has no SHA-256. If it is a copy of member/snap/db, it lacks the newest writes \
                  unless etcd was stopped cleanly before it was copied",
                 self.path.display()
             );
         }
-        let converted = convert::convert(&self.file, dir, options, None, &mut |_| ());
+        let converted = store.complete(options, None);
         let converted = converted.map_err(|error| self.restore_error(error))?;
         self.warn(&converted);
         Ok((converted.revision, converted.auth))
