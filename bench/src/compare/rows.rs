@@ -8,12 +8,14 @@
 
 use super::experiments::{
     Experiment, backup::BACKUP, checkpoint::CHECKPOINT, cold, command_line::COMMAND_LINE,
-    compaction::COMPACTION, compaction::COMPACTION_LARGE, epoll::EPOLL_GRPC, epoll::EPOLL_PUT,
-    expiry::EXPIRY, failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
+    compaction::COMPACTION, compaction::COMPACTION_LARGE, conversion::CONVERSION,
+    conversion::CONVERSION_LARGE, epoll::EPOLL_GRPC, epoll::EPOLL_PUT, expiry::EXPIRY,
+    failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
     kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY,
-    neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, processor, restart::RESTART,
-    scraped::SCRAPED, stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE,
-    storage::STORAGE_LARGE, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, users,
+    live_move::LIVE_MOVE, neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE,
+    processor, restart::RESTART, scraped::SCRAPED, stalled_watches::STALLED_WATCHES,
+    storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE, tls::TLS_CLUSTER,
+    tls::TLS_CONNECTIONS, tls::TLS_PUT, users,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -300,6 +302,7 @@ const ROWS: &[Row] = {
         row("epoll-grpc",         run(EPOLL_GRPC),       Rate,       ETCD,                              Some(1.5)),
         row("command-line-put",   run(COMMAND_LINE),     P50,        ETCD,                              Some(2.0)),
         row("snapshot-save",      run(BACKUP),           Seconds,    Undisturbed("etcdctl"),            Some(1.0)),
+        row("live-move-pause",    run(LIVE_MOVE),        Seconds,    Undisturbed("with 10 MB"),         Some(0.5)),
         row("tls-put",            run(TLS_PUT),          Rate,       Undisturbed("without TLS"),        Some(0.8)),
         row("tls-cluster-put",    run(TLS_CLUSTER),      Rate,       ETCD,                              Some(2.5)),
         row("tls-connections",    run(TLS_CONNECTIONS),  P99,        ETCD,                              Some(1.0)),
@@ -337,6 +340,12 @@ const ROWS: &[Row] = {
         row("new-member",             run(NEW_MEMBER),          Seconds, ETCD,                    Some(1.0)),
         row("new-member-p99",         run(NEW_MEMBER),          P99,     ETCD,                    Some(2.0)),
         row("new-member-large",       run(NEW_MEMBER_LARGE),    Seconds, Undisturbed("1 GiB"),    None),
+
+        // The start on a data directory of etcd.
+        row("convert",                run(CONVERSION),          Seconds, Undisturbed("etcdutl and etcd"), Some(1.0)),
+        row("convert-rss",            run(CONVERSION),          Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
+        row("convert-large",          run(CONVERSION_LARGE),    Seconds, Undisturbed("8 times 1 GiB"),    Some(0.8)),
+        row("convert-large-rss",      run(CONVERSION_LARGE),    Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
 
         // The delay of a neighbour beside the worst misbehaving client of a kind. On an idle server a
         // put takes one or two milliseconds (p99), so a bar of 1/30 allows about 50 ms.

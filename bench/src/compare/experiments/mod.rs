@@ -13,6 +13,8 @@ pub mod command_line;
 
 pub mod compaction;
 
+pub mod conversion;
+
 pub mod epoll;
 
 pub mod expiry;
@@ -26,6 +28,8 @@ pub mod kubernetes;
 pub mod leases;
 
 pub mod listing;
+
+pub mod live_move;
 
 pub mod neighbour;
 
