@@ -29,8 +29,6 @@ pub mod leases;
 
 pub mod listing;
 
-pub mod live_move;
-
 pub mod neighbour;
 
 pub mod new_member;

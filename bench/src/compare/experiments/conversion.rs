@@ -1,0 +1,167 @@
+//! The start of quoin on a data directory of etcd, against etcd's own way from a snapshot to a
+//! serving member: `etcdutl snapshot restore` and etcd's start.
+
+#![forbid(unsafe_code)]
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use super::{Experiment, Round};
+use crate::compare::disk;
+use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::launch::{Launch, Mode};
+use crate::compare::load::{DataSet, Side};
+use crate::compare::servers::{Server, remove};
+use crate::compare::setup::Setup;
+use crate::compare::tools::load_tool::output;
+use crate::options::Target;
+
+pub const CONVERSION: Experiment = Experiment::prepared("convert", prepare);
+
+/// Eight times the data, against eight times the duration for a gibibyte.
+pub const CONVERSION_LARGE: Experiment = Experiment::once("convert-large", measure_large);
+
+/// How long a server may take to serve.
+const START_LIMIT: Duration = Duration::from_secs(1800);
+
+/// A snapshot of etcd.
+struct Snapshot<'a> {
+    setup: &'a Setup,
+    /// Contains the snapshot and the restored servers; removed when this is dropped.
+    folder: PathBuf,
+    /// etcd's response to a count of all keys.
+    counted: Value,
+}
+
+/// The cost of serving a snapshot.
+struct Cost {
+    restore_seconds: f64,
+    start_seconds: f64,
+    /// The largest anonymous memory in bytes, if the server is quoin.
+    memory: f64,
+}
+
+fn prepare(setup: &Setup, _: Side) -> Result<Round<'_>, String> {
+    let snapshot = Snapshot::save(setup, 1)?;
+    Ok(Box::new(move || {
+        let (quoin, etcd) = (
+            snapshot.serve(Target::Quoin)?,
+            snapshot.serve(Target::Etcd)?,
+        );
+        let peer_seconds = etcd.restore_seconds + etcd.start_seconds;
+        Ok(sample(&quoin, peer_seconds, 1))
+    }))
+}
+
+fn measure_large(setup: &Setup) -> Result<Sample, String> {
+    let small = Snapshot::save(setup, 1)?.serve(Target::Quoin)?;
+    let large = Snapshot::save(setup, 8)?.serve(Target::Quoin)?;
+    Ok(sample(&large, 8.0 * small.start_seconds, 8))
+}
+
+fn sample(quoin: &Cost, peer_seconds: f64, gibibytes: u64) -> Sample {
+    Sample {
+        figures: Figures::from([
+            (Figure::Seconds, quoin.start_seconds),
+            (Figure::Memory, quoin.memory),
+        ]),
+        undisturbed: Figures::from([(Figure::Seconds, peer_seconds)]),
+        load: format!("a start on etcd's data directory with {gibibytes} GiB of values"),
+        ..Sample::default()
+    }
+}
+
+/// Returns the number of keys and the revision.
+fn count(server: &Server) -> Result<Value, String> {
+    let all = json!({"key": "AA==", "range_end": "AA==", "count_only": true});
+    let response = server.http_request("POST /v3/kv/range", &all.to_string())?;
+    let response: Value = serde_json::from_str(&response).map_err(|error| error.to_string())?;
+    Ok(json!([response["count"], response["header"]["revision"]]))
+}
+
+fn etcdctl(setup: &Setup) -> Result<&Path, &'static str> {
+    setup
+        .programs
+        .etcdctl
+        .as_deref()
+        .ok_or("etcdctl is missing")
+}
+
+impl Snapshot<'_> {
+    fn save(setup: &Setup, gibibytes: u64) -> Result<Snapshot<'_>, String> {
+        let data = DataSet {
+            keys: gibibytes << 20,
+            value_size: 1 << 10,
+            ..DataSet::SMALL
+        };
+        let etcd = setup.start_with(Target::Etcd, Mode::Usual, data)?;
+        let snapshot = Snapshot {
+            setup,
+            folder: etcd.folder().with_extension("snapshot"),
+            counted: count(&etcd)?,
+        };
+        let folder = &snapshot.folder;
+        fs::create_dir_all(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
+        let mut save = Command::new(etcdctl(setup)?);
+        save.arg(format!("--endpoints={}", etcd.address()));
+        output(save.args(["snapshot", "save"]).arg(folder.join("db")))?;
+        let written = etcd.folder().to_owned();
+        drop(etcd);
+        remove(&written)?;
+        Ok(snapshot)
+    }
+
+    /// Restores the snapshot with etcdutl, and starts a server on the result.
+    fn serve(&self, target: Target) -> Result<Cost, String> {
+        let folder = self.folder.join("server");
+        remove(&folder)?;
+        disk::wait_until_steady(&self.folder)?;
+        let mut restore = Command::new(etcdctl(self.setup)?.with_file_name("etcdutl"));
+        restore
+            .args(["snapshot", "restore"])
+            .arg(self.folder.join("db"));
+        let began = Instant::now();
+        output(restore.arg("--data-dir").arg(folder.join("data")))?;
+        let restore_seconds = began.elapsed().as_secs_f64();
+        disk::wait_until_steady(&self.folder)?;
+
+        let program = self.setup.programs.server(target);
+        let program = program.ok_or_else(|| format!("{} is missing", target.name()))?;
+        let memory = Arc::new(AtomicU64::new(0));
+        let launch = Launch::members(target, program, &folder, Mode::Usual, 1, &memory).remove(0);
+        let began = Instant::now();
+        let mut server = Server::spawn(launch)?;
+        let read = || json!({"key": "AA=="}).to_string();
+        while let Err(error) = server.http_request("POST /v3/kv/range", &read()) {
+            if server.has_ended() || began.elapsed() > START_LIMIT {
+                return Err(format!("{error}; {}", server.log_tail()));
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        let cost = Cost {
+            restore_seconds,
+            start_seconds: began.elapsed().as_secs_f64(),
+            memory: memory.load(Ordering::Relaxed) as f64,
+        };
+        match count(&server)? {
+            found if found == self.counted => Ok(cost),
+            found => Err(format!(
+                "keys and revision are {found}, not {}",
+                self.counted
+            )),
+        }
+    }
+}
+
+impl Drop for Snapshot<'_> {
+    fn drop(&mut self) {
+        // An error is ignored, because leftover files only use space.
+        let _ = remove(&self.folder);
+    }
+}
