@@ -12,9 +12,10 @@ use super::experiments::{
     conversion::CONVERSION_LARGE, epoll::EPOLL_GRPC, epoll::EPOLL_PUT, expiry::EXPIRY,
     failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
     kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY,
-    neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, processor, restart::RESTART,
-    scraped::SCRAPED, stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE,
-    storage::STORAGE_LARGE, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, users,
+    live_move::LIVE_MOVE, neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE,
+    processor, restart::RESTART, scraped::SCRAPED, stalled_watches::STALLED_WATCHES,
+    storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE, tls::TLS_CLUSTER,
+    tls::TLS_CONNECTIONS, tls::TLS_PUT, users,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -301,6 +302,7 @@ const ROWS: &[Row] = {
         row("epoll-grpc",         run(EPOLL_GRPC),       Rate,       ETCD,                              Some(1.5)),
         row("command-line-put",   run(COMMAND_LINE),     P50,        ETCD,                              Some(2.0)),
         row("snapshot-save",      run(BACKUP),           Seconds,    Undisturbed("etcdctl"),            Some(1.0)),
+        row("live-move-pause",    run(LIVE_MOVE),        Seconds,    Undisturbed("with 10 MB"),         Some(0.5)),
         row("tls-put",            run(TLS_PUT),          Rate,       Undisturbed("without TLS"),        Some(0.8)),
         row("tls-cluster-put",    run(TLS_CLUSTER),      Rate,       ETCD,                              Some(2.5)),
         row("tls-connections",    run(TLS_CONNECTIONS),  P99,        ETCD,                              Some(1.0)),

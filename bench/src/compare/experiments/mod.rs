@@ -29,6 +29,8 @@ pub mod leases;
 
 pub mod listing;
 
+pub mod live_move;
+
 pub mod neighbour;
 
 pub mod new_member;
