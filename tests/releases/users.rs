@@ -155,17 +155,18 @@ mod live {
             disarm(&server.client().with_deadline(PATIENCE));
             enable(server.address);
             let token = log_in(server.address, "app");
-            // The users are only in the log.
+            // The users are in the log, and perhaps in the checkpoint that they have requested.
             server.kill();
-            let log = refusal(&release, &dir.join("data"));
-            assert!(log.contains("unknown kind 13"), "{commit}: {log}");
-            stop(serve(dir, "data"));
             let log = refusal(&release, &dir.join("data"));
             let reason = match *commit {
                 // It stops earlier, at the format of the tree file.
                 "4e4b940" => "a format version that this program does not know",
                 _ => "the store has format 3",
             };
+            let is_refused = log.contains("unknown kind 13") || log.contains(reason);
+            assert!(is_refused, "{commit}: {log}");
+            stop(serve(dir, "data"));
+            let log = refusal(&release, &dir.join("data"));
             assert!(log.contains(reason), "{commit}: {log}");
 
             let server = serve(dir, "data");
