@@ -56,6 +56,11 @@ pub fn failed(what: impl Display) -> CommandError {
     CommandError::Failed(what.to_string())
 }
 
+/// Creates the error for work that a command does not begin, or cannot go on with.
+pub fn refusal(message: impl Display) -> CommandError {
+    exit(exit_code::ERROR, message)
+}
+
 /// Creates the error of a command for a server.
 pub fn exit(code: u8, message: impl Display) -> CommandError {
     CommandError::Exit {

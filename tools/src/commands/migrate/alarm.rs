@@ -1,9 +1,7 @@
 //! Stops the writes of etcd with its alarm CORRUPT. Under that alarm etcd also lets no lease expire,
 //! but it serves reads and renews leases. The alarm survives a restart.
 
-use super::cluster::Cluster;
-use super::refusal;
-use crate::error::CommandError;
+use crate::error::{CommandError, refusal};
 use crate::remote::Remote;
 use crate::remote::fields::number;
 use serde_json::{Value, json};
@@ -43,10 +41,10 @@ impl Alarm {
     }
 
     /// Lets etcd accept writes again, through any of its members.
-    pub fn lift(self, cluster: &Cluster) -> Result<(), CommandError> {
+    pub fn lift<'m>(self, members: impl Iterator<Item = &'m Remote>) -> Result<(), CommandError> {
         let mut reasons = String::new();
-        for member in &cluster.members {
-            match self.send(&member.remote, "DEACTIVATE") {
+        for member in members {
+            match self.send(member, "DEACTIVATE") {
                 Ok(_) => return Ok(()),
                 Err(error) => reasons += &format!("{}\n", first_line(&error)),
             }

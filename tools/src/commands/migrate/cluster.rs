@@ -1,9 +1,9 @@
 //! The etcd cluster that is moved: finds and checks its members, and reads its state.
 
-use super::{alarm, refusal};
+use super::alarm;
 use crate::context::Context;
 use crate::diagnosis::{self, Finding};
-use crate::error::CommandError;
+use crate::error::{CommandError, refusal};
 use crate::remote::fields::{header, no_fields, number, text, texts};
 use crate::remote::{Page, Remote};
 use quoin::api::{self, AuthError};

@@ -1,8 +1,7 @@
 //! The data directory of a move, from its creation until it is complete or removed.
 
 use super::console::megabytes;
-use super::refusal;
-use crate::error::{CommandError, failed};
+use crate::error::{CommandError, failed, refusal};
 use quoin::runtime::data_dir::{IDENTITY, TREE};
 use rustix::fs::{FlockOperation, flock, statvfs};
 use std::fs::{self, DirBuilder, File, OpenOptions};

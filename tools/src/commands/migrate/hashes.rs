@@ -4,9 +4,8 @@
 use super::cluster::Cluster;
 use super::console::{Bar, Console};
 use super::copy::StoreCopy;
-use super::refusal;
 use super::watch::{self, PATIENCE, Watch};
-use crate::error::{CommandError, failed};
+use crate::error::{CommandError, failed, refusal};
 use crate::remote::Remote;
 use crate::remote::fields::{header, no_fields, number};
 use quoin::etcd::hash::{Change, Hasher};

@@ -16,7 +16,7 @@ mod spool;
 mod watch;
 
 use crate::context::Context;
-use crate::error::{CommandError, exit, exit_code};
+use crate::error::{CommandError, refusal};
 use alarm::Alarm;
 use clap::Args;
 use cluster::{Cluster, UsersVersion};
@@ -26,7 +26,6 @@ use directory::Directory;
 use hashes::Remainder;
 use leases::Leases;
 use shutdown::Shutdown;
-use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -56,11 +55,6 @@ const ROUNDS_MAX: usize = 8;
 const BACK_WHILE_SERVING: &str = "press Ctrl-C; etcd is unchanged";
 const BACK_WHILE_PAUSED: &str =
     "press Ctrl-C; if this program is killed, repeat its command with --abort";
-
-/// Returns the error for a move that cannot go on.
-fn refusal(message: impl Display) -> CommandError {
-    exit(exit_code::ERROR, message)
-}
 
 /// Moves the cluster, checks whether it can be moved, or undoes a move that was killed.
 pub fn migrate(context: &mut Context<'_>, arguments: &MigrateArgs) -> Result<(), CommandError> {
@@ -160,11 +154,15 @@ fn attempt(
     };
     match pause() {
         Ok(true) => finish(console, cluster, copy, directory).map(|()| true),
-        Ok(false) => alarm.lift(cluster).map(|()| false),
-        Err(error) => Err(match alarm.lift(cluster) {
-            Ok(()) => error.with_note("etcd accepts writes again"),
-            Err(also) => error.with_note(also),
-        }),
+        Ok(false) => alarm
+            .lift(cluster.members.iter().map(|member| &member.remote))
+            .map(|()| false),
+        Err(error) => Err(
+            match alarm.lift(cluster.members.iter().map(|member| &member.remote)) {
+                Ok(()) => error.with_note("etcd accepts writes again"),
+                Err(also) => error.with_note(also),
+            },
+        ),
     }
 }
 

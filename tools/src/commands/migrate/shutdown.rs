@@ -3,9 +3,8 @@
 use super::alarm::{self, Alarm};
 use super::cluster::{Cluster, Member, UsersVersion, ZERO_KEY};
 use super::console::Console;
-use super::refusal;
 use super::watch::Watch;
-use crate::error::CommandError;
+use crate::error::{CommandError, refusal};
 use quoin::transport::grpc::{CallError, Channel};
 use serde_json::json;
 use std::io::ErrorKind;
