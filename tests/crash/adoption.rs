@@ -276,6 +276,10 @@ fn a_member_folder_that_is_no_backup_is_never_adopted() {
     place.etcd.start(&place.path("data"), &[]).stop();
     place.assert_left_alone("data", "empty store", OTHER_FOLDER);
     // Releases have written no guard.
+    let accident = place.etcd.start(&place.path("data"), &[]);
+    place.etcd.ctl(accident.address, "put one key");
+    accident.stop();
+    place.assert_left_alone("data", "no restored backup", OTHER_FOLDER);
     place.run("rm data/guarded");
     place.assert_left_alone("data", "has not replaced", OTHER_FOLDER);
     place.replace_member("data", "etcd");
@@ -386,4 +390,35 @@ fn crash_in_each_case(place: &Place) {
         place.replace_member("later/data", source);
         crash_everywhere(place, "later");
     }
+}
+
+#[test]
+fn a_backup_that_a_copy_has_left_over_replaces_nothing() {
+    let Some(place) = Place::new() else { return };
+    place.restore_both();
+    place.run("cp -a by-quoin copy");
+    place.run("touch by-quoin/member/restored/stray");
+    place.create_old("by-quoin", &[]);
+    assert!(has_old(&place.start("by-quoin", &[])));
+    place.run("cp -a --remove-destination by-quoin/. copy");
+    place.assert_left_alone("copy", "left over", OTHER_FOLDER);
+    place.run("rm -r copy/member/restored");
+    assert!(has_old(&place.start("copy", &[])));
+}
+
+#[test]
+fn neither_end_of_a_move_is_served() {
+    let Some(place) = Place::new() else { return };
+    place.run("mkdir new");
+    place.run("touch new/migration.db");
+    place.assert_left_alone(
+        "new",
+        "unfinished 'quoinctl migrate'",
+        "belongs to another program",
+    );
+    let etcd = place.etcd.start(&place.path("etcd"), &[]);
+    let alarm = serde_json::json!({"action": "ACTIVATE", "memberID": "7", "alarm": "CORRUPT"});
+    crate::two_users::call(etcd.address, "", "maintenance/alarm", &alarm).expect("it is raised");
+    etcd.stop();
+    place.assert_left_alone("etcd", "the alarm CORRUPT", NOT_CONVERTED);
 }

@@ -24,6 +24,9 @@ const GUARD_MAGIC: &str = "quoin guard 1\n";
 const GUARD_NOTE: &str = "This directory belongs to quoin. Do not delete this file: it keeps etcd \
                           from serving an empty store here.\n";
 
+/// The last line of the guard that a restore writes, until a server has started on its directory.
+const OFFERED: &str = "restored\n";
+
 /// What has the name [`SNAP`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Snap {
@@ -41,7 +44,7 @@ pub enum Snap {
 pub struct MemberFolder {
     /// What has the name [`SNAP`].
     pub snap: Snap,
-    /// Whether [`RESTORED`] exists.
+    /// Whether [`RESTORED`] holds a file of a store.
     pub has_restored: bool,
 }
 
@@ -55,7 +58,9 @@ impl MemberFolder {
         let failed = |error| data_dir_error(&path, error);
         for entry in fs::read_dir(&path).map_err(failed)? {
             let entry = entry.map_err(failed)?;
-            folder.has_restored |= entry.file_name() == RESTORED;
+            let holds = |name: &&str| entry.path().join(name).exists();
+            folder.has_restored |=
+                entry.file_name() == RESTORED && RESTORED_FILES.iter().any(holds);
             if entry.file_name() == SNAP {
                 folder.snap = match entry.file_type().map_err(failed)?.is_file() {
                     true => Snap::Guard(read_guard(&entry.path())),
@@ -77,6 +82,17 @@ fn read_guard(path: &Path) -> Option<u64> {
     File::open(path).ok()?.read_exact(&mut bytes).ok()?;
     let digits = str::from_utf8(&bytes).ok()?.strip_prefix(GUARD_MAGIC)?;
     u64::from_str_radix(digits, 16).ok()
+}
+
+/// Returns whether the guard of the data directory `dir` is that of a restore on which no server has
+/// started. Beside any other guard, [`RESTORED`] is only left over, from a copy over an older copy.
+pub fn is_offered(dir: &Path) -> bool {
+    let mut bytes = Vec::new();
+    let read = |file: File| file.take(4096).read_to_end(&mut bytes);
+    File::open(dir.join(MEMBER).join(SNAP))
+        .and_then(read)
+        .is_ok()
+        && bytes.ends_with(OFFERED.as_bytes())
 }
 
 /// Reads the identity in a folder; `None` if there is none.
@@ -112,20 +128,20 @@ pub fn check_owner(dir: &Path, identity: Option<&Identity>) -> Result<(), StartE
     }
 }
 
-/// Creates the guard of the data directory `dir`, unless it exists.
+/// Creates the guard of the data directory `dir`, unless a server has done so.
 pub fn guard(dir: &Path, log_id: u64) -> Result<(), StartError> {
-    if !matches!(MemberFolder::of(dir)?.snap, Snap::Guard(_)) {
-        write_guard(dir, log_id)?;
+    if !matches!(MemberFolder::of(dir)?.snap, Snap::Guard(_)) || is_offered(dir) {
+        write_guard(dir, &encode_guard(log_id))?;
     }
     record_guard(dir)
 }
 
-fn write_guard(dir: &Path, log_id: u64) -> Result<(), StartError> {
+fn write_guard(dir: &Path, contents: &[u8]) -> Result<(), StartError> {
     let folder = dir.join(MEMBER);
     paths::create_all(&folder).map_err(|error| data_dir_error(&folder, error))?;
     // This removes only an empty folder. Any other makes the next call fail.
     let _ = fs::remove_dir(folder.join(SNAP));
-    Ok(RealDisk::open_existing(&folder)?.write_small(SNAP, &encode_guard(log_id))?)
+    Ok(RealDisk::open_existing(&folder)?.write_small(SNAP, contents)?)
 }
 
 /// Creates [`GUARDED`], unless it exists. The guard must exist.
@@ -144,7 +160,10 @@ pub fn offer_restored(dir: &Path) -> Result<(), StartError> {
     let folder = dir.join(MEMBER).join(RESTORED);
     let failed = |error| data_dir_error(&folder, error);
     remove_restored(dir).map_err(failed)?;
-    write_guard(dir, identity.log_id)?;
+    write_guard(
+        dir,
+        &[&encode_guard(identity.log_id), OFFERED.as_bytes()].concat(),
+    )?;
     record_guard(dir)?;
     paths::create_all(&folder).map_err(failed)?;
     for name in RESTORED_FILES {

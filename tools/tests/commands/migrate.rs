@@ -140,7 +140,7 @@ fn the_manual_leads_to_quoin_in_three_ways_and_back() {
     assert!(site.place.refusal("$etcdctl put a 1").contains("corrupt"));
     assert!(site.place.refusal(migrate).contains("--abort"));
     let said = site.place.refusal(&format!("timeout 60 {quoin}"));
-    assert!(said.contains("identity"), "{said}");
+    assert!(said.contains("unfinished 'quoinctl migrate'"), "{said}");
     assert!(site.place.run(abort).contains("accepts writes again"));
     site.place.run("$etcdctl put a 1");
 

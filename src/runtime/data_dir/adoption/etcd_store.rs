@@ -83,8 +83,26 @@ impl EtcdStore {
         self.file.summary().revision <= 1 && !self.wal.is_restored
     }
 
+    /// Returns whether the store has begun as a restored backup.
+    pub fn is_restored(&self) -> bool {
+        self.wal.is_restored
+    }
+
     /// Checks that the database has everything that its cluster has acknowledged; returns the members.
     pub fn check(&self) -> Result<Vec<Member>, StartError> {
+        const CORRUPT: i32 = 2;
+        if self
+            .file
+            .summary()
+            .alarms
+            .iter()
+            .any(|(_, kind)| *kind == CORRUPT)
+        {
+            let what = "it has the alarm CORRUPT: either 'quoinctl migrate' has moved it, and its \
+                        directory has the newer data, or etcd has found it damaged; to use it anyway, \
+                        start etcd and disarm the alarm";
+            return Err(refusal(&self.dir, what));
+        }
         // After a restore, the database of etcd 3.4 still lists the members of the old cluster.
         let members = self.wal.members().filter(|_| self.wal.is_restored);
         let members = members.unwrap_or_else(|| self.stored_members());

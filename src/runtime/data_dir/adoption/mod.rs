@@ -11,13 +11,16 @@ use crate::runtime::data_dir::directory::{data_dir_error, is_data_file, is_segme
 use crate::runtime::data_dir::member_folder::{
     self, GUARDED, MEMBER, MemberFolder, RESTORED, Snap, link_or_copy, read_identity,
 };
-use crate::runtime::data_dir::{DataDir, Identity, MEMBERS, TREE, ids, paths};
+use crate::runtime::data_dir::{DataDir, IDENTITY, Identity, MEMBERS, TREE, ids, paths};
 use crate::runtime::start_error::StartError;
 use quoin_storage::disk::RealDisk;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+
+/// The file that marks the directory of a move from a running etcd, until the move is complete.
+pub const MIGRATION: &str = "migration.db";
 
 /// Returns whether the data directory `dir` may hold a store that [`adopt`] has yet to put in place.
 pub fn is_pending(dir: &Path) -> bool {
@@ -35,6 +38,13 @@ pub fn adopt(
     log: Option<&Path>,
     may_continue: &dyn Fn() -> bool,
 ) -> Result<(), StartError> {
+    if dir.join(MIGRATION).exists() && !dir.join(IDENTITY).exists() {
+        return Err(StartError::Foreign {
+            path: dir.to_owned(),
+            what: "it belongs to an unfinished 'quoinctl migrate'; wait until that says to start quoin, \
+                   or end it with --abort".to_owned(),
+        });
+    }
     if !is_pending(dir) {
         return Ok(());
     }
@@ -64,6 +74,9 @@ pub fn adopt(
         if etcd.is_unused() {
             return Err(refusal(dir, UNUSED));
         }
+        if !etcd.is_restored() {
+            return Err(refusal(dir, NOT_RESTORED));
+        }
     }
     let members = etcd.check()?;
     staging.install(|folder| etcd.convert(folder, &members))
@@ -74,6 +87,11 @@ const NOT_REPLACED: &str = "lies beside quoin's data, but has not replaced quoin
     the folder away; to use the folder, move quoin's files away";
 const UNUSED: &str = "holds the empty store of an etcd member that was started beside quoin's data; \
     move the folder away";
+const NOT_RESTORED: &str = "holds a store of etcd that is no restored backup, so etcd may have been \
+    started here by accident; to keep quoin's data, move the folder away; to use the folder, move \
+    quoin's files away";
+const LEFT_OVER: &str = "holds a backup that is left over from an older copy of the directory; delete \
+    member/restored to keep the data, or replace the whole folder to restore a backup";
 const INCOMPLETE: &str = "holds only a part of a restored store, or other files besides; delete it, \
     and copy the restored folder again";
 
@@ -113,6 +131,12 @@ fn adopt_restored(
     };
     if has_data {
         check_replaced(dir)?;
+        if snap != Snap::Guard(Some(restored.log_id)) || !member_folder::is_offered(dir) {
+            return Err(refusal(
+                dir,
+                if is_own_guard { LEFT_OVER } else { INCOMPLETE },
+            ));
+        }
     }
     crate::log_info!("adopting the restored store in {}", source.display());
     staging.install(|folder| {
