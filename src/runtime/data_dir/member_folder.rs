@@ -17,6 +17,8 @@ pub use crate::runtime::data_dir::directory::{MEMBER, SNAP};
 pub const RESTORED: &str = "restored";
 /// In the data directory: an empty file that records that [`MEMBER`] has held the guard.
 pub const GUARDED: &str = "guarded";
+/// In the data directory: the file that marks a move from a running etcd, until the move is complete.
+pub const MIGRATION: &str = "migration.db";
 /// The files of a restored store. The identity comes last, because it marks the store as complete.
 pub const RESTORED_FILES: [&str; 3] = [TREE, MEMBERS, IDENTITY];
 

@@ -9,7 +9,7 @@ use self::etcd_store::EtcdStore;
 use self::staging::Staging;
 use crate::runtime::data_dir::directory::{data_dir_error, is_data_file, is_segment};
 use crate::runtime::data_dir::member_folder::{
-    self, GUARDED, MEMBER, MemberFolder, RESTORED, Snap, link_or_copy, read_identity,
+    self, GUARDED, MEMBER, MIGRATION, MemberFolder, RESTORED, Snap, link_or_copy, read_identity,
 };
 use crate::runtime::data_dir::{DataDir, IDENTITY, Identity, MEMBERS, TREE, ids, paths};
 use crate::runtime::start_error::StartError;
@@ -18,9 +18,6 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-
-/// The file that marks the directory of a move from a running etcd, until the move is complete.
-pub const MIGRATION: &str = "migration.db";
 
 /// Returns whether the data directory `dir` may hold a store that [`adopt`] has yet to put in place.
 pub fn is_pending(dir: &Path) -> bool {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 /// The file for etcd's snapshot. It exists during the whole move, and so marks the directory as one
 /// whose files `--abort` may remove. A running move holds a lock on it.
-const SNAPSHOT: &str = quoin::runtime::data_dir::adoption::MIGRATION;
+const SNAPSHOT: &str = quoin::runtime::data_dir::member_folder::MIGRATION;
 
 /// The directory of an unfinished move. Dropping it removes the files of the move.
 pub struct Directory {
