@@ -56,6 +56,11 @@ pub fn failed(what: impl Display) -> CommandError {
     CommandError::Failed(what.to_string())
 }
 
+/// Creates the error for work that a command does not begin, or cannot go on with.
+pub fn refusal(message: impl Display) -> CommandError {
+    exit(exit_code::ERROR, message)
+}
+
 /// Creates the error of a command for a server.
 pub fn exit(code: u8, message: impl Display) -> CommandError {
     CommandError::Exit {
@@ -136,6 +141,11 @@ impl CommandError {
             }
             other => other,
         }
+    }
+
+    /// Adds a line to an error of any kind.
+    pub fn with_note(self, note: impl Display) -> CommandError {
+        exit(self.exit_code(), format!("{self}\n{note}").trim_start())
     }
 
     /// Returns the exit code of the program.
