@@ -71,7 +71,10 @@ pub enum StartError {
     OtherMemberFolder {
         path: PathBuf,
         what: &'static str,
+        /// Whether the folder also holds the log, which must survive whatever `what` advises.
+        holds_log: bool,
     },
+    UnfinishedMove(PathBuf),
     BadIdentity {
         path: PathBuf,
         what: String,
@@ -168,7 +171,9 @@ impl StartError {
             StartError::Flags(_) | StartError::Discovery(_) => "The members are not found",
             StartError::LostData(_) => "A member has lost its data",
             StartError::Foreign { .. } => "The data directory belongs to another program",
-            StartError::NotConverted { .. } => "The data of etcd cannot be converted",
+            StartError::NotConverted { .. } | StartError::UnfinishedMove(_) => {
+                "The data of etcd cannot be converted"
+            }
             StartError::OtherMemberFolder { .. } => "The folder member does not fit the data",
             StartError::BadIdentity { .. }
             | StartError::Storage(_)
@@ -254,9 +259,12 @@ impl fmt::Display for StartError {
             StartError::Flags(refusal) => return f.write_str(refusal),
             StartError::Foreign { path, what } => write_foreign(f, path, what),
             StartError::NotConverted { path, what } => write_not_converted(f, path, what),
-            StartError::OtherMemberFolder { path, what } => {
-                write!(f, "the folder {} {what}", path.join("member").display())
-            }
+            StartError::OtherMemberFolder {
+                path,
+                what,
+                holds_log,
+            } => write_other_member_folder(f, path, what, *holds_log),
+            StartError::UnfinishedMove(path) => write_unfinished_move(f, path),
             StartError::BadIdentity { path, what } => {
                 write!(f, "the file {} cannot be used: {what}", path.display())
             }
@@ -285,6 +293,28 @@ fn write_foreign(f: &mut fmt::Formatter<'_>, path: &Path, what: &str) -> fmt::Re
     write!(
         f,
         "the data directory {} does not belong to quoin: {what}; choose another with --data-dir",
+        path.display()
+    )
+}
+
+fn write_other_member_folder(
+    f: &mut fmt::Formatter<'_>,
+    path: &Path,
+    what: &str,
+    holds_log: bool,
+) -> fmt::Result {
+    write!(f, "the folder {} {what}", path.join("member").display())?;
+    if holds_log {
+        f.write_str("; the files member/wal/log-* are quoin's log, and must stay with its data")?;
+    }
+    Ok(())
+}
+
+fn write_unfinished_move(f: &mut fmt::Formatter<'_>, path: &Path) -> fmt::Result {
+    write!(
+        f,
+        "the data directory {} belongs to an unfinished 'quoinctl migrate'; wait until that says to \
+         start quoin, or end it with --abort",
         path.display()
     )
 }
@@ -409,7 +439,9 @@ mod tests {
             StartError::OtherMemberFolder {
                 path: path.clone(),
                 what: "",
+                holds_log: true,
             },
+            StartError::UnfinishedMove(path.clone()),
             StartError::BadIdentity { path, what: what() },
             disk(DiskErrorKind::NoSpace),
             disk(DiskErrorKind::NoDirectIo),

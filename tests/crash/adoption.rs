@@ -291,6 +291,17 @@ fn a_member_folder_that_is_no_backup_is_never_adopted() {
 }
 
 #[test]
+fn a_refusal_warns_of_the_log_in_the_folder() {
+    let Some(place) = Place::new() else { return };
+    let nested = ["--wal-dir=data/member/wal"];
+    place.create_old("data", &nested);
+    place.create_old("other", &[]);
+    place.run("cp other/member/snap data/member/snap");
+    let refusal = refused(&mut place.quoin("data", &nested));
+    assert_refused(refusal, "member/wal/log-* are quoin's log", OTHER_FOLDER);
+}
+
+#[test]
 fn the_log_stays_on_the_disk_on_which_etcd_had_it() {
     let Some(place) = Place::new() else { return };
     for (dir, log) in [("a", "a/member/wal"), ("b", "b.log"), ("c", "c/member/wal")] {
@@ -414,7 +425,7 @@ fn neither_end_of_a_move_is_served() {
     place.assert_left_alone(
         "new",
         "unfinished 'quoinctl migrate'",
-        "belongs to another program",
+        "cannot be converted",
     );
     let etcd = place.etcd.start(&place.path("etcd"), &[]);
     let alarm = serde_json::json!({"action": "ACTIVATE", "memberID": "7", "alarm": "CORRUPT"});

@@ -2,7 +2,7 @@
 //! fails to start. After a restore the folder also holds the store, for tools that copy only this
 //! folder. `docs/FORMAT.md` specifies both.
 
-use crate::runtime::data_dir::directory::data_dir_error;
+use crate::runtime::data_dir::directory::{data_dir_error, is_segment};
 use crate::runtime::data_dir::identity::IDENTITY_BYTES;
 use crate::runtime::data_dir::{IDENTITY, Identity, MEMBERS, TREE, paths};
 use crate::runtime::start_error::StartError;
@@ -121,12 +121,21 @@ pub fn check_owner(dir: &Path, identity: Option<&Identity>) -> Result<(), StartE
     };
     match is_foreign {
         false => Ok(()),
-        true => Err(StartError::OtherMemberFolder {
-            path: dir.to_owned(),
-            what: "belongs to another store of quoin, and holds none of its data; to move a store, \
-                   copy its whole data directory, or restore a backup; to start without that store, \
-                   delete this folder",
-        }),
+        true => Err(refusal(
+            dir,
+            "belongs to another store of quoin, and holds none of its data; to move a store, copy its \
+             whole data directory, or restore a backup; to start without that store, delete this folder",
+        )),
+    }
+}
+
+/// Returns the error for a folder of the data directory `dir` that does not fit the data beside it.
+pub fn refusal(dir: &Path, what: &'static str) -> StartError {
+    let in_wal = paths::names(&dir.join(MEMBER).join("wal")).unwrap_or_default();
+    StartError::OtherMemberFolder {
+        path: dir.to_owned(),
+        what,
+        holds_log: in_wal.iter().any(|name| is_segment(name)),
     }
 }
 

@@ -10,6 +10,7 @@ use self::staging::Staging;
 use crate::runtime::data_dir::directory::{data_dir_error, is_data_file, is_segment};
 use crate::runtime::data_dir::member_folder::{
     self, GUARDED, MEMBER, MIGRATION, MemberFolder, RESTORED, Snap, link_or_copy, read_identity,
+    refusal,
 };
 use crate::runtime::data_dir::{DataDir, IDENTITY, Identity, MEMBERS, TREE, ids, paths};
 use crate::runtime::start_error::StartError;
@@ -36,11 +37,7 @@ pub fn adopt(
     may_continue: &dyn Fn() -> bool,
 ) -> Result<(), StartError> {
     if dir.join(MIGRATION).exists() && !dir.join(IDENTITY).exists() {
-        return Err(StartError::Foreign {
-            path: dir.to_owned(),
-            what: "it belongs to an unfinished 'quoinctl migrate'; wait until that says to start quoin, \
-                   or end it with --abort".to_owned(),
-        });
+        return Err(StartError::UnfinishedMove(dir.to_owned()));
     }
     if !is_pending(dir) {
         return Ok(());
@@ -91,11 +88,6 @@ const LEFT_OVER: &str = "holds a backup that is left over from an older copy of 
     member/restored to keep the data, or replace the whole folder to restore a backup";
 const INCOMPLETE: &str = "holds only a part of a restored store, or other files besides; delete it, \
     and copy the restored folder again";
-
-fn refusal(dir: &Path, what: &'static str) -> StartError {
-    let path = dir.to_owned();
-    StartError::OtherMemberFolder { path, what }
-}
 
 fn check_replaced(dir: &Path) -> Result<(), StartError> {
     match dir.join(GUARDED).exists() {
