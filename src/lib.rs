@@ -78,6 +78,9 @@ pub mod watch;
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod node;
 
+#[cfg(feature = "server")]
+mod dashboard;
+
 #[cfg(feature = "data")]
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod runtime;

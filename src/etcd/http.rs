@@ -28,6 +28,10 @@ pub enum Route {
     Metrics,
     /// `/quoin/prefixes`: the calls by the prefix of the key.
     Prefixes,
+    /// `/quoin/overview`: the state of all members.
+    Overview,
+    /// `/ui`, or a path below it.
+    Dashboard,
     /// `OPTIONS`: a CORS preflight request. The flag is set for the paths of metrics and health.
     Preflight(bool),
     /// A path under the gateway that does not exist.
@@ -102,11 +106,15 @@ pub fn route(method: &str, path: &str) -> Route {
             None => Route::UnknownCall,
         };
     }
+    if path == "/ui" || path.starts_with("/ui/") {
+        return Route::Dashboard;
+    }
     let found = match path {
         "/health" => Route::Health,
         "/version" => Route::Version,
         "/metrics" => Route::Metrics,
         "/quoin/prefixes" => Route::Prefixes,
+        "/quoin/overview" => Route::Overview,
         path => match checks(path) {
             Some(checks) => Route::Checks(checks, path.starts_with("/livez")),
             None => return Route::NotFound,

@@ -64,6 +64,7 @@ impl RunningThreads {
         let limit = Duration::from_millis(limits::START_CLIENTS_MS);
         let started = Instant::now();
         let services: Vec<String> = listeners.iter().map(Listener::describe).collect();
+        announce_dashboard(&listeners);
         let mut listeners = Some(listeners);
         if serves_at_once {
             self.accept_clients(&mut listeners);
@@ -238,6 +239,14 @@ impl RunningThreads {
                 }
             }
         }
+    }
+}
+
+/// Logs the addresses of the dashboard. This precedes the lines of `announce_ready`, because the page
+/// also shows why a server is not ready.
+fn announce_dashboard(listeners: &[Listener]) {
+    for url in listeners.iter().flat_map(|each| &each.dashboard_url) {
+        crate::log_info!("the dashboard is at {url}");
     }
 }
 

@@ -19,6 +19,7 @@ mod crate_client;
 #[cfg(feature = "etcd-client")]
 mod crate_kills;
 
+mod dashboard;
 mod differential;
 mod elections;
 

@@ -88,9 +88,11 @@ fn the_common_name_is_the_user_in_every_protocol() {
 }
 
 #[test]
-fn a_token_or_an_origin_overrides_the_name_and_every_connection_has_it() {
+fn a_token_or_a_foreign_origin_overrides_the_name_and_every_connection_has_it() {
     let files = Files::new();
-    let (server, plain) = start(&files, MUTUAL);
+    let (server, plain) = start(&files, &format!("{MUTUAL} --cors=https://site"));
+    let dashboard = format!("the dashboard is at https://{}/ui", server.address);
+    assert!(server.start_log.concat().contains(&dashboard));
     let (identity, root) = (
         files.authority.issue("app"),
         plain.log_in("root", "password"),
@@ -110,6 +112,15 @@ fn a_token_or_an_origin_overrides_the_name_and_every_connection_has_it() {
             ),
             ("/v3/kv/put", "Authorization: wrong\r\n", 401),
             ("/v3/kv/put", "Origin: https://site\r\n", 400),
+            ("/v3/kv/put", "Origin: https://unlisted\r\n", 403),
+            ("/v3/kv/put", "Origin: http://localhost\r\n", 403),
+            ("/v3/kv/put", "Origin: https://localhost\r\n", 200),
+            ("/v3/kv/range", "Origin: https://localhost\r\n", 403),
+            (
+                "/v3/kv/put",
+                "Origin: https://proxy\r\nSec-Fetch-Site: same-origin\r\n",
+                200,
+            ),
         ] {
             let mut stream = client.connect(server.address);
             assert_eq!(

@@ -52,7 +52,8 @@ add_documents() {
     third_party_licences >"$dir/THIRD-PARTY-LICENCES"
 }
 
-# third_party_licences: prints the licence texts of the crates that are linked into the programs.
+# third_party_licences: prints the licence texts of the crates that are linked into the programs,
+# and of the dashboard's chart library.
 third_party_licences() {
     local name version terms source file
     cargo tree --quiet -p quoin -p quoin-tools -e normal --prefix none --format '{p} | {l}' |
@@ -65,6 +66,8 @@ third_party_licences() {
                     -exec cat {} +
             done
         done
+    printf '\n==== uPlot: MIT ====\n\n'
+    cat src/dashboard/page/vendor/LICENSE
 }
 
 # build_deb VERSION: builds the Debian package, with debhelper.

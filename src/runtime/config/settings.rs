@@ -69,12 +69,16 @@ pub struct Config {
     pub txn_ops_max: usize,
     /// The maximum number of gRPC streams per connection.
     pub streams_max: u32,
-    /// The origins whose pages may read responses (CORS); `*` allows all.
+    /// The origins whose pages may call the gateway and read responses (CORS); `*` allows all.
     pub cors: Vec<String>,
     /// The host names under which the server may be addressed over HTTP/1.1; `None` allows all.
     pub host_whitelist: Option<Vec<String>>,
     /// Whether the JSON gateway is enabled.
     pub gateway: bool,
+    /// Whether the dashboard is enabled; see [`Config::serves_dashboard`].
+    pub ui: bool,
+    /// Whether the dashboard shows the controls that change keys.
+    pub ui_editing: bool,
     /// The maximum number of log entries between two checkpoints; `None` means no such limit.
     pub snapshot_count: Option<u64>,
     /// Bytes of log entries that are kept for members that are behind.
@@ -172,6 +176,11 @@ pub struct ClusterMember {
 }
 
 impl Config {
+    /// Whether the server serves the dashboard, which makes its calls through the JSON gateway.
+    pub fn serves_dashboard(&self) -> bool {
+        self.ui && self.gateway
+    }
+
     /// The number of Raft ticks in an election timeout.
     pub fn election_ticks(&self) -> usize {
         usize::try_from(self.election_ms / self.heartbeat_ms).unwrap_or(usize::MAX)

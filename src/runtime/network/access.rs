@@ -8,9 +8,13 @@ use crate::runtime::config::Config;
 pub struct HttpAccess {
     /// Whether the JSON gateway is enabled.
     pub gateway: bool,
+    /// Whether the dashboard is served.
+    pub ui: bool,
+    /// Whether the dashboard shows the controls that change keys.
+    pub ui_editing: bool,
     /// The maximum number of gRPC streams per connection.
     pub streams_max: u32,
-    /// The origins whose pages may read responses (CORS); `*` allows all.
+    /// The origins whose pages may call the gateway and read responses (CORS); `*` allows all.
     origins: Vec<String>,
     /// The host names under which the server may be addressed; `None` allows all.
     hosts: Option<Vec<String>>,
@@ -21,6 +25,8 @@ impl HttpAccess {
     pub fn new(config: &Config) -> HttpAccess {
         HttpAccess {
             gateway: config.gateway,
+            ui: config.serves_dashboard(),
+            ui_editing: config.ui_editing,
             streams_max: config.streams_max,
             origins: config.cors.clone(),
             hosts: config.host_whitelist.clone(),

@@ -1,16 +1,20 @@
-//! HTTP/1.1: the JSON gateway, health, version and metrics. Each connection has a task of its own.
+//! HTTP/1.1: the JSON gateway, the dashboard, health, version and metrics. Each connection has a
+//! task of its own.
 //!
 //! hyper implements the protocol and requests one response at a time. A call waits until the front
 //! has finished the response and wakes the connection's task.
 
 mod body;
 mod connection;
+mod dashboard;
 mod gateway;
 mod health;
 mod json_chunks;
 mod json_lines;
 mod json_text;
 mod metadata;
+mod origin;
+mod overview;
 mod prefixes;
 mod router;
 

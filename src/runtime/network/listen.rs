@@ -8,7 +8,7 @@ use crate::runtime::network::tls::acceptor::TlsAcceptor;
 use crate::runtime::start_error::StartError;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -74,6 +74,8 @@ pub struct Listener {
     pub tls: Option<ListenerTls>,
     /// The address for clients.
     pub address: String,
+    /// Where a browser finds the dashboard, if this listener serves it on a port.
+    pub dashboard_url: Option<String>,
 }
 
 impl Listener {
@@ -113,15 +115,48 @@ pub fn open(
                 allows_plain: has_twin,
             });
             let (socket, address) = open_listener(url, &all, config.reuse_port)?;
+            let has_dashboard = config.serves_dashboard()
+                && matches!(
+                    listener_kind,
+                    ListenerKind::AllProtocols | ListenerKind::Http1
+                );
+            let dashboard_url = (socket.local_addr().ok())
+                .filter(|_| has_dashboard)
+                .and_then(|bound| dashboard_url(url, bound, &config.advertise_client));
             listeners.push(Listener {
                 socket,
                 listener_kind,
                 tls,
                 address,
+                dashboard_url,
             });
         }
     }
     Ok(listeners)
+}
+
+/// Returns the address of the dashboard on the socket of `url`. It keeps the name of the host, which a
+/// certificate is more likely to list than the IP address.
+fn dashboard_url(url: &Url, bound: SocketAddr, advertised: &[Url]) -> Option<String> {
+    let host_of = |url: &Url| match &url.address {
+        Address::Tcp { host, .. } => Some(host.clone()),
+        Address::Unix(_) => None,
+    };
+    let mut host = host_of(url)?;
+    // Browsers refuse to connect to a wildcard.
+    if bound.ip().is_unspecified() {
+        let is_usable = |host: &String| {
+            let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+            !host.is_empty() && !ip.is_ok_and(|ip| ip.is_unspecified())
+        };
+        let same = advertised
+            .iter()
+            .filter(|other| other.port() == Some(bound.port()));
+        let found = same.filter_map(host_of).find(is_usable);
+        host = found.unwrap_or_else(|| "localhost".to_owned());
+    }
+    let scheme = if url.secure { "https" } else { "http" };
+    Some(format!("{scheme}://{host}:{}/ui", bound.port()))
 }
 
 /// A socket on which the other members connect.
@@ -290,4 +325,30 @@ fn try_bind(address: SocketAddr, only_v6: bool, reuse_port: bool) -> io::Result<
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Address, Url, dashboard_url};
+
+    #[test]
+    fn the_dashboard_has_an_address_that_a_browser_can_open() {
+        let url = |host: &str, port| Url {
+            secure: true,
+            address: Address::Tcp {
+                host: host.to_owned(),
+                port,
+            },
+        };
+        for (host, bound, advertised, expected) in [
+            ("db", "10.0.0.1:7", url("other", 7), "db"),
+            ("[::1]", "[::1]:7", url("other", 7), "[::1]"),
+            ("0.0.0.0", "[::]:7", url("other", 7), "other"),
+            ("0.0.0.0", "0.0.0.0:7", url("proxy", 8), "localhost"),
+            ("[::]", "[::]:7", url("[::]", 7), "localhost"),
+        ] {
+            let found = dashboard_url(&url(host, 0), bound.parse().unwrap(), &[advertised]);
+            assert_eq!(found, Some(format!("https://{expected}:7/ui")));
+        }
+    }
 }

@@ -11,8 +11,8 @@ pub enum CallToken {
     Header(Box<[u8]>),
     /// There is no token, so the connection's certificate counts.
     Absent,
-    /// There is no token, and a page in a browser has made the call. The certificate does not count,
-    /// because a browser presents it for the pages of any site.
+    /// There is no token, and a page of another site has made the call. The certificate does not
+    /// count, because a browser presents it for the pages of any site.
     AbsentInBrowser,
 }
 
@@ -25,7 +25,8 @@ impl CallToken {
         token.map_or(CallToken::Absent, CallToken::copy)
     }
 
-    /// Reads the headers of a request over HTTP/1.1.
+    /// Reads the headers of a request over HTTP/1.1. The router has removed `Origin` if it named the
+    /// server itself.
     pub fn of_http1(headers: &HeaderMap) -> CallToken {
         let names = [
             "grpc-metadata-token",

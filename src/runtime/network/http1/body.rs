@@ -4,10 +4,13 @@ use super::connection::ActiveRequest;
 use super::json_chunks::{BrokenResponse, JsonChunks};
 use super::json_lines::JsonLines;
 use super::json_text::UnsentText;
+use crate::api::AuthError;
 use crate::etcd::Status;
 use crate::etcd::http as pages;
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, X_CONTENT_TYPE_OPTIONS};
+use http::header::{
+    ALLOW, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
+};
 use http::{Response, StatusCode};
 use http_body::Frame;
 use std::pin::Pin;
@@ -113,6 +116,14 @@ pub fn empty_response(status: StatusCode) -> Response<Body> {
     response
 }
 
+/// Returns the response to a method that the path does not support; `allowed` lists the others.
+pub fn method_not_allowed(allowed: &'static str) -> Response<Body> {
+    let mut response = build_response(405, PLAIN, "Method Not Allowed\n".to_owned());
+    let allowed = HeaderValue::from_static(allowed);
+    response.headers_mut().insert(ALLOW, allowed);
+    response
+}
+
 /// Returns the response to a call, with the header that etcd's gateway adds.
 pub fn call_response(body: impl Into<Body>) -> Response<Body> {
     let mut response = build_response(200, JSON, body);
@@ -126,4 +137,16 @@ pub fn call_response(body: impl Into<Body>) -> Response<Body> {
 pub fn error_response(status: &Status) -> Response<Body> {
     let code = pages::http_status(status.code);
     build_response(code, JSON, pages::error_json(status))
+}
+
+/// Returns the response to a request for a page that the front has refused: 401 if a login would help.
+pub fn refusal_response(status: &Status) -> Response<Body> {
+    let mut response = error_response(status);
+    let asks_for_login = |error: &AuthError| error.needs_login() && Status::from(*error) == *status;
+    if AuthError::ALL.iter().any(asks_for_login) {
+        *response.status_mut() = StatusCode::UNAUTHORIZED;
+        let challenge = HeaderValue::from_static("Bearer");
+        response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    }
+    response
 }

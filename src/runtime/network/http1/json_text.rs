@@ -33,6 +33,14 @@ impl UnsentText {
         }
     }
 
+    /// Creates a text that is part of the program, without copying it.
+    pub fn from_static(text: &'static str) -> UnsentText {
+        UnsentText {
+            rest: text.into(),
+            unsent_bytes: None,
+        }
+    }
+
     /// The length of the rest.
     pub fn len(&self) -> usize {
         self.rest.len()

@@ -1,9 +1,12 @@
 //! Answers the requests of a connection over HTTP/1.1: checks the host and the origin, then chooses
 //! by the path.
 
-use super::body::{Body, JSON, PLAIN, build_response, empty_response, error_response};
+use super::body::{
+    Body, JSON, PLAIN, build_response, empty_response, error_response, method_not_allowed,
+};
 use super::connection::{ActiveRequest, Http1Connection};
-use super::{gateway, health, prefixes};
+use super::origin::Origin;
+use super::{dashboard, gateway, health, overview, prefixes};
 use crate::etcd::http::{self as pages, Route};
 use crate::etcd::{Code, Status};
 use crate::runtime::network::access::disallowed_host_text;
@@ -12,7 +15,7 @@ use crate::runtime::network::listen::ListenerKind;
 use crate::runtime::observability::exposition;
 use crate::runtime::version::VERSION;
 use http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW,
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     CONNECTION, HOST, HeaderName, HeaderValue, LOCATION, ORIGIN,
 };
 use http::request::Parts;
@@ -39,7 +42,9 @@ fn check_host(head: &Parts) -> Option<Response<Body>> {
 fn redirect(head: &Parts, route: Route) -> Option<Response<Body>> {
     let mut location = match route {
         Route::GatewayRoot => "/v3/".to_owned(),
-        Route::NotFound | Route::UnknownCall => pages::clean_path(head.uri.path())?,
+        Route::NotFound | Route::UnknownCall | Route::Dashboard => {
+            pages::clean_path(head.uri.path())?
+        }
         _ => return None,
     };
     if let Some(query) = head.uri.query() {
@@ -63,17 +68,20 @@ pub async fn handle_request(
     Ok(response)
 }
 
-/// Answers a request if its host is allowed. Every request over HTTP/1.1 passes through here.
+/// Answers a request if its host and its origin are allowed. Every request over HTTP/1.1 passes
+/// through here.
 async fn respond_if_allowed(
     conn: &Rc<Http1Connection>,
     request: Request<Incoming>,
 ) -> Response<Body> {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     if let Some(response) = check_host(&head) {
         return response;
     }
+    let route = pages::route(head.method.as_str(), head.uri.path());
+    let route = restrict_route(&conn.handle, route);
     if conn.handle.listener_kind == ListenerKind::Metrics {
-        return respond(conn, &head, body).await;
+        return respond(conn, route, &head, body).await;
     }
     let access = Arc::clone(&conn.handle.context.access);
     let text = |name: HeaderName| head.headers.get(name).and_then(|value| value.to_str().ok());
@@ -85,7 +93,16 @@ async fn respond_if_allowed(
     }
     let origin = access.allowed_origin(text(ORIGIN));
     let origin = origin.and_then(|origin| HeaderValue::from_str(origin).ok());
-    let mut response = respond(conn, &head, body).await;
+    match Origin::of(&head.headers, conn.is_encrypted) {
+        Origin::Foreign(site) if is_gateway(route) && access.allowed_origin(site).is_none() => {
+            return refuse_origin(&conn.handle, site);
+        }
+        // From here on, the header marks a request from another site, for which `CallToken` does not
+        // let the client's certificate count.
+        Origin::Own => drop(head.headers.remove(ORIGIN)),
+        Origin::Absent | Origin::Foreign(_) => {}
+    }
+    let mut response = respond(conn, route, &head, body).await;
     if let Some(origin) = origin {
         let headers = response.headers_mut();
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
@@ -97,10 +114,30 @@ async fn respond_if_allowed(
     response
 }
 
-async fn respond(conn: &Rc<Http1Connection>, head: &Parts, body: Incoming) -> Response<Body> {
+/// Refuses a request from a page of another site. Withholding the CORS headers is not enough: a browser
+/// sends a simple POST without asking first, and only hides the response from the page.
+fn refuse_origin(handle: &ConnectionHandle, site: Option<&str>) -> Response<Body> {
+    let why = match site {
+        Some(site) => format!(
+            "requests from pages of '{site:.100}' are not allowed; if you trust this site, add it to \
+             the server's --cors"
+        ),
+        None => "the Origin header must name one site, which the server's --cors lists".to_owned(),
+    };
+    handle.log_refusal(&why);
+    error_response(&Status::new(
+        Code::PermissionDenied,
+        format!("quoin: {why}"),
+    ))
+}
+
+async fn respond(
+    conn: &Rc<Http1Connection>,
+    route: Route,
+    head: &Parts,
+    body: Incoming,
+) -> Response<Body> {
     let query = head.uri.query();
-    let route = pages::route(head.method.as_str(), head.uri.path());
-    let route = restrict_route(&conn.handle, route);
     if let Some(response) = redirect(head, route) {
         return response;
     }
@@ -119,6 +156,7 @@ async fn respond(conn: &Rc<Http1Connection>, head: &Parts, body: Incoming) -> Re
             exposition::CONTENT_TYPE,
             conn.handle.context.metrics_text(),
         ),
+        Route::Overview => overview::respond(conn, head).await,
         Route::Prefixes => prefixes::respond(conn, head).await,
         Route::Preflight(_) => empty_response(StatusCode::OK),
         Route::UnknownCall | Route::GatewayRoot => {
@@ -127,51 +165,62 @@ async fn respond(conn: &Rc<Http1Connection>, head: &Parts, body: Incoming) -> Re
         Route::CallMethodNotAllowed => {
             error_response(&Status::new(Code::Unimplemented, "Method Not Allowed"))
         }
-        Route::NotFound => {
-            log_not_found(&conn.handle, head);
-            build_response(404, PLAIN, "404 page not found\n".to_owned())
-        }
-        Route::MethodNotAllowed => {
-            let mut response = build_response(405, PLAIN, "Method Not Allowed\n".to_owned());
-            let get = HeaderValue::from_static("GET");
-            response.headers_mut().insert(ALLOW, get);
-            response
-        }
+        Route::Dashboard => dashboard::respond(&conn.handle.context.access, head)
+            .unwrap_or_else(|| not_found(&conn.handle, head)),
+        Route::NotFound => not_found(&conn.handle, head),
+        Route::MethodNotAllowed => method_not_allowed("GET"),
     }
 }
 
-/// Logs that the path does not exist: the client may be configured for another server.
-fn log_not_found(handle: &ConnectionHandle, head: &Parts) {
+/// Answers and logs that the path does not exist: the client may be configured for another server.
+fn not_found(handle: &ConnectionHandle, head: &Parts) -> Response<Body> {
     let (method, path) = (&head.method, head.uri.path());
+    let is_dashboard = matches!(pages::route(method.as_str(), path), Route::Dashboard);
     let help = match path.starts_with("/v2/") || path == "/v2" {
         true => "the API of etcd 2 is not served: use a client of v3 (for etcdctl, ETCDCTL_API=3)",
         false if handle.listener_kind == ListenerKind::Metrics => {
             "this address serves only metrics and health"
         }
+        false if is_dashboard && !handle.context.access.ui => {
+            "the dashboard is off: it needs --enable-ui=true and --enable-grpc-gateway=true"
+        }
         false => "check the path, and which service the client is meant to reach",
     };
     handle.log_refusal(format_args!("{method} {path:.100} does not exist; {help}"));
+    build_response(404, PLAIN, "404 page not found\n".to_owned())
 }
 
-/// Restricts a route to what the client's listener serves.
-fn restrict_route(handle: &ConnectionHandle, route: Route) -> Route {
-    let gateway = match route {
+/// Whether a route belongs to the JSON gateway. The pages under `/quoin/` do, because they show keys
+/// and names, too.
+fn is_gateway(route: Route) -> bool {
+    match route {
         Route::Call(_)
         | Route::UnknownCall
         | Route::GatewayRoot
         | Route::CallMethodNotAllowed
-        // The list of prefixes contains keys, so it is available only if the gateway is.
+        | Route::Overview
         | Route::Prefixes => true,
-        Route::Health | Route::Checks(..) | Route::Metrics => return route,
+        Route::Health
+        | Route::Checks(..)
+        | Route::Metrics
+        | Route::Version
+        | Route::Dashboard
+        | Route::Preflight(_)
+        | Route::NotFound
+        | Route::MethodNotAllowed => false,
+    }
+}
+
+/// Restricts a route to what the client's listener serves.
+fn restrict_route(handle: &ConnectionHandle, route: Route) -> Route {
+    let is_for_metrics = handle.listener_kind == ListenerKind::Metrics;
+    let access = &handle.context.access;
+    match route {
+        Route::Health | Route::Checks(..) | Route::Metrics => route,
         // Metrics listeners treat a preflight request as any other unsupported method.
-        Route::Preflight(true) if handle.listener_kind == ListenerKind::Metrics => {
-            return Route::MethodNotAllowed;
-        }
-        Route::Version | Route::Preflight(_) | Route::NotFound | Route::MethodNotAllowed => false,
-    };
-    let is_off = gateway && !handle.context.access.gateway;
-    match handle.listener_kind == ListenerKind::Metrics || is_off {
-        true => Route::NotFound,
-        false => route,
+        Route::Preflight(true) if is_for_metrics => Route::MethodNotAllowed,
+        _ if is_for_metrics || (is_gateway(route) && !access.gateway) => Route::NotFound,
+        Route::Dashboard if !access.ui => Route::NotFound,
+        _ => route,
     }
 }
