@@ -53,6 +53,8 @@ mod memory;
 
 mod namespaces;
 
+mod overview;
+
 #[allow(
     dead_code,
     reason = "shared with the tests of TLS, which use more of it"

@@ -218,6 +218,14 @@ impl FrontConnection<'_> {
         turn.cost
     }
 
+    /// Returns the user for whom the last call with these credentials was made, if it has verified one.
+    pub fn user(&mut self, credentials: Credentials<'_>) -> Option<String> {
+        let identity = &mut self.client.connection.identity;
+        (self.client.shared.access)
+            .caller(identity, credentials)?
+            .user()
+    }
+
     /// Like [`FrontConnection::call_as`], for a call without a token.
     pub fn call(&mut self, stream: u64, method: Method, message: &[u8], now_ns: u64) -> usize {
         self.call_as(Credentials::Certificate, (stream, method, message), now_ns)

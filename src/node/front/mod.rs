@@ -43,8 +43,11 @@ mod watches;
 #[cfg(test)]
 mod tests;
 
+use crate::api::Alarm;
+use crate::apply::{Failure, alarms};
 use crate::audit::{Batch, ClientRecorder, Query};
 use crate::auth::passwords::PasswordJob;
+use crate::etcd::Member;
 use crate::etcd::http::MemberMetrics;
 use crate::limits;
 use crate::node::messages::{FrontInput, ReplicaInput};
@@ -413,6 +416,12 @@ impl Front {
     /// Returns the figures about store and member for status responses.
     pub fn member_metrics(&self) -> MemberMetrics {
         self.router.member.metrics(&self.reader)
+    }
+
+    /// Returns the members and the raised alarms, according to the newest root.
+    pub fn members_and_alarms(&self) -> Result<(Vec<Member>, Vec<Alarm>), Failure> {
+        let members = self.router.member.roster(&self.reader)?.members;
+        Ok((members, alarms(&self.reader.pin(), None)?))
     }
 
     /// Returns the number of keys in the newest root; 0 if it cannot be read.

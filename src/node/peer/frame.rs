@@ -155,7 +155,7 @@ impl Header {
                     directory: u32::from_le_bytes([0, 1, 2, 3].map(|n| frame[DIRECTORY_AT + n])),
                 }));
             }
-            member_frame::WELCOME..=member_frame::SNAPSHOT_ANSWER => {
+            member_frame::WELCOME..=member_frame::SNAPSHOT_ANSWER | member_frame::REPORT => {
                 let opening = Opening::decode(kind, &body);
                 return opening.map(Frame::Opening).ok_or(FrameError::Malformed);
             }

@@ -1,6 +1,7 @@
 //! The frames of cluster version 3: those that follow the hello, and requests to change the members.
 //! Their bodies are protobuf messages.
 
+use super::report::Report;
 use crate::etcd::Member;
 use crate::etcd::cluster::{MemberRefusal, MemberRequest, check_urls, text};
 use crate::etcd::pb::{Fields, put_element, put_u64};
@@ -14,6 +15,7 @@ pub(super) const MEMBERS: u8 = 13;
 pub(super) const SNAPSHOT_ANSWER: u8 = 14;
 pub(super) const MEMBER_CALL: u8 = 15;
 pub(super) const MEMBER_CALL_REFUSED: u8 = 16;
+pub(super) const REPORT: u8 = 17;
 
 /// The longest body of these frames.
 const BODY_BYTES_MAX: usize = 1 << 20;
@@ -52,6 +54,8 @@ pub enum Purpose {
     Receive(Lane),
     /// To receive a snapshot that contains at least the entry with this index.
     Snapshot(u64),
+    /// To receive the other member's report. If the flag is set, the own report comes first.
+    Report(bool),
 }
 
 /// What the member that accepts a connection says after its hello.
@@ -76,6 +80,8 @@ pub enum Opening {
     Members(Vec<Member>),
     /// The length of the snapshot that follows, or why there is none.
     SnapshotAnswer(Result<u64, String>),
+    /// The state of the sender.
+    Report(Box<Report>),
 }
 
 /// Appends a body: numbers from field 1 on, and a list.
@@ -128,6 +134,7 @@ impl Opening {
                     Purpose::Send(lane) => [1, lane as u64],
                     Purpose::Receive(lane) => [2, lane as u64],
                     Purpose::Snapshot(index) => [3, index],
+                    Purpose::Report(sends_own) => [4, sends_own.into()],
                 };
                 put_body(out, &numbers, urls);
                 PURPOSE
@@ -147,10 +154,17 @@ impl Opening {
                 }
                 SNAPSHOT_ANSWER
             }
+            Opening::Report(report) => {
+                report.encode(out);
+                REPORT
+            }
         }
     }
 
     pub(super) fn decode(kind: u8, body: &[u8]) -> Option<Opening> {
+        if kind == REPORT {
+            return Some(Opening::Report(Box::new(Report::decode(body)?)));
+        }
         if kind == MEMBERS {
             let (_, members) = read_body(body, |value| Member::decode(value.bytes()?).ok())?;
             return Some(Opening::Members(members));
@@ -166,6 +180,7 @@ impl Opening {
             (PURPOSE, 1) => Opening::Purpose(Purpose::Send(lane?), texts),
             (PURPOSE, 2) => Opening::Purpose(Purpose::Receive(lane?), texts),
             (PURPOSE, 3) => Opening::Purpose(Purpose::Snapshot(second), texts),
+            (PURPOSE, 4) => Opening::Purpose(Purpose::Report(second != 0), texts),
             (SNAPSHOT_ANSWER, _) => Opening::SnapshotAnswer(texts.pop().map_or(Ok(first), Err)),
             _ => return None,
         })
@@ -260,6 +275,12 @@ mod tests {
                 purpose(Purpose::Snapshot(9)),
                 12,
                 b"\x08\x03\x10\x09\x3a\x01u",
+            ),
+            (purpose(Purpose::Report(false)), 12, b"\x08\x04\x3a\x01u"),
+            (
+                purpose(Purpose::Report(true)),
+                12,
+                b"\x08\x04\x10\x01\x3a\x01u",
             ),
             (Opening::Members(vec![member]), 13, b"\x3a\x02\x08\x01"),
             (Opening::SnapshotAnswer(Ok(7)), 14, b"\x08\x07"),

@@ -6,3 +6,4 @@ pub mod frame;
 mod hash_frame;
 mod lease_frame;
 pub mod member_frame;
+pub mod report;

@@ -4,6 +4,7 @@
 //! store, without a lock or a shared cache line. Fronts and the replica count for themselves; their
 //! workers publish these counts once per tick.
 
+use super::reports::Reports;
 use crate::etcd::http::Check;
 use crate::etcd::{Code, Method};
 use crate::limits;
@@ -324,6 +325,8 @@ pub struct Metrics {
     pub has_damaged_read: AtomicBool,
     /// The pages that were read from the disk in the background for work that waited.
     pub loaded_pages: AtomicU64,
+    /// The reports of the members, for `/quoin/overview`.
+    pub reports: Reports,
     /// The settings that decide what is reported.
     pub settings: MetricsSettings,
     /// Until when the fronts count calls by prefix; 0 if nobody has asked.
@@ -367,6 +370,7 @@ impl Metrics {
             repairs: AtomicU64::new(0),
             has_damaged_read: AtomicBool::new(false),
             loaded_pages: AtomicU64::new(0),
+            reports: Reports::default(),
             settings,
             count_prefixes_until_ns: AtomicU64::new(0),
         }
@@ -375,6 +379,11 @@ impl Metrics {
     /// Returns the replica's own counters, published at least once per tick.
     pub fn replica(&self) -> ReplicaCounts {
         self.workers[0].replica()
+    }
+
+    /// Returns whether the scrub thread or a read has found damage in the tree file.
+    pub fn has_found_damage(&self) -> bool {
+        self.scrub.damaged.get() > 0 || self.has_damaged_read.load(Ordering::Relaxed)
     }
 
     /// Returns the durations of the replica's turns.

@@ -2,7 +2,7 @@
 //!
 //! `logger` writes the log. All threads count in `metrics`, and `exposition` writes the counts as
 //! the text of `/metrics`. `prefix_page` writes the calls by prefix. `slow_requests` logs requests
-//! that took too long.
+//! that took too long. `overview_page` writes the state of the cluster, from the members' `reports`.
 
 #![forbid(unsafe_code)]
 
@@ -14,8 +14,10 @@ pub mod exposition;
 pub mod log_limit;
 pub mod logger;
 pub mod metrics;
+pub mod overview_page;
 pub mod peer_metrics;
 pub mod prefix_page;
+pub mod reports;
 pub mod slow_requests;
 mod store_metrics;
 mod text_format;

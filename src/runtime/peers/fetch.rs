@@ -10,15 +10,15 @@ use super::stream::PeerStream;
 use crate::limits;
 use crate::node::cluster::snapshot;
 use crate::node::peer::member_frame::{Opening, Purpose};
+use crate::node::peer::report::Transfer;
 use crate::runtime::config::Url;
 use crate::runtime::os;
 use crate::runtime::threads::messages::LifecycleEvent;
 use crate::sync::lock;
 use quoin_storage::disk::Disk;
 use quoin_storage::tree::{CheckpointDone, TreeError, TreeOptions, Writer};
-use std::io::BufReader;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::io::{self, BufReader, Read};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -110,8 +110,7 @@ impl Fetcher {
 
     fn need(&self) -> Option<Need> {
         let (metrics, counts) = (&self.process.metrics, self.process.metrics.replica());
-        let is_damaged =
-            metrics.scrub.damaged.get() > 0 || metrics.has_damaged_read.load(Ordering::Relaxed);
+        let is_damaged = metrics.has_found_damage();
         let damage = "its tree file is damaged (quoin explain 'The data is damaged')";
         let (why, is_repair, applied_min) = match self.missing {
             Some(MissingStore::Joining) => ("it is new", false, 0),
@@ -200,6 +199,7 @@ impl Fetcher {
                 Ok(()) => return Ok(()),
                 Err(failure) => failures.push(format!("member {member:x}: {failure}")),
             }
+            *lock(&self.process.metrics.reports.transfer) = None;
         }
         Err(format!("asked {}", failures.join("; ")))
     }
@@ -224,7 +224,9 @@ impl Fetcher {
         }
         crate::log_info!("receiving a snapshot of {bytes} bytes from member {member:x}");
         stream.limit_receiving(Some(patience))?;
-        let input = BufReader::with_capacity(256 << 10, stream.reader(None));
+        let progress = &self.process.metrics.reports.transfer;
+        let input = ProgressReader::new(stream.reader(None), progress, bytes);
+        let input = BufReader::with_capacity(256 << 10, input);
         let options = TreeOptions {
             unflushed_bytes_max: limits::UNFLUSHED_BYTES_MAX,
             ..TreeOptions::default()
@@ -251,6 +253,29 @@ impl Fetcher {
             started.elapsed().as_millis()
         );
         Ok(())
+    }
+}
+
+/// Counts the received bytes of a snapshot, for this member's report.
+struct ProgressReader<'p, R>(R, &'p Mutex<Option<Transfer>>);
+
+impl<'p, R> ProgressReader<'p, R> {
+    fn new(input: R, progress: &'p Mutex<Option<Transfer>>, total_bytes: u64) -> Self {
+        *lock(progress) = Some(Transfer {
+            received_bytes: 0,
+            total_bytes,
+        });
+        ProgressReader(input, progress)
+    }
+}
+
+impl<R: Read> Read for ProgressReader<'_, R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let count = self.0.read(into)?;
+        if let Some(transfer) = &mut *lock(self.1) {
+            transfer.received_bytes += count as u64;
+        }
+        Ok(count)
     }
 }
 

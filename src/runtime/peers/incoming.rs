@@ -7,6 +7,7 @@ use super::failure::PeerFailure;
 use super::links::Links;
 use super::local::parse_urls;
 use super::receive::receive;
+use super::reporter::Reporter;
 use super::strangers::{Strangers, check_address};
 use super::stream::PeerStream;
 use super::{pages, transfer};
@@ -36,6 +37,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 #[derive(Clone)]
 pub struct IncomingPeers {
     pub links: Arc<Links>,
+    pub reporter: Arc<Reporter>,
     /// The number of snapshots that are being sent.
     pub transfers: Arc<AtomicUsize>,
     /// Whether the certificate of a member must name the address from which it connects.
@@ -194,6 +196,7 @@ impl IncomingPeers {
         match purpose {
             Purpose::Send(lane) => receive(stream, (&*link()?, lane), local, process),
             Purpose::Receive(lane) => *lock(&link()?.lanes[lane as usize].offered) = Some(stream),
+            Purpose::Report(has_own) => self.reporter.answer(&stream, &answer, has_own),
             Purpose::Snapshot(applied_min) => {
                 let reply = |found| send_opening(&stream, &answer, &Opening::SnapshotAnswer(found));
                 transfer::send(

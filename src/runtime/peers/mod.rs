@@ -9,6 +9,7 @@
 //! Reading order: `follow` keeps the `links` in step with the members in the store. `connection`
 //! opens a connection, and `incoming` accepts one; `outgoing` and `receive` carry the messages.
 //! `fetch` receives a snapshot, `transfer` sends one, and `join` is the first step of a new member.
+//! `reporter` exchanges the reports for the overview.
 
 mod addresses;
 mod connection;
@@ -21,9 +22,11 @@ mod join;
 mod links;
 mod local;
 mod outgoing;
+mod own_report;
 mod pages;
 mod process;
 mod receive;
+mod reporter;
 mod senders;
 mod start;
 mod strangers;

@@ -5,13 +5,16 @@ use super::follow::MemberFollower;
 use super::incoming::IncomingPeers;
 use super::links::Links;
 use super::local::LocalMember;
+use super::own_report::OwnReport;
 use super::process::Process;
+use super::reporter::Reporter;
 use super::senders::PeerSenders;
 use crate::runtime::config::Url;
 use crate::runtime::network::listen::PeerListener;
 use crate::runtime::start_error::StartError;
 use crate::runtime::threads::spawn::start_thread;
 use quoin_storage::disk::Disk;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -30,6 +33,8 @@ pub struct PeerSettings {
     /// The data directory, for snapshots.
     pub disk: Arc<dyn Disk>,
     pub missing_store: Option<MissingStore>,
+    /// The path of the data directory and the quota, for this member's report.
+    pub space: (PathBuf, Option<u64>),
 }
 
 /// Starts the threads. From then on, `senders` has a link to each other member.
@@ -50,9 +55,19 @@ pub fn start(
         senders: senders.clone(),
         guests: Default::default(),
     });
+    let reporter = Arc::new(Reporter {
+        local: Arc::clone(&local),
+        process: Arc::clone(&process),
+        own: OwnReport {
+            data_dir: settings.space.0,
+            quota_bytes: settings.space.1,
+            missing_store: settings.missing_store,
+        },
+    });
     let mut follower = MemberFollower {
         incoming: IncomingPeers {
             links: Arc::clone(&links),
+            reporter: Arc::clone(&reporter),
             transfers: Arc::default(),
             checks_addresses: settings.checks_addresses,
         },
@@ -75,6 +90,7 @@ pub fn start(
     }
     follower.accept(settings.listeners)?;
     start_thread("quoin-members", &[], move || follower.run())?;
+    start_thread("quoin-reports", &[], move || reporter.run())?;
     let cores = process.background_cores.clone();
     let fetcher = Fetcher {
         local,

@@ -150,6 +150,7 @@ pub fn peers(
             && config.listen_peer.iter().all(|url| url.secure),
         disk: Arc::clone(disk),
         missing_store: store.missing,
+        space: (config.data_dir.clone(), config.quota_bytes),
     })
 }
 

@@ -79,7 +79,7 @@ impl MemberState {
     }
 
     /// Returns the members according to the newest root.
-    fn roster(&self, reader: &Reader) -> Result<Roster, Failure> {
+    pub fn roster(&self, reader: &Reader) -> Result<Roster, Failure> {
         if self.config.has_no_store {
             return Ok(self.roster.clone());
         }
