@@ -130,6 +130,8 @@ fn a_token_or_a_foreign_origin_overrides_the_name_and_every_connection_has_it() 
             );
             assert_ne!(stream.conn.handshake_kind(), Some(HandshakeKind::Resumed));
         }
+        let overview = client.get(server.address, "/quoin/overview");
+        assert!(overview.expect("a page").contains(r#""user":"app""#));
     }
 }
 
