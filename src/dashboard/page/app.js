@@ -1,0 +1,129 @@
+// The frame of the page: it asks the server how it is, logs the user in, and shows the view of the URL.
+
+import { call, events, failedWith, get, isTransient, server, token } from "./api.js";
+import { fromUrl } from "./bytes.js";
+import { clusterView, lostServer, problemsOf } from "./cluster.js";
+import { INTERVAL, badge, button, card, el, failure, fill, form, note, patch, pause } from "./dom.js";
+import { keysView } from "./keys.js";
+import { leasesView, locksView } from "./leases.js";
+import { loadView } from "./load.js";
+import { usersView } from "./users.js";
+
+/** @type {Map<string, import("./dom.js").View>} */
+const VIEWS = new Map([
+  ["cluster", clusterView],
+  ["load", loadView],
+  ["keys", keysView],
+  ["leases", leasesView],
+  ["locks", locksView],
+  ["users", usersView],
+]);
+
+/** @param {string} selector */
+const find = (selector) => /** @type {HTMLElement} */ (document.querySelector(selector));
+const [main, problems, session] = [find("main"), find("#problems"), find("#session")];
+
+/** Ends the view that is shown. */
+let ending = new AbortController();
+/** "pending": the view has yet to be shown, or has failed for a reason that may pass. */
+let state = /** @type {"pending" | "shown" | "login"} */ ("pending");
+
+function endView() {
+  ending.abort();
+  ending = new AbortController();
+  document.querySelector("dialog")?.close();
+  return ending.signal;
+}
+
+async function showView() {
+  const signal = endView();
+  const [path, search = ""] = location.hash.slice(2).split("?");
+  const name = VIEWS.has(path) ? path : "cluster";
+  const pairs = search.split("&").map((pair) => pair.split(/=(.*)/, 2).map(fromUrl));
+  for (const anchor of document.querySelectorAll("header nav a")) {
+    anchor.ariaCurrent = anchor.getAttribute("href") === `#/${name}` ? "page" : null;
+  }
+  document.title = `${find("header [aria-current]").textContent} · quoin`;
+  if (main.dataset.view !== name) fill(main, note("Loading…"));
+  main.dataset.view = name;
+  state = "shown";
+  try {
+    await VIEWS.get(name)?.(main, Object.fromEntries(pairs), signal);
+  } catch (error) {
+    if (signal.aborted) return;
+    fill(main, card("", failure(error)));
+    if (isTransient(error)) state = "pending";
+  }
+  // The link that has led here may be gone.
+  if (document.activeElement === document.body && !signal.aborted) main.focus({ preventScroll: true });
+}
+
+/** @param {string} reason */
+function showLogin(reason) {
+  endView();
+  token.forget();
+  [state, server.overview] = ["login", null];
+  const name = el("input", { name: "name", autocomplete: "username", autocapitalize: "none", required: "" });
+  const password = el("input", { name: "password", type: "password", autocomplete: "current-password" });
+  const outcome = el("div", { role: "alert" });
+  const logIn = async () => {
+    try {
+      token.set((await call("auth/authenticate", { name: name.value, password: password.value })).token);
+      state = "pending";
+      await poll();
+    } catch (error) {
+      fill(outcome, failure(error));
+    }
+  };
+  const fields = [el("label", "", "User", name), el("label", "", "Password", password)];
+  fill(main, form("card login", logIn, el("h1", "", "Log in"), note(reason), ...fields, outcome, el("button", "primary", "Log in")));
+  delete main.dataset.view;
+  fill(session);
+  name.focus();
+}
+
+const logOut = button("Log out", () => showLogin("You have logged out."));
+
+/** @param {import("./api.js").Overview} overview */
+function showSession(overview) {
+  const name = overview.members.find((it) => it.id === overview.member)?.name ?? "";
+  const fresh = el("div", "", el("span", "", `via ${name}`), overview.user && badge(overview.user));
+  if (!session.firstChild) fill(session, el("div"), token.get() && logOut);
+  patch(session.children[0], fresh);
+}
+
+async function poll() {
+  const asked = token.get();
+  /** @type {HTMLElement[]} */
+  let found = [];
+  try {
+    /** @type {import("./api.js").Overview} */
+    const overview = JSON.parse(await get("quoin/overview"));
+    // A restart of the server may have changed the settings.
+    if (!server.overview || document.body.classList.contains("lost")) {
+      server.editing = JSON.parse(await get("ui/settings.json")).editing;
+    }
+    if (asked !== token.get()) return;
+    server.overview = overview;
+    found = problemsOf(overview);
+    showSession(overview);
+    events.dispatchEvent(new Event("overview"));
+    if (state !== "shown") void showView();
+    document.body.classList.remove("lost");
+  } catch (error) {
+    if (asked !== token.get()) return;
+    const needsLogin = failedWith(error, 400, 401, 403);
+    document.body.classList.toggle("lost", !needsLogin);
+    if (!needsLogin) found = [lostServer(server.overview)];
+    else if (state !== "login") showLogin(asked ? "Your login has ended." : "This cluster needs a user.");
+  }
+  patch(problems, el("div", "", ...found));
+}
+
+addEventListener("hashchange", () => state !== "login" && server.overview && void showView());
+events.addEventListener("stored", () => void showView());
+for (;;) {
+  // Each request without a user would be logged as a refusal.
+  if (/** @type {string} */ (state) !== "login") await poll();
+  await pause(INTERVAL);
+}

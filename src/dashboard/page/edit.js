@@ -1,0 +1,129 @@
+// Puts and deletes a key, after a confirmation, and only if it still has the revision that was shown.
+
+import { call, events, isTransient, server } from "./api.js";
+import { decode, encode, hex, parseHex, parseKey, showKey } from "./bytes.js";
+import { difference } from "./diff.js";
+import { button, el, failure, fill, form, keyText, note, url } from "./dom.js";
+import { formatsOf } from "./value.js";
+
+/** @typedef {import("./store.js").Pair} Pair */
+/** @typedef {import("./dom.js").Child} Child */
+
+/**
+ * The text that was typed and neither saved nor cancelled, for example because the login has ended.
+ * @type {{subject: string, text: string} | null}
+ */
+let draft = null;
+
+function openDialog() {
+  const dialog = el("dialog", { "aria-labelledby": "dialog-title" });
+  dialog.addEventListener("close", () => dialog.remove());
+  document.body.append(dialog);
+  dialog.showModal();
+  return dialog;
+}
+
+/** @param {Child[]} children */
+const title = (...children) => el("h2", { id: "dialog-title" }, ...children);
+
+/** Writes, unless the key has changed; revision 0 stands for no key. @param {string} key @param {string} revision @param {object} request */
+async function write(key, revision, request) {
+  const compare = [{ key: btoa(key), target: "MOD", result: "EQUAL", mod_revision: revision }];
+  const { succeeded } = await call("kv/txn", { compare, success: [request] }).catch((error) => {
+    throw isTransient(error) ? new Error(`${error.message} The change may or may not have been made; look at the key again.`) : error;
+  });
+  if (succeeded) return;
+  throw new Error(`Nothing was written: the key ${revision === "0" ? "exists already" : `has changed since revision ${revision}`}.`);
+}
+
+/**
+ * Asks for the confirmation. The harmless button has the focus.
+ * @param {HTMLDialogElement} dialog
+ * @param {{verb: string, key: string, body: Child, back: HTMLElement, act: () => Promise<void>, next: string}} question
+ */
+function confirm(dialog, { verb, key, body, back, act, next }) {
+  const outcome = el("div", { role: "alert" });
+  const proceed = button(verb, async () => {
+    proceed.disabled = true;
+    try {
+      await act();
+      draft = null;
+      history.replaceState(null, "", next);
+      events.dispatchEvent(new Event("stored"));
+    } catch (error) {
+      fill(outcome, failure(error));
+      back.focus();
+    }
+  }, verb === "Delete" ? "danger" : "primary");
+  fill(dialog, title(`${verb} `, keyText(key), "?"), body, outcome, el("div", "actions", back, proceed));
+  back.focus();
+}
+
+/** Edits a value, or creates a key below a prefix. @param {Pair | null} pair @param {string} prefix */
+function edit(pair, prefix) {
+  const [dialog, old] = [openDialog(), pair?.value ?? ""];
+  // A text area would change carriage returns.
+  const isHex = formatsOf(old)[0] === "hex" || old.includes("\r");
+  const name = el("input", { class: "key", required: "", autocapitalize: "none", spellcheck: "false" });
+  const text = el("textarea", { rows: "12", autocapitalize: "none", spellcheck: "false" });
+  name.value = showKey(prefix);
+  text.value = isHex ? Array.from(old, hex).join(" ") : (decode(old) ?? "");
+  const subject = JSON.stringify([server.overview?.user, pair?.key, prefix, isHex]);
+  const isRestored = draft?.subject === subject;
+  if (draft && isRestored) text.value = draft.text;
+  text.addEventListener("input", () => (draft = { subject, text: text.value }));
+  const cancel = () => {
+    draft = null;
+    dialog.close();
+  };
+  const outcome = el("div", { role: "alert" });
+  const review = () => {
+    const [key, value] = [pair?.key ?? parseKey(name.value), isHex ? parseHex(text.value) : encode(text.value)];
+    if (value === null) return fill(outcome, failure("The value must consist of pairs of hexadecimal digits."));
+    const put = { key: btoa(key), value: btoa(value), ignore_lease: Boolean(pair?.lease) };
+    confirm(dialog, {
+      verb: "Save",
+      key,
+      body: el("div", "", difference(old, value, isHex ? "hex" : "text"), pair?.lease && note("The key keeps its lease.")),
+      back: button("Back", show),
+      act: () => write(key, pair?.revision ?? "0", { request_put: put }),
+      next: url("keys", { key }),
+    });
+  };
+  const editor = form(
+    "",
+    review,
+    pair ? title("Edit ", keyText(pair.key)) : title("New key"),
+    !pair && el("label", "", "Key", name),
+    el("label", "", isHex ? "Value in hex" : "Value", text),
+    isRestored && note("This is the text that you had not saved. Cancel discards it."),
+    outcome,
+    el("div", "actions", button("Cancel", cancel), el("button", "primary", "Review")),
+  );
+  const show = () => {
+    fill(outcome);
+    fill(dialog, editor);
+    (pair ? text : name).focus();
+  };
+  show();
+}
+
+/** @param {Pair} pair */
+function remove({ key, revision, version }) {
+  const dialog = openDialog();
+  confirm(dialog, {
+    verb: "Delete",
+    key,
+    body: note(`This deletes version ${version}, of revision ${revision}.`),
+    back: button("Cancel", () => dialog.close()),
+    act: () => write(key, revision, { request_delete_range: { key: btoa(key) } }),
+    next: url("keys", { prefix: key.slice(0, key.lastIndexOf("/") + 1) }),
+  });
+}
+
+/** Returns the controls for a key, if the server shows them. @param {Pair} pair */
+export const editButtons = (pair) =>
+  server.editing && el("div", "actions", button("Edit", () => edit(pair, "")), button("Delete", () => remove(pair)));
+
+/** Returns the control for a new key, if the server shows it. @param {string} prefix */
+export const createButton = (prefix) => server.editing && button("New key", () => edit(null, prefix));

@@ -1,0 +1,212 @@
+// The tree of keys and the search, beside the key or the prefix that is chosen.
+
+import { events, isTransient } from "./api.js";
+import { END, parseKey, prefixEnd, showKey } from "./bytes.js";
+import { changes } from "./changes.js";
+import { button, card, count, el, failure, fill, form, keyLink, keyText, link, live, note, plural, url } from "./dom.js";
+import { createButton } from "./edit.js";
+import { keyPane } from "./key.js";
+import { below, countKeys, listKeys } from "./store.js";
+
+/** @typedef {import("./bytes.js").Bytes} Bytes */
+/** @typedef {import("./dom.js").Query} Query */
+
+/** The entries of a folder, and the matches of a search, that are added at a time. */
+const PAGE = 100;
+/** A search reads this many keys in a call, and asks before it makes more than so many calls. */
+const [SEARCH_KEYS, SEARCH_CALLS] = [2000, 50];
+
+/** Returns the next keys and folders directly below a prefix, and where the rest begins. @param {Bytes} prefix @param {Bytes} from */
+async function readFolder(prefix, from) {
+  /** @type {{path: Bytes, keys?: number}[]} */
+  const entries = [];
+  while (entries.length < PAGE && from !== END) {
+    const limit = PAGE + 1 - entries.length;
+    const pairs = await listKeys({ from, end: prefixEnd(prefix) }, limit);
+    for (const { key } of pairs) {
+      const [path, last] = [key.slice(0, key.indexOf("/", prefix.length) + 1), entries.at(-1)];
+      if (path && last?.keys && last.path === path) last.keys++;
+      else entries.push(path ? { path, keys: 1 } : { path: key });
+    }
+    const last = entries.at(-1);
+    if (!last || pairs.length < limit) return { entries, next: END };
+    // Only the last folder may have more keys than were read. The server counts them without a scan.
+    if (last.keys) last.keys = Math.max(1, await countKeys(last.path));
+    from = last.keys ? prefixEnd(last.path) : `${last.path}\0`;
+  }
+  return { entries, next: from };
+}
+
+/** The keys directly below a prefix, and the folders, which are read when they are first opened. */
+class Folder {
+  list = el("ul");
+  /** @type {Map<Bytes, () => Promise<Folder>>} */
+  openers = new Map();
+
+  /** @param {Bytes} prefix */
+  constructor(prefix) {
+    this.prefix = prefix;
+    this.ready = this.extend(prefix);
+  }
+
+  /** @param {Bytes} from */
+  async extend(from) {
+    /** @param {string} label @param {Bytes} at */
+    const more = (label, at) => {
+      const item = el("li", "", button(label, async () => {
+        item.inert = true;
+        await this.extend(at);
+        /** @type {HTMLElement | null | undefined} */ (item.nextElementSibling?.querySelector("a, button"))?.focus();
+        item.remove();
+      }, "quiet"));
+      return item;
+    };
+    try {
+      const { entries, next } = await readFolder(this.prefix, from);
+      this.list.append(...entries.map(({ path, keys }) => (keys ? this.folderItem(path, keys) : this.keyItem(path))));
+      if (next !== END) this.list.append(more("Show more", next));
+      if (!this.list.firstChild) this.list.append(el("li", "", note("No keys that you may read.")));
+    } catch (error) {
+      const item = more("Try again", from);
+      item.prepend(failure(error));
+      this.list.append(item);
+    }
+  }
+
+  /** @param {Bytes} key */
+  keyItem(key) {
+    return el("li", "", el("div", "row leaf", link(url("keys", { key }), keyText(key.slice(this.prefix.length) || key))));
+  }
+
+  /** @param {Bytes} prefix @param {number} keys */
+  folderItem(prefix, keys) {
+    const name = keyText(prefix.slice(this.prefix.length));
+    /** @type {Folder | undefined} */
+    let inner;
+    /** @param {boolean} isOpen */
+    const show = async (isOpen) => {
+      if (!inner) item.append((inner = new Folder(prefix)).list);
+      [inner.list.hidden, toggle.ariaExpanded] = [!isOpen, String(isOpen)];
+      await inner.ready;
+      return inner;
+    };
+    const toggle = button("", () => show(toggle.ariaExpanded !== "true"), "toggle");
+    [toggle.ariaLabel, toggle.ariaExpanded] = [name.textContent, "false"];
+    const item = el("li", "", el("div", "row", toggle, link(url("keys", { prefix }), name), el("small", "", count(keys))));
+    this.openers.set(prefix, () => show(true));
+    return item;
+  }
+
+  /** Opens the folders on the way to a key or a prefix, and any folder that is alone. @param {Bytes} path */
+  async reveal(path) {
+    await this.ready;
+    for (const [prefix, open] of this.openers) {
+      if (path.startsWith(prefix) || this.list.children.length === 1) await (await open()).reveal(path);
+    }
+  }
+}
+
+/** Moves the focus through the tree with the arrow keys. @param {KeyboardEvent} event */
+function steer(event) {
+  const row = /** @type {Element} */ (event.target).closest(".row");
+  const toggle = row?.querySelector("button");
+  const rows = [.../** @type {Element} */ (event.currentTarget).querySelectorAll(".row:not([hidden] *)")];
+  if (!row || event.altKey || !event.key.startsWith("Arrow")) return;
+  event.preventDefault();
+  const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+  if (step) rows[rows.indexOf(row) + step]?.querySelector("a")?.focus();
+  else if (toggle?.ariaExpanded === String(event.key === "ArrowLeft")) toggle.click();
+}
+
+/** Lists the keys below a prefix that contain a text. @param {Bytes} prefix @param {Bytes} text @param {AbortSignal} signal */
+async function search(prefix, text, signal) {
+  const [list, progress] = [el("ul", "plain"), el("div", { class: "bar", role: "status" })];
+  // The store finds the keys that begin with the text at once; the others take a scan.
+  const first = await listKeys(below(text.startsWith(prefix) ? text : prefix + text), PAGE, signal);
+  const listed = new Set(first.map((it) => it.key));
+  list.append(...first.map((it) => el("li", "", keyLink(it.key))));
+  let [from, read] = [prefix, 0];
+  const summary = () => `${plural(list.children.length, "key")} found`;
+  const scan = async () => {
+    const enough = list.children.length + PAGE;
+    for (let calls = 0; calls < SEARCH_CALLS && from !== END && list.children.length < enough; calls++) {
+      fill(progress, note(`${summary()}; searching…`));
+      const pairs = await listKeys({ from, end: prefixEnd(prefix) }, SEARCH_KEYS, signal);
+      let seen = 0;
+      for (; seen < pairs.length && list.children.length < enough; seen++) {
+        const key = pairs[seen].key;
+        if (key.includes(text) && !listed.has(key)) list.append(el("li", "", keyLink(key)));
+      }
+      read += seen;
+      from = seen === pairs.length && seen < SEARCH_KEYS ? END : `${pairs[seen - 1].key}\0`;
+    }
+    if (from === END) fill(progress, note(`${summary()} among all ${count(read)}.`));
+    else fill(progress, note(`${summary()}; ${count(read)} were searched.`), button("Search on", proceed));
+  };
+  const proceed = () => scan().catch((error) => fill(progress, failure(error), button("Search on", proceed)));
+  void proceed();
+  return card(el("span", "", "Keys that contain ", keyText(text)), progress, list);
+}
+
+/** Shows a path with a link to each of its prefixes. @param {Bytes} path */
+function breadcrumbs(path) {
+  const parts = path.match(/[^/]*\/|[^/]+/g) ?? [];
+  const links = parts.map((part, at) =>
+    at + 1 < parts.length ? link(url("keys", { prefix: parts.slice(0, at + 1).join("") }), keyText(part)) : keyText(part),
+  );
+  return el("h1", "path", ...(path ? links : ["All keys"]));
+}
+
+/** @param {Query} query @param {AbortSignal} signal */
+async function detail({ key, prefix = "", search: text, ...options }, signal) {
+  if (key) return [breadcrumbs(key), ...(await keyPane(key, options, signal))];
+  const total = await live(signal, async () => [note(plural(await countKeys(prefix, signal), "key"))]);
+  const head = el("div", "bar", el("div", "", breadcrumbs(prefix), total), createButton(prefix));
+  return [head, text ? await search(prefix, text, signal) : changes(prefix, signal)];
+}
+
+/** Creates the parts that stay while the user moves from key to key. */
+function createLayout() {
+  const [tree, pane] = [el("nav", { class: "tree", "aria-label": "Keys" }), el("div", { class: "pane", tabindex: "-1" })];
+  const input = el("input", { type: "search", "aria-label": "Search", autocapitalize: "none", spellcheck: "false" });
+  const parts = { tree, pane, input, root: new Folder(""), path: "", element: el("div", "browser") };
+  const folder = () => parts.path.slice(0, parts.path.lastIndexOf("/") + 1);
+  const submit = () => (location.hash = url("keys", { prefix: scope.checked ? folder() : "", search: parseKey(input.value) }));
+  const scope = el("input", { type: "checkbox" });
+  const reload = () => {
+    fill(tree, (parts.root = new Folder("")).list);
+    return parts.root.reveal(parts.path);
+  };
+  input.placeholder = "Search the keys";
+  tree.addEventListener("keydown", steer);
+  fill(tree, parts.root.list);
+  const options = el("div", "bar", el("label", "inline", scope, "in this prefix"), button("Refresh", reload, "quiet"));
+  fill(parts.element, card("", form("search", submit, input, options), tree), pane);
+  return parts;
+}
+
+/** @type {ReturnType<typeof createLayout> | undefined} */
+let layout;
+events.addEventListener("stored", () => (layout = undefined));
+
+/** @type {import("./dom.js").View} */
+export async function keysView(main, query, signal) {
+  if (!layout || !main.contains(layout.element)) fill(main, (layout = createLayout()).element);
+  const { tree, pane, input, root } = layout;
+  layout.path = query.key ?? query.prefix ?? "";
+  input.value = showKey(query.search ?? "");
+  const here = url("keys", query.key ? { key: query.key } : { prefix: query.prefix });
+  void root.reveal(layout.path).then(() => {
+    if (signal.aborted) return;
+    for (const anchor of tree.querySelectorAll("a")) anchor.ariaCurrent = anchor.getAttribute("href") === here ? "true" : null;
+  });
+  const children = await detail(query, signal).catch((error) => {
+    if (signal.aborted || isTransient(error)) throw error;
+    return [breadcrumbs(query.key ?? query.prefix ?? ""), card("", failure(error))];
+  });
+  const hadFocus = pane.contains(document.activeElement);
+  fill(pane, ...children);
+  if (hadFocus) pane.focus({ preventScroll: true });
+  // On a narrow screen the pane is below the tree.
+  if (query.key && pane.offsetTop > tree.offsetTop && !hadFocus) pane.scrollIntoView();
+}

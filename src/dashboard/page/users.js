@@ -1,0 +1,65 @@
+// Users, their roles, and what the roles allow.
+
+import { call, server, unlessDenied } from "./api.js";
+import { END, encode, prefixEnd } from "./bytes.js";
+import { badge, card, el, fill, keyLink, keyText, link, note, table, url } from "./dom.js";
+import { permissionsOf, rolesOf } from "./store.js";
+
+/** Each user and each role takes a call. */
+const PAGE = 50;
+const KINDS = { READ: "read", WRITE: "write", READWRITE: "read and write" };
+
+/** @param {import("./store.js").Permission} permission */
+function describe({ kind, from, end }) {
+  /** @type {import("./dom.js").Child[]} */
+  let keys = ["from ", keyText(from), ...(end === END ? [] : [" up to ", keyText(end)])];
+  if (from <= "\0" && end === END) keys = ["all keys"];
+  else if (end === `${from}\0`) keys = ["the key ", keyLink(from)];
+  else if (end === prefixEnd(from)) keys = ["the prefix ", link(url("keys", { prefix: from }), keyText(from))];
+  return el("li", "", badge(KINDS[kind]), " ", ...keys);
+}
+
+/** @param {string} name */
+const nameText = (name) => keyText(encode(name));
+
+/** @type {import("./dom.js").View} */
+export async function usersView(main, query, signal) {
+  const own = server.overview?.user ?? "";
+  const listed = await call("auth/user/list", {}, signal).catch(unlessDenied);
+  /** @type {string[]} */
+  const users = listed ? (listed.users ?? []) : [own];
+  /** @type {string[]} */
+  const roles = listed ? ((await call("auth/role/list", {}, signal)).roles ?? []) : await rolesOf(own);
+  const page = Math.max(1, Math.floor(Number(query.page)) || 1);
+  /** @param {string[]} names */
+  const part = (names) => names.slice((page - 1) * PAGE, page * PAGE);
+  const userRows = await Promise.all(part(users).map(async (user) => [
+    el("span", "", nameText(user), user === own && " (you)"),
+    el("ul", "plain", ...(await rolesOf(user)).map((role) => el("li", "", nameText(role)))),
+  ]));
+  const roleRows = await Promise.all(part(roles).map(async (role) => [
+    nameText(role),
+    el("ul", "plain", ...(await permissionsOf(role)).map(describe)),
+  ]));
+  signal.throwIfAborted();
+  /** @param {string} label @param {number} to */
+  const turn = (label, to) => link(url("users", { page: String(to) }), label);
+  fill(
+    main,
+    el("h1", "", "Users and roles"),
+    !server.overview?.auth && note("Authentication is off: everybody who can connect may do everything."),
+    !listed && note("Only the role root can see other users."),
+    el(
+      "div",
+      "pair",
+      card("Users", userRows.length ? table(["User", "Roles"], userRows) : note("No users.")),
+      card("Roles", roleRows.length ? table(["Role", "Permissions"], roleRows) : note("No roles.")),
+    ),
+    el(
+      "nav",
+      { class: "actions", "aria-label": "Pages" },
+      page > 1 && turn("Previous", page - 1),
+      page * PAGE < Math.max(users.length, roles.length) && turn("Next", page + 1),
+    ),
+  );
+}
