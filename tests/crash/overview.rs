@@ -61,7 +61,8 @@ fn a_follower_reports_all_members_and_still_answers_when_it_is_the_last() {
         page["leader"] != "0" && members(page).all(has_write)
     });
     assert_eq!(page["member"], ids[at].to_string());
-    assert!(ids.iter().any(|id| page["leader"] == id.to_string()));
+    let leader = page["leader"].as_str().and_then(|id| id.parse().ok());
+    assert!(ids.contains(&leader.expect("an id")), "{page}");
     assert_eq!(
         json!([page["auth"], page["user"], page["alarms"]]),
         json!([false, "", []])
