@@ -1,0 +1,30 @@
+// The tests of the dashboard, except that under load. Those that share a cluster use different keys.
+
+import { after, before, describe } from "node:test";
+import { startBrowser, stopBrowser } from "./browser.js";
+import { startCluster, stopCluster } from "./cluster.js";
+import { editingTests } from "./editing.js";
+import { failureTests } from "./failures.js";
+import { keyTests } from "./keys.js";
+import { MARKUP, safetyTests } from "./safety.js";
+import { userTests } from "./users.js";
+import { viewTests } from "./views.js";
+
+/** Declares groups of tests with a cluster of their own. Each group gets the array of its members. */
+function withCluster(title, flagsByName, ...groups) {
+  describe(title, { concurrency: 1 }, () => {
+    const members = [];
+    before(async () => members.push(...(await startCluster(flagsByName))));
+    after(() => stopCluster(members));
+    for (const group of groups) group(members);
+  });
+}
+
+describe("the dashboard", { concurrency: true }, () => {
+  before(startBrowser);
+  after(stopBrowser);
+  const mixed = { plain: [], editor: ["--enable-ui-editing"], [MARKUP]: [] };
+  withCluster("of a healthy cluster", mixed, viewTests, keyTests, editingTests, safetyTests);
+  withCluster("with authentication", { a: ["--enable-ui-editing"], b: [], c: [] }, userTests);
+  withCluster("while members die", { a: [], b: [], c: [] }, failureTests);
+});

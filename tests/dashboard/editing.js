@@ -1,0 +1,92 @@
+// Puts and deletes. Only the second member has --enable-ui-editing.
+
+import assert from "node:assert/strict";
+import { pageTest } from "./browser.js";
+import { base64 } from "./cluster.js";
+
+const VALUE = "[aria-label=Value]";
+
+async function review(tab, value) {
+  await tab.click("button", "Edit");
+  await tab.type("Value", value);
+  await tab.click("button", "Review");
+  await tab.shows("dialog", `+ ${value}`);
+}
+
+async function controls(tab, [plain, editor]) {
+  await plain.put("controls/key", "value");
+  for (const [member, forKey, forPrefix] of [[plain, [], []], [editor, ["Edit", "Delete"], ["New key"]]]) {
+    await tab.open(member, "/keys?key=controls/key");
+    await tab.lists(VALUE, ["value"]);
+    assert.deepEqual(await tab.texts(".pane button"), forKey);
+    await tab.open(member, "/keys?prefix=controls/");
+    await tab.shows(".pane", "Live changes");
+    assert.deepEqual(await tab.texts(".pane button"), [...forPrefix, "Pause"]);
+  }
+}
+
+async function writes(tab, [, editor]) {
+  await tab.open(editor, "/keys?prefix=edit/");
+  await tab.click("button", "New key");
+  await tab.type("Key", "edit/key");
+  await tab.type("Value", "één");
+  await tab.click("button", "Review");
+  await tab.shows("dialog", "Save edit/key?");
+  assert.equal(await editor.get("edit/key"), null);
+  await tab.click("button", "Save");
+  await tab.lists(VALUE, ["één"]);
+  assert.equal(await editor.get("edit/key"), "één");
+
+  await tab.click("button", "Delete");
+  await tab.shows("dialog", "Delete edit/key?");
+  await tab.page.locator("dialog .danger").click();
+  await tab.shows(".pane", "0 keys");
+  assert.equal(await editor.get("edit/key"), null);
+}
+
+async function cancel(tab, [, editor]) {
+  const lease = await editor.grant();
+  await editor.put("cancel/key", "old", lease);
+  await tab.open(editor, "/keys?key=cancel/key");
+  await review(tab, "discarded");
+  await tab.click("button", "Back");
+  await tab.click("button", "Cancel");
+  await tab.click("button", "Delete");
+  await tab.click("button", "Cancel");
+  await review(tab, "new");
+  await tab.click("button", "Save");
+  await tab.lists(VALUE, ["new"]);
+  const [stored] = (await editor.call("kv/range", { key: base64("cancel/key") })).kvs;
+  assert.deepEqual([stored.value, stored.version, stored.lease], [base64("new"), "2", lease]);
+}
+
+async function conflict(tab, [other, editor]) {
+  const revision = await other.put("conflict/key", "shown");
+  await tab.open(editor, "/keys?key=conflict/key");
+  await tab.lists(VALUE, ["shown"]);
+  await other.put("conflict/key", "theirs");
+  // The page must compare with the revision that it shows, also after it has seen a newer one.
+  await tab.shows(".pane", "This is not the newest version.");
+  await review(tab, "mine");
+  await tab.click("button", "Save");
+  await tab.shows("dialog [role=alert]", `has changed since revision ${revision}.`);
+  await tab.page.keyboard.press("Escape");
+  await tab.click("button", "Delete");
+  await tab.page.locator("dialog .danger").click();
+  await tab.shows("dialog [role=alert]", `has changed since revision ${revision}.`);
+
+  await tab.open(editor, "/keys?prefix=conflict/");
+  await tab.click("button", "New key");
+  await tab.type("Key", "conflict/key");
+  await tab.click("button", "Review");
+  await tab.click("button", "Save");
+  await tab.shows("dialog [role=alert]", "exists already");
+  assert.equal(await other.get("conflict/key"), "theirs");
+}
+
+export function editingTests(members) {
+  pageTest("only the flag shows the controls for editing", (tab) => controls(tab, members));
+  pageTest("a key is created and deleted, each after a confirmation", (tab) => writes(tab, members));
+  pageTest("a cancelled change writes nothing, and a saved one keeps the lease", (tab) => cancel(tab, members));
+  pageTest("a key that has changed since it was shown is neither written nor deleted", (tab) => conflict(tab, members));
+}

@@ -1,0 +1,81 @@
+// The login, and what users with different permissions see.
+
+import assert from "node:assert/strict";
+import { before } from "node:test";
+import { pageTest } from "./browser.js";
+
+async function enableUsers([member]) {
+  await member.putAll(["team/mine/a", "team/mine/b", "team/secret/c"], "value");
+  await member.put("secret", "hidden value", await member.grant());
+  const commands = [
+    "user add root:root-password",
+    "role add root",
+    "user grant-role root root",
+    "user add reader:reader-password",
+    "role add viewers",
+    "role grant-permission viewers --prefix read team/mine/",
+    "user grant-role reader viewers",
+    "auth enable",
+  ];
+  for (const command of commands) await member.quoinctl(...command.split(" "));
+}
+
+const asRoot = (member, ...words) => member.quoinctl("--user=root:root-password", ...words);
+
+async function root(tab, [member]) {
+  await tab.open(member, "/users");
+  await tab.logIn("root", "wrong");
+  await tab.shows("main [role=alert]", "Authentication failed");
+  await tab.logIn("root", "root-password");
+  await tab.lists("tbody tr", ["reader viewers", "root (you) root", "root read and write all keys", "viewers read the prefix team/mine/"]);
+  await tab.page.reload();
+  await tab.lists("h1", ["Users and roles"]);
+  await tab.click("link", "Keys");
+  await tab.shows(".tree", "secret");
+  await tab.click("button", "Log out");
+  await tab.lists("h1", ["Log in"]);
+  await tab.logIn("reader", "reader-password");
+  await tab.shows(".tree", "mine/");
+  assert.doesNotMatch(await tab.page.content(), /secret/);
+  await tab.click("button", "Log out");
+  await tab.page.reload();
+  await tab.lists("h1", ["Log in"]);
+}
+
+async function reader(tab, [member]) {
+  await tab.open(member, "/keys");
+  await tab.logIn("reader", "reader-password");
+  await tab.lists(".tree .row", ["team/ 2", "mine/ 2", "a", "b"]);
+  await tab.shows(".pane", "2 keys");
+  await tab.shows("[role=status]", "Watching");
+  await asRoot(member, "put", "team/secret/c", "changed");
+  await asRoot(member, "put", "team/mine/a", "changed");
+  await tab.lists(".changes a", ["team/mine/a"]);
+  await tab.type("Search", "e\n", "searchbox");
+  await tab.shows(".pane", "2 keys found among all 2.");
+  for (const [view, text] of [["Cluster", "3 of 3"], ["Load", "Only users who may read all keys"], ["Leases", "No leases."], ["Locks", "Nobody holds"], ["Users", "reader (you)"]]) {
+    await tab.click("link", view);
+    await tab.shows("main", text);
+    assert.doesNotMatch(await tab.page.content(), /secret/);
+  }
+  await tab.lists("tbody tr", ["reader (you) viewers", "viewers read the prefix team/mine/"]);
+  await tab.open(member, "/keys?key=secret");
+  await tab.shows(".pane", "Permission denied");
+  assert.doesNotMatch(await tab.page.content(), /hidden value/);
+}
+
+async function refusedEdit(tab, [member]) {
+  await tab.open(member, "/keys?key=team/mine/b");
+  await tab.logIn("reader", "reader-password");
+  await tab.click("button", "Delete");
+  await tab.page.locator("dialog .danger").click();
+  await tab.shows("dialog [role=alert]", "Permission denied");
+  assert.equal((await asRoot(member, "get", "team/mine/b")).stdout, "team/mine/b\nvalue\n");
+}
+
+export function userTests(members) {
+  before(() => enableUsers(members));
+  pageTest("root sees all users, and leaves nothing to the next user of the tab", (tab) => root(tab, members));
+  pageTest("a user who may read one prefix sees only that", (tab) => reader(tab, members));
+  pageTest("the controls for editing give no permission", (tab) => refusedEdit(tab, members));
+}
