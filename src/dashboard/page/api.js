@@ -43,7 +43,10 @@
 /** What the page last heard from the server. */
 export const server = { overview: /** @type {Overview | null} */ (null), editing: false };
 
-/** Has the event "overview" when a new one has arrived, and "stored" when this page has written. */
+/**
+ * Has the event "overview" when a new one has arrived, "refresh" when the view must be read again, and
+ * "outdated" when the user must log in again.
+ */
 export const events = new EventTarget();
 
 /** A call that has failed. */
@@ -56,7 +59,8 @@ export class CallError extends Error {
 }
 
 /** Whether a call has failed with one of these statuses. @param {unknown} error @param {number[]} statuses */
-export const failedWith = (error, ...statuses) => error instanceof CallError && statuses.includes(error.status);
+export const failedWith = (error, ...statuses) =>
+  error instanceof CallError && statuses.includes(error.status);
 
 /** Whether the same call may succeed later. @param {unknown} error */
 export const isTransient = (error) => failedWith(error, 0, 429, 500, 502, 503, 504);
@@ -86,16 +90,24 @@ async function request(path, body, signal) {
   const proof = token.get();
   if (proof) headers.set("Authorization", proof);
   // Without a leader, a call then fails at once instead of holding one of the browser's few connections.
-  if (body) headers.set("Grpc-Metadata-hasleader", "true");
+  // A login needs no leader.
+  if (body && path !== "v3/auth/authenticate") headers.set("Grpc-Metadata-hasleader", "true");
   const method = body ? "POST" : "GET";
-  const response = await fetch(`../${path}`, { method, headers, body, signal, cache: "no-store" }).catch(unreachable);
+  const response = await fetch(`../${path}`, { method, headers, body, signal, cache: "no-store" }).catch(
+    unreachable,
+  );
   if (response.ok) return response;
   const refusal = await response.json().catch(() => ({}));
-  throw new CallError(response.status, (refusal.error ?? refusal).message ?? `HTTP status ${response.status}`);
+  const message = (refusal.error ?? refusal).message ?? `HTTP status ${response.status}`;
+  // After a change of users, a JWT still gets the overview, but no keys.
+  if (message.endsWith("revision of auth store is old") && proof === token.get())
+    events.dispatchEvent(new Event("outdated"));
+  throw new CallError(response.status, message);
 }
 
 /** Reads a page. @param {string} path */
-export const get = async (path) => (await request(path, null, AbortSignal.timeout(6000))).text().catch(unreachable);
+export const get = async (path) =>
+  (await request(path, null, AbortSignal.timeout(6000))).text().catch(unreachable);
 
 /**
  * Makes a call of the JSON gateway. It throws if `signal` has ended meanwhile, so that a view that was
@@ -123,7 +135,7 @@ export async function call(path, message, signal) {
 export async function* stream(path, messages, signal) {
   const { body } = await request(`v3/${path}`, messages.map((it) => JSON.stringify(it)).join("\n"), signal);
   const reader = (body ?? unreachable()).pipeThrough(new TextDecoderStream()).getReader();
-  for (let rest = ""; ; ) {
+  for (let rest = ""; ;) {
     const { value } = await reader.read().catch(unreachable);
     const lines = (value ?? unreachable()).split("\n");
     lines[0] = rest + lines[0];

@@ -76,7 +76,18 @@ function showLogin(reason) {
     }
   };
   const fields = [el("label", "", "User", name), el("label", "", "Password", password)];
-  fill(main, form("card login", logIn, el("h1", "", "Log in"), note(reason), ...fields, outcome, el("button", "primary", "Log in")));
+  fill(
+    main,
+    form(
+      "card login",
+      logIn,
+      el("h1", "", "Log in"),
+      note(reason),
+      ...fields,
+      outcome,
+      el("button", "primary", "Log in"),
+    ),
+  );
   delete main.dataset.view;
   fill(session);
   name.focus();
@@ -121,7 +132,11 @@ async function poll() {
 }
 
 addEventListener("hashchange", () => state !== "login" && server.overview && void showView());
-events.addEventListener("stored", () => void showView());
+events.addEventListener(
+  "outdated",
+  () => token.get() && showLogin("Users or roles have changed, so your login has ended."),
+);
+events.addEventListener("refresh", () => void showView());
 for (;;) {
   // Each request without a user would be logged as a refusal.
   if (/** @type {string} */ (state) !== "login") await poll();

@@ -34,11 +34,14 @@ function row(change) {
  * @param {AbortSignal} signal
  */
 async function watch(prefix, list, onOpen, signal) {
-  const requests = (await readable(below(prefix))).map((part) => ({ create_request: { ...rangeFields(part), fragment: true } }));
+  const requests = (await readable(below(prefix))).map((part) => ({
+    create_request: { ...rangeFields(part), fragment: true },
+  }));
   if (!requests.length) throw new CallError(403, "You may not read keys with this prefix.");
   let [since, events, bytes] = [performance.now(), 0, 0];
   for await (const response of stream("watch", requests, signal)) {
-    if (response.canceled) throw new CallError(503, response.cancel_reason ?? "The server has ended the watch.");
+    if (response.canceled)
+      throw new CallError(503, response.cancel_reason ?? "The server has ended the watch.");
     if (response.created) onOpen();
     if (performance.now() - since > 1000) [since, events, bytes] = [performance.now(), 0, 0];
     /** @type {Change[]} */
@@ -54,7 +57,7 @@ async function watch(prefix, list, onOpen, signal) {
 /** @param {string} prefix @param {Element} list @param {Element} status @param {AbortSignal} signal */
 async function follow(prefix, list, status, signal) {
   let text = "Watching; the newest change is at the top.";
-  for (; !signal.aborted; await pause(INTERVAL)) {
+  for (await pause(0); !signal.aborted; await pause(INTERVAL)) {
     const attempt = new AbortController();
     const close = () => attempt.abort();
     signal.addEventListener("abort", close, { signal: attempt.signal });

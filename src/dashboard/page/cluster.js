@@ -1,7 +1,22 @@
 // The members of the cluster, and what is wrong with them.
 
 import { events, server } from "./api.js";
-import { badge, card, count, duration, el, facts, fill, hexId, link, note, patch, plural, size, table } from "./dom.js";
+import {
+  badge,
+  card,
+  count,
+  duration,
+  el,
+  facts,
+  fill,
+  hexId,
+  link,
+  note,
+  patch,
+  plural,
+  size,
+  table,
+} from "./dom.js";
 
 /** @typedef {import("./api.js").Overview} Overview */
 /** @typedef {import("./api.js").Member} Member */
@@ -20,6 +35,9 @@ const commits = [];
 /** @param {Member} member */
 const nameOf = (member) => member.name || hexId(member.id);
 
+/** A member without a store sends reports, but accepts no connections. @param {Member} member */
+const isUp = (member) => member.connected || member.report !== null;
+
 /** @param {Overview} overview */
 const committed = (overview) => Math.max(...overview.members.map((it) => it.report?.committed ?? 0));
 
@@ -35,30 +53,73 @@ const problem = (tone, what, ...remedy) => el("p", `problem ${tone}`, el("strong
 /** @param {Overview} overview @param {Member} member */
 function* problemsOfMember(overview, member) {
   const [name, report] = [nameOf(member), member.report];
-  if (!member.name && !member.connected) {
-    yield problem("warn", `Member ${name} has not started.`, "Start it, or run ", run(`quoinctl member remove ${name}`));
-  } else if (!member.connected) {
-    yield problem("bad", `Member ${name} does not answer.`, `Start it, or check the network to ${member.peer_urls.join(", ")}.`);
+  if (!member.name && !isUp(member)) {
+    yield problem(
+      "warn",
+      `Member ${name} has not started.`,
+      "Start it, or run ",
+      run(`quoinctl member remove ${name}`),
+    );
+  } else if (!isUp(member)) {
+    yield problem(
+      "bad",
+      `Member ${name} does not answer.`,
+      `Start it, or check the network to ${member.peer_urls.join(", ")}.`,
+    );
+  } else if (!report) {
+    yield problem(
+      "warn",
+      `Member ${name} sends no report.`,
+      "It hangs, or runs an older release; check its process and its log.",
+    );
   }
   if (!report) return;
-  if (report.damaged) yield problem("bad", `The data of ${name} is damaged.`, "Check its disk.", explain("The data is damaged"));
-  if (report.disk_full) yield problem("bad", `The disk of ${name} is full.`, "Free space there.", explain("The disk is full"));
+  if (report.damaged)
+    yield problem(
+      "bad",
+      `The data of ${name} is damaged.`,
+      "Check its disk.",
+      explain("The data is damaged"),
+    );
+  if (report.disk_full)
+    yield problem("bad", `The disk of ${name} is full.`, "Free space there.", explain("The disk is full"));
   else if (report.disk_free_bytes < (1 - DISK_WARNING) * report.disk_bytes) {
     yield problem("warn", `The disk of ${name} is nearly full.`, "Free space there, or compact the history.");
   }
   if (report.audit_failing) {
-    yield problem("bad", `The audit log of ${name} cannot be written.`, "Check its disk.", explain("The audit log has a gap"));
+    yield problem(
+      "bad",
+      `The audit log of ${name} cannot be written.`,
+      "Check its disk.",
+      explain("The audit log has a gap"),
+    );
   }
   if (report.needs_snapshot) {
-    yield problem("warn", `Member ${name} is fetching a snapshot.`, "Let it run until it has the store.", explain("A member needs a snapshot"));
+    yield problem(
+      "warn",
+      `Member ${name} is fetching a snapshot.`,
+      "Let it run until it has the store.",
+      explain("A member needs a snapshot"),
+    );
   } else if (commits.length > LAG_ROUNDS && report.applied < commits[0]) {
-    yield problem("warn", `Member ${name} is behind.`, "Check its disk, processor and network.", explain("Slow responses"));
+    yield problem(
+      "warn",
+      `Member ${name} is behind.`,
+      "Check its disk, processor and network.",
+      explain("Slow responses"),
+    );
   }
   for (const { file, expires } of report.certificates) {
     const left = expires - overview.now;
     const when = left > 0 ? `expires in ${duration(left)}` : "has expired";
     if (left < EXPIRY_WARNING_SECONDS) {
-      yield problem(left > 0 ? "warn" : "bad", `A certificate of ${name} ${when}.`, "Replace ", run(file), "; the member needs no restart.");
+      yield problem(
+        left > 0 ? "warn" : "bad",
+        `A certificate of ${name} ${when}.`,
+        "Replace ",
+        run(file),
+        "; the member needs no restart.",
+      );
     }
   }
 }
@@ -67,16 +128,42 @@ function* problemsOfMember(overview, member) {
 export function problemsOf(overview) {
   if (commits.push(committed(overview)) > LAG_ROUNDS + 1) commits.shift();
   const found = [];
-  if (overview.leader === "0") {
-    found.push(problem("bad", "There is no leader.", "Reads and writes need a majority of the members; start those that are down.", explain("The majority is lost")));
+  // A member that waits for its store does not know the leader.
+  const isWaiting = overview.members.some((it) => it.id === overview.member && it.report?.needs_snapshot);
+  if (overview.leader === "0" && !isWaiting) {
+    found.push(
+      problem(
+        "bad",
+        "There is no leader.",
+        "Reads and writes need a majority of the members; start those that are down.",
+        explain("The majority is lost"),
+      ),
+    );
   }
   const alarms = new Set(overview.alarms.map((it) => it.alarm));
   if (alarms.has("CORRUPT")) {
-    found.push(problem("bad", "Alarm CORRUPT: the data of the members differs.", "Replace the member that the alarm names.", explain("The data of a member differs")));
+    found.push(
+      problem(
+        "bad",
+        "Alarm CORRUPT: the data of the members differs.",
+        "Replace the member that the alarm names.",
+        explain("The data of a member differs"),
+      ),
+    );
   }
-  const compact = ["Delete keys, or run ", run("quoinctl compaction REVISION"), ".", explain("The store has reached its quota")];
-  if (alarms.has("NOSPACE")) found.push(problem("bad", "Alarm NOSPACE: the store accepts no more data.", ...compact));
-  else if (overview.members.some(({ report: it }) => it && it.quota_bytes > 0 && it.used_bytes > QUOTA_WARNING * it.quota_bytes)) {
+  const compact = [
+    "Delete keys, or run ",
+    run("quoinctl compaction REVISION"),
+    ".",
+    explain("The store has reached its quota"),
+  ];
+  if (alarms.has("NOSPACE"))
+    found.push(problem("bad", "Alarm NOSPACE: the store accepts no more data.", ...compact));
+  else if (
+    overview.members.some(
+      ({ report: it }) => it && it.quota_bytes > 0 && it.used_bytes > QUOTA_WARNING * it.quota_bytes,
+    )
+  ) {
     found.push(problem("warn", "The store is near its quota.", ...compact));
   }
   for (const member of overview.members) found.push(...problemsOfMember(overview, member));
@@ -87,7 +174,9 @@ export function problemsOf(overview) {
 export function lostServer(last) {
   const others = (last?.members ?? []).flatMap((member) => {
     const address = member.client_urls.find((it) => /^https?:\/\//.test(it));
-    return address && member.id !== last?.member ? [" ", link(`${address}/ui/${location.hash}`, nameOf(member))] : [];
+    return address && member.id !== last?.member
+      ? [" ", link(`${address}/ui/${location.hash}`, nameOf(member))]
+      : [];
   });
   const advice = `What you see is out of date. The page keeps trying${others.length ? "; or ask another member:" : "."}`;
   return problem("bad", "The connection to the server is lost.", advice, ...others);
@@ -95,15 +184,26 @@ export function lostServer(last) {
 
 /** @param {number} part @param {number} whole @param {string} text */
 const gauge = (part, whole, text) =>
-  el("div", "gauge", text, whole > 0 && el("progress", { value: String(part), max: String(whole), "aria-label": text }));
+  el(
+    "div",
+    "gauge",
+    text,
+    whole > 0 && el("progress", { value: String(part), max: String(whole), "aria-label": text }),
+  );
 
 /** @param {Overview} overview @param {Member} member @returns {Child[]} */
 function memberRow(overview, member) {
-  const role = member.id === overview.leader ? badge("leader", "good") : badge(member.learner ? "learner" : "follower");
+  const role =
+    member.id === overview.leader ? badge("leader", "good") : badge(member.learner ? "learner" : "follower");
   const alarms = overview.alarms.filter((it) => it.member === member.id).map((it) => badge(it.alarm, "bad"));
   const identity = [
     el("div", "", el("strong", "", nameOf(member)), el("small", "key", hexId(member.id))),
-    el("div", "badges", member.connected ? role : badge(member.name ? "unreachable" : "not started", "bad"), ...alarms),
+    el(
+      "div",
+      "badges",
+      isUp(member) ? role : badge(member.name ? "unreachable" : "not started", "bad"),
+      ...alarms,
+    ),
     el("div", "", ...member.client_urls.map((address) => el("div", "key", address))),
   ];
   const report = member.report;
@@ -115,7 +215,9 @@ function memberRow(overview, member) {
     report.version,
     transfer
       ? gauge(transfer.received_bytes, transfer.total_bytes, `snapshot: ${size(transfer.received_bytes)}`)
-      : lag > 0 ? `${count(lag)} ${lag === 1 ? "entry" : "entries"}` : "none",
+      : lag > 0
+        ? `${count(lag)} ${lag === 1 ? "entry" : "entries"}`
+        : "none",
     gauge(used, quota, quota > 0 ? `${size(used)} of ${size(quota)}` : size(used)),
     gauge(disk - free, disk, `${size(free)} free`),
   ];
@@ -135,20 +237,29 @@ function render(overview) {
   );
   return [
     el("h1", "", "Cluster"),
-    card("", facts([
-      ["Leader", leader ? nameOf(leader) : "none"],
-      ["Members up", `${members.filter((it) => it.connected).length} of ${members.length}`],
-      ["Revision", count(Math.max(...members.map((it) => it.report?.revision ?? 0)))],
-      ["Alarms", overview.alarms.length ? plural(overview.alarms.length, "alarm") : "none"],
-      ["Authentication", overview.auth ? "on" : "off"],
-    ])),
-    card("Members", table(
-      ["Member", "Role", "Address", "Version", "Lag", "Store and quota", "Disk"],
-      members.map((member) => memberRow(overview, member)),
-    )),
-    card("Certificates", certificates.length
-      ? table(["Member", "File", "Expires", "#Time left"], certificates)
-      : note("No member reports a certificate.")),
+    card(
+      "",
+      facts([
+        ["Leader", leader ? nameOf(leader) : "none"],
+        ["Members up", `${members.filter(isUp).length} of ${members.length}`],
+        ["Revision", count(Math.max(...members.map((it) => it.report?.revision ?? 0)))],
+        ["Alarms", overview.alarms.length ? plural(overview.alarms.length, "alarm") : "none"],
+        ["Authentication", overview.auth ? "on" : "off"],
+      ]),
+    ),
+    card(
+      "Members",
+      table(
+        ["Member", "Role", "Address", "Version", "Lag", "Store and quota", "Disk"],
+        members.map((member) => memberRow(overview, member)),
+      ),
+    ),
+    card(
+      "Certificates",
+      certificates.length
+        ? table(["Member", "File", "Expires", "#Time left"], certificates)
+        : note("No member reports a certificate."),
+    ),
   ];
 }
 

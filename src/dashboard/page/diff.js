@@ -16,17 +16,19 @@ function align(old, fresh) {
   const common = (old.length + 1) * width <= PAIRS_MAX ? new Uint16Array((old.length + 1) * width) : null;
   for (let a = old.length - 1; common && a >= 0; a--) {
     for (let b = fresh.length - 1, at = a * width + b; b >= 0; b--, at--) {
-      common[at] = old[a] === fresh[b] ? common[at + width + 1] + 1 : Math.max(common[at + width], common[at + 1]);
+      common[at] =
+        old[a] === fresh[b] ? common[at + width + 1] + 1 : Math.max(common[at + width], common[at + 1]);
     }
   }
   /** @type {Line[]} */
   const lines = [];
-  for (let a = 0, b = 0; a < old.length || b < fresh.length; ) {
+  for (let a = 0, b = 0; a < old.length || b < fresh.length;) {
     const at = a * width + b;
     if (old[a] === fresh[b]) {
       lines.push([" ", old[a++]]);
       b++;
-    } else if (a < old.length && (b === fresh.length || !common || common[at + width] >= common[at + 1])) lines.push(["-", old[a++]]);
+    } else if (a < old.length && (b === fresh.length || !common || common[at + width] >= common[at + 1]))
+      lines.push(["-", old[a++]]);
     else lines.push(["+", fresh[b++]]);
   }
   return lines;
@@ -41,18 +43,33 @@ function compare(old, fresh) {
   [head, tail] = [Math.max(0, head - CONTEXT_LINES), Math.max(0, tail - CONTEXT_LINES)];
   const lines = align(old.slice(head, old.length - tail), fresh.slice(head, fresh.length - tail));
   /** @param {number} at */
-  const isNear = (at) => lines.slice(Math.max(0, at - CONTEXT_LINES), at + CONTEXT_LINES + 1).some(([mark]) => mark !== " ");
-  return lines.flatMap((line, at) => (isNear(at) ? [line] : isNear(at - 1) ? [/** @type {Line} */ ([" ", "⋯"])] : []));
+  const isNear = (at) =>
+    lines.slice(Math.max(0, at - CONTEXT_LINES), at + CONTEXT_LINES + 1).some(([mark]) => mark !== " ");
+  return lines.flatMap((line, at) =>
+    isNear(at) ? [line] : isNear(at - 1) ? [/** @type {Line} */ ([" ", "⋯"])] : [],
+  );
 }
 
 /** @param {string} old @param {string} fresh @param {import("./value.js").Format} format */
 export function difference(old, fresh, format) {
   if (old === fresh) return note("The value is the same.");
   // Long lines are cut into pieces, so that a change at their end is not buried in them.
-  const [a, b] = [old, fresh].map((value) => (value ? formatValue(value, format).split("\n") : []).flatMap((line) => line.match(/[^]{1,400}/gu) ?? [""]));
+  const [a, b] = [old, fresh].map((value) =>
+    (value ? formatValue(value, format).split("\n") : []).flatMap(
+      (line) => line.match(/[^]{1,400}/gu) ?? [""],
+    ),
+  );
   const lines = compare(a, b);
   if (!lines.length) return note("The values differ in a way that this format does not show.");
-  const shown = lines.slice(0, SHOWN_LINES).map(([mark, text]) => el(mark === "+" ? "ins" : mark === "-" ? "del" : "span", "", `${mark} ${text}`));
-  const rest = lines.length > SHOWN_LINES && note(`${plural(lines.length - SHOWN_LINES, "more line")} not shown.`);
-  return el("div", "", el("pre", { class: `diff ${format}`, tabindex: "0", "aria-label": "Difference" }, ...shown), rest);
+  const shown = lines
+    .slice(0, SHOWN_LINES)
+    .map(([mark, text]) => el(mark === "+" ? "ins" : mark === "-" ? "del" : "span", "", `${mark} ${text}`));
+  const rest =
+    lines.length > SHOWN_LINES && note(`${plural(lines.length - SHOWN_LINES, "more line")} not shown.`);
+  return el(
+    "div",
+    "",
+    el("pre", { class: `diff ${format}`, tabindex: "0", "aria-label": "Difference" }, ...shown),
+    rest,
+  );
 }

@@ -30,7 +30,11 @@ export function el(tag, attributes = "", ...children) {
   return element;
 }
 
-/** Makes `shown` equal to `fresh`, and keeps the focus and the selection. @param {Node} shown @param {Node} fresh */
+/**
+ * Makes `shown` equal to `fresh`, and keeps the focus and the selection.
+ * @param {Node} shown
+ * @param {Node} fresh
+ */
 export function patch(shown, fresh) {
   const [old, wanted] = [[...shown.childNodes], [...fresh.childNodes]];
   wanted.forEach((node, at) => {
@@ -59,7 +63,15 @@ export const keyLink = (key, query) => link(url("keys", { key, ...query }), keyT
 /** @param {string} label @param {() => unknown} action @param {string} [kind] */
 export function button(label, action, kind = "") {
   const element = el("button", { type: "button", class: kind }, label);
-  element.addEventListener("click", action);
+  element.addEventListener("click", async () => {
+    const place = element.closest("section");
+    await action();
+    // If the action has removed the button, the keyboard goes on from where it was.
+    if (place && !element.isConnected && document.activeElement === document.body) {
+      place.tabIndex = -1;
+      place.focus({ preventScroll: true });
+    }
+  });
   return element;
 }
 
@@ -84,13 +96,30 @@ export const badge = (text, tone = "") => el("span", `badge ${tone}`, text);
 
 /** Shows figures side by side. @param {[label: string, value: Child][]} pairs */
 export const facts = (pairs) =>
-  el("dl", "facts", ...pairs.map(([label, value]) => el("div", "", el("dt", "", label), el("dd", "", value))));
+  el(
+    "dl",
+    "facts",
+    ...pairs.map(([label, value]) => el("div", "", el("dt", "", label), el("dd", "", value))),
+  );
 
-/** Returns a table, whose headings begin with "#" above numbers. @param {string[]} headings @param {Child[][]} rows */
+/**
+ * Returns a table, whose headings begin with "#" above numbers.
+ * @param {string[]} headings
+ * @param {Child[][]} rows
+ */
 export function table(headings, rows) {
-  const columns = headings.map((it) => ({ "data-label": it.replace("#", ""), class: it[0] === "#" ? "number" : "" }));
-  const head = el("tr", "", ...columns.map((it) => el("th", { scope: "col", class: it.class }, it["data-label"])));
-  const body = rows.map((row) => el("tr", "", ...row.map((cell, at) => el("td", columns[at], el("div", "", cell)))));
+  const columns = headings.map((it) => ({
+    "data-label": it.replace("#", ""),
+    class: it[0] === "#" ? "number" : "",
+  }));
+  const head = el(
+    "tr",
+    "",
+    ...columns.map((it) => el("th", { scope: "col", class: it.class }, it["data-label"])),
+  );
+  const body = rows.map((row) =>
+    el("tr", "", ...row.map((cell, at) => el("td", columns[at], el("div", "", cell)))),
+  );
   return el("table", "", el("thead", "", head), el("tbody", "", ...body));
 }
 
@@ -127,7 +156,8 @@ export const count = (value) => Math.round(value).toLocaleString("en-US");
 export const plural = (value, noun) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
 
 /** @param {number} value */
-const rounded = (value) => String(value >= 100 ? Math.round(value) : Number(value.toPrecision(value >= 10 ? 3 : 2)));
+const rounded = (value) =>
+  String(value >= 100 ? Math.round(value) : Number(value.toPrecision(value >= 10 ? 3 : 2)));
 
 /** @param {number} bytes */
 export function size(bytes) {
@@ -144,7 +174,10 @@ export function duration(seconds) {
 }
 
 /** Shows the id of a member or a lease as quoinctl does. @param {string} id */
-export const hexId = (id) => BigInt(id).toString(16).padStart(id.startsWith("-") ? 0 : 16, "0");
+export const hexId = (id) =>
+  BigInt(id)
+    .toString(16)
+    .padStart(id.startsWith("-") ? 0 : 16, "0");
 
 /** @param {string} id */
 export const leaseLink = (id) => link(url("leases", { id: hexId(id) }), el("span", "key", hexId(id)));

@@ -11,7 +11,7 @@ import { formatsOf } from "./value.js";
 
 /**
  * The text that was typed and neither saved nor cancelled, for example because the login has ended.
- * @type {{subject: string, text: string} | null}
+ * @type {{subject: string, revision?: string, name: string, text: string} | null}
  */
 let draft = null;
 
@@ -26,35 +26,65 @@ function openDialog() {
 /** @param {Child[]} children */
 const title = (...children) => el("h2", { id: "dialog-title" }, ...children);
 
-/** Writes, unless the key has changed; revision 0 stands for no key. @param {string} key @param {string} revision @param {object} request */
+/**
+ * Writes, unless the key has changed; revision 0 stands for no key.
+ * @param {string} key
+ * @param {string} revision
+ * @param {object} request
+ */
 async function write(key, revision, request) {
   const compare = [{ key: btoa(key), target: "MOD", result: "EQUAL", mod_revision: revision }];
   const { succeeded } = await call("kv/txn", { compare, success: [request] }).catch((error) => {
-    throw isTransient(error) ? new Error(`${error.message} The change may or may not have been made; look at the key again.`) : error;
+    throw isTransient(error)
+      ? new Error(`${error.message} The change may or may not have been made; look at the key again.`)
+      : error;
   });
   if (succeeded) return;
-  throw new Error(`Nothing was written: the key ${revision === "0" ? "exists already" : `has changed since revision ${revision}`}.`);
+  throw new Error(
+    `Nothing was written: the key ${revision === "0" ? "exists already" : `has changed since revision ${revision}`}.`,
+  );
 }
 
 /**
  * Asks for the confirmation. The harmless button has the focus.
  * @param {HTMLDialogElement} dialog
- * @param {{verb: string, key: string, body: Child, back: HTMLElement, act: () => Promise<void>, next: string}} question
+ * @param {{verb: string, key: string, body: Child, back: HTMLButtonElement, act: () => Promise<void>, next: string}} question
  */
 function confirm(dialog, { verb, key, body, back, act, next }) {
   const outcome = el("div", { role: "alert" });
-  const proceed = button(verb, async () => {
-    proceed.disabled = true;
-    try {
-      await act();
-      draft = null;
-      history.replaceState(null, "", next);
-      events.dispatchEvent(new Event("stored"));
-    } catch (error) {
-      fill(outcome, failure(error));
-      back.focus();
-    }
-  }, verb === "Delete" ? "danger" : "primary");
+  const proceed = button(
+    verb,
+    async () => {
+      // A write that was sent cannot be called back, so the dialog stays until its outcome is known.
+      proceed.disabled = back.disabled = true;
+      dialog.setAttribute("closedby", "none");
+      const error = await act().catch((error) => error);
+      back.disabled = false;
+      dialog.removeAttribute("closedby");
+      if (!error) {
+        if (dialog.open) history.replaceState(null, "", next);
+        draft = null;
+        events.dispatchEvent(new Event("refresh"));
+      } else if (dialog.open) {
+        fill(outcome, failure(error));
+        back.focus();
+      } else {
+        // The view has changed meanwhile, which closes the dialog.
+        const report = openDialog();
+        fill(
+          report,
+          title(`${verb} `, keyText(key)),
+          failure(error),
+          el(
+            "div",
+            "actions",
+            button("Close", () => report.close()),
+          ),
+        );
+      }
+    },
+    verb === "Delete" ? "danger" : "primary",
+  );
   fill(dialog, title(`${verb} `, keyText(key), "?"), body, outcome, el("div", "actions", back, proceed));
   back.focus();
 }
@@ -69,22 +99,45 @@ function edit(pair, prefix) {
   name.value = showKey(prefix);
   text.value = isHex ? Array.from(old, hex).join(" ") : (decode(old) ?? "");
   const subject = JSON.stringify([server.overview?.user, pair?.key, prefix, isHex]);
-  const isRestored = draft?.subject === subject;
-  if (draft && isRestored) text.value = draft.text;
-  text.addEventListener("input", () => (draft = { subject, text: text.value }));
+  const restored = draft?.subject === subject ? draft : null;
+  if (restored) [name.value, text.value] = [restored.name, restored.text];
+  const { revision } = restored ?? pair ?? {};
+  for (const field of [name, text]) {
+    field.addEventListener(
+      "input",
+      () => (draft = { subject, revision, name: name.value, text: text.value }),
+    );
+  }
+  const warning = () =>
+    revision !== pair?.revision &&
+    el(
+      "p",
+      "problem warn",
+      `You wrote this text for revision ${revision}. Saving it undoes the changes since.`,
+    );
   const cancel = () => {
     draft = null;
     dialog.close();
   };
   const outcome = el("div", { role: "alert" });
   const review = () => {
-    const [key, value] = [pair?.key ?? parseKey(name.value), isHex ? parseHex(text.value) : encode(text.value)];
-    if (value === null) return fill(outcome, failure("The value must consist of pairs of hexadecimal digits."));
+    const [key, value] = [
+      pair?.key ?? parseKey(name.value),
+      isHex ? parseHex(text.value) : encode(text.value),
+    ];
+    if (value === null)
+      return fill(outcome, failure("The value must consist of pairs of hexadecimal digits."));
     const put = { key: btoa(key), value: btoa(value), ignore_lease: Boolean(pair?.lease) };
     confirm(dialog, {
       verb: "Save",
       key,
-      body: el("div", "", difference(old, value, isHex ? "hex" : "text"), pair?.lease && note("The key keeps its lease.")),
+      body: el(
+        "div",
+        "live",
+        warning(),
+        difference(old, value, isHex ? "hex" : "text"),
+        pair?.lease && note("The key keeps its lease."),
+      ),
       back: button("Back", show),
       act: () => write(key, pair?.revision ?? "0", { request_put: put }),
       next: url("keys", { key }),
@@ -96,7 +149,8 @@ function edit(pair, prefix) {
     pair ? title("Edit ", keyText(pair.key)) : title("New key"),
     !pair && el("label", "", "Key", name),
     el("label", "", isHex ? "Value in hex" : "Value", text),
-    isRestored && note("This is the text that you had not saved. Cancel discards it."),
+    restored && note("This is the text that you had not saved. Cancel discards it."),
+    warning(),
     outcome,
     el("div", "actions", button("Cancel", cancel), el("button", "primary", "Review")),
   );
@@ -123,7 +177,13 @@ function remove({ key, revision, version }) {
 
 /** Returns the controls for a key, if the server shows them. @param {Pair} pair */
 export const editButtons = (pair) =>
-  server.editing && el("div", "actions", button("Edit", () => edit(pair, "")), button("Delete", () => remove(pair)));
+  server.editing &&
+  el(
+    "div",
+    "actions",
+    button("Edit", () => edit(pair, "")),
+    button("Delete", () => remove(pair)),
+  );
 
 /** Returns the control for a new key, if the server shows it. @param {string} prefix */
 export const createButton = (prefix) => server.editing && button("New key", () => edit(null, prefix));

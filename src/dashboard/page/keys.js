@@ -3,7 +3,22 @@
 import { events, isTransient } from "./api.js";
 import { END, parseKey, prefixEnd, showKey } from "./bytes.js";
 import { changes } from "./changes.js";
-import { button, card, count, el, failure, fill, form, keyLink, keyText, link, live, note, plural, url } from "./dom.js";
+import {
+  button,
+  card,
+  count,
+  el,
+  failure,
+  fill,
+  form,
+  keyLink,
+  keyText,
+  link,
+  live,
+  note,
+  plural,
+  url,
+} from "./dom.js";
 import { createButton } from "./edit.js";
 import { keyPane } from "./key.js";
 import { below, countKeys, listKeys } from "./store.js";
@@ -13,10 +28,16 @@ import { below, countKeys, listKeys } from "./store.js";
 
 /** The entries of a folder, and the matches of a search, that are added at a time. */
 const PAGE = 100;
+/** Folders below this level are not opened unasked, and get no links in a path: a key can have any number. */
+const DEPTH_MAX = 16;
 /** A search reads this many keys in a call, and asks before it makes more than so many calls. */
 const [SEARCH_KEYS, SEARCH_CALLS] = [2000, 50];
 
-/** Returns the next keys and folders directly below a prefix, and where the rest begins. @param {Bytes} prefix @param {Bytes} from */
+/**
+ * Returns the next keys and folders directly below a prefix, and where the rest begins.
+ * @param {Bytes} prefix
+ * @param {Bytes} from
+ */
 async function readFolder(prefix, from) {
   /** @type {{path: Bytes, keys?: number}[]} */
   const entries = [];
@@ -53,17 +74,29 @@ class Folder {
   async extend(from) {
     /** @param {string} label @param {Bytes} at */
     const more = (label, at) => {
-      const item = el("li", "", button(label, async () => {
-        item.inert = true;
-        await this.extend(at);
-        /** @type {HTMLElement | null | undefined} */ (item.nextElementSibling?.querySelector("a, button"))?.focus();
-        item.remove();
-      }, "quiet"));
+      const item = el(
+        "li",
+        "",
+        button(
+          label,
+          async () => {
+            item.inert = true;
+            await this.extend(at);
+            /** @type {HTMLElement | null | undefined} */ (
+              item.nextElementSibling?.querySelector("a, button")
+            )?.focus();
+            item.remove();
+          },
+          "quiet",
+        ),
+      );
       return item;
     };
     try {
       const { entries, next } = await readFolder(this.prefix, from);
-      this.list.append(...entries.map(({ path, keys }) => (keys ? this.folderItem(path, keys) : this.keyItem(path))));
+      this.list.append(
+        ...entries.map(({ path, keys }) => (keys ? this.folderItem(path, keys) : this.keyItem(path))),
+      );
       if (next !== END) this.list.append(more("Show more", next));
       if (!this.list.firstChild) this.list.append(el("li", "", note("No keys that you may read.")));
     } catch (error) {
@@ -75,7 +108,11 @@ class Folder {
 
   /** @param {Bytes} key */
   keyItem(key) {
-    return el("li", "", el("div", "row leaf", link(url("keys", { key }), keyText(key.slice(this.prefix.length) || key))));
+    return el(
+      "li",
+      "",
+      el("div", "row leaf", link(url("keys", { key }), keyText(key.slice(this.prefix.length) || key))),
+    );
   }
 
   /** @param {Bytes} prefix @param {number} keys */
@@ -92,16 +129,21 @@ class Folder {
     };
     const toggle = button("", () => show(toggle.ariaExpanded !== "true"), "toggle");
     [toggle.ariaLabel, toggle.ariaExpanded] = [name.textContent, "false"];
-    const item = el("li", "", el("div", "row", toggle, link(url("keys", { prefix }), name), el("small", "", count(keys))));
+    const item = el(
+      "li",
+      "",
+      el("div", "row", toggle, link(url("keys", { prefix }), name), el("small", "", count(keys))),
+    );
     this.openers.set(prefix, () => show(true));
     return item;
   }
 
   /** Opens the folders on the way to a key or a prefix, and any folder that is alone. @param {Bytes} path */
-  async reveal(path) {
+  async reveal(path, depth = 0) {
     await this.ready;
-    for (const [prefix, open] of this.openers) {
-      if (path.startsWith(prefix) || this.list.children.length === 1) await (await open()).reveal(path);
+    for (const [prefix, open] of depth < DEPTH_MAX ? this.openers : []) {
+      if (path.startsWith(prefix) || this.list.children.length === 1)
+        await (await open()).reveal(path, depth + 1);
     }
   }
 }
@@ -118,7 +160,12 @@ function steer(event) {
   else if (toggle?.ariaExpanded === String(event.key === "ArrowLeft")) toggle.click();
 }
 
-/** Lists the keys below a prefix that contain a text. @param {Bytes} prefix @param {Bytes} text @param {AbortSignal} signal */
+/**
+ * Lists the keys below a prefix that contain a text.
+ * @param {Bytes} prefix
+ * @param {Bytes} text
+ * @param {AbortSignal} signal
+ */
 async function search(prefix, text, signal) {
   const [list, progress] = [el("ul", "plain"), el("div", { class: "bar", role: "status" })];
   // The store finds the keys that begin with the text at once; the others take a scan.
@@ -150,9 +197,12 @@ async function search(prefix, text, signal) {
 
 /** Shows a path with a link to each of its prefixes. @param {Bytes} path */
 function breadcrumbs(path) {
-  const parts = path.match(/[^/]*\/|[^/]+/g) ?? [];
+  const all = path.match(/[^/]*\/|[^/]+/g) ?? [];
+  const parts = [...all.slice(0, DEPTH_MAX), all.slice(DEPTH_MAX).join("")].filter(Boolean);
   const links = parts.map((part, at) =>
-    at + 1 < parts.length ? link(url("keys", { prefix: parts.slice(0, at + 1).join("") }), keyText(part)) : keyText(part),
+    at + 1 < parts.length
+      ? link(url("keys", { prefix: parts.slice(0, at + 1).join("") }), keyText(part))
+      : keyText(part),
   );
   return el("h1", "path", ...(path ? links : ["All keys"]));
 }
@@ -167,11 +217,20 @@ async function detail({ key, prefix = "", search: text, ...options }, signal) {
 
 /** Creates the parts that stay while the user moves from key to key. */
 function createLayout() {
-  const [tree, pane] = [el("nav", { class: "tree", "aria-label": "Keys" }), el("div", { class: "pane", tabindex: "-1" })];
-  const input = el("input", { type: "search", "aria-label": "Search", autocapitalize: "none", spellcheck: "false" });
+  const [tree, pane] = [
+    el("nav", { class: "tree", "aria-label": "Keys" }),
+    el("div", { class: "pane", tabindex: "-1" }),
+  ];
+  const input = el("input", {
+    type: "search",
+    "aria-label": "Search",
+    autocapitalize: "none",
+    spellcheck: "false",
+  });
   const parts = { tree, pane, input, root: new Folder(""), path: "", element: el("div", "browser") };
   const folder = () => parts.path.slice(0, parts.path.lastIndexOf("/") + 1);
-  const submit = () => (location.hash = url("keys", { prefix: scope.checked ? folder() : "", search: parseKey(input.value) }));
+  const submit = () =>
+    (location.hash = url("keys", { prefix: scope.checked ? folder() : "", search: parseKey(input.value) }));
   const scope = el("input", { type: "checkbox" });
   const reload = () => {
     fill(tree, (parts.root = new Folder("")).list);
@@ -180,14 +239,19 @@ function createLayout() {
   input.placeholder = "Search the keys";
   tree.addEventListener("keydown", steer);
   fill(tree, parts.root.list);
-  const options = el("div", "bar", el("label", "inline", scope, "in this prefix"), button("Refresh", reload, "quiet"));
+  const options = el(
+    "div",
+    "bar",
+    el("label", "inline", scope, "in this prefix"),
+    button("Refresh", reload, "quiet"),
+  );
   fill(parts.element, card("", form("search", submit, input, options), tree), pane);
   return parts;
 }
 
 /** @type {ReturnType<typeof createLayout> | undefined} */
 let layout;
-events.addEventListener("stored", () => (layout = undefined));
+events.addEventListener("refresh", () => (layout = undefined));
 
 /** @type {import("./dom.js").View} */
 export async function keysView(main, query, signal) {
@@ -198,7 +262,8 @@ export async function keysView(main, query, signal) {
   const here = url("keys", query.key ? { key: query.key } : { prefix: query.prefix });
   void root.reveal(layout.path).then(() => {
     if (signal.aborted) return;
-    for (const anchor of tree.querySelectorAll("a")) anchor.ariaCurrent = anchor.getAttribute("href") === here ? "true" : null;
+    for (const anchor of tree.querySelectorAll("a"))
+      anchor.ariaCurrent = anchor.getAttribute("href") === here ? "true" : null;
   });
   const children = await detail(query, signal).catch((error) => {
     if (signal.aborted || isTransient(error)) throw error;

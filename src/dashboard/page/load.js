@@ -1,7 +1,22 @@
 // Charts of the member's metrics, and the prefixes that receive the most calls.
 
 import { get, unlessDenied } from "./api.js";
-import { INTERVAL, card, count, duration, el, facts, fill, keyText, link, live, note, size, table, url } from "./dom.js";
+import {
+  INTERVAL,
+  card,
+  count,
+  duration,
+  el,
+  facts,
+  fill,
+  keyText,
+  link,
+  live,
+  note,
+  size,
+  table,
+  url,
+} from "./dom.js";
 
 /** @typedef {import("./vendor/uPlot.js")} Plot */
 /** @typedef {Map<string, number>} Counters */
@@ -29,9 +44,15 @@ function parseMetrics(text) {
 }
 
 /** Counters begin again when a server restarts. @param {Counters} now @param {Counters} before */
-const growth = (now, before) => new Map([...now].map(([name, value]) => [name, Math.max(0, value - (before.get(name) ?? 0))]));
+const growth = (now, before) =>
+  new Map([...now].map(([name, value]) => [name, Math.max(0, value - (before.get(name) ?? 0))]));
 
-/** Estimates a quantile as Prometheus does. @param {Counters} counters @param {string} histogram @param {number} share */
+/**
+ * Estimates a quantile as Prometheus does.
+ * @param {Counters} counters
+ * @param {string} histogram
+ * @param {number} share
+ */
 function quantile(counters, histogram, share) {
   const rank = share * (counters.get(`${histogram}_bucket +Inf`) ?? 0);
   let [floor, passed] = [0, 0];
@@ -45,36 +66,53 @@ function quantile(counters, histogram, share) {
   return null;
 }
 
-/** Returns a chart that follows the width of the page and its colours. @param {string[]} lines @param {(value: number) => string} format @param {AbortSignal} signal */
+/**
+ * Returns a chart that follows the width of the page and its colours.
+ * @param {string[]} lines
+ * @param {(value: number) => string} format
+ * @param {AbortSignal} signal
+ */
 function chart(lines, format, signal) {
   const element = el("div", "chart");
   /** @param {string} name */
   const colour = (name) => () => getComputedStyle(document.body).getPropertyValue(name);
-  const axis = { stroke: colour("--faint"), grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false } };
+  const axis = {
+    stroke: colour("--faint"),
+    grid: { stroke: colour("--line"), width: 1 },
+    ticks: { show: false },
+  };
   /** @param {number} seconds */
   const clock = (seconds) => new Date(seconds * 1000).toLocaleTimeString("en-GB");
   /** @type {Point[]} */
   const points = [];
-  const plot = new Plot({
-    width: 300,
-    height: 220,
-    cursor: { drag: { x: false }, y: false },
-    scales: { x: { range: (_, first, last) => [Math.min(first, last - 30), last] }, y: { range: (_, __, top) => [0, top * 1.1 || 1] } },
-    axes: [
-      { ...axis, size: 30, space: 90, values: (_, ticks) => ticks.map(clock) },
-      { ...axis, size: 66, values: (_, ticks) => ticks.map((it) => (it ? format(it) : "0")) },
-    ],
-    series: [
-      { label: "time", value: (_, value) => (value === null ? "–" : clock(value)) },
-      ...lines.map((label, at) => ({
-        label,
-        stroke: colour(`--series-${at}`),
-        width: 2,
-        points: { show: false },
-        value: (/** @type {Plot} */ _, /** @type {number | null} */ value) => (value === null ? "–" : format(value)),
-      })),
-    ],
-  }, [[], ...lines.map(() => [])], element);
+  const plot = new Plot(
+    {
+      width: 300,
+      height: 220,
+      cursor: { drag: { x: false }, y: false },
+      scales: {
+        x: { range: (_, first, last) => [Math.min(first, last - 30), last] },
+        y: { range: (_, __, top) => [0, top * 1.1 || 1] },
+      },
+      axes: [
+        { ...axis, size: 30, space: 90, values: (_, ticks) => ticks.map(clock) },
+        { ...axis, size: 66, values: (_, ticks) => ticks.map((it) => (it ? format(it) : "0")) },
+      ],
+      series: [
+        { label: "time", value: (_, value) => (value === null ? "–" : clock(value)) },
+        ...lines.map((label, at) => ({
+          label,
+          stroke: colour(`--series-${at}`),
+          width: 2,
+          points: { show: false },
+          value: (/** @type {Plot} */ _, /** @type {number | null} */ value) =>
+            value === null ? "–" : format(value),
+        })),
+      ],
+    },
+    [[], ...lines.map(() => [])],
+    element,
+  );
   const observer = new ResizeObserver(() => plot.setSize({ width: element.clientWidth, height: 220 }));
   observer.observe(element);
   signal.addEventListener("abort", () => {
@@ -90,7 +128,11 @@ function chart(lines, format, signal) {
   return { element, add };
 }
 
-/** Returns the figures, which also feed the charts. @param {Record<"rates" | "latencies", ReturnType<typeof chart>>} charts @param {AbortSignal} signal */
+/**
+ * Returns the figures, which also feed the charts.
+ * @param {Record<"rates" | "latencies", ReturnType<typeof chart>>} charts
+ * @param {AbortSignal} signal
+ */
 function figures({ rates, latencies }, signal) {
   /** @type {{time: number, counters: Counters} | undefined} */
   let last;
@@ -109,43 +151,69 @@ function figures({ rates, latencies }, signal) {
     }
     /** @param {string} name */
     const gauge = (name) => count(counters.get(name) ?? 0);
-    return [facts([
-      ["Writes/s", before ? count(writes) : "–"],
-      ["Reads/s", before ? count(reads) : "–"],
-      ["Write p99", tail === null ? "–" : duration(tail)],
-      ["Connections", gauge("quoin_connections")],
-      ["Watches", gauge("etcd_debugging_mvcc_watcher_total")],
-      ["Keys", gauge("etcd_debugging_mvcc_keys_total")],
-    ])];
+    return [
+      facts([
+        ["Writes/s", before ? count(writes) : "–"],
+        ["Reads/s", before ? count(reads) : "–"],
+        ["Write p99", tail === null ? "–" : duration(tail)],
+        ["Connections", gauge("quoin_connections")],
+        ["Watches", gauge("etcd_debugging_mvcc_watcher_total")],
+        ["Keys", gauge("etcd_debugging_mvcc_keys_total")],
+      ]),
+    ];
   });
 }
 
-/** Adds up the workers' lines of `/quoin/prefixes`, by a letter for the figure and the prefix. @param {string} text */
+/**
+ * Adds up the workers' lines of `/quoin/prefixes`, by a letter for the figure and the prefix.
+ * @param {string} text
+ */
 function parsePrefixes(text) {
   /** @type {Counters} */
   const sums = new Map();
   for (const line of text.split("\n").filter(Boolean)) {
     const { prefix = "*", reads, writes } = JSON.parse(line);
-    const values = { r: reads.calls, w: writes.calls, b: reads.bytes + writes.bytes, t: reads.latency_ns + writes.latency_ns };
-    for (const [letter, value] of Object.entries(values)) sums.set(letter + prefix, (sums.get(letter + prefix) ?? 0) + value);
+    const values = {
+      r: reads.calls,
+      w: writes.calls,
+      b: reads.bytes + writes.bytes,
+      t: reads.latency_ns + writes.latency_ns,
+    };
+    for (const [letter, value] of Object.entries(values))
+      sums.set(letter + prefix, (sums.get(letter + prefix) ?? 0) + value);
   }
   return sums;
 }
 
 /** @param {Counters} grown @param {number} seconds @param {boolean} byBytes */
 function prefixTable(grown, seconds, byBytes) {
-  const rows = [...grown.keys()].filter((name) => name[0] === "r").map((name) => {
-    const [reads, writes, bytes, time] = [..."rwbt"].map((letter) => grown.get(letter + name.slice(1)) ?? 0);
-    return { prefix: name.slice(1), reads, writes, bytes, time, calls: reads + writes };
-  });
-  const busy = rows.filter((it) => it.calls > 0).sort((a, b) => (byBytes ? b.bytes - a.bytes : b.calls - a.calls));
+  const rows = [...grown.keys()]
+    .filter((name) => name[0] === "r")
+    .map((name) => {
+      const [reads, writes, bytes, time] = [..."rwbt"].map(
+        (letter) => grown.get(letter + name.slice(1)) ?? 0,
+      );
+      return { prefix: name.slice(1), reads, writes, bytes, time, calls: reads + writes };
+    });
+  const busy = rows
+    .filter((it) => it.calls > 0)
+    .sort((a, b) => (byBytes ? b.bytes - a.bytes : b.calls - a.calls));
   if (!busy.length) return note("No calls with keys in the last seconds.");
-  return table(["Prefix", "#Reads/s", "#Writes/s", "#Bytes/s", "#Mean latency"], busy.slice(0, PREFIXES_SHOWN).map((it) => [
-    it.prefix === "*" ? "all others" : link(url("keys", { prefix: atob(it.prefix) }), it.prefix ? keyText(atob(it.prefix)) : "no slash"),
-    ...[it.reads / seconds, it.writes / seconds].map((rate) => (rate > 0 && rate < 10 ? rate.toFixed(1) : count(rate))),
-    size(it.bytes / seconds),
-    it.time ? duration(it.time / it.calls / 1e9) : "0 ms",
-  ]));
+  return table(
+    ["Prefix", "#Reads/s", "#Writes/s", "#Bytes/s", "#Mean latency"],
+    busy
+      .slice(0, PREFIXES_SHOWN)
+      .map((it) => [
+        it.prefix === "*"
+          ? "all others"
+          : link(url("keys", { prefix: atob(it.prefix) }), it.prefix ? keyText(atob(it.prefix)) : "no slash"),
+        ...[it.reads / seconds, it.writes / seconds].map((rate) =>
+          rate > 0 && rate < 10 ? rate.toFixed(1) : count(rate),
+        ),
+        size(it.bytes / seconds),
+        it.time ? duration(it.time / it.calls / 1e9) : "0 ms",
+      ]),
+  );
 }
 
 /** @param {HTMLSelectElement} order @param {AbortSignal} signal */
@@ -161,7 +229,13 @@ function prefixes(order, signal) {
     const [before, last] = [samples.at(0), { time: Date.now() / 1000, counters: parsePrefixes(text) }];
     if (samples.push(last) > PREFIX_SAMPLES) samples.shift();
     if (!before) return [note("Counting…")];
-    return [prefixTable(growth(last.counters, before.counters), last.time - before.time, order.value === "most bytes")];
+    return [
+      prefixTable(
+        growth(last.counters, before.counters),
+        last.time - before.time,
+        order.value === "most bytes",
+      ),
+    ];
   });
 }
 
@@ -169,13 +243,20 @@ function prefixes(order, signal) {
 export async function loadView(main, _, signal) {
   const rates = chart(["writes", "reads"], count, signal);
   const latencies = chart(["write p50", "write p99", "disk sync p99"], duration, signal);
-  const order = el("select", { "aria-label": "Order" }, el("option", "", "most calls"), el("option", "", "most bytes"));
+  const order = el(
+    "select",
+    { "aria-label": "Order" },
+    el("option", "", "most calls"),
+    el("option", "", "most bytes"),
+  );
   const [now, busy] = await Promise.all([figures({ rates, latencies }, signal), prefixes(order, signal)]);
   signal.throwIfAborted();
   fill(
     main,
     el("h1", "", "Load"),
-    note("Every member applies all writes. Reads, latencies and prefixes are those of this member's clients."),
+    note(
+      "Every member applies all writes. Reads, latencies and prefixes are those of this member's clients.",
+    ),
     card("", now),
     el("div", "pair", card("Throughput per second", rates.element), card("Latency", latencies.element)),
     card("", el("div", "bar", el("h2", "", "Busiest prefixes"), order), busy),

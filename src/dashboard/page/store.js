@@ -29,7 +29,10 @@ export const toPair = (kv) => ({
 });
 
 /** Returns the fields of a request for a range. @param {Range} range */
-export const rangeFields = ({ from, end }) => ({ key: btoa(from || "\0"), range_end: btoa(end === END ? "\0" : end) });
+export const rangeFields = ({ from, end }) => ({
+  key: btoa(from || "\0"),
+  range_end: btoa(end === END ? "\0" : end),
+});
 
 /** @param {Bytes} prefix @returns {Range} */
 export const below = (prefix) => ({ from: prefix, end: prefixEnd(prefix) });
@@ -53,7 +56,9 @@ async function readableBy(user) {
   const all = (await Promise.all((await rolesOf(user)).map(permissionsOf))).flat();
   /** @type {Range[]} */
   const merged = [];
-  for (const { from, end } of all.filter((it) => it.kind !== "WRITE").sort((a, b) => (a.from < b.from ? -1 : 1))) {
+  for (const { from, end } of all
+    .filter((it) => it.kind !== "WRITE")
+    .sort((a, b) => (a.from < b.from ? -1 : 1))) {
     const last = merged.at(-1);
     if (!last || last.end < from) merged.push({ from, end });
     else if (last.end < end) last.end = end;
@@ -79,7 +84,12 @@ export async function readable({ from, end }) {
     .filter((it) => it.from < it.end);
 }
 
-/** Returns the first keys of a range, without values. @param {Range} range @param {number} limit @param {AbortSignal} [signal] */
+/**
+ * Returns the first keys of a range, without values.
+ * @param {Range} range
+ * @param {number} limit
+ * @param {AbortSignal} [signal]
+ */
 export async function listKeys(range, limit, signal) {
   /** @type {Pair[]} */
   const pairs = [];

@@ -15,7 +15,8 @@ function describe({ kind, from, end }) {
   let keys = ["from ", keyText(from), ...(end === END ? [] : [" up to ", keyText(end)])];
   if (from <= "\0" && end === END) keys = ["all keys"];
   else if (end === `${from}\0`) keys = ["the key ", keyLink(from)];
-  else if (end === prefixEnd(from)) keys = ["the prefix ", link(url("keys", { prefix: from }), keyText(from))];
+  else if (end === prefixEnd(from))
+    keys = ["the prefix ", link(url("keys", { prefix: from }), keyText(from))];
   return el("li", "", badge(KINDS[kind]), " ", ...keys);
 }
 
@@ -33,14 +34,18 @@ export async function usersView(main, query, signal) {
   const page = Math.max(1, Math.floor(Number(query.page)) || 1);
   /** @param {string[]} names */
   const part = (names) => names.slice((page - 1) * PAGE, page * PAGE);
-  const userRows = await Promise.all(part(users).map(async (user) => [
-    el("span", "", nameText(user), user === own && " (you)"),
-    el("ul", "plain", ...(await rolesOf(user)).map((role) => el("li", "", nameText(role)))),
-  ]));
-  const roleRows = await Promise.all(part(roles).map(async (role) => [
-    nameText(role),
-    el("ul", "plain", ...(await permissionsOf(role)).map(describe)),
-  ]));
+  const userRows = await Promise.all(
+    part(users).map(async (user) => [
+      el("span", "", nameText(user), user === own && " (you)"),
+      el("ul", "plain", ...(await rolesOf(user)).map((role) => el("li", "", nameText(role)))),
+    ]),
+  );
+  const roleRows = await Promise.all(
+    part(roles).map(async (role) => [
+      nameText(role),
+      el("ul", "plain", ...(await permissionsOf(role)).map(describe)),
+    ]),
+  );
   signal.throwIfAborted();
   /** @param {string} label @param {number} to */
   const turn = (label, to) => link(url("users", { page: String(to) }), label);

@@ -22,13 +22,20 @@ function parseJson(value) {
   }
 }
 
-/** Returns the formats in which a value can be shown, the best first. @param {Bytes} value @returns {Format[]} */
+/**
+ * Returns the formats in which a value can be shown, the best first.
+ * @param {Bytes} value
+ * @returns {Format[]}
+ */
 export function formatsOf(value) {
   if (parseJson(value) !== undefined) return ["json", "text", "hex"];
   return decode(value) === null || value.includes("\0") ? ["hex", "text"] : ["text", "hex"];
 }
 
-/** Indents valid JSON. Printing what was parsed would round numbers and drop repeated names. @param {Bytes} json */
+/**
+ * Indents valid JSON. Printing what was parsed would round numbers and drop repeated names.
+ * @param {Bytes} json
+ */
 function indent(json) {
   let [depth, isInString, isEscaped, text] = [0, false, false, ""];
   const newLine = () => `\n${"  ".repeat(Math.min(depth, DEPTH_MAX))}`;
@@ -59,7 +66,12 @@ const hexDump = (value) =>
     })
     .join("\n");
 
-/** Returns a value as text; as "json" only if it is JSON. @param {Bytes} value @param {Format} format @param {number} [limit] */
+/**
+ * Returns a value as text; as "json" only if it is JSON.
+ * @param {Bytes} value
+ * @param {Format} format
+ * @param {number} [limit]
+ */
 export function formatValue(value, format, limit = Infinity) {
   const part = value.slice(0, limit);
   if (format === "hex") return hexDump(part);
@@ -83,7 +95,12 @@ export function valueText(value, format) {
   return el("div", "", text, rest);
 }
 
-/** Returns a field with a length from a message of protobuf; nothing if it is missing or cut. @param {Bytes} message @param {number} number @returns {Bytes} */
+/**
+ * Returns a field with a length from a message of protobuf; nothing if it is missing or cut.
+ * @param {Bytes} message
+ * @param {number} number
+ * @returns {Bytes}
+ */
 function field(message, number) {
   let at = 0;
   const varint = () => {
@@ -104,13 +121,23 @@ function field(message, number) {
   return "";
 }
 
-/** Describes an object of Kubernetes; returns null for other values. @param {Bytes} value @returns {Described | null} */
+/**
+ * Describes an object of Kubernetes; returns null for other values.
+ * @param {Bytes} value
+ * @returns {Described | null}
+ */
 export function describeObject(value) {
-  if (value.startsWith("k8s:enc:")) return { kind: "encrypted object", apiVersion: "–", namespace: "", name: "–" };
+  if (value.startsWith("k8s:enc:"))
+    return { kind: "encrypted object", apiVersion: "–", namespace: "", name: "–" };
   if (value.startsWith("k8s\0")) {
     // runtime.Unknown has the type and the object, whose first field is its ObjectMeta.
     const [type, meta] = [field(value.slice(4), 1), field(field(value.slice(4), 2), 1)];
-    const [apiVersion, kind, name, namespace] = [field(type, 1), field(type, 2), field(meta, 1), field(meta, 3)].map((it) => showText(it.slice(0, 253)));
+    const [apiVersion, kind, name, namespace] = [
+      field(type, 1),
+      field(type, 2),
+      field(meta, 1),
+      field(meta, 3),
+    ].map((it) => showText(it.slice(0, 253)));
     return kind ? { kind, apiVersion, namespace, name } : null;
   }
   const json = value.includes('"apiVersion"') ? parseJson(value) : undefined;
