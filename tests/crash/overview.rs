@@ -200,6 +200,9 @@ fn members_with_tls_report_their_certificates_and_the_progress_of_a_repair() {
         });
         let report = &member(&page, ids[2])["report"];
         let of = |name: &str| number(&report["transfer"][name]);
+        // Without a store, a member cannot check who asks, and so says nothing about the others.
+        let listed = page["members"].as_array().map(Vec::len);
+        assert_eq!(listed, Some(if address == third { 1 } else { 3 }));
         assert!(
             of("total_bytes") >= of("received_bytes").max(8 << 20),
             "{report}"

@@ -23,7 +23,15 @@ pub fn text(
         id == own.member_id
             || peer.is_some_and(|peer| peer.is_connected.load(Ordering::Relaxed) != 0)
     };
+    // Without a store this member knows no users, so anybody may have asked. It then says only how its
+    // snapshot proceeds, as `Status` does.
+    let is_unchecked = own.member_status.has_no_store;
+    let members = (members.iter()).filter(|member| !is_unchecked || member.id == own.member_id);
     let member = |member: &Member| {
+        let mut found = metrics.reports.get(member.id);
+        if let Some(found) = found.as_mut().filter(|_| is_unchecked) {
+            found.certificates.clear();
+        }
         json!({
             "id": member.id.to_string(),
             "name": member.name,
@@ -31,7 +39,7 @@ pub fn text(
             "peer_urls": member.peer_urls,
             "client_urls": member.client_urls,
             "connected": is_connected(member.id),
-            "report": metrics.reports.get(member.id).as_ref().map(report),
+            "report": found.as_ref().map(report),
         })
     };
     let page = json!({
@@ -41,7 +49,7 @@ pub fn text(
         "user": user,
         "now": unix_ms() / 1_000,
         "alarms": Value::from_iter(alarms.iter().map(alarm)),
-        "members": Value::from_iter(members.iter().map(member)),
+        "members": Value::from_iter(members.map(member)),
     });
     page.to_string()
 }
