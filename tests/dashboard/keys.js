@@ -99,16 +99,19 @@ async function versions(tab, [member]) {
 }
 
 async function changes(tab, [member, other]) {
+  await member.putAll(numbered("live/burst/", 300), "value");
   await tab.open(member, "/keys?prefix=live/");
+  await tab.shows(".pane", "300 keys");
   await tab.shows("[role=status]", "Watching");
   const put = await other.put("live/key", "hello");
   await other.put("lively", "outside the prefix");
   const { header } = await other.delete("live/key");
   await tab.lists(".changes li", [`${header.revision} delete live/key`, `${put} put live/key hello`]);
-  await other.putAll(numbered("live/burst/", 300), "value");
+  // One revision is a burst also on a slow machine.
+  await other.quoinctl("del", "--prefix", "live/burst/");
   await tab.shows("[role=status]", "these are samples");
   assert.equal((await tab.texts(".changes li")).length, 50);
-  await tab.shows(".pane", "300 keys");
+  await tab.shows(".pane", /^0 keys/m);
 }
 
 export function keyTests(members) {
