@@ -151,20 +151,16 @@ export function problemsOf(overview) {
       ),
     );
   }
-  const compact = [
-    "Delete keys, or run ",
-    run("quoinctl compaction REVISION"),
-    ".",
-    explain("The store has reached its quota"),
-  ];
-  if (alarms.has("NOSPACE"))
-    found.push(problem("bad", "Alarm NOSPACE: the store accepts no more data.", ...compact));
-  else if (
-    overview.members.some(
-      ({ report: it }) => it && it.quota_bytes > 0 && it.used_bytes > QUOTA_WARNING * it.quota_bytes,
-    )
-  ) {
-    found.push(problem("warn", "The store is near its quota.", ...compact));
+  const compact = ["Delete keys, and run ", run("quoinctl compaction REVISION")];
+  const more = [".", explain("The store has reached its quota")];
+  const isNearQuota = overview.members.some(
+    ({ report: it }) => it && it.quota_bytes > 0 && it.used_bytes > QUOTA_WARNING * it.quota_bytes,
+  );
+  if (alarms.has("NOSPACE")) {
+    const remedy = [...compact, ", then ", run("quoinctl alarm disarm"), ...more];
+    found.push(problem("bad", "Alarm NOSPACE: the store accepts no more data.", ...remedy));
+  } else if (isNearQuota) {
+    found.push(problem("warn", "The store is near its quota.", ...compact, ...more));
   }
   for (const member of overview.members) found.push(...problemsOfMember(overview, member));
   return found.sort((a, b) => Number(b.matches(".bad")) - Number(a.matches(".bad")));
