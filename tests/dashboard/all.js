@@ -4,10 +4,10 @@ import { after, before, describe } from "node:test";
 import { startBrowser, stopBrowser } from "./browser.js";
 import { startCluster, stopCluster } from "./cluster.js";
 import { editingTests } from "./editing.js";
-import { failureTests } from "./failures.js";
+import { expiringCertificateFlags, failureTests } from "./failures.js";
 import { keyTests } from "./keys.js";
 import { MARKUP, safetyTests } from "./safety.js";
-import { userTests } from "./users.js";
+import { jwtFlags, userTests } from "./users.js";
 import { viewTests } from "./views.js";
 
 /** Declares groups of tests with a cluster of their own. Each group gets the array of its members. */
@@ -24,7 +24,8 @@ describe("the dashboard", { concurrency: true }, () => {
   before(startBrowser);
   after(stopBrowser);
   const mixed = { plain: [], editor: ["--enable-ui-editing"], [MARKUP]: [] };
-  withCluster("of a healthy cluster", mixed, viewTests, keyTests, editingTests, safetyTests);
-  withCluster("with authentication", { a: ["--enable-ui-editing"], b: [], c: [] }, userTests);
-  withCluster("while members die", { a: [], b: [], c: [] }, failureTests);
+  withCluster("with its views", mixed, viewTests, safetyTests);
+  withCluster("with keys", mixed, keyTests, editingTests);
+  withCluster("with authentication", { a: ["--enable-ui-editing"], b: jwtFlags(), c: [] }, userTests);
+  withCluster("with faults", { a: expiringCertificateFlags(), b: [], c: [] }, failureTests);
 });

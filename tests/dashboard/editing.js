@@ -84,9 +84,27 @@ async function conflict(tab, [other, editor]) {
   assert.equal(await other.get("conflict/key"), "theirs");
 }
 
+async function draft(tab, [other, editor]) {
+  const revision = await other.put("draft/key", "first");
+  await tab.open(editor, "/keys?key=draft/key");
+  await tab.click("button", "Edit");
+  await tab.type("Value", "unsaved");
+  await tab.page.keyboard.press("Escape");
+  await other.put("draft/key", "second");
+  await tab.open(editor, `/keys?key=draft/key&revision=${revision}`);
+  await tab.shows(".versions", "version 2");
+  await tab.lists(VALUE, ["first"]);
+  assert.deepEqual(await tab.texts(".pane button"), [], "an old version has no controls");
+  await tab.click("link", "Show version 2");
+  await tab.click("button", "Edit");
+  await tab.shows("dialog", `You wrote this text for revision ${revision}.`);
+  assert.equal(await tab.page.$eval("textarea", (it) => it.value), "unsaved");
+}
+
 export function editingTests(members) {
   pageTest("only the flag shows the controls for editing", (tab) => controls(tab, members));
   pageTest("a key is created and deleted, each after a confirmation", (tab) => writes(tab, members));
   pageTest("a cancelled change writes nothing, and a saved one keeps the lease", (tab) => cancel(tab, members));
   pageTest("a key that has changed since it was shown is neither written nor deleted", (tab) => conflict(tab, members));
+  pageTest("a draft survives Escape, with a warning if the key has changed", (tab) => draft(tab, members));
 }

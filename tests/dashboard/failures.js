@@ -1,8 +1,39 @@
-// The leader is killed while the page is open.
+// Members die or hang while the page is open, and a certificate is about to expire.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { pageTest } from "./browser.js";
 import { eventually, leaderOf } from "./cluster.js";
+
+/** Returns the flags of a member that serves its metrics with a certificate for five days. */
+export function expiringCertificateFlags() {
+  const [certificate, key] = ["expiring.crt", "expiring.key"].map((name) => join(tmpdir(), name));
+  const request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 5 -subj /CN=a".split(" ");
+  execFileSync("openssl", [...request, "-out", certificate, "-keyout", key], { stdio: "pipe" });
+  return [`--cert-file=${certificate}`, `--key-file=${key}`, "--listen-metrics-urls=https://127.0.0.1:0"];
+}
+
+async function expiry(tab, [, other]) {
+  await tab.open(other, "/cluster");
+  await tab.shows("#problems", /A certificate of a expires in 5 days\. Replace \S+expiring\.crt/);
+  await tab.shows("tbody tr", /expiring\.crt\s+\d{4}-\d\d-\d\d\s+5 days/);
+}
+
+async function frozen(tab, members) {
+  const leader = await leaderOf(members);
+  const follower = members.find((it) => it !== leader);
+  await tab.open(leader, "/cluster");
+  await tab.hasFact("Members up", "3 of 3");
+  follower.process.kill("SIGSTOP");
+  try {
+    await tab.shows("#problems", `Member ${follower.name} sends no report.`);
+  } finally {
+    follower.process.kill("SIGCONT");
+  }
+  await eventually(async () => assert.doesNotMatch((await tab.texts("#problems")).join(), /Member /));
+}
 
 async function onFollower(tab, members) {
   const leader = await leaderOf(members);
@@ -46,6 +77,8 @@ async function onLeader(tab, members) {
 }
 
 export function failureTests(members) {
+  pageTest("another member's certificate that expires soon is at the top", (tab) => expiry(tab, members));
+  pageTest("a frozen member is at the top until it runs again", (tab) => frozen(tab, members));
   pageTest("a follower's page names the dead leader at the top, and shows the new one", (tab) => onFollower(tab, members));
   pageTest("the leader's page says that it has lost the server, and recovers", (tab) => onLeader(tab, members));
 }

@@ -114,6 +114,16 @@ async function changes(tab, [member, other]) {
   await tab.shows(".pane", /^0 keys/m);
 }
 
+async function deepKey(tab, [member]) {
+  const key = "a/".repeat(20_000);
+  await member.put(key, "deep");
+  await tab.open(member, `/keys?key=${key}`);
+  await tab.lists(VALUE, ["deep"]);
+  await tab.shows(".tree", /a\/\s+1\s+a\//);
+  await tab.click("link", "Cluster");
+  await tab.lists("h1", ["Cluster"]);
+}
+
 export function keyTests(members) {
   pageTest("the tree counts the keys of each prefix, and shows them page by page", (tab) => tree(tab, members));
   pageTest("the search finds a text anywhere in a key, everywhere or in a prefix", (tab) => search(tab, members));
@@ -121,4 +131,5 @@ export function keyTests(members) {
   pageTest("an object of Kubernetes is described, from protobuf and from JSON", (tab) => kubernetes(tab, members));
   pageTest("a key shows its versions, their differences and its lease", (tab) => versions(tab, members));
   pageTest("changes below a prefix appear live, and a burst is sampled", (tab) => changes(tab, members));
+  pageTest("a key with 20,000 slashes opens", (tab) => deepKey(tab, members));
 }

@@ -1,8 +1,20 @@
 // The login, and what users with different permissions see.
 
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { before } from "node:test";
 import { pageTest } from "./browser.js";
+import { eventually } from "./cluster.js";
+
+/** Returns the flags of a member that issues JWTs. */
+export function jwtFlags() {
+  const path = join(tmpdir(), "jwt.key");
+  writeFileSync(path, randomBytes(32).toString("hex"));
+  return [`--auth-token=jwt,sign-method=HS256,priv-key=${path},ttl=1h`];
+}
 
 async function enableUsers([member]) {
   await member.putAll(["team/mine/a", "team/mine/b", "team/secret/c"], "value");
@@ -73,9 +85,45 @@ async function refusedEdit(tab, [member]) {
   assert.equal((await asRoot(member, "get", "team/mine/b")).stdout, "team/mine/b\nvalue\n");
 }
 
+async function sharedLease(tab, [member]) {
+  const lease = BigInt(`0x${(await asRoot(member, "lease", "grant", "3600")).stdout.split(" ")[1]}`).toString(16);
+  for (const key of [`team/mine/lock/${lease}`, "team/secret/leased"]) await asRoot(member, "put", `--lease=${lease}`, key, "value");
+  try {
+    await tab.open(member, "/locks");
+    await tab.logIn("reader", "reader-password");
+    await tab.shows("main .card", new RegExp(`team/mine/lock.*holds\\s+0*${lease}`, "s"));
+    assert.doesNotMatch(await tab.page.content(), /secret/);
+  } finally {
+    await asRoot(member, "lease", "revoke", lease);
+  }
+}
+
+async function outdatedToken(tab, [member, withJwt]) {
+  await tab.open(withJwt, "/keys?key=team/mine/b");
+  await tab.logIn("reader", "reader-password");
+  await tab.lists("[aria-label=Value]", ["value"]);
+  await asRoot(member, "role", "grant-permission", "viewers", "read", "another");
+  await tab.shows("main", "your login has ended");
+  await tab.logIn("reader", "reader-password");
+  await tab.lists("[aria-label=Value]", ["value"]);
+}
+
+async function noLeader(tab, [member, ...others]) {
+  await Promise.all(others.map((it) => it.kill()));
+  await eventually(async () => assert.match(await (await fetch(`${member.url}/metrics`)).text(), /^etcd_server_has_leader 0$/m));
+  await tab.open(member, "/cluster");
+  await tab.logIn("reader", "reader-password");
+  await tab.shows("#problems", "There is no leader.");
+  await tab.hasFact("Members up", "1 of 3");
+}
+
 export function userTests(members) {
   before(() => enableUsers(members));
   pageTest("root sees all users, and leaves nothing to the next user of the tab", (tab) => root(tab, members));
   pageTest("a user who may read one prefix sees only that", (tab) => reader(tab, members));
   pageTest("the controls for editing give no permission", (tab) => refusedEdit(tab, members));
+  pageTest("a user sees a lock whose lease also has a key that the user may not read", (tab) => sharedLease(tab, members));
+  pageTest("a change of roles leads a user with a JWT to the login", (tab) => outdatedToken(tab, members));
+  // This test ends the cluster.
+  pageTest("a user can log in without a leader, and sees that there is none", (tab) => noLeader(tab, members));
 }
