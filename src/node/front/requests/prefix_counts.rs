@@ -10,7 +10,7 @@ use crate::api::{Request, RequestOp, TxnRequest};
 use crate::apply;
 use crate::limits;
 use crate::node::front::ids::ConnectionId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The calls of one kind for one prefix, since the front began to count.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -37,11 +37,51 @@ pub struct PrefixCounts {
 
 /// A call that has not been answered completely.
 struct OpenCall {
+    number: u64,
     /// The index of its prefix in `counts`.
     at: usize,
     is_read: bool,
     since_ns: u64,
     bytes: u64,
+}
+
+/// The open calls of a connection, sorted by their numbers. Clients usually count upwards, and get their
+/// answers at once or in order, so a call is nearly always at one of the ends.
+#[derive(Default)]
+struct OpenCalls(VecDeque<OpenCall>);
+
+impl OpenCalls {
+    /// The capacity that a connection keeps after a burst of calls.
+    const KEPT: usize = 64;
+
+    /// Returns where a call is, or else where it belongs.
+    fn find(&self, number: u64) -> Result<usize, usize> {
+        match (self.0.front(), self.0.back()) {
+            (Some(first), _) if first.number == number => Ok(0),
+            (_, Some(last)) if last.number == number => Ok(self.0.len() - 1),
+            (_, Some(last)) if last.number < number => Err(self.0.len()),
+            _ => self.0.binary_search_by_key(&number, |call| call.number),
+        }
+    }
+
+    fn insert(&mut self, call: OpenCall) {
+        match self.find(call.number) {
+            Ok(at) => self.0[at] = call,
+            Err(at) => self.0.insert(at, call),
+        }
+    }
+
+    fn get_mut(&mut self, number: u64) -> Option<&mut OpenCall> {
+        self.0.get_mut(self.find(number).ok()?)
+    }
+
+    fn remove(&mut self, number: u64) -> Option<OpenCall> {
+        let call = self.0.remove(self.find(number).ok()?);
+        if self.0.is_empty() {
+            self.0.shrink_to(Self::KEPT);
+        }
+        call
+    }
 }
 
 /// The counts of a front; see the module.
@@ -52,7 +92,10 @@ pub struct PrefixCounter {
     /// The first entry is for the prefixes beyond the limit.
     counts: Vec<PrefixCounts>,
     indexes: BTreeMap<Box<[u8]>, usize>,
-    open: BTreeMap<(ConnectionId, u64), OpenCall>,
+    /// The index in `counts` of the last call, whose prefix the next one often has, too.
+    last: usize,
+    /// By the slot of the connection.
+    open: Vec<OpenCalls>,
 }
 
 impl PrefixCounter {
@@ -80,7 +123,7 @@ impl PrefixCounter {
     /// Registers a call if it reads or writes keys.
     pub fn begin(
         &mut self,
-        call: (ConnectionId, u64),
+        (id, number): (ConnectionId, u64),
         operation: &Operation<'_>,
         bytes: usize,
         now_ns: u64,
@@ -89,18 +132,27 @@ impl PrefixCounter {
             return;
         };
         if let Some((key, is_read)) = first_key(&store_call.request) {
+            self.last = self.index(prefix_of(key));
             let open = OpenCall {
-                at: self.index(prefix_of(key)),
+                number,
+                at: self.last,
                 is_read,
                 since_ns: now_ns,
                 bytes: bytes as u64,
             };
-            self.open.insert(call, open);
+            if self.open.len() <= id.slot() {
+                self.open.resize_with(id.slot() + 1, OpenCalls::default);
+            }
+            self.open[id.slot()].insert(open);
         }
     }
 
     /// Returns the index of a prefix in `counts`.
     fn index(&mut self, prefix: &[u8]) -> usize {
+        let last = self.counts[self.last].prefix.as_deref();
+        if last.is_some_and(|last| last.iter().eq(prefix)) {
+            return self.last;
+        }
         if let Some(at) = self.indexes.get(prefix) {
             return *at;
         }
@@ -116,15 +168,17 @@ impl PrefixCounter {
     }
 
     /// Adds bytes of a response to the size of its call.
-    pub fn add_response(&mut self, call: (ConnectionId, u64), bytes: usize) {
-        if let Some(open) = self.open.get_mut(&call) {
+    pub fn add_response(&mut self, (id, number): (ConnectionId, u64), bytes: usize) {
+        let calls = self.open.get_mut(id.slot());
+        if let Some(open) = calls.and_then(|calls| calls.get_mut(number)) {
             open.bytes += bytes as u64;
         }
     }
 
     /// Counts a call whose response is complete.
-    pub fn end(&mut self, call: (ConnectionId, u64), now_ns: u64) {
-        let Some(open) = self.open.remove(&call) else {
+    pub fn end(&mut self, (id, number): (ConnectionId, u64), now_ns: u64) {
+        let calls = self.open.get_mut(id.slot());
+        let Some(open) = calls.and_then(|calls| calls.remove(number)) else {
             return;
         };
         let prefix = &mut self.counts[open.at];
@@ -139,9 +193,8 @@ impl PrefixCounter {
 
     /// Drops the open calls of a closed connection.
     pub fn forget(&mut self, id: ConnectionId) {
-        while let Some((call, _)) = self.open.range((id, 0)..=(id, u64::MAX)).next() {
-            let call = *call;
-            self.open.remove(&call);
+        if let Some(calls) = self.open.get_mut(id.slot()) {
+            *calls = OpenCalls::default();
         }
     }
 }
@@ -173,4 +226,28 @@ fn first_key_of_txn<'r>(txn: &TxnRequest<'r>) -> Option<&'r [u8]> {
         // The keys of a nested transaction are not searched, because nesting may be deep.
         RequestOp::Txn(_) => None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{OpenCall, OpenCalls};
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+
+    proptest! {
+        #[test]
+        fn open_calls_are_found_in_any_order(steps in vec((0..12u64, any::<bool>()), 0..200)) {
+            let (mut calls, mut model) = (OpenCalls::default(), BTreeMap::new());
+            for (at, (number, begins)) in steps.into_iter().enumerate() {
+                prop_assert_eq!(calls.get_mut(number).map(|call| call.at), model.get(&number).copied());
+                if begins {
+                    calls.insert(OpenCall { number, at, is_read: false, since_ns: 0, bytes: 0 });
+                    model.insert(number, at);
+                } else {
+                    prop_assert_eq!(calls.remove(number).map(|call| call.at), model.remove(&number));
+                }
+            }
+        }
+    }
 }
