@@ -9,8 +9,8 @@
 use super::experiments::{
     Experiment, backup::BACKUP, checkpoint::CHECKPOINT, cold, command_line::COMMAND_LINE,
     compaction::COMPACTION, compaction::COMPACTION_LARGE, conversion::CONVERSION,
-    conversion::CONVERSION_LARGE, epoll::EPOLL_GRPC, epoll::EPOLL_PUT, expiry::EXPIRY,
-    failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
+    conversion::CONVERSION_LARGE, dashboard::DASHBOARD, epoll::EPOLL_GRPC, epoll::EPOLL_PUT,
+    expiry::EXPIRY, failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
     kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY,
     live_move::LIVE_MOVE, neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE,
     processor, restart::RESTART, scraped::SCRAPED, stalled_watches::STALLED_WATCHES,
@@ -298,6 +298,7 @@ const ROWS: &[Row] = {
         row("kubernetes-long",    run(KUBERNETES_LONG),  Memory,     FIRST,                             Some(0.9)),
         row("kubernetes-long",    run(KUBERNETES_LONG),  DiskSpace,  FIRST,                             Some(0.9)),
         row("scraped-put",        run(SCRAPED),          Rate,       Undisturbed("unscraped"),          Some(0.95)),
+        row("dashboard-put",      run(DASHBOARD),        Rate,       Undisturbed("without a page"),     Some(0.95)),
         row("epoll-put",          run(EPOLL_PUT),        Rate,       Undisturbed("with io_uring"),      Some(0.7)),
         row("epoll-grpc",         run(EPOLL_GRPC),       Rate,       ETCD,                              Some(1.5)),
         row("command-line-put",   run(COMMAND_LINE),     P50,        ETCD,                              Some(2.0)),

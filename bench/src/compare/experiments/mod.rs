@@ -15,6 +15,7 @@ pub mod compaction;
 
 pub mod conversion;
 
+pub mod dashboard;
 pub mod epoll;
 
 pub mod expiry;
