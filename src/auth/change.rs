@@ -1,8 +1,8 @@
 //! A change of users and roles, as the log stores it; docs/FORMAT.md describes the bytes.
 
 use super::Permission;
-use super::records::{read_fields, text};
-use crate::etcd::pb;
+use super::records::text;
+use crate::etcd::pb::{self, read_fields};
 
 /// A change of the auth store. It contains hashes, but never a password.
 #[derive(Clone, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Users and roles as the state tree stores them; docs/FORMAT.md describes the bytes.
 
-use crate::etcd::pb::{self, Fields, Value};
+use crate::etcd::pb::{self, Value, read_fields};
 use quoin_storage::mvcc::Error;
 use quoin_storage::mvcc::state::{self, StateKind};
 use quoin_storage::tree::{TreeId, TreeRead};
@@ -50,18 +50,6 @@ pub trait Record: Sized {
 
 fn damaged(key: &[u8]) -> Error {
     Error::corrupt(TreeId::State, key, "the record of no user or role")
-}
-
-/// Calls `read` for each field of a message; `None` if it refuses one, or the message is invalid.
-pub(super) fn read_fields<'m>(
-    message: &'m [u8],
-    mut read: impl FnMut(u32, Value<'m>) -> Option<()>,
-) -> Option<()> {
-    let mut fields = Fields::of(message);
-    while let Some((number, value)) = fields.field().ok()? {
-        read(number, value)?;
-    }
-    Some(())
 }
 
 pub(super) fn text(value: Value<'_>) -> Option<String> {

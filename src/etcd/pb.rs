@@ -207,6 +207,18 @@ impl<'a> Fields<'a> {
     }
 }
 
+/// Calls `read` for each field of a message; `None` if it refuses one, or the message is invalid.
+pub fn read_fields<'m>(
+    message: &'m [u8],
+    mut read: impl FnMut(u32, Value<'m>) -> Option<()>,
+) -> Option<()> {
+    let mut fields = Fields::of(message);
+    while let Some((number, value)) = fields.field().ok()? {
+        read(number, value)?;
+    }
+    Some(())
+}
+
 /// Checks that bytes are a valid message, whatever its fields.
 pub fn check(message: &[u8]) -> Result<(), Malformed> {
     let mut fields = Fields::of(message);

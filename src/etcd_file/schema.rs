@@ -1,7 +1,7 @@
 //! The buckets of etcd, and the records in them. Keys are big-endian; most values are protobuf.
 
 use crate::auth::{Permission, Role, User};
-use crate::etcd::pb::{Fields, Value};
+use crate::etcd::pb::read_fields;
 use quoin_storage::mvcc::lease::LeaseRecord;
 use quoin_storage::mvcc::{Event, REVISION_MAX, Revision};
 
@@ -47,18 +47,6 @@ pub const CLUSTER_VERSION: &[u8] = b"clusterVersion";
 pub const REVISION_BYTES: usize = 17;
 /// The byte that follows the revision of a delete.
 pub const TOMBSTONE: u8 = b't';
-
-/// Calls `read` for each field of a message; `None` if it refuses one, or the message is invalid.
-fn read_fields<'m>(
-    message: &'m [u8],
-    mut read: impl FnMut(u32, Value<'m>) -> Option<()>,
-) -> Option<()> {
-    let mut fields = Fields::of(message);
-    while let Some((number, value)) = fields.field().ok()? {
-        read(number, value)?;
-    }
-    Some(())
-}
 
 /// Decodes a message whose fields are all numbers.
 pub(super) fn decode_numbers<const N: usize>(message: &[u8]) -> Option<[u64; N]> {
