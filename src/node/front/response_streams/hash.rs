@@ -3,10 +3,9 @@
 
 use crate::api::Header;
 use crate::apply::{CompactionHash, Failure};
-use crate::etcd::hash::{self, Hasher};
+use crate::etcd::hash::{self, Hasher, change};
 use crate::limits;
 use crate::node::front::turn::SliceResult;
-use crate::node::history::change;
 use quoin_storage::mvcc::state::StateKind;
 use quoin_storage::mvcc::{self, Event, Revision, View};
 use quoin_storage::tree::{Interval, TreeId, TreeRead};

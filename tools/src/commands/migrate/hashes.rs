@@ -8,27 +8,14 @@ use super::watch::{self, PATIENCE, Watch};
 use crate::error::{CommandError, failed, refusal};
 use crate::remote::Remote;
 use crate::remote::fields::{header, no_fields, number};
-use quoin::etcd::hash::{Change, Hasher};
-use quoin_storage::mvcc::{self, Event, Revision, View};
+use quoin::etcd::hash::{Hasher, change};
+use quoin_storage::mvcc::{self, Revision, View};
 use quoin_storage::tree::{Interval, TreeRead};
 use std::thread;
 use std::time::Duration;
 
 /// The number of changes that are hashed between two looks at the signals.
 const STEP_EVENTS: usize = 16_384;
-
-fn add(hasher: &mut Hasher, event: &Event<'_>) {
-    hasher.add(&Change {
-        main: event.revision.main,
-        sub: event.revision.sub,
-        tombstone: event.tombstone,
-        key: event.key,
-        value: event.value,
-        create_revision: event.create_revision,
-        version: event.version,
-        lease: event.lease,
-    });
-}
 
 /// Compares the whole history, up to the revision that etcd has at this moment.
 pub fn compare_history(
@@ -90,7 +77,7 @@ fn hash_history(
                     add_bump(&mut hasher, bump);
                 }
                 if event.revision.main > compacted || view.is_live_at(event, current_at)? {
-                    add(&mut hasher, event);
+                    hasher.add(&change(event));
                 }
                 Ok(true)
             })
@@ -127,7 +114,7 @@ struct RunningHash {
 impl RunningHash {
     fn add_response(&mut self, response: &[u8]) -> Result<(), CommandError> {
         for event in watch::events(response).map_err(watch::broken)? {
-            add(&mut self.hasher, &event);
+            self.hasher.add(&change(&event));
             self.through = event.revision.main;
         }
         Ok(())
@@ -172,7 +159,7 @@ impl Remainder {
         let hasher = &mut self.ours.hasher;
         let hashed = copy.store.read(|view| {
             view.history_part(from, through, usize::MAX, &mut |event| {
-                add(hasher, event);
+                hasher.add(&change(event));
                 Ok(true)
             })
         });
