@@ -27,6 +27,9 @@ pub mod transport;
 pub mod dns;
 
 #[cfg(feature = "tls")]
+mod pem;
+
+#[cfg(feature = "tls")]
 #[cfg_attr(not(clippy), doc(hidden))]
 pub mod tls;
 

@@ -42,7 +42,17 @@ impl Authorities {
     /// Reads the authorities of the system, or those that `SSL_CERT_FILE` or `SSL_CERT_DIR` names.
     /// Unusable ones are left out, and there may be none.
     pub fn of_system(provider: &Arc<CryptoProvider>) -> Authorities {
-        let certificates = rustls_native_certs::load_native_certs().certs;
+        let mut certificates = rustls_native_certs::load_native_certs().certs;
+        // The library skips blocks of a file that was joined from several.
+        if let Some(path) = std::env::var_os("SSL_CERT_FILE").filter(|path| !path.is_empty()) {
+            match Source::File(path.into()).certificates() {
+                Ok(mut named) => {
+                    named.retain(|der| !certificates.contains(der));
+                    certificates.append(&mut named);
+                }
+                Err(error) => log::warn!("authorities of SSL_CERT_FILE may be missing: {error}"),
+            }
+        }
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates.iter().filter(|der| may_issue(der)).cloned());
         Authorities::new(certificates, roots, provider)

@@ -1,9 +1,10 @@
 //! Reads certificates, keys and revocation lists. Each error names the file, and says what to do.
 
 use super::certificate::parse;
+use crate::pem::{Block, Damage, blocks};
 use rustls::Error;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::{self, PemObject as _};
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use std::collections::BTreeSet;
@@ -12,9 +13,19 @@ use std::fs::{self, File};
 use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use x509_parser::parse_x509_crl;
 
 /// A larger file was probably named by mistake.
 const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// The labels of blocks with certificates in formats that are not read.
+const OTHER_CERTIFICATES: [&str; 5] = [
+    "TRUSTED CERTIFICATE",
+    "X509 CERTIFICATE",
+    "X.509 CERTIFICATE",
+    "PKCS7",
+    "CMS",
+];
 
 /// Where PEM blocks come from.
 #[derive(Clone, PartialEq, Eq)]
@@ -48,24 +59,33 @@ impl Source {
         if bytes.len() as u64 > FILE_BYTES_MAX {
             return Err(format!("{self} is longer than 16 MiB"));
         }
-        // Editors on Windows begin a file with a byte order mark.
-        let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes);
-        Ok(text.to_vec())
+        Ok(bytes)
     }
 
-    fn damaged(&self, error: &pem::Error) -> String {
-        let what = match error {
-            pem::Error::MissingSectionEnd { .. } => "a block has no END line",
-            _ => "a block is not valid PEM",
-        };
+    fn damaged(&self, what: impl fmt::Display) -> String {
         format!("{self} is incomplete or damaged: {what}; write it again")
     }
 
-    /// Reads all certificates, at least one. Other blocks and other text are ignored.
+    /// Decodes the blocks of one kind, in their order.
+    fn decode<T: PemObject>(&self, blocks: &[Block]) -> impl Iterator<Item = Result<T, String>> {
+        blocks.iter().filter_map(move |block| {
+            let decoded = T::pem_slice_iter(&block.text()).next()?;
+            let what = format!("the block at line {} is not valid PEM", block.line);
+            Some(decoded.map_err(|_| self.damaged(what)))
+        })
+    }
+
+    /// Reads all certificates, at least one. Keys and other text are ignored.
     pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        let bytes = self.read()?;
-        let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-        let found = found.map_err(|error| self.damaged(&error))?;
+        let blocks = blocks(&self.read()?).map_err(|damage| self.damaged(damage))?;
+        let is_foreign = |block: &&Block| OTHER_CERTIFICATES.contains(&&*block.label);
+        if let Some(Block { label, line, .. }) = blocks.iter().find(is_foreign) {
+            return Err(format!(
+                "the block {label} at line {line} of {self} is not supported: remove it, or convert \
+                 it with 'openssl x509' or 'openssl pkcs7 -print_certs'"
+            ));
+        }
+        let found: Vec<CertificateDer<'static>> = self.decode(&blocks).collect::<Result<_, _>>()?;
         if found.is_empty() {
             return Err(format!(
                 "{self} contains no certificate: it needs a block that begins with \
@@ -84,35 +104,44 @@ impl Source {
     /// Reads the first private key.
     pub fn key(&self) -> Result<PrivateKeyDer<'static>, String> {
         let bytes = self.read()?;
-        PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| match error {
-            _ if String::from_utf8_lossy(&bytes).contains("ENCRYPTED") => format!(
+        let blocks = blocks(&bytes).map_err(|damage| self.damaged(damage))?;
+        match self.decode(&blocks).next() {
+            Some(Ok(key)) => Ok(key),
+            _ if String::from_utf8_lossy(&bytes).contains("ENCRYPTED") => Err(format!(
                 "the key in {self} has a password: remove it with 'openssl pkey -in {self} -out NEW'"
-            ),
-            pem::Error::NoItemsFound => format!(
+            )),
+            Some(Err(error)) => Err(error),
+            None => Err(format!(
                 "{self} contains no key: it needs a block whose first line ends with PRIVATE KEY-----"
-            ),
-            error => self.damaged(&error),
-        })
+            )),
+        }
     }
 
     /// Reads the serial numbers of all revocation lists, which are PEM or DER.
     pub fn revoked_serials(&self) -> Result<BTreeSet<Vec<u8>>, String> {
         let bytes = self.read()?;
-        let lists = CertificateRevocationListDer::pem_slice_iter(&bytes);
-        let lists: Result<Vec<_>, _> = lists.collect();
-        let mut lists = lists.map_err(|error| self.damaged(&error))?;
-        if lists.is_empty() {
-            lists.push(bytes.into());
+        let unusable =
+            || format!("{self} contains no revocation list, or a damaged one; write it again");
+        let (mut lists, mut rest) = (Vec::new(), &bytes[..]);
+        while let Ok((after, list)) = parse_x509_crl(rest) {
+            lists.push(list);
+            rest = after;
         }
-        let mut serials = BTreeSet::new();
-        for list in &lists {
-            let (_, list) = x509_parser::parse_x509_crl(list).map_err(|_| {
-                format!("{self} contains no revocation list, or a damaged one; write it again")
-            })?;
-            let revoked = list.iter_revoked_certificates();
-            serials.extend(revoked.map(|revoked| revoked.serial().to_bytes_be()));
+        let blocks = blocks(rest).map_err(|damage| match damage {
+            Damage::Binary(_) => unusable(),
+            _ => self.damaged(damage),
+        })?;
+        let decoded: Vec<CertificateRevocationListDer<'static>> =
+            self.decode(&blocks).collect::<Result<_, _>>()?;
+        for der in &decoded {
+            lists.push(parse_x509_crl(der).map_err(|_| unusable())?.1);
         }
-        Ok(serials)
+        let revoked = lists.iter().flat_map(|it| it.iter_revoked_certificates());
+        let serials = revoked.map(|it| it.serial().to_bytes_be()).collect();
+        match lists.is_empty() {
+            true => Err(unusable()),
+            false => Ok(serials),
+        }
     }
 }
 

@@ -169,6 +169,19 @@ fn a_public_key_verifies_only_its_own_method_and_signs_nothing() {
 }
 
 #[test]
+fn a_key_is_found_in_a_joined_file() {
+    let Some(keys) = keys() else {
+        return;
+    };
+    for first in ["head -c -1 ed.pub", r"cat ed.pub; printf '\357\273\277'"] {
+        let dir = keys.path().display();
+        run(&format!("cd '{dir}'; ({first}; cat ed) >both"));
+        let server = start(keys.path(), &jwt("EdDSA", "priv-key=both,pub-key=both"));
+        assert_eq!(server.client.log_in("root", "password").put(), 200);
+    }
+}
+
+#[test]
 fn tokens_expire() {
     let Some(keys) = keys() else {
         return;

@@ -47,6 +47,46 @@ fn chains_bundles_and_files_from_other_systems_are_read() {
 }
 
 #[test]
+fn every_block_of_a_joined_file_counts() {
+    let files = Files::new();
+    let (other, below) = (Authority::new("other"), files.authority.below("below"));
+    let (own, client) = (below.issue("server"), below.issue("client"));
+    let lists = [12, 13].map(|serial| files.authority.revoke(&[serial]));
+    let [first, second] = lists.each_ref().map(|list| list.pem().expect("a list"));
+    for (joint, crl) in [
+        ("", format!("{}{second}", first.trim_end()).into_bytes()),
+        (
+            "\n\u{feff}",
+            format!("{first}\u{feff}{second}").into_bytes(),
+        ),
+        ("\u{feff}", [&lists[0].der()[..], lists[1].der()].concat()),
+        (" ", [lists[0].der(), second.as_bytes()].concat()),
+    ] {
+        let join =
+            |parts: &[&String]| Vec::from_iter(parts.iter().map(|it| it.trim_end())).join(joint);
+        let authorities = join(&[&other.pem, &files.authority.pem]);
+        files.write("ca", &authorities);
+        files.write("both", join(&[&own.cert, &below.pem, &own.key]));
+        files.write("crl", crl);
+        let server = files.start("--cert-file=both --key-file=both");
+        let identity = join(&[&client.cert, &below.pem, &client.key]);
+        let tls = TlsOptions::default()
+            .authorities_pem(authorities)
+            .identity_pem(&*identity, &*identity);
+        let security = Security::default().with_tls(tls).expect(joint);
+        let endpoints = [server.address.to_string()];
+        let library = BlockingClient::with_security(endpoints, ClientOptions::default(), &security);
+        library.put("key", "value").expect(joint);
+        for serial in [12, 13] {
+            let revoked = files.authority.issue_numbered(serial);
+            let got =
+                Client::new(&files.authority.pem, Some(&revoked)).get(server.address, "/health");
+            assert!(got.is_err_and(|error| error.to_string().contains("Revoked")));
+        }
+    }
+}
+
+#[test]
 fn a_listed_certificate_that_is_no_authority_admits_only_itself() {
     let files = Files::new();
     let (listed, pretended) = Authority::pretended("listed");
@@ -124,6 +164,10 @@ fn a_wrong_set_up_is_refused_with_the_file_and_the_cause() {
     let other = files.authority.issue("other");
     files.write("other", &other.key);
     files.write("cut", &other.cert[..200]);
+    let whole = &files.authority.pem;
+    files.write("begun", format!("{}\n{whole}", &whole[..200]));
+    files.write("ended", format!("{whole}{}", &whole[200..]));
+    files.write("trusted", whole.replace(" CERT", " TRUSTED CERT") + whole);
     files.write(
         "locked",
         other.key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY"),
@@ -137,6 +181,9 @@ fn a_wrong_set_up_is_refused_with_the_file_and_the_cause() {
         ("--key-file=locked", "the key in locked has a password"),
         ("--cert-file=key", "key contains no certificate"),
         ("--cert-file=cut", "cut is incomplete"),
+        ("--trusted-ca-file=begun", "at line 1 has no END line"),
+        ("--trusted-ca-file=ended", "starts with -----BEGIN"),
+        ("--trusted-ca-file=trusted", "of trusted is not supported"),
         ("--trusted-ca-file=none", "none cannot be read"),
         ("--client-crl-file=cert", "cert contains no revocation list"),
         ("--key-file=", "--cert-file needs --key-file"),

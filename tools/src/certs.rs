@@ -130,10 +130,14 @@ fn owners(arguments: &CertsArgs, is_new: bool) -> Result<Vec<Owner>, CommandErro
         .members
         .iter()
         .map(|text| match dir.hosts_of(text) {
-            Some(hosts) if !hosts.is_empty() => Ok(Owner {
+            Ok(hosts) if !hosts.is_empty() => Ok(Owner {
                 name: text.clone(),
                 hosts,
             }),
+            // The new certificate would have the name as its only host.
+            Err(why) if dir.file(text, "crt").exists() => Err(failed(format_args!(
+                "the hosts of '{text}' are unknown, so name them as in {text}=HOST,HOST: {why}"
+            ))),
             _ => Owner::member(text),
         });
     let mut owners: Vec<Owner> = members.collect::<Result<_, _>>()?;
@@ -159,7 +163,7 @@ fn owners(arguments: &CertsArgs, is_new: bool) -> Result<Vec<Owner>, CommandErro
         }
         if dir
             .hosts_of(name)
-            .is_some_and(|old| old.is_empty() != hosts.is_empty())
+            .is_ok_and(|old| old.is_empty() != hosts.is_empty())
         {
             let other = if hosts.is_empty() { "member" } else { "client" };
             return Err(bad_arguments(format_args!(
@@ -184,9 +188,9 @@ impl Pki<'_> {
     }
 
     /// Returns the hosts in an existing certificate, in their order; a client has none.
-    fn hosts_of(&self, name: &str) -> Option<Vec<String>> {
-        let certificates = Source::File(self.file(name, "crt")).certificates().ok()?;
-        Some(quoin::tls::certificate::hosts(&certificates[0]))
+    fn hosts_of(&self, name: &str) -> Result<Vec<String>, String> {
+        let certificates = Source::File(self.file(name, "crt")).certificates()?;
+        Ok(quoin::tls::certificate::hosts(&certificates[0]))
     }
 
     fn create_authority(&self, days: u64) -> Result<(), CommandError> {

@@ -1,5 +1,6 @@
 //! The methods with which tokens are signed, and their keys in the formats that etcd reads.
 
+use crate::pem::{self, Block};
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, ECDSA_P384_SHA384_FIXED,
     ECDSA_P384_SHA384_FIXED_SIGNING, ED25519, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _,
@@ -136,16 +137,17 @@ fn read_file<K>(
     (file, half): (&[u8], &str),
     decode: fn(KeyKind, &[u8]) -> Option<K>,
 ) -> Result<K, String> {
-    // Editors on Windows begin a file with a byte order mark.
-    let file = file.strip_prefix(b"\xef\xbb\xbf").unwrap_or(file);
-    let blocks: Vec<Pem> = Pem::iter_from_buffer(file).map_while(Result::ok).collect();
+    let found = pem::blocks(file);
+    let found = found.map_err(|damage| format!("is not PEM, or is damaged: {damage}"))?;
+    let text: Vec<u8> = found.iter().flat_map(Block::text).collect();
+    let blocks: Vec<Pem> = Pem::iter_from_buffer(&text).map_while(Result::ok).collect();
     let key = blocks
         .iter()
         .find_map(|block| decode(method.2, &block.contents));
     key.ok_or_else(|| {
         if String::from_utf8_lossy(file).contains("ENCRYPTED") {
             "contains a key with a password: remove the password with 'openssl pkey'".to_owned()
-        } else if blocks.is_empty() {
+        } else if blocks.is_empty() || blocks.len() < found.len() {
             "is not PEM, or is damaged: it needs a whole block from -----BEGIN to -----END"
                 .to_owned()
         } else {

@@ -182,6 +182,28 @@ fn certs_protects_its_keys_and_replaces_nothing_unasked() {
     );
     let said = place.refusal("quoinctl certs --renew --client a");
     assert!(said.contains("belongs to a member"), "{said}");
+    let said = place.refusal("truncate -s 200 pki/a.crt; quoinctl certs --renew a");
+    assert!(said.contains("the hosts of 'a' are unknown"), "{said}");
+    place.run("quoinctl certs --renew a=::1");
     let said = place.refusal("cp pki/a.key pki/ca.key; quoinctl certs b");
     assert!(said.contains("belongs to no authority"), "{said}");
+}
+
+#[test]
+fn both_authorities_of_a_joined_file_count() {
+    let (mut place, address) = (Workplace::new(), free_address());
+    place.run("quoinctl certs 127.0.0.1; quoinctl certs 127.0.0.1 --dir old");
+    place.serve(&format!(
+        "quoin --listen-client-urls https://{address} --cert-file pki/127.0.0.1.crt --key-file pki/127.0.0.1.key"
+    ));
+    place.exports = format!("export QUOINCTL_ENDPOINTS=https://{address}");
+    for first in [
+        "head -c -1 old/ca.crt",
+        r"cat old/ca.crt; printf '\xef\xbb\xbf'",
+    ] {
+        place.run(&format!("({first}; cat pki/ca.crt) >both"));
+        place.run("quoinctl ping --cacert both; SSL_CERT_FILE=both quoinctl ping");
+    }
+    let said = place.refusal("SSL_CERT_FILE=typo quoinctl ping");
+    assert!(said.contains("typo cannot be read"), "{said}");
 }
