@@ -1,6 +1,7 @@
 //! `user`: creates, changes and shows users.
 
 use super::auth_calls::{call, change, print_role};
+use super::membership::shell_word;
 use crate::context::Context;
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::output::{Listing, Names};
@@ -131,8 +132,18 @@ pub fn user(context: &mut Context<'_>, command: &UserCommand) -> Result<(), Comm
             })
         }
         UserCommand::Passwd { name, input } => {
-            let request = json!({"name": name, "password": input.read(name)?.0});
-            change(context, ("user/changepw", request), "Password updated")
+            let password = input.read(name)?.0;
+            let request = json!({"name": name, "password": password});
+            change(context, ("user/changepw", request), "Password updated")?;
+            // Unlike for a new user, quoin and etcd store no hash of an empty password here.
+            if password.is_empty() {
+                eprintln!(
+                    "Warning: the password is empty, so nobody can log in as {name} with a password \
+                     any more; set one with 'quoinctl user passwd {}'",
+                    shell_word(name)
+                );
+            }
+            Ok(())
         }
         UserCommand::GrantRole { name, role } => {
             let request = ("user/grant", json!({"user": name, "role": role}));
@@ -172,7 +183,15 @@ fn add(context: &mut Context<'_>, arguments: &AddArgs) -> Result<(), CommandErro
         context,
         ("user/add", request),
         format!("User {name} created"),
-    )
+    )?;
+    if password.0.is_empty() && !no_password {
+        eprintln!(
+            "Warning: the password is empty, so anybody can now log in as {name}; set one with \
+             'quoinctl user passwd {}'",
+            shell_word(name)
+        );
+    }
+    Ok(())
 }
 
 fn get(context: &mut Context<'_>, name: &str, detail: bool) -> Result<(), CommandError> {

@@ -305,3 +305,37 @@ fn a_member_without_a_leader_is_not_healthy_for_a_user_without_permissions() {
     let advice = String::from_utf8_lossy(&outputs[1].stdout);
     assert!(advice.contains("--force-new-cluster"), "{advice}");
 }
+
+#[test]
+fn an_empty_password_causes_a_warning() {
+    let (place, _) = serve("");
+    let run = |command: &str| {
+        let output = place.attempt(&format!("quoinctl {command}"));
+        assert!(output.status.success(), "{command}: {output:?}");
+        [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("text"))
+    };
+    for (name, rest) in [
+        ("root", " --interactive=false </dev/null"),
+        ("a", ":"),
+        ("b", " --new-user-password '' --interactive=false <<<' '"),
+    ] {
+        let [printed, said] = run(&format!("user add {name}{rest}"));
+        assert_eq!(printed, format!("User {name} created\n"));
+        let warning = format!("anybody can now log in as {name};");
+        assert!(said.contains(&warning), "{said}");
+    }
+    for command in [
+        "user add c:secret",
+        "user add d --no-password",
+        "auth enable",
+    ] {
+        assert_eq!(run(command)[1], "");
+    }
+    let [printed, said] = run("--user root: user passwd c --interactive=false </dev/null");
+    assert_eq!(printed, "Password updated\n");
+    assert!(said.contains("nobody can log in as c"), "{said}");
+    for password in ["", "secret"] {
+        let said = place.refusal(&format!("quoinctl --user c:{password} user get c"));
+        assert!(said.contains("authentication failed"), "{said}");
+    }
+}
