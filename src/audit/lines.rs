@@ -99,6 +99,17 @@ impl LineFormatter {
         &self.line.0
     }
 
+    /// Returns whether a line, without its line break, has the form of one whole record.
+    pub fn is_record(line: &str) -> bool {
+        let after_time = line.strip_prefix(LineFormatter::START);
+        let after_time = after_time.and_then(|rest| rest.split_once('"'));
+        after_time.is_some_and(|(_, rest)| {
+            rest.starts_with(",\"event\":\"")
+                && rest.ends_with('}')
+                && !rest.contains(LineFormatter::START)
+        }) && line.bytes().all(|byte| (b' '..=b'~').contains(&byte))
+    }
+
     /// The beginning of every line.
     pub const START: &str = "{\"time\":\"";
 }

@@ -1,6 +1,7 @@
 //! The search for the lines about a key, and the messages of the call `quoin.Pages/Audit`.
 
 use super::fields::JsonFields;
+use super::lines::LineFormatter;
 use crate::etcd::pb::{self, Fields, Malformed};
 
 /// Where a search continues: before this offset in the file with this number.
@@ -44,6 +45,8 @@ pub struct Query {
     pub from: Option<Cursor>,
 }
 
+/// The events that change a key.
+const CHANGES: [&str; 2] = ["\"event\":\"put\"", "\"event\":\"delete\""];
 /// The events that say how complete the audit log is.
 const COVERAGE: [&str; 2] = ["\"event\":\"open\"", "\"event\":\"gap\""];
 
@@ -71,22 +74,21 @@ impl Query {
         decode(request).map(|(key, from)| Query::new(key, from))
     }
 
+    /// Returns whether the search returns this record.
+    pub fn selects(&self, record: &str) -> bool {
+        let is_any = |events: [&str; 2]| events.iter().any(|event| record.contains(event));
+        record.contains(&self.fields) && is_any(CHANGES) || is_any(COVERAGE)
+    }
+
     /// Appends the lines of `block` that the search returns, the last one first.
     pub fn select(&self, block: &str, found: &mut String) {
-        let has_any = |text: &str| COVERAGE.iter().any(|event| text.contains(event));
-        if !(block.contains(&self.fields) || has_any(block) || block.contains('\0')) {
-            return;
-        }
-        let is_change = |line: &str| {
-            line.contains("\"event\":\"put\"") || line.contains("\"event\":\"delete\"")
-        };
         for line in block.split_inclusive('\n').rev() {
-            if line.contains('\0') {
-                found.push_str(Page::DAMAGED);
-            } else if line.ends_with('\n')
-                && (line.contains(&self.fields) && is_change(line) || has_any(line))
-            {
-                found.push_str(line);
+            match line.strip_suffix('\n') {
+                Some(record) if LineFormatter::is_record(record) => {
+                    found.extend(self.selects(record).then_some(line));
+                }
+                _ if found.ends_with(Page::DAMAGED) => {}
+                _ => found.push_str(Page::DAMAGED),
             }
         }
     }

@@ -148,8 +148,14 @@ pub fn search(path: &Path, query: &Query) -> io::Result<Page> {
         && lines.len() < limits::AUDIT_BLOCK_BYTES
         && let Some(block) = reader.previous_block()?
     {
+        // The writer may be in the middle of the newest line.
+        let is_newest = query.from.is_none() && read == 0 && !block.contains('\0');
+        let whole = match is_newest {
+            true => block.trim_end_matches(|it| it != '\n'),
+            false => &block,
+        };
         read += block.len();
-        query.select(&block, &mut lines);
+        query.select(whole, &mut lines);
     }
     Ok(Page {
         lines,
@@ -164,7 +170,7 @@ mod tests {
     fn puts(revisions: std::ops::Range<u32>) -> String {
         let line = |at| {
             format!(
-                "{{\"event\":\"put\",\"key\":\"k{}\",\"revision\":{at}}}\n",
+                "{{\"time\":\"\",\"event\":\"put\",\"key\":\"k{}\",\"revision\":{at}}}\n",
                 at % 2
             )
         };
@@ -208,5 +214,19 @@ mod tests {
         let page = search(path, &Query::new(b"k1", None)).unwrap();
         let expected = [Page::DAMAGED, &puts(3..4), Page::DAMAGED, &puts(1..2)];
         assert_eq!(page.lines, expected.concat());
+    }
+
+    #[test]
+    fn lines_that_are_no_records_are_reported() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = &dir.path().join("audit.log");
+        let cut = &puts(3..4)[..20];
+        for older in [cut, &format!("{cut}\n"), &format!("{cut}{}", puts(2..3))] {
+            fs::write(rotated_path(path, 1), puts(1..2) + older).unwrap();
+            fs::write(path, puts(5..6) + cut).unwrap();
+            let page = search(path, &Query::new(b"k1", None)).unwrap();
+            let expected = [&puts(5..6), Page::DAMAGED, &puts(1..2)];
+            assert_eq!(page.lines, expected.concat(), "{older}");
+        }
     }
 }

@@ -251,3 +251,77 @@ fn logins_refusals_and_changes_of_users_and_members_name_their_authors() {
         assert!(!text(&place).contains(secret), "{secret}");
     }
 }
+
+/// Returns a place with the audit log of a stopped server, in which `k` has the revisions 2 and 3.
+fn two_changes() -> Workplace {
+    let (mut place, _) = start("--audit-log audit.log");
+    place.run("quoinctl put k v; quoinctl del k");
+    records(&mut place);
+    place
+}
+
+#[test]
+fn copies_of_an_audit_log_have_the_same_changes() {
+    let place = two_changes();
+    let expected = place.run("quoinctl audit k --file audit.log 2>&1");
+    assert_eq!(expected.lines().count(), 2, "{expected}");
+    for copy in [
+        "gzip <audit.log | zcat",
+        r"printf '\xef\xbb\xbf'; sed 's/$/\r/' audit.log",
+        "iconv -t UTF-16 audit.log",
+        "sed G audit.log",
+        r#"grep '"key"' audit.log | head -c -1"#,
+    ] {
+        for script in [
+            format!("quoinctl audit k --file <({copy}) 2>&1"),
+            format!("({copy}) >copy; quoinctl audit k --file copy 2>&1"),
+        ] {
+            assert_eq!(place.run(&script), expected, "{script}");
+        }
+    }
+}
+
+#[test]
+fn a_file_that_is_no_audit_log_is_refused() {
+    let place = two_changes();
+    place.run(r#"gzip -k audit.log; touch empty; echo '{"time":"1","key":"k","a":1}' >other"#);
+    for (file, why) in [
+        ("audit.log.gz", "packed with gzip"),
+        ("<(cat audit.log.gz)", "packed with gzip"),
+        ("empty", "it is empty"),
+        ("<(true)", "it is empty"),
+        ("default.etcd", "it is a folder"),
+        ("log0", "is no audit log"),
+        ("other", "is no audit log"),
+        ("<(sed 's/\":/\": /g' audit.log)", "is no audit log"),
+    ] {
+        let said = place.refusal(&format!("quoinctl audit k --file {file}"));
+        assert!(said.contains(why), "{file}: {said}");
+    }
+}
+
+#[test]
+fn a_search_of_files_names_each_part_that_it_skips() {
+    let place = two_changes();
+    place.run(r#"grep -E '"(open|put|delete)"' audit.log >three"#);
+    for (copy, warning, changes) in [
+        ("head -c -9 three", "copy ends within line 3", 1),
+        ("sed '2s/^{/?/' three", "line 2 of copy cannot be read", 1),
+        ("sed '2,3s/}$//' three", "2 lines of copy", 0),
+        ("head -c -9 three; cat three", "line 3 of copy", 3),
+        ("head -c 4096 /dev/zero; cat three", "line 1 of copy", 2),
+        (
+            "cat three; sed 's/\"2/\"1/' three",
+            "older records follow",
+            4,
+        ),
+        ("touch copy.000001; cat three", "copy.000001 is empty", 2),
+        ("touch copy.000001.gz; cat three", "gz\" is not searched", 2),
+    ] {
+        let script = format!("rm -f copy*; ({copy}) >copy; quoinctl audit k --file copy 2>&1");
+        let said = place.run(&script);
+        assert!(said.contains(warning), "{copy}: {said}");
+        assert_eq!(said.matches("  revision ").count(), changes, "{said}");
+        assert!(!said.contains("no change of this key."), "{said}");
+    }
+}

@@ -1,16 +1,19 @@
 //! `audit`: who has changed or deleted a key, according to the audit log of a member.
 
+mod files;
+
+use self::files::{FileSearch, Found};
+use super::cluster::status;
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
 use crate::output::Format;
 use clap::Args;
-use quoin::audit::{Cursor, Page, Query};
-use quoin::runtime::audit::files;
+use quoin::audit::Page;
 use serde_json::Value;
 use std::ffi::OsString;
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 #[derive(Debug, Args)]
 pub struct AuditArgs {
@@ -31,42 +34,46 @@ pub fn audit(context: &mut Context<'_>, arguments: &AuditArgs) -> Result<(), Com
     }
     let key = arguments.key.as_bytes();
     if let Some(path) = &arguments.file {
-        let first = search_files(path, key, None)?;
-        return print(context, arguments, first, |from| {
-            search_files(path, key, Some(from))
-        });
+        return print(context, arguments, FileSearch::open(path, key)?);
     }
     // A cursor is valid only on the member that has returned it.
     let (remote, first) =
         context.first_remote(|remote| Ok((remote.clone(), remote.audit_page(key, None)?)))?;
-    print(context, arguments, first, |from| {
-        remote.audit_page(key, Some(from))
-    })
-}
-
-fn search_files(path: &Path, key: &[u8], from: Option<Cursor>) -> Result<Page, CommandError> {
-    let found = files::numbers(path).and_then(|numbers| match numbers.len() > 1 || path.exists() {
-        true => files::search(path, &Query::new(key, from)),
-        false => Err(ErrorKind::NotFound.into()),
+    // Such a member searches its files without asking the others how far they are.
+    let has_no_leader = status(&remote)?.leader == 0;
+    let mut warnings = Vec::from_iter(has_no_leader.then(|| {
+        let endpoint = &remote.endpoint;
+        format!("{endpoint} has no leader, so it may lack the newest changes; ask another member")
+    }));
+    let (mut first, mut next) = (Some(first), None);
+    let pages = std::iter::from_fn(|| {
+        let page = match first.take() {
+            Some(page) => Ok(page),
+            None => remote.audit_page(key, Some(next.take()?)),
+        };
+        Some(page.map(|Page { lines, next: older }| {
+            next = older;
+            let warnings = std::mem::take(&mut warnings);
+            Found { lines, warnings }
+        }))
     });
-    found.map_err(|error| {
-        exit(
-            exit_code::ERROR,
-            format_args!("{} cannot be read: {error}", path.display()),
-        )
-    })
+    print(context, arguments, pages)
 }
 
-/// Prints the changes in all pages, and warns where the audit log may lack some.
+/// Prints the changes that each step finds, and warns where the audit log may lack some.
 fn print(
     context: &mut Context<'_>,
     arguments: &AuditArgs,
-    mut page: Page,
-    next_page: impl Fn(Cursor) -> Result<Page, CommandError>,
+    steps: impl Iterator<Item = Result<Found, CommandError>>,
 ) -> Result<(), CommandError> {
-    let (mut shown, mut coverage) = (0, Coverage::default());
-    loop {
-        for line in page.lines.lines() {
+    let (mut shown, mut coverage, mut is_complete) = (0, Coverage::default(), true);
+    for found in steps {
+        let found = found?;
+        for warning in &found.warnings {
+            is_complete = false;
+            note(context, &format!("Warning: {warning}"))?;
+        }
+        for line in found.lines.lines() {
             if shown == arguments.limit {
                 return Ok(());
             }
@@ -81,17 +88,17 @@ fn print(
                     _ => context.line(describe(&record))?,
                 }
             } else if let Some(warning) = coverage.warning(&record, arguments.key.as_bytes()) {
+                is_complete = false;
                 note(context, &format!("Warning: {warning}"))?;
             }
         }
-        match page.next.filter(|_| shown < arguments.limit) {
-            Some(from) => page = next_page(from)?,
-            None => break,
+        if shown == arguments.limit {
+            return Ok(());
         }
     }
-    match shown == 0 && arguments.limit > 0 {
-        true => note(context, &coverage.nothing_found()),
-        false => Ok(()),
+    match shown {
+        0 => note(context, &coverage.nothing_found(is_complete)),
+        _ => Ok(()),
     }
 }
 
@@ -184,11 +191,15 @@ impl Coverage {
         }
     }
 
-    fn nothing_found(&self) -> String {
+    fn nothing_found(&self, is_complete: bool) -> String {
         let since = self
             .begins
             .as_ref()
             .map_or(String::new(), |time| format!(", which begins at {time},"));
-        format!("The audit log{since} has no change of this key.")
+        let end = match is_complete {
+            true => "",
+            false => " in the parts that were searched; see the warnings",
+        };
+        format!("The audit log{since} has no change of this key{end}.")
     }
 }
