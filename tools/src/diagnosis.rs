@@ -4,6 +4,7 @@ use crate::error::{CommandError, NEEDS_A_MAJORITY, exit};
 use crate::remote::fields::{no_fields, number, text};
 use crate::remote::{Page, Remote, peek};
 use quoin::client::{Security, TlsOptions};
+use quoin::transport::grpc::{CallError, Channel};
 use quoin::transport::{BlockingStream, Connector, Endpoint, Protocol, TlsRefusal};
 use std::fmt;
 use std::io::ErrorKind;
@@ -81,6 +82,48 @@ impl fmt::Display for Finding {
             }
         })
     }
+}
+
+/// What a failed call says about a member. Each variant is a stronger sign that the member runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Presence {
+    /// Nothing accepts connections.
+    Absent,
+    /// Another program does, such as a proxy whose server is down.
+    OtherProgram,
+    /// A server does, but it is starting, paused or overloaded.
+    Busy,
+    /// A server runs, but not with the certificates, the scheme or the port of this command.
+    Refusing,
+}
+
+/// Examines an endpoint at which a call has failed with `error`. Also returns the reason, in one line.
+pub fn presence(remote: &Remote, error: &CommandError) -> (Presence, String) {
+    // The advice on the second line is for commands that need this server.
+    let reason: String = error.to_string().lines().take(1).collect();
+    if open(&with_tls(remote, false)).is_err() {
+        return (Presence::Absent, reason);
+    }
+    let endpoint = &remote.endpoint;
+    if let Err(CallError::NotConnected(error)) =
+        Channel::open(&remote.address, &remote.connector, remote.dial_limit())
+        && TlsRefusal::caused(&error)
+        && has_tls(remote)
+    {
+        return (Presence::Refusing, format!("{endpoint}: {error}"));
+    }
+    let Some(finding) = examine(remote) else {
+        return (Presence::Refusing, reason);
+    };
+    let presence = match finding {
+        Finding::Quoin | Finding::NoLeader | Finding::OnlyHttp | Finding::Etcd(_) => {
+            return (Presence::Busy, reason);
+        }
+        Finding::Silent => Presence::Busy,
+        Finding::HasTls | Finding::HasNoTls | Finding::PeerPort => Presence::Refusing,
+        Finding::OtherHttp | Finding::OtherProtocol => Presence::OtherProgram,
+    };
+    (presence, format!("{endpoint} {finding}"))
 }
 
 /// If no server has answered, replaces the next step by what is found at the endpoints. If the error

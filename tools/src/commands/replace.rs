@@ -3,6 +3,7 @@
 use super::cluster::status;
 use super::membership::{add, add_command, members, parse_member, print_added, with_next_step};
 use crate::context::Context;
+use crate::diagnosis::{Presence, presence};
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::output::{Format, Member, MemberChange, Members};
 use crate::remote::Remote;
@@ -133,21 +134,24 @@ fn checked_urls(urls: &[String]) -> Result<Vec<String>, CommandError> {
     })
 }
 
-/// Fails if the member answers at one of these URLs. Another server may have taken them over.
+/// Fails if the member may run at one of these URLs. Another server may have taken them over.
 fn check_silent(context: &Context<'_>, old: &Member, urls: &[String]) -> Result<(), CommandError> {
     for url in urls {
-        let answers = match status(&context.remote(url)?) {
-            Ok(status) => status.header.member_id == old.id,
-            Err(error) => !error.is_unreachable(),
+        let remote = context.remote(url)?;
+        let sign = match status(&remote) {
+            Ok(status) if status.header.member_id != old.id => continue,
+            Err(error) if error.is_unreachable() => match presence(&remote, &error) {
+                (Presence::Absent | Presence::OtherProgram, _) => continue,
+                (Presence::Busy | Presence::Refusing, why) => format!("may still run ({why})"),
+            },
+            _ => format!("still answers at {url}"),
         };
-        if answers {
-            let message = format!(
-                "member {} still answers at {url}, so nothing was changed\n\
-                 check that you mean this member; then stop it, or add --force",
-                old.label()
-            );
-            return Err(exit(exit_code::ERROR, message));
-        }
+        let message = format!(
+            "member {} {sign}, so nothing was changed\n\
+             check that you mean this member; then stop it, or add --force",
+            old.label()
+        );
+        return Err(exit(exit_code::ERROR, message));
     }
     Ok(())
 }

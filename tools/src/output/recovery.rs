@@ -1,6 +1,7 @@
 //! Prints what `recover` has found, and its advice.
 
 use super::{Member, Message, Printable, Printer, Table, Value, text_list};
+use crate::diagnosis::Presence;
 use crate::go_text::quote;
 use std::io;
 
@@ -12,6 +13,9 @@ pub struct Survivor {
     pub member: Member,
     /// The term and the index of the last entry of its log; a larger pair is newer.
     pub log_end: (u64, u64),
+    /// Whether the server does not report that entry, so that `log_end` is its current term and its
+    /// commit index.
+    pub is_estimate: bool,
     pub revision: i64,
     /// Whether it has data; otherwise it waits for a snapshot.
     pub has_store: bool,
@@ -28,7 +32,16 @@ pub struct Silent {
     pub endpoint: String,
     /// `None` if no known member has this endpoint.
     pub member: Option<Member>,
+    pub presence: Presence,
     pub error: String,
+}
+
+impl Silent {
+    /// Returns how messages name the member, or else the endpoint.
+    pub fn label(&self) -> String {
+        let member = self.member.as_ref();
+        member.map_or_else(|| self.endpoint.clone(), Member::label)
+    }
 }
 
 /// The state of the cluster.
@@ -38,6 +51,8 @@ pub enum Verdict {
     MajorityAnswers,
     DifferentClusters,
     NoSurvivor,
+    /// A server runs that could not be asked, so any advice could be wrong.
+    NotCompared,
     MajorityLost,
 }
 
@@ -70,6 +85,7 @@ impl Verdict {
             Verdict::MajorityAnswers => "majority-answers",
             Verdict::DifferentClusters => "different-clusters",
             Verdict::NoSurvivor => "no-survivor",
+            Verdict::NotCompared => "not-compared",
             Verdict::MajorityLost => "majority-lost",
         }
     }
@@ -177,7 +193,12 @@ impl Printable for Recovery {
     fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {
         to.field("Verdict", quote(self.verdict.name().as_bytes()))?;
         to.field("Summary", quote(self.summary.as_bytes()))?;
-        self.chosen.map_or(Ok(()), |id| to.id_field("Chosen", id))
+        self.chosen.map_or(Ok(()), |id| to.id_field("Chosen", id))?;
+        for silent in &self.silent {
+            to.field("Silent", quote(silent.error.as_bytes()))?;
+        }
+        let mut warnings = self.warnings.iter();
+        warnings.try_for_each(|warning| to.field("Warning", quote(warning.as_bytes())))
     }
 
     fn json(&self, hex: bool) -> Value {

@@ -19,6 +19,7 @@ mod migrate;
 mod other_servers;
 #[path = "../../../bench/src/compare/ports.rs"]
 mod ports;
+mod recovery;
 mod server;
 mod shell;
 #[path = "../../../tests/support/skip.rs"]

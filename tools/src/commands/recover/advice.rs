@@ -2,6 +2,7 @@
 
 use super::survey::is_same_address;
 use crate::commands::membership::{add_command, shell_word};
+use crate::diagnosis::Presence;
 use crate::output::{Member, Recovery, Silent, Step, Survivor, Verdict};
 
 /// Returns the advice for these survivors. `failures` are the addresses that have not answered.
@@ -23,9 +24,9 @@ pub fn advise(survivors: Vec<Survivor>, failures: Vec<Silent>) -> Recovery {
         .map(|it| &it.members[..])
         .find(|it| !it.is_empty());
     let members = members.unwrap_or_default();
-    let (verdict, summary) = judge(&ranked, members);
-    let chosen = ranked.first().filter(|_| verdict == Verdict::MajorityLost);
     let silent = silent(&survivors, members, failures);
+    let (verdict, summary) = qualify(judge(&ranked, members), &ranked, &silent);
+    let chosen = ranked.first().filter(|_| verdict == Verdict::MajorityLost);
     Recovery {
         verdict,
         summary,
@@ -82,8 +83,61 @@ fn judge(ranked: &[&Survivor], members: &[Member]) -> (Verdict, String) {
     };
     (
         Verdict::MajorityLost,
-        format!("{count}. Member {label} has the newest log."),
+        format!("{count}. Member {label} has the newest log of those that were compared."),
     )
+}
+
+/// Withdraws a verdict that gives up data if a server runs that could not be asked. Otherwise adds
+/// to a ranking what it does not cover.
+fn qualify(
+    (verdict, mut summary): (Verdict, String),
+    ranked: &[&Survivor],
+    silent: &[Silent],
+) -> (Verdict, String) {
+    // A paused member must not prevent a recovery, but anything that listens speaks against a restore.
+    let objection = match verdict {
+        Verdict::MajorityLost => Presence::Refusing,
+        Verdict::NoSurvivor => Presence::OtherProgram,
+        _ => return (verdict, summary),
+    };
+    let running = silent.iter().filter(|it| it.presence >= objection);
+    if let Some(running) = listed(running.map(Silent::label)) {
+        let text = format!(
+            "There is no advice, because these accept connections, but could not be asked: \
+             {running}. They may have the newest data, so change nothing yet. Remove the cause that \
+             is given for each, and run this command again."
+        );
+        return (Verdict::NotCompared, text);
+    }
+    if verdict == Verdict::NoSurvivor {
+        return (verdict, summary);
+    }
+    let survivors = |has_flaw: fn(&Survivor) -> bool| {
+        let flawed = ranked.iter().filter(|it| has_flaw(it));
+        listed(flawed.map(|it| it.member.label()))
+    };
+    for (flaw, names) in [
+        (
+            "could not be asked, and may have a newer log",
+            listed(silent.iter().map(Silent::label)),
+        ),
+        (
+            "wait for a store, and were left out",
+            survivors(|it| !it.has_store),
+        ),
+        (
+            "show only their current term and their commit index, so the order may be wrong",
+            survivors(|it| it.is_estimate).filter(|_| ranked.len() > 1),
+        ),
+    ] {
+        summary.extend(names.map(|names| format!(" These {flaw}: {names}.")));
+    }
+    (verdict, summary)
+}
+
+/// Joins names for a sentence; `None` if there are none.
+fn listed(names: impl Iterator<Item = String>) -> Option<String> {
+    names.reduce(|list, name| format!("{list}, {name}"))
 }
 
 /// Returns each member that does not answer once, and then the other addresses that have failed.
@@ -96,12 +150,14 @@ fn silent(survivors: &[Survivor], members: &[Member], mut failures: Vec<Silent>)
                 .iter()
                 .any(|url| is_same_address(url, &it.endpoint))
         };
-        let failure = failures.iter().rfind(|it| is_own(it)).cloned();
+        let own = failures.iter().filter(|it| is_own(it));
+        let failure = own.max_by_key(|it| it.presence).cloned();
         failures.retain(|it| !is_own(it));
         if survivors.iter().all(|it| it.member.id != member.id) {
             let failure = failure.unwrap_or_else(|| Silent {
                 endpoint: member.client_urls.join(","),
                 member: None,
+                presence: Presence::Absent,
                 error: format!(
                     "member {} has no client URL at which it answers",
                     member.label()
@@ -219,6 +275,40 @@ mod tests {
             additions[4],
             "quoinctl --endpoints m2:2379 member add 'm 6' --peer-urls http://m6:2380 --learner"
         );
+    }
+
+    #[test]
+    fn a_server_that_runs_is_never_taken_for_lost() {
+        use {Presence as P, Verdict as V};
+        for (presence, with_survivor, alone) in [
+            (P::Absent, V::MajorityLost, V::NoSurvivor),
+            (P::OtherProgram, V::MajorityLost, V::NotCompared),
+            (P::Busy, V::MajorityLost, V::NotCompared),
+            (P::Refusing, V::NotCompared, V::NotCompared),
+        ] {
+            let failure = |presence| Silent {
+                endpoint: "m2:2379".to_owned(),
+                member: None,
+                presence,
+                error: String::new(),
+            };
+            let failures = vec![failure(presence), failure(P::Absent)];
+            let advice = advise(vec![survivor(1, (2, 6))], failures.clone());
+            assert_eq!(advice.verdict, with_survivor);
+            assert_eq!(advice.steps.is_empty(), with_survivor == V::NotCompared);
+            assert!(advice.summary.contains("'m 2' (2)"), "{}", advice.summary);
+            assert_eq!(advise(Vec::new(), failures).verdict, alone);
+        }
+    }
+
+    #[test]
+    fn a_ranking_names_the_logs_whose_end_is_unknown() {
+        let old = Survivor {
+            is_estimate: true,
+            ..survivor(2, (9, 5))
+        };
+        let summary = advise(vec![survivor(1, (2, 6)), old], Vec::new()).summary;
+        assert!(summary.ends_with("may be wrong: 'm 2' (2)."), "{summary}");
     }
 
     #[test]

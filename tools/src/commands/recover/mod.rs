@@ -4,16 +4,72 @@ mod advice;
 mod survey;
 
 use crate::context::Context;
+use crate::diagnosis::Presence;
 use crate::error::{CommandError, exit, exit_code};
-use crate::output::Verdict;
+use crate::output::{Format, Recovery, Silent, Verdict};
+use quoin::limits::START_CLIENTS_MS;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// How long a member that was just started may take to open its sockets.
+const OPENING: Duration = Duration::from_secs(3);
+/// How long it may then take to read its log and to answer, unless `--command-timeout` is given.
+const STARTING: Duration = Duration::from_secs(30);
+/// The shortest such time: a member without a leader lets its first clients wait.
+const STARTING_MIN: Duration = Duration::from_millis(2 * START_CLIENTS_MS);
+/// The time between two surveys.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// Asks all members, again and again while one that may be starting could change the advice. Each
+/// round asks the others, too, because their logs may grow as soon as it runs.
+fn compare(context: &Context<'_>) -> Result<Recovery, CommandError> {
+    let patience = context.flags.command_timeout.unwrap_or(STARTING);
+    let patience = patience.max(STARTING_MIN);
+    let (began, mut announced) = (Instant::now(), Vec::new());
+    loop {
+        let waited = began.elapsed();
+        let (survivors, failures) = survey::survey(context)?;
+        let recovery = advice::advise(survivors, failures);
+        let may_answer = |silent: &&Silent| match silent.presence {
+            Presence::Busy => waited < patience,
+            Presence::Absent | Presence::OtherProgram => waited < OPENING,
+            Presence::Refusing => false,
+        };
+        let awaited: Vec<&Silent> = recovery.silent.iter().filter(may_answer).collect();
+        if awaited.is_empty()
+            || matches!(
+                recovery.verdict,
+                Verdict::Serves | Verdict::MajorityAnswers | Verdict::DifferentClusters
+            )
+        {
+            return Ok(recovery);
+        }
+        for silent in awaited {
+            if silent.presence == Presence::Busy && !announced.contains(&silent.endpoint) {
+                let (seconds, label) = (patience.as_secs(), silent.label());
+                eprintln!("waiting up to {seconds} s for {label}, which may be starting");
+                announced.push(silent.endpoint.clone());
+            }
+        }
+        thread::sleep(PAUSE);
+    }
+}
 
 /// Prints the state of each member, and what to do.
 pub fn recover(context: &mut Context<'_>) -> Result<(), CommandError> {
-    let (survivors, failures) = survey::survey(context)?;
-    let recovery = advice::advise(survivors, failures);
-    context.output.print(&recovery)?;
+    let recovery = compare(context)?;
+    context.output.print_now(&recovery)?;
+    // A table has no place for the reasons.
+    if context.output.format == Format::Table {
+        for silent in &recovery.silent {
+            eprintln!("{}", silent.error);
+        }
+        eprintln!("{}", recovery.summary);
+    }
     match recovery.verdict {
-        Verdict::DifferentClusters | Verdict::NoSurvivor => Err(exit(exit_code::ERROR, "")),
+        Verdict::DifferentClusters | Verdict::NoSurvivor | Verdict::NotCompared => {
+            Err(exit(exit_code::ERROR, ""))
+        }
         Verdict::Serves | Verdict::MajorityAnswers | Verdict::MajorityLost => Ok(()),
     }
 }

@@ -3,7 +3,8 @@
 use crate::commands::cluster::status;
 use crate::commands::membership::members;
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::diagnosis::presence;
+use crate::error::{CommandError, refusal};
 use crate::output::{Member, Silent, Survivor};
 use crate::remote::{Page, Remote};
 use base64::Engine as _;
@@ -25,25 +26,13 @@ pub fn survey(context: &Context<'_>) -> Result<(Vec<Survivor>, Vec<Silent>), Com
     while !next.is_empty() {
         let remotes = next.iter().map(|endpoint| context.remote(endpoint));
         let remotes: Vec<Remote> = remotes.collect::<Result<_, _>>()?;
-        for (remote, answer) in remotes.iter().zip(ask_all(&remotes)) {
+        for answer in ask_all(&remotes) {
             let identity = |it: &Survivor| (it.cluster, it.member.id);
-            match answer {
-                Ok(new) if survivors.iter().any(|it| identity(it) == identity(&new)) => {}
-                Ok(new) => survivors.push(new),
-                // This server runs, so advice that counts it as lost would be wrong.
-                Err(error) if error.auth_error().is_some() => {
-                    let step = format!(
-                        "{} has refused the user, so nothing was compared",
-                        remote.endpoint
-                    );
-                    return Err(error.with_step(&step));
+            match answer? {
+                Answer::Given(new) if survivors.iter().any(|it| identity(it) == identity(&new)) => {
                 }
-                Err(error) => failures.push(Silent {
-                    endpoint: remote.endpoint.clone(),
-                    member: None,
-                    // The advice on the second line is for commands that need this server.
-                    error: error.to_string().lines().take(1).collect(),
-                }),
+                Answer::Given(new) => survivors.push(new),
+                Answer::Missing(silent) => failures.push(silent),
             }
         }
         asked.append(&mut next);
@@ -62,12 +51,18 @@ pub fn survey(context: &Context<'_>) -> Result<(Vec<Survivor>, Vec<Silent>), Com
     Ok((survivors, failures))
 }
 
+/// What one address has yielded.
+enum Answer {
+    Given(Survivor),
+    Missing(Silent),
+}
+
 /// Asks all servers at once, because each machine that is gone takes a whole time limit.
-fn ask_all(remotes: &[Remote]) -> Vec<Result<Survivor, CommandError>> {
+fn ask_all(remotes: &[Remote]) -> Vec<Result<Answer, CommandError>> {
     thread::scope(|scope| {
         let threads: Vec<_> = remotes
             .iter()
-            .map(|remote| scope.spawn(|| ask(remote)))
+            .map(|remote| scope.spawn(|| answer(remote)))
             .collect();
         threads
             .into_iter()
@@ -76,17 +71,47 @@ fn ask_all(remotes: &[Remote]) -> Vec<Result<Survivor, CommandError>> {
     })
 }
 
+fn answer(remote: &Remote) -> Result<Answer, CommandError> {
+    let endpoint = remote.endpoint.clone();
+    match ask(remote) {
+        Ok(survivor) => Ok(Answer::Given(survivor)),
+        // This server runs, so advice that counts it as lost would be wrong.
+        Err(error) if error.auth_error().is_some() => Err(error.with_step(&format!(
+            "{endpoint} has refused the user, so nothing was compared"
+        ))),
+        Err(error) => {
+            let (presence, error) = presence(remote, &error);
+            Ok(Answer::Missing(Silent {
+                endpoint,
+                member: None,
+                presence,
+                error,
+            }))
+        }
+    }
+}
+
 fn ask(remote: &Remote) -> Result<Survivor, CommandError> {
     let status = status(remote)?;
     // A server that answers only this much is still a survivor.
     let members = members(remote, false).unwrap_or_default().members;
-    let metrics = remote.page(Page::Metrics).unwrap_or_default();
-    // Earlier releases tell only the current term and the commit index.
-    let log_end = log_end(&metrics).unwrap_or((status.raft_term, status.raft_index));
-    let needs_snapshot = status
-        .errors
-        .iter()
-        .any(|it| it.contains("needs a snapshot"));
+    let serves = status.leader != 0 && serves(remote);
+    let metrics = match remote.page(Page::Metrics) {
+        // No log is compared with that of a member that serves.
+        Err(_) if serves => String::new(),
+        page => page?,
+    };
+    let reported = metric(&metrics, "quoin_log_last_term ");
+    let reported = reported.zip(metric(&metrics, "quoin_log_last_index "));
+    // The metrics are zero until the server's first tick.
+    if reported == Some((0, 0)) && status.raft_applied_index > 0 && !serves {
+        let endpoint = &remote.endpoint;
+        return Err(refusal(format_args!("{endpoint} is starting")));
+    }
+    let log_end = reported.unwrap_or((status.raft_term, status.raft_index));
+    // The status of a learner does not show this.
+    let needs_snapshot = metric(&metrics, "quoin_needs_snapshot ") == Some(1)
+        || (status.errors.iter()).any(|it| it.contains("needs a snapshot"));
     let id = status.header.member_id;
     let own = members.iter().find(|member| member.id == id).cloned();
     Ok(Survivor {
@@ -98,10 +123,11 @@ fn ask(remote: &Remote) -> Result<Survivor, CommandError> {
             ..Member::default()
         }),
         log_end,
+        is_estimate: reported.is_none(),
         revision: status.header.revision,
         // Until its store arrives, a member runs on an empty log that has only its first entry.
         has_store: !needs_snapshot || log_end.1 > 1,
-        serves: status.leader != 0 && serves(remote),
+        serves,
         members,
     })
 }
@@ -117,12 +143,8 @@ fn serves(remote: &Remote) -> bool {
     }
 }
 
-/// Returns the term and the index of the last entry of a log, if the metrics have both.
-fn log_end(metrics: &str) -> Option<(u64, u64)> {
-    let value = |name: &str| {
-        metrics
-            .lines()
-            .find_map(|line| line.strip_prefix(name)?.parse().ok())
-    };
-    value("quoin_log_last_term ").zip(value("quoin_log_last_index "))
+/// Returns the number on the line of the metrics that begins with `name`.
+fn metric(metrics: &str, name: &str) -> Option<u64> {
+    let mut lines = metrics.lines();
+    lines.find_map(|line| line.strip_prefix(name)?.parse().ok())
 }
