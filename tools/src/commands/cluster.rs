@@ -60,6 +60,10 @@ fn endpoints(
         .flat_map(|member| member.client_urls.clone())
         .collect();
     members.retain(|member| member.client_urls.is_empty());
+    for member in &members {
+        let label = member.label();
+        eprintln!("Warning: member {label} is left out, because it has no client URLs yet");
+    }
     Ok((urls, members))
 }
 

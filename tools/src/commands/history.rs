@@ -25,12 +25,13 @@ pub struct HistoryArgs {
 }
 
 /// Returns all changes of a key that are not compacted, the oldest first. If the key existed at the
-/// compacted revision, the result begins with its state at that revision.
+/// compacted revision, the result begins with its state at that revision. Also returns the revision
+/// at which the history begins.
 fn changes(
     client: &BlockingClient,
     key: &[u8],
     patience: Duration,
-) -> Result<Vec<OwnedEvent>, CommandError> {
+) -> Result<(Vec<OwnedEvent>, i64), CommandError> {
     // Unlike a ping, a read includes all writes that were acknowledged, also on a follower.
     let current = client.get(key)?.header.revision;
     let mut until = Instant::now() + patience;
@@ -53,11 +54,11 @@ fn changes(
                 found.extend(events);
                 until = Instant::now() + patience;
                 if is_last {
-                    return Ok(found);
+                    return Ok((found, create.start_revision));
                 }
             }
             Some(WatchMessage::Progress { revision, .. }) if revision >= current => {
-                return Ok(found);
+                return Ok((found, create.start_revision));
             }
             Some(WatchMessage::Ended { reason, .. }) => {
                 let WatchEnd::Compacted { revision } = reason else {
@@ -108,7 +109,12 @@ fn version_before(
 pub fn history(context: &mut Context<'_>, arguments: &HistoryArgs) -> Result<(), CommandError> {
     let client = context.client();
     let patience = context.flags.command_timeout();
-    let changes = changes(&client, arguments.key.as_bytes(), patience)?;
+    let (changes, begins) = changes(&client, arguments.key.as_bytes(), patience)?;
+    if begins > 1 && changes.len() < arguments.limit {
+        eprintln!(
+            "The history before revision {begins} is compacted, so older versions may be missing."
+        );
+    }
     let first = changes.len().saturating_sub(arguments.limit);
     if context.output.format != Format::Simple {
         return context.output.print(&WatchReport {

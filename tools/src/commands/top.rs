@@ -40,7 +40,7 @@ const CLEAR: &str = "\x1b[H\x1b[J";
 /// counts are first requested.
 pub fn top(context: &mut Context<'_>, arguments: &TopArgs) -> Result<(), CommandError> {
     let is_terminal = io::stdout().is_terminal();
-    let mut before = read_servers(context)?;
+    let (mut before, _) = read_servers(context)?;
     for _ in 0..arguments.reports.unwrap_or(u64::MAX) {
         std::thread::sleep(Duration::from_secs(arguments.interval));
         let now = read_servers(context);
@@ -48,7 +48,7 @@ pub fn top(context: &mut Context<'_>, arguments: &TopArgs) -> Result<(), Command
         if is_terminal {
             write!(printer.to, "{CLEAR}")?;
         }
-        let now = match now {
+        let (now, unreachable) = match now {
             // A server may be restarting.
             Err(error) if error.is_unreachable() => {
                 printer.line(error)?;
@@ -65,6 +65,11 @@ pub fn top(context: &mut Context<'_>, arguments: &TopArgs) -> Result<(), Command
                 printer.line(server.since(old))?;
                 server.add_groups(old, &arguments.grouping, &mut groups);
             }
+        }
+        for endpoint in unreachable {
+            printer.line(format_args!(
+                "{endpoint} does not answer; its calls are left out"
+            ))?;
         }
         printer.line("")?;
         report(groups, printer)?;
@@ -139,20 +144,22 @@ struct Server {
     prefixes: BTreeMap<Option<Vec<u8>>, Activity>,
 }
 
-/// Reads the state of all servers that can be reached.
-fn read_servers(context: &Context<'_>) -> Result<Vec<Server>, CommandError> {
-    let mut servers = Vec::new();
-    let mut unreachable = None;
+/// Reads the state of all servers that can be reached. Also returns the endpoints of the others.
+fn read_servers(context: &Context<'_>) -> Result<(Vec<Server>, Vec<String>), CommandError> {
+    let (mut servers, mut unreachable, mut last) = (Vec::new(), Vec::new(), None);
     for endpoint in &context.endpoints {
         match Server::read(&context.remote(endpoint)?) {
             Ok(server) => servers.push(server),
-            Err(error) if error.is_unreachable() => unreachable = Some(error),
+            Err(error) if error.is_unreachable() => {
+                unreachable.push(endpoint.clone());
+                last = Some(error);
+            }
             Err(error) => return Err(error),
         }
     }
-    match unreachable {
+    match last {
         Some(error) if servers.is_empty() => Err(error),
-        _ => Ok(servers),
+        _ => Ok((servers, unreachable)),
     }
 }
 

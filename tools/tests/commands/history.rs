@@ -48,6 +48,10 @@ fn the_history_begins_at_the_compacted_revision() {
     assert_eq!(versions(&server, "a --limit 1"), [10]);
     assert_eq!(versions(&server, "b"), [7]);
     assert!(versions(&server, "never").is_empty());
+    for line in ["history a", "history never -w json"] {
+        let said = String::from_utf8(server.quoinctl(line).stderr).expect("text");
+        assert!(said.contains("before revision 9 is compacted"), "{said}");
+    }
 }
 
 /// Here the compacted revision is the newest one, and no change has it.

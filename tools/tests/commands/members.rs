@@ -262,6 +262,16 @@ fn a_member_that_has_not_started_has_no_hash_and_no_name() {
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert_eq!(String::from_utf8_lossy(&output.stdout).lines().count(), 1);
     assert!(String::from_utf8_lossy(&output.stderr).contains("no client URLs yet"));
+    for command in ["endpoint health", "endpoint status", "defrag"] {
+        let said = place.run(&format!("quoinctl {command} --cluster 2>&1 >/dev/null"));
+        assert!(said.contains("is left out"), "{command}: {said}");
+    }
+    let top = "quoinctl top --reports 1 --interval 1 --endpoints $QUOINCTL_ENDPOINTS";
+    let said = place.run(&format!("{top},{absent}"));
+    assert!(
+        said.contains(&format!("{absent} does not answer")),
+        "{said}"
+    );
     // etcdctl prints the same, so the server must start with such a list.
     let printed = place.run(&format!(
         "quoinctl member add three --learner --peer-urls http://{peers}"
@@ -333,7 +343,8 @@ fn a_member_that_is_cut_off_still_answers_the_operator() {
         assert!(said.contains(expected), "{command}: {said}");
     }
     write_until_sent_away(&place, clients);
-    let report: Value = serde_json::from_str(&place.run("quoinctl recover -w json")).expect("JSON");
+    let report = place.run("quoinctl recover -w json --command-timeout 10s");
+    let report: Value = serde_json::from_str(&report).expect("JSON");
     assert_eq!(report["verdict"], "majority-lost", "{report}");
     assert_eq!(report["chosen"], report["survivors"][0]["ID"]);
     assert_eq!(report["silent"].as_array().map(Vec::len), Some(2));
