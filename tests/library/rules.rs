@@ -108,7 +108,7 @@ fn the_client_library_needs_no_feature_except_client() {
         }
     }
     for file in MODULES.iter().flat_map(|m| files_of(&path("src").join(m))) {
-        // No release has TLS, so no recorded check needs its feature.
+        // The items of this module have needed the feature `tls` in every release that has them.
         let text = read(&file)
             .replace("#[cfg(feature = \"tls\")]\nmod tls;", "")
             .replace("#[cfg(feature = \"tls\")]\npub use tls::", "");

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 /// The stores of a cluster contain the peer URLs, so these never change. No other test uses these
 /// loopback addresses.
-const PEERS: [&str; 3] = [
+pub const PEERS: [&str; 3] = [
     "http://127.81.0.1:2380",
     "http://127.81.0.2:2380",
     "http://127.81.0.3:2380",
@@ -92,9 +92,14 @@ impl Cluster {
         assert_eq!(id_in(call("remove", json!({"ID": old}))), None);
         let new = id_in(call("add", json!({"peerURLs": [PEERS[member]]})));
         assert_ne!(new.expect("it is listed"), old);
+        self.join(member, &Programs::today());
+    }
+
+    /// Starts a member that was added in place of one that has ended, on an empty directory.
+    pub fn join(&mut self, member: usize, programs: &Programs) {
         std::fs::remove_dir_all(self.dir.join(format!("m{member}"))).expect("it has data");
-        let (today, address) = (Programs::today(), self.addresses[member]);
-        self.members[member] = Some(serve(&today, &self.dir, member, address, "existing"));
+        let address = self.addresses[member];
+        self.members[member] = Some(serve(programs, &self.dir, member, address, "existing"));
     }
 
     /// Returns a client that uses only this member.
@@ -140,6 +145,7 @@ fn serve(
         &format!("--initial-cluster=m0={m0},m1={m1},m2={m2}"),
         &format!("--initial-cluster-state={state}"),
         crate::contents::LARGE_REQUESTS,
+        crate::two_users::CHEAP_HASHES,
     ];
     programs.serve(&dir.join(format!("m{member}")), &flags)
 }

@@ -53,6 +53,11 @@ const CALLS: &str = "\
 0 quoinctl data meta data
 0 quoinctl data page data 2
 0 quoinctl data log split --wal-dir split-log
+0 quoinctl data save data saved.db
+2 quoinctl data save missing unsaved.db
+0 quoinctl snapshot export --from backup.db exported.db
+0 quoinctl snapshot restore exported.db --data-dir from-etcd
+0 quoinctl certs --dir pki node=127.0.0.1
 0 quoinctl snapshot status backup.db
 2 quoinctl snapshot status missing.db
 0 quoinctl snapshot check backup.db
@@ -68,6 +73,15 @@ const CALLS: &str = "\
 0 quoinctl --endpoints SERVER me list
 0 quoinctl --endpoints SERVER lo name /bin/true
 0 quoinctl --endpoints SERVER endpoint health
+0 quoinctl --endpoints SERVER history key
+0 quoinctl --endpoints SERVER du
+0 quoinctl --endpoints SERVER recover
+0 quoinctl --endpoints SERVER auth status
+0 quoinctl --endpoints SERVER role add reader
+1 quoinctl --endpoints SERVER role add reader
+0 quoinctl --endpoints SERVER role grant-permission reader read key
+1 quoinctl --endpoints SERVER user get nobody
+1 quoinctl --endpoints SERVER member remove 1
 1 quoinctl --endpoints SERVER lease revoke 1
 4 quoinctl --endpoints SERVER get key -w text
 128 quoinctl --endpoints SERVER get

@@ -67,7 +67,7 @@ fn possible_paths(commit: &str, address: SocketAddr) -> Lines {
 }
 
 /// Returns a line for each type of a metric, and for each series.
-fn metrics(address: SocketAddr) -> Lines {
+pub fn metrics(address: SocketAddr) -> Lines {
     let text = page(address, "/metrics");
     let (_, body) = text.split_once("\r\n\r\n").expect("a body");
     let series = |line: &str| {
@@ -140,8 +140,10 @@ pub fn check_routes(fixtures: &Fixtures) {
         let words: Vec<&str> = line.split(' ').collect();
         let today = route(server.address, words[0], words[1]);
         // Releases without users have refused every call that would change them.
-        let has_gained_users =
-            words[1].contains("/auth/") && words[2] == "400" && today.ends_with(" 200");
+        let has_gained_users = crate::BEFORE_USERS.contains(&&fixtures.commit[..])
+            && words[1].contains("/auth/")
+            && words[2] == "400"
+            && today.ends_with(" 200");
         if has_gained_users { line } else { today }
     });
     fixtures.assert_kept(ROUTES, &today.collect());

@@ -124,7 +124,7 @@ impl Load {
     }
 }
 
-/// Writes a value that only today's members accept through one of them, and reads it from all.
+/// Writes a value that 7a8a845a does not accept through an upgraded member, and reads it from all.
 fn check_large_value(cluster: &Cluster, upgraded: usize) {
     let client = |member| cluster.client(member).with_deadline(PATIENCE);
     let value = contents::value(contents::LARGE_VALUE_BYTES + upgraded);
@@ -135,12 +135,20 @@ fn check_large_value(cluster: &Cluster, upgraded: usize) {
     }
 }
 
+/// Returns the programs of all releases except the first, which has no clusters.
+fn releases_with_clusters() -> impl Iterator<Item = Programs> {
+    RELEASES[1..].iter().copied().map(Programs::of_release)
+}
+
 #[test]
-#[ignore = "builds the newest release from the repository's history, which takes minutes"]
+#[ignore = "builds releases from the repository's history, which takes minutes"]
 fn three_members_are_upgraded_one_by_one_under_load() {
-    let release = Programs::of_release(RELEASES.last().expect("a release"));
+    releases_with_clusters().for_each(|release| upgrade_under_load(&release));
+}
+
+fn upgrade_under_load(release: &Programs) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(&release, dir.path());
+    let mut cluster = Cluster::start(release, dir.path());
     let load = &Load::default();
     thread::scope(|scope| {
         let _running = Running(load);
@@ -159,9 +167,9 @@ fn three_members_are_upgraded_one_by_one_under_load() {
 }
 
 #[test]
-#[ignore = "builds the newest release from the repository's history, which takes minutes"]
+#[ignore = "builds a release from the repository's history, which takes minutes"]
 fn a_transaction_deletes_many_keys_once_all_members_are_upgraded() {
-    let release = Programs::of_release(RELEASES.last().expect("a release"));
+    let release = Programs::of_release("7a8a845a");
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = Cluster::start(&release, dir.path());
     let run = |cluster: &Cluster, member, success: Vec<RequestOp<'_>>| {
@@ -214,10 +222,28 @@ fn a_transaction_deletes_many_keys_once_all_members_are_upgraded() {
 
 #[test]
 #[ignore = "builds the newest release from the repository's history, which takes minutes"]
-fn a_member_that_is_dead_during_the_upgrade_is_replaced() {
+fn a_new_member_installs_a_snapshot_from_the_newest_release() {
     let release = Programs::of_release(RELEASES.last().expect("a release"));
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut cluster = Cluster::start(&release, dir.path());
+    let client = cluster.client(0).with_deadline(PATIENCE);
+    contents::write_first_part(&client);
+    stop(cluster.take(2));
+    cluster.replace(2, 0);
+    eventually(|| cluster.client(2).get("config"));
+    let installed = contents::describe(&cluster.client(2));
+    assert_eq!(installed, contents::describe(&client));
+}
+
+#[test]
+#[ignore = "builds releases from the repository's history, which takes minutes"]
+fn a_member_that_is_dead_during_the_upgrade_is_replaced() {
+    releases_with_clusters().for_each(|release| upgrade_with_a_dead_member(&release));
+}
+
+fn upgrade_with_a_dead_member(release: &Programs) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = Cluster::start(release, dir.path());
     let load = &Load::default();
     thread::scope(|scope| {
         let _running = Running(load);

@@ -1,4 +1,4 @@
-//! Programs meet a server with authentication: those of releases, which cannot log in, and quoin-bench.
+//! Programs meet a server with authentication: those of releases, without a login, and quoin-bench.
 
 use crate::app_user::{self, PASSWORD};
 use crate::programs::Programs;

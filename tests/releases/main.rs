@@ -23,8 +23,10 @@ mod live;
 
 mod loads;
 mod logins;
+mod members;
 mod native;
 mod programs;
+mod protected;
 #[allow(dead_code, reason = "a program of its own; here it is only compiled")]
 mod release_client;
 #[path = "../support/server.rs"]
@@ -38,28 +40,50 @@ mod users;
 use fixtures::Fixtures;
 use programs::Programs;
 
+type Recorder = fn(&Programs, &Fixtures);
+
 /// Defines a module of tests for each release.
 macro_rules! releases {
-    ($($module:ident: $commit:literal,)*) => {
+    (
+        before_users: { $($old_module:ident: $old_commit:literal,)* }
+        $($module:ident: $commit:literal,)*
+    ) => {
         /// The commits of all releases, from the oldest to the newest.
-        const RELEASES: &[&str] = &[$($commit),*];
+        const RELEASES: &[&str] = &[$($old_commit,)* $($commit),*];
+        /// Those that have neither users, nor changes of members, nor an audit log.
+        const BEFORE_USERS: &[&str] = &[$($old_commit),*];
 
+        $(mod $old_module {
+            common_checks!($old_commit);
+        })*
         $(mod $module {
+            common_checks!($commit);
             checks! {
                 $commit,
-                the_server_accepts_its_flags: flags::check,
-                its_commands_and_their_flags_exist: commands::check_names,
-                its_commands_keep_their_exit_codes: commands::check_exit_codes,
-                its_routes_answer: http::check_routes,
-                its_metrics_are_exported: http::check_metrics,
-                its_client_receives_the_same_bytes: native::check,
-                its_stopped_store_opens_whole: stores::check_stopped,
-                its_server_grows_into_a_cluster: stores::check_growth,
-                its_store_gets_users: users::check,
-                its_killed_servers_open_whole: stores::check_killed,
-                its_backup_is_restored_whole: stores::check_backup,
+                its_users_and_audit_logs_open_whole: protected::check_stores,
+                its_backup_with_users_is_restored_whole: protected::check_backup,
+                its_cluster_with_changed_members_opens_whole: members::check,
             }
         })*
+    };
+}
+
+macro_rules! common_checks {
+    ($commit:literal) => {
+        checks! {
+            $commit,
+            the_server_accepts_its_flags: flags::check,
+            its_commands_and_their_flags_exist: commands::check_names,
+            its_commands_keep_their_exit_codes: commands::check_exit_codes,
+            its_routes_answer: http::check_routes,
+            its_metrics_are_exported: http::check_metrics,
+            its_client_receives_the_same_bytes: native::check,
+            its_stopped_store_opens_whole: stores::check_stopped,
+            its_server_grows_into_a_cluster: stores::check_growth,
+            its_store_gets_users: users::check,
+            its_killed_servers_open_whole: stores::check_killed,
+            its_backup_is_restored_whole: stores::check_backup,
+        }
     };
 }
 
@@ -73,8 +97,11 @@ macro_rules! checks {
 }
 
 releases! {
-    release_4e4b940: "4e4b940",
-    release_7a8a845a: "7a8a845a",
+    before_users: {
+        release_4e4b940: "4e4b940",
+        release_7a8a845a: "7a8a845a",
+    }
+    release_0_2_0: "cf319b91",
 }
 
 #[test]
@@ -89,9 +116,24 @@ fn every_folder_of_fixtures_is_checked() {
 fn record_a_release() {
     let commit = std::env::var("QUOIN_RECORD_RELEASE").expect("run tests/releases/record COMMIT");
     let (programs, fixtures) = (Programs::of_release(&commit), Fixtures::create(&commit));
-    flags::record(&programs, &fixtures);
-    stores::record(&programs, &fixtures);
-    commands::record(&programs, &fixtures);
-    http::record(&programs, &fixtures);
-    native::record(&programs, &fixtures);
+    let chosen = std::env::var("QUOIN_RECORD_MODULES").unwrap_or_default();
+    let mut modules: Vec<(&str, Recorder)> = vec![
+        ("flags", flags::record),
+        ("stores", stores::record),
+        ("commands", commands::record),
+        ("http", http::record),
+        ("native", native::record),
+    ];
+    if !BEFORE_USERS.contains(&&commit[..]) {
+        modules.push(("protected", protected::record));
+        modules.push(("members", members::record));
+    }
+    let names = chosen.split_whitespace();
+    modules.retain(|(name, _)| chosen.is_empty() || names.clone().any(|it| it == *name));
+    let is_known = chosen.is_empty() || modules.len() == names.count();
+    assert!(is_known, "'{chosen}' names a module that records nothing");
+    for (name, record) in modules {
+        println!("recording {name}");
+        record(&programs, &fixtures);
+    }
 }

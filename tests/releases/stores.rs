@@ -67,8 +67,9 @@ fn record_killed(programs: &Programs, fixtures: &Fixtures) {
     contents::write_first_part(&client);
     stop(server);
     let (server, client) = serve(programs, dir.path(), true);
-    contents::write_second_part(&client);
+    // This comes first, because a checkpoint may follow it.
     contents::write_largest_value(&client);
+    contents::write_second_part(&client);
     contents::raise_alarm(&client);
     contents::compact_lazily(&client);
     server.kill();

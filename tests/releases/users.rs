@@ -1,7 +1,7 @@
 //! Users in stores and backups: the data of a release gets them, they stay until an operator says
 //! otherwise, and no release serves such data without checks.
 
-use crate::RELEASES;
+use crate::BEFORE_USERS;
 use crate::contents::{LARGE_REQUESTS, PATIENCE, describe};
 use crate::fixtures::Fixtures;
 use crate::programs::{Programs, stop, succeed};
@@ -123,7 +123,7 @@ mod live {
     use quoin::api::AuthError;
     use std::process::Stdio;
 
-    /// Removes the guard against etcd, which releases take for etcd's data; see docs/upgrades.md.
+    /// Removes the guard against etcd, which these releases take for etcd's data; see docs/upgrades.md.
     fn remove_guard(data_dir: &Path) {
         fs::remove_dir_all(data_dir.join("member")).expect("the server has created it");
         fs::remove_file(data_dir.join("guarded")).expect("the server has created it");
@@ -143,9 +143,9 @@ mod live {
     }
 
     #[test]
-    #[ignore = "builds all releases from the repository's history, which takes minutes"]
-    fn releases_refuse_a_store_and_a_backup_with_users() {
-        for commit in RELEASES {
+    #[ignore = "builds two releases from the repository's history, which takes minutes"]
+    fn releases_without_users_refuse_a_store_and_a_backup_with_users() {
+        for commit in BEFORE_USERS {
             let (release, dir) = (
                 Programs::of_release(commit),
                 Fixtures::of(commit).unpack("stopped"),

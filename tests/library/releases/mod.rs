@@ -2,3 +2,4 @@
 
 mod commit_4e4b940;
 mod commit_7a8a845a;
+mod commit_cf319b91;
