@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod auth_copy;
+mod encode;
 mod format;
 mod moment;
 mod read;
@@ -15,6 +16,7 @@ pub(crate) mod tests;
 mod write;
 
 pub use auth_copy::AuthCopy;
+pub use encode::SnapshotEncoder;
 pub use format::{BLOCK_BYTES, FORMAT, FORMAT_WITH_USERS, HEADER_BYTES, SnapshotHeader};
 pub use read::{SnapshotError, SnapshotReader, SnapshotRecord};
 pub use records::SnapshotRecords;

@@ -1,10 +1,12 @@
 //! Writes a snapshot in slices.
 
 use super::auth_copy::AuthCopy;
-use super::format::{BLOCK_BYTES, BLOCK_HEADER, SnapshotHeader, TOMBSTONE, block_crc};
-use super::moment::{Moment, check_not_purged, size_mismatch};
+use super::encode::SnapshotEncoder;
+use super::format::{BLOCK_BYTES, SnapshotHeader};
+use super::moment::{Moment, check_not_purged};
+use super::read::SnapshotRecord;
 use crate::mvcc::lease::LeaseRecord;
-use crate::mvcc::{Error, Event, Meta, Revision, View};
+use crate::mvcc::{Error, Meta, Revision, View};
 use crate::tree::TreeRead;
 use std::collections::VecDeque;
 
@@ -15,17 +17,11 @@ use std::collections::VecDeque;
 /// that.
 #[derive(Debug)]
 pub struct SnapshotWriter {
-    header: SnapshotHeader,
+    encoder: SnapshotEncoder,
     leases: std::vec::IntoIter<(i64, LeaseRecord)>,
     alarms: std::vec::IntoIter<Vec<u8>>,
     users: VecDeque<Vec<u8>>,
     next: Option<Revision>,
-    /// Records that do not fill a block yet.
-    pending: Vec<u8>,
-    block: u64,
-    /// Bytes of records in finished blocks.
-    finished_bytes: u64,
-    written: u64,
 }
 
 impl SnapshotWriter {
@@ -49,21 +45,17 @@ impl SnapshotWriter {
     ) -> Result<SnapshotWriter, Error> {
         let moment = Moment::of(users, tree, meta, ids)?;
         Ok(SnapshotWriter {
-            header: moment.header,
+            encoder: SnapshotEncoder::new(moment.header),
             leases: moment.leases.into_iter(),
             alarms: moment.alarms.into_iter(),
             users: moment.users,
             next: Some(Revision::NONE),
-            pending: Vec::new(),
-            block: 0,
-            finished_bytes: 0,
-            written: 0,
         })
     }
 
     /// Returns the snapshot's metadata.
     pub fn header(&self) -> &SnapshotHeader {
-        &self.header
+        self.encoder.header()
     }
 
     /// Returns the next change to write; `None` after the last one.
@@ -73,7 +65,7 @@ impl SnapshotWriter {
 
     /// Returns the number of bytes still to be written.
     pub fn remaining(&self) -> u64 {
-        self.header.file_bytes() - self.written
+        self.encoder.remaining()
     }
 
     /// Appends the next part of the file: about `bytes` bytes, with at most `events_max` events.
@@ -85,91 +77,36 @@ impl SnapshotWriter {
         (bytes, events_max): (usize, usize),
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        check_not_purged(&self.header, view.tree(), meta)?;
-        let before = out.len();
-        if self.written == 0 {
-            out.extend_from_slice(&self.header.encode());
-        }
+        let encoder = &mut self.encoder;
+        check_not_purged(encoder.header(), view.tree(), meta)?;
         let enough = bytes.max(BLOCK_BYTES);
-        while self.pending.len() < enough
-            && let Some((id, lease)) = self.leases.next()
+        while encoder.pending_bytes() < enough
+            && let Some((id, record)) = self.leases.next()
         {
-            for number in [id, lease.ttl, lease.remaining] {
-                self.pending.extend_from_slice(&number.to_le_bytes());
-            }
-            let granted_at = lease.granted_at.to_le_bytes();
-            self.pending.extend_from_slice(&granted_at);
+            encoder.add(&SnapshotRecord::Lease { id, record });
         }
-        while self.pending.len() < enough
+        while encoder.pending_bytes() < enough
             && let Some(name) = self.alarms.next()
         {
-            self.pending.extend_from_slice(&name);
+            encoder.add(&SnapshotRecord::Alarm(&name));
         }
-        while self.pending.len() < enough
+        while encoder.pending_bytes() < enough
             && let Some(piece) = self.users.pop_front()
         {
-            self.pending.extend_from_slice(&piece);
+            encoder.add_encoded(&piece);
         }
-        if self.pending.len() < enough
+        if encoder.pending_bytes() < enough
             && let Some(from) = self.next
         {
-            let (pending, through) = (&mut self.pending, self.header.revision);
+            let through = encoder.header().revision;
             self.next = view.history_part(from, through, events_max, &mut |event| {
-                if pending.len() >= enough {
+                if encoder.pending_bytes() >= enough {
                     return Ok(false);
                 }
-                encode_event(pending, event);
+                encoder.add(&SnapshotRecord::Event(*event));
                 Ok(true)
             })?;
         }
-        self.write_blocks(out);
-        if self.next.is_none() && self.pending.is_empty() {
-            if self.finished_bytes != self.header.record_bytes {
-                return Err(size_mismatch());
-            }
-            let length = (out.len() - before) as u64 + self.written;
-            let padding = self.header.file_bytes() - length;
-            out.resize(out.len() + padding as usize, 0);
-        }
-        self.written += (out.len() - before) as u64;
-        if self.written > self.header.file_bytes() {
-            return Err(size_mismatch());
-        }
-        Ok(())
+        encoder.write(self.next.is_none(), out)
     }
-
-    /// Writes the blocks that are full and, at the end, the last partial one.
-    fn write_blocks(&mut self, out: &mut Vec<u8>) {
-        let mut used = 0;
-        loop {
-            let rest = &self.pending[used..];
-            let last = self.next.is_none() && !rest.is_empty();
-            if rest.len() < BLOCK_BYTES && !last {
-                break;
-            }
-            let payload = &rest[..rest.len().min(BLOCK_BYTES)];
-            out.reserve(BLOCK_HEADER + payload.len());
-            out.extend_from_slice(&(payload.len() as u32).to_le_bytes());
-            out.extend_from_slice(&block_crc(self.block, payload).to_le_bytes());
-            out.extend_from_slice(payload);
-            used += payload.len();
-            self.block += 1;
-        }
-        self.finished_bytes += used as u64;
-        self.pending.drain(..used);
-    }
-}
-
-fn encode_event(out: &mut Vec<u8>, event: &Event<'_>) {
-    out.extend_from_slice(&event.revision.main.to_le_bytes());
-    out.extend_from_slice(&event.revision.sub.to_le_bytes());
-    out.push(if event.tombstone { TOMBSTONE } else { 0 });
-    for number in [event.create_revision, event.version, event.lease] {
-        out.extend_from_slice(&number.to_le_bytes());
-    }
-    // Records are limited to far less than 4 GiB.
-    out.extend_from_slice(&(event.key.len() as u32).to_le_bytes());
-    out.extend_from_slice(&(event.value.len() as u32).to_le_bytes());
-    out.extend_from_slice(event.key);
-    out.extend_from_slice(event.value);
 }
