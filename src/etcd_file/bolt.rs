@@ -3,7 +3,7 @@
 use super::error::FileError;
 use super::layout::{
     self, BRANCH_PAGE, BUCKET_ELEMENT, BUCKET_HEADER_BYTES, ELEMENT_BYTES, LEAF_PAGE, META_BYTES,
-    PAGE_HEADER_BYTES, SHA256_BYTES,
+    NO_FREELIST, PAGE_HEADER_BYTES, SHA256_BYTES,
 };
 use crate::limits::MIB;
 use sha2::{Digest as _, Sha256};
@@ -64,6 +64,7 @@ struct MetaPage {
     at: u64,
     page_bytes: u64,
     root: u64,
+    freelist: u64,
     pages: u64,
     transaction: u64,
 }
@@ -87,6 +88,7 @@ impl MetaPage {
                 at,
                 page_bytes: page_bytes.into(),
                 root: long(fields, 16),
+                freelist: long(fields, 32),
                 pages: long(fields, 40),
                 transaction: long(fields, 48),
             });
@@ -181,6 +183,22 @@ impl Bolt {
         self.meta.pages * self.meta.page_bytes
     }
 
+    /// Returns whether quoin has written the file, and bbolt has not changed it. bbolt begins a file
+    /// with the transactions 0 and 1, too, but these have a list of free pages.
+    pub fn has_supplement(&self) -> bool {
+        self.meta.transaction == 1 && self.meta.freelist == NO_FREELIST
+    }
+
+    /// Returns the offset in the file of one of its first pages.
+    pub fn page_offset(&self, number: u64) -> u64 {
+        number * self.meta.page_bytes
+    }
+
+    /// Reads bytes of the file.
+    pub fn read(&self, at: u64, into: &mut [u8]) -> Result<(), FileError> {
+        self.source.read(at, into)
+    }
+
     /// Returns the names of the buckets, in ascending order.
     pub fn buckets(&self) -> impl Iterator<Item = &[u8]> {
         self.buckets.iter().map(|bucket| &bucket.name[..])
@@ -189,6 +207,15 @@ impl Bolt {
     /// Visits the entries of a bucket in ascending order. A missing bucket has none.
     pub fn each<E: From<FileError>>(&self, bucket: &[u8], visit: Visit<'_, E>) -> Result<(), E> {
         Walk::new(self, visit).bucket(bucket)
+    }
+
+    /// Visits the entries of a tree that is no bucket. `named_at` is the offset of the pointer to it.
+    pub fn each_below(
+        &self,
+        (root, named_at): (u64, u64),
+        visit: Visit<'_, FileError>,
+    ) -> Result<(), FileError> {
+        Walk::new(self, visit).page(root, named_at, 0)
     }
 
     /// Visits the entries of a bucket's last leaf.

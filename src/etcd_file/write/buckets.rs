@@ -7,6 +7,7 @@ use crate::etcd::pb;
 use crate::etcd_file::schema;
 use quoin_storage::mvcc::{self, Event, Revision};
 use quoin_storage::snapshot::{SnapshotHeader, SnapshotRecord};
+use std::collections::BTreeSet;
 
 /// bbolt's limit on the length of a key.
 const KEY_BYTES_MAX: usize = 32_768;
@@ -15,12 +16,11 @@ const FIELD_BYTES: usize = 64;
 
 /// Writes the pages of a snapshot of etcd that follow its [`Head`], in bounded memory.
 ///
-/// The file has no members and no alarms, because they belong to the old cluster. It names no storage
-/// version, so that etcd 3.4 to 3.7 accept it.
+/// The file has no members, because they belong to the old cluster. It names no storage version, so
+/// that etcd 3.4 to 3.7 accept it.
 #[derive(Debug)]
 pub struct EtcdWriter {
-    revision: i64,
-    compacted: i64,
+    header: SnapshotHeader,
     auth: AuthState,
     /// The revision of the last event; that of an empty store if there is none.
     last_revision: i64,
@@ -29,14 +29,18 @@ pub struct EtcdWriter {
     roles: Bucket,
     users: Bucket,
     events: Bucket,
+    /// The keys of the bucket for alarms, which has another order than the records.
+    alarms: BTreeSet<Vec<u8>>,
+    supplement: Bucket,
+    /// The number of records in the supplement.
+    supplement_records: u64,
 }
 
 impl EtcdWriter {
     /// Begins the file for the snapshot with this header.
     pub fn new(header: &SnapshotHeader) -> Result<EtcdWriter, mvcc::Error> {
         Ok(EtcdWriter {
-            revision: header.revision,
-            compacted: header.compacted,
+            header: *header,
             auth: AuthState::decode(header.extra())?,
             last_revision: 1,
             pages: Pages::new(),
@@ -44,6 +48,9 @@ impl EtcdWriter {
             roles: Bucket::default(),
             users: Bucket::default(),
             events: Bucket::default(),
+            alarms: BTreeSet::new(),
+            supplement: Bucket::default(),
+            supplement_records: 0,
         })
     }
 
@@ -55,6 +62,12 @@ impl EtcdWriter {
         out: &mut Vec<u8>,
     ) -> Result<(), &'static str> {
         let pages = &mut self.pages;
+        if !matches!(record, SnapshotRecord::Event(_)) {
+            let (key, mut value) = (self.supplement_records.to_be_bytes(), Vec::new());
+            record.encode(&self.header, &mut value);
+            self.supplement.add(&key, &value, pages, out);
+            self.supplement_records += 1;
+        }
         match *record {
             SnapshotRecord::Lease { id, record } => {
                 let mut value = Vec::new();
@@ -63,7 +76,10 @@ impl EtcdWriter {
                 pb::put_i64(&mut value, 3, record.remaining);
                 self.leases.add(&id.to_be_bytes(), &value, pages, out);
             }
-            SnapshotRecord::Alarm(_) => {}
+            SnapshotRecord::Alarm(name) => {
+                self.alarms
+                    .insert(encode_alarm(name).ok_or("an invalid alarm")?);
+            }
             SnapshotRecord::Auth { name, value } => {
                 let invalid = "an invalid user or role";
                 let (letter, name) = name.split_first().ok_or(invalid)?;
@@ -90,8 +106,8 @@ impl EtcdWriter {
         let pages = &mut self.pages;
         // etcd takes its revision from the last record. `etcdutl snapshot restore --bump-revision`
         // raises the revision with such an empty record, too.
-        if self.revision > self.last_revision {
-            let key = encode_revision(Revision::first(self.revision));
+        if self.header.revision > self.last_revision {
+            let key = encode_revision(Revision::first(self.header.revision));
             self.events.add(&key, b"", pages, out);
         }
         let (mut auth, mut meta) = (Bucket::default(), Bucket::default());
@@ -101,17 +117,21 @@ impl EtcdWriter {
         auth.add(schema::AUTH_REVISION, &auth_revision, pages, out);
         // The snapshot may contain compacted events. etcd removes them at its start if the compaction
         // is only scheduled. But it ignores one that is scheduled at 0, where nothing is to remove.
-        let compaction = match self.compacted {
+        let compaction = match self.header.compacted {
             ..0 => None,
             0 => Some(schema::FINISHED_COMPACTION),
             _ => Some(schema::SCHEDULED_COMPACTION),
         };
         if let Some(key) = compaction {
-            let compacted = encode_revision(Revision::first(self.compacted));
+            let compacted = encode_revision(Revision::first(self.header.compacted));
             meta.add(key, &compacted, pages, out);
         }
+        let mut alarms = Bucket::default();
+        for key in &self.alarms {
+            alarms.add(key, b"", pages, out);
+        }
         let buckets = [
-            (schema::ALARM, Bucket::default()),
+            (schema::ALARM, alarms),
             (schema::AUTH, auth),
             (schema::AUTH_ROLES, self.roles),
             (schema::AUTH_USERS, self.users),
@@ -123,7 +143,8 @@ impl EtcdWriter {
             (schema::META, meta),
         ];
         let roots = buckets.map(|(name, bucket)| (name, bucket.finish(pages, out)));
-        self.pages.finish(&roots, out)
+        let records = self.supplement.finish(pages, out);
+        self.pages.finish(&roots, (self.header, records), out)
     }
 }
 
@@ -147,6 +168,18 @@ fn encode_event(event: &Event<'_>) -> Vec<u8> {
         pb::put_i64(&mut out, 6, event.lease);
     }
     out
+}
+
+/// Converts the name of an alarm to the message `etcdserverpb.AlarmMember`; `None` if it is invalid.
+fn encode_alarm(name: &[u8]) -> Option<Vec<u8>> {
+    // The kinds NOSPACE and CORRUPT have the same numbers in both formats.
+    let [kind @ (1 | 2), member @ ..] = name else {
+        return None;
+    };
+    let mut out = Vec::new();
+    pb::put_u64(&mut out, 1, u64::from_be_bytes(member.try_into().ok()?));
+    pb::put_u64(&mut out, 2, (*kind).into());
+    Some(out)
 }
 
 /// Converts a stored role to the message `authpb.Role`; `None` if it is invalid.

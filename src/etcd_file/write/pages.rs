@@ -3,15 +3,15 @@
 
 use crate::etcd_file::layout::{
     BRANCH_PAGE, BUCKET_ELEMENT, BUCKET_HEADER_BYTES, ELEMENT_BYTES, FREELIST_PAGE, LEAF_PAGE,
-    MAGIC, META_PAGE, PAGE_HEADER_BYTES, VERSION, meta_checksum,
+    MAGIC, META_PAGE, NO_FREELIST, PAGE_HEADER_BYTES, VERSION, meta_checksum,
 };
+use crate::etcd_file::supplement::{SUPPLEMENT_PAGE, Supplement};
+use quoin_storage::snapshot::SnapshotHeader;
 
 /// bbolt reads the page size from the file, so this one works on every machine.
 pub(super) const PAGE_BYTES: usize = 4096;
-/// The page with the list of free pages, which is empty. The two meta pages come before it.
-const FREELIST: u64 = 2;
 /// The length of [`Head::encode`].
-pub const HEAD_BYTES: usize = (FREELIST as usize + 1) * PAGE_BYTES;
+pub const HEAD_BYTES: usize = (SUPPLEMENT_PAGE as usize + 1) * PAGE_BYTES;
 /// A leaf grows by further pages until at most one in this many of its bytes is unused. That holds
 /// for every leaf of this many pages.
 const LEAF_PAGES: usize = 8;
@@ -21,6 +21,7 @@ const LEAF_PAGES: usize = 8;
 pub struct Head {
     root: u64,
     pages: u64,
+    supplement: Supplement,
 }
 
 impl Head {
@@ -31,53 +32,64 @@ impl Head {
 
     /// Appends the first [`HEAD_BYTES`] of the file.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let mut pages = Pages { next: 0 };
-        for transaction in 0..FREELIST {
+        let mut pages = Pages::default();
+        for transaction in 0..SUPPLEMENT_PAGE {
             let mut meta = Vec::new();
             let (flags, sequence) = (0, 0);
             for number in [MAGIC, VERSION, PAGE_BYTES as u32, flags] {
                 meta.extend(number.to_le_bytes());
             }
-            for number in [self.root, sequence, FREELIST, self.pages, transaction] {
+            // Without a list, bbolt takes all pages outside its buckets for free, as in etcd's files.
+            for number in [self.root, sequence, NO_FREELIST, self.pages, transaction] {
                 meta.extend(number.to_le_bytes());
             }
             let checksum = meta_checksum(&meta).to_le_bytes();
             pages.append(META_PAGE, 0, [&meta, &checksum], out);
         }
-        pages.append(FREELIST_PAGE, 0, [b"", b""], out);
+        pages.append(FREELIST_PAGE, 0, [&self.supplement.encode(), b""], out);
     }
 }
 
-/// Numbers the pages of a file.
-#[derive(Debug)]
+/// Numbers the pages of a file, and computes their checksum.
+#[derive(Debug, Default)]
 pub(super) struct Pages {
     next: u64,
+    crc: crc32fast::Hasher,
 }
 
 impl Pages {
     /// Begins after the head.
     pub(super) fn new() -> Pages {
-        Pages { next: FREELIST + 1 }
+        Pages {
+            next: SUPPLEMENT_PAGE + 1,
+            ..Pages::default()
+        }
     }
 
     /// Appends a node with `count` elements, on as many pages as it needs; returns the first one.
     fn append(&mut self, kind: u16, count: usize, body: [&[u8]; 2], out: &mut Vec<u8>) -> u64 {
         let pages = (PAGE_HEADER_BYTES + body[0].len() + body[1].len()).div_ceil(PAGE_BYTES);
-        let (first, end) = (self.next, out.len() + pages * PAGE_BYTES);
+        let (first, start) = (self.next, out.len());
         let count = u16::try_from(count).expect("a node ends after a few pages");
         out.extend(first.to_le_bytes());
         out.extend(kind.to_le_bytes());
         out.extend(count.to_le_bytes());
         out.extend(word(pages - 1));
         body.iter().for_each(|part| out.extend_from_slice(part));
-        out.resize(end, 0);
+        out.resize(start + pages * PAGE_BYTES, 0);
+        self.crc.update(&out[start..]);
         self.next += pages as u64;
         first
     }
 
     /// Appends the root of the file, which lists the root pages of the buckets in the order of their
-    /// names.
-    pub(super) fn finish(mut self, buckets: &[(&[u8], u64)], out: &mut Vec<u8>) -> Head {
+    /// names. `records` is the root of the supplement.
+    pub(super) fn finish(
+        mut self,
+        buckets: &[(&[u8], u64)],
+        (header, records): (SnapshotHeader, u64),
+        out: &mut Vec<u8>,
+    ) -> Head {
         let mut leaf = Leaf::default();
         for (name, root) in buckets {
             let mut header = [0; BUCKET_HEADER_BYTES];
@@ -86,7 +98,16 @@ impl Pages {
         }
         let root = leaf.write(BUCKET_ELEMENT, &mut self, out).page;
         let pages = self.next;
-        Head { root, pages }
+        let supplement = Supplement {
+            pages_crc: self.crc.finalize(),
+            records,
+            header,
+        };
+        Head {
+            root,
+            pages,
+            supplement,
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use quoin::runtime::data_dir::restore::{RestoreError, RestoreOptions};
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::thread;
 
@@ -20,11 +20,14 @@ const LISTED_LEASES: usize = 20;
 /// An open database of etcd.
 pub struct EtcdSnapshot {
     file: EtcdFile,
+    /// The same file, to copy it.
+    pages: File,
     /// The name for error messages.
     path: PathBuf,
 }
 
-fn file_error(path: &Path, error: FileError) -> CommandError {
+/// Returns the error for a file in etcd's format that could not be read.
+pub fn file_error(path: &Path, error: FileError) -> CommandError {
     let text = format!("{}: {error}", path.display());
     match error {
         FileError::Io(_) => failed(text),
@@ -32,32 +35,40 @@ fn file_error(path: &Path, error: FileError) -> CommandError {
     }
 }
 
-impl EtcdSnapshot {
-    /// Opens a file of which `head` has been read already. A pipe is copied to a temporary file,
-    /// because the pages are not in the order of their keys.
-    pub fn open(path: &Path, head: &[u8], mut file: File) -> Result<EtcdSnapshot, CommandError> {
-        if !file.metadata().is_ok_and(|it| it.is_file()) {
-            let copy = tempfile::tempfile().and_then(|mut copy| {
-                io::copy(&mut head.chain(&file), &mut copy)?;
-                Ok(copy)
-            });
-            file = copy.map_err(|error| {
-                failed(format_args!(
-                    "{} could not be copied to a temporary file: {error}; set TMPDIR to use another place",
-                    path.display()
-                ))
-            })?;
-        }
-        // etcd holds an exclusive lock, and reuses pages while they would be read.
-        if flock(&file, FlockOperation::NonBlockingLockShared) == Err(Errno::WOULDBLOCK) {
-            return Err(failed(format_args!(
-                "{} is in use by a running etcd; take a snapshot with 'etcdctl snapshot save'",
+/// Returns a file in etcd's format, of which `head` has been read already, as one that can be read in
+/// any order, because the pages are not in the order of their keys. A pipe is copied to a temporary
+/// file.
+pub fn seekable(path: &Path, head: &[u8], file: File) -> Result<File, CommandError> {
+    if !file.metadata().is_ok_and(|it| it.is_file()) {
+        let copy = tempfile::tempfile().and_then(|mut copy| {
+            io::copy(&mut head.chain(&file), &mut copy)?;
+            Ok(copy)
+        });
+        return copy.map_err(|error| {
+            failed(format_args!(
+                "{} could not be copied to a temporary file: {error}; set TMPDIR to use another place",
                 path.display()
-            )));
-        }
+            ))
+        });
+    }
+    // etcd holds an exclusive lock, and reuses pages while they would be read.
+    match flock(&file, FlockOperation::NonBlockingLockShared) {
+        Err(Errno::WOULDBLOCK) => Err(failed(format_args!(
+            "{} is in use by a running etcd; take a snapshot with 'etcdctl snapshot save'",
+            path.display()
+        ))),
+        _ => Ok(file),
+    }
+}
+
+impl EtcdSnapshot {
+    /// Opens a file that is [`seekable`].
+    pub fn open(path: &Path, file: File) -> Result<EtcdSnapshot, CommandError> {
+        let pages = file.try_clone();
+        let pages = pages.map_err(|error| file_error(path, error.into()))?;
         let file = EtcdFile::from_file(file).map_err(|error| file_error(path, error))?;
         let path = path.to_owned();
-        Ok(EtcdSnapshot { file, path })
+        Ok(EtcdSnapshot { file, pages, path })
     }
 
     fn error(&self, error: FileError) -> CommandError {
@@ -131,6 +142,18 @@ impl EtcdSnapshot {
         })
     }
 
+    /// Checks all pages, and returns them without the SHA-256.
+    pub fn checked_pages(&self) -> Result<impl Read, CommandError> {
+        let has_sum = self.check_sum()?;
+        self.file.status().map_err(|error| self.error(error))?;
+        if !has_sum {
+            self.warn_without_sum();
+        }
+        let mut pages = &self.pages;
+        pages.rewind().map_err(|error| self.error(error.into()))?;
+        Ok(pages.take(self.file.summary().bytes))
+    }
+
     /// Checks the contents as `restore` would, with temporary data in the empty directory `scratch`.
     pub fn check(&self, scratch: &Path) -> Result<(), CommandError> {
         let checked = convert::check(&self.file, scratch);
@@ -156,16 +179,20 @@ impl EtcdSnapshot {
         });
         let store = store.map_err(|error| self.restore_error(error))?;
         if has_sum.transpose()? == Some(false) {
-            eprintln!(
-                "{} has no SHA-256. If it is a copy of member/snap/db, it lacks the newest writes \
-                 unless etcd was stopped cleanly before it was copied",
-                self.path.display()
-            );
+            self.warn_without_sum();
         }
         let converted = store.complete(options, None);
         let converted = converted.map_err(|error| self.restore_error(error))?;
         self.warn(&converted);
         Ok((converted.revision, converted.auth))
+    }
+
+    fn warn_without_sum(&self) {
+        eprintln!(
+            "{} has no SHA-256. If it is a copy of member/snap/db, it lacks the newest writes unless \
+             etcd was stopped cleanly before it was copied",
+            self.path.display()
+        );
     }
 
     /// Says in what a restored store differs from etcd's.

@@ -1,8 +1,7 @@
-//! Converts a snapshot of quoin to one of etcd.
+//! Writes a backup in etcd's format.
 
-use super::file_kind;
+use super::backup_file::{self, BUFFER_BYTES, Backup, snapshot_error};
 use super::part_file::PartFile;
-use super::snapshots::{HashingReader, check_sum, snapshot_error};
 use crate::error::{CommandError, failed};
 use quoin::etcd_file::layout::is_bolt;
 use quoin::etcd_file::write::{EtcdWriter, HEAD_BYTES};
@@ -13,26 +12,24 @@ use std::io::{self, BufReader, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// The bytes that are read or written at a time.
-const BUFFER_BYTES: usize = 1 << 20;
 /// Enough bytes to recognize a file of etcd.
 const MAGIC_BYTES: u64 = 64;
 
 /// Writes a backup to `path` in etcd's format.
 pub fn export_backup(backup: &Path, path: &Path) -> Result<(), CommandError> {
-    file_kind::check(backup)?;
-    let input = File::open(backup);
-    let input = input.map_err(|error| failed(format_args!("{}: {error}", backup.display())))?;
+    let input = backup_file::open(backup)?;
     let unwritable = |error| unwritable(path, error);
     let mut part = PartFile::create(path).map_err(unwritable)?;
-    let (is_etcd, input) = peek(input)?;
-    if is_etcd {
-        return Err(failed(format_args!(
-            "{} is in etcd's format already; give it to etcdutl as it is",
-            backup.display()
-        )));
+    match input {
+        Backup::Own(mut input) => {
+            convert(&mut input, part.file(), path)?;
+            input.check_sum()?;
+        }
+        Backup::Etcd(snapshot) => {
+            io::copy(&mut snapshot.checked_pages()?, part.file()).map_err(unwritable)?;
+            append_sum(part.file()).map_err(unwritable)?;
+        }
     }
-    convert(input, part.file(), path)?;
     part.complete().map_err(unwritable)
 }
 
@@ -41,7 +38,11 @@ pub fn export_backup(backup: &Path, path: &Path) -> Result<(), CommandError> {
 pub fn export_stream(input: impl Read, file: &mut File, path: &Path) -> Result<(), CommandError> {
     let (is_etcd, mut input) = peek(input)?;
     if !is_etcd {
-        return convert(input, file, path);
+        convert(&mut input, file, path)?;
+        // The server's SHA-256 follows.
+        return io::copy(&mut input, &mut io::sink())
+            .map(drop)
+            .map_err(failed);
     }
     let copied = io::copy(&mut input, file);
     copied.map(drop).map_err(|error| unwritable(path, error))
@@ -61,10 +62,10 @@ fn peek(mut input: impl Read) -> Result<(bool, impl Read), CommandError> {
     Ok((is_etcd, BufReader::with_capacity(BUFFER_BYTES, whole)))
 }
 
-/// Reads the input once, so that it may be a pipe.
+/// Reads the input once, so that it may be a pipe. The caller verifies the SHA-256 that follows.
 fn convert(input: impl Read, file: &mut File, path: &Path) -> Result<(), CommandError> {
     let unwritable = |error| unwritable(path, error);
-    let mut reader = SnapshotReader::open(HashingReader::new(input)).map_err(snapshot_error)?;
+    let mut reader = SnapshotReader::open(input).map_err(snapshot_error)?;
     let mut writer = EtcdWriter::new(reader.header())
         .map_err(|_| snapshot_error(reader.damaged("the summary of users and roles is invalid")))?;
     let mut pages = vec![0; HEAD_BYTES];
@@ -77,7 +78,6 @@ fn convert(input: impl Read, file: &mut File, path: &Path) -> Result<(), Command
             pages.clear();
         }
     }
-    check_sum(&mut reader.into_inner())?;
     let mut head = Vec::new();
     writer.finish(&mut pages).encode(&mut head);
     file.write_all(&pages).map_err(unwritable)?;

@@ -1,5 +1,6 @@
 //! The commands for the files of a stopped server, and for snapshots.
 
+mod backup_file;
 mod check;
 mod etcd_snapshots;
 pub mod export;

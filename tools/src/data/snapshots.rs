@@ -1,7 +1,6 @@
 //! Snapshots: shows and checks them, and restores data directories from them.
 
-use super::etcd_snapshots::EtcdSnapshot;
-use super::file_kind;
+use super::backup_file::{Backup, OwnInput, open, snapshot_error};
 use super::show::describe_auth;
 use crate::error::{CommandError, failed};
 use crate::go_text::parse_integer;
@@ -11,111 +10,17 @@ use clap::Args;
 use quoin::apply;
 use quoin::auth::AuthState;
 use quoin::etcd::member::STORAGE_VERSION;
-use quoin::etcd_file::layout::is_bolt;
 use quoin::runtime::data_dir::member_folder;
 use quoin::runtime::data_dir::restore::{self, RestoreError, RestoreOptions};
-use quoin_storage::snapshot::{
-    HEADER_BYTES, SnapshotError, SnapshotHeader, SnapshotReader, SnapshotRecord,
-};
+use quoin_storage::snapshot::{SnapshotHeader, SnapshotReader, SnapshotRecord};
 use sha2::{Digest as _, Sha256};
 use std::collections::HashSet;
 use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use tempfile::{NamedTempFile, TempDir};
-
-/// A reader that computes the checksum of what it reads.
-pub(super) struct HashingReader<R> {
-    input: R,
-    sum: Sha256,
-}
-
-impl<R> HashingReader<R> {
-    pub(super) fn new(input: R) -> HashingReader<R> {
-        let sum = Sha256::new();
-        HashingReader { input, sum }
-    }
-}
-
-impl<R: Read> Read for HashingReader<R> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let count = self.input.read(into)?;
-        self.sum.update(&into[..count]);
-        Ok(count)
-    }
-}
-
-/// A reader of a snapshot in quoin's format, whose first bytes have been read in advance.
-type OwnReader = SnapshotReader<HashingReader<BufReader<io::Chain<io::Cursor<Vec<u8>>, File>>>>;
-
-/// An open snapshot.
-enum Snapshot {
-    Own(Box<OwnReader>),
-    Etcd(Box<EtcdSnapshot>),
-}
-
-/// Opens a snapshot whose length matches its header, or returns an error that says what the file
-/// is.
-fn open(name: &Path) -> Result<Snapshot, CommandError> {
-    file_kind::check(name)?;
-    let path = name.display();
-    let failed = |error| failed(format_args!("{path}: {error}"));
-    let file = File::open(name).map_err(failed)?;
-    let bytes = file.metadata().map_err(failed)?;
-    let mut head = Vec::new();
-    let read = (&file).take(HEADER_BYTES as u64).read_to_end(&mut head);
-    read.map_err(failed)?;
-    if is_bolt(&head) {
-        return Ok(Snapshot::Etcd(
-            EtcdSnapshot::open(name, &head, file)?.into(),
-        ));
-    }
-    let file = io::Cursor::new(head).chain(file);
-    let input = HashingReader::new(BufReader::with_capacity(1 << 20, file));
-    let cut = |of: String| {
-        CommandError::Damaged(format!(
-            "{path} is cut off: it has {} of {of} bytes; copy it again, or take another snapshot",
-            bytes.len()
-        ))
-    };
-    if bytes.is_file() && bytes.len() < HEADER_BYTES as u64 {
-        return Err(cut(format!("at least {HEADER_BYTES}")));
-    }
-    let reader = SnapshotReader::open(input).map_err(snapshot_error)?;
-    let whole = reader.header().file_bytes();
-    match bytes.is_file() && bytes.len() < whole {
-        true => Err(cut(whole.to_string())),
-        false => Ok(Snapshot::Own(reader.into())),
-    }
-}
-
-pub(super) fn snapshot_error(error: SnapshotError) -> CommandError {
-    match error {
-        SnapshotError::Io(error) => failed(error),
-        damaged => CommandError::Damaged(damaged.to_string()),
-    }
-}
-
-/// Compares the data with the SHA-256 that the server appends to a snapshot. Returns false if the
-/// file has none.
-pub(super) fn check_sum(input: &mut HashingReader<impl Read>) -> Result<bool, CommandError> {
-    let sum = std::mem::take(&mut input.sum).finalize();
-    let mut rest = Vec::new();
-    let read = (&mut input.input).take(33).read_to_end(&mut rest);
-    read.map_err(failed)?;
-    match rest.len() {
-        0 => Ok(false),
-        32 if rest[..] == sum[..] => Ok(true),
-        32 => Err(CommandError::Damaged(
-            "the SHA-256 at the end of the snapshot does not match".to_owned(),
-        )),
-        _ => Err(CommandError::Damaged(
-            "the file continues after the snapshot with something else than its SHA-256".to_owned(),
-        )),
-    }
-}
 
 fn auth_state(header: &SnapshotHeader) -> Result<AuthState, CommandError> {
     let damaged = "the snapshot is damaged: the header's summary of users and roles is invalid";
@@ -144,16 +49,16 @@ fn show(header: &SnapshotHeader, out: &mut dyn Write) -> Result<(), CommandError
 /// Shows the header of a snapshot, without reading the rest.
 pub fn show_header(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
     match open(path)? {
-        Snapshot::Own(reader) => show(reader.header(), out),
-        Snapshot::Etcd(snapshot) => snapshot.show(out),
+        Backup::Own(input) => show(input.reader(path)?.header(), out),
+        Backup::Etcd(snapshot) => snapshot.show(out),
     }
 }
 
 /// Reads a whole snapshot, and counts its keys.
 pub fn status(path: &Path) -> Result<SnapshotStatus, CommandError> {
     let mut reader = match open(path)? {
-        Snapshot::Own(reader) => reader,
-        Snapshot::Etcd(snapshot) => return snapshot.status(),
+        Backup::Own(input) => input.reader(path)?,
+        Backup::Etcd(snapshot) => return snapshot.status(),
     };
     // A long key takes no more memory than a short one.
     let mut keys = HashSet::new();
@@ -193,13 +98,14 @@ pub fn check(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
         damaged => damaged,
     };
     let has_sum = match snapshot {
-        Snapshot::Own(mut reader) => {
-            let checked = restore::check(&mut *reader, scratch.path());
+        Backup::Own(input) => {
+            let mut reader = input.reader(path)?;
+            let checked = restore::check(&mut reader, scratch.path());
             checked.map_err(restore_error).map_err(name_scratch)?;
             show(reader.header(), out)?;
-            check_sum(&mut reader.into_inner())?
+            reader.into_inner().check_sum()?
         }
-        Snapshot::Etcd(snapshot) => {
+        Backup::Etcd(snapshot) => {
             snapshot.check(scratch.path()).map_err(name_scratch)?;
             snapshot.show(out)?;
             snapshot.check_sum()?
@@ -310,11 +216,11 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     let file = copy.as_ref().map_or(&*arguments.file, NamedTempFile::path);
     let skip_hash_check = arguments.skip_hash_check;
     let (revision, auth) = match open(file)? {
-        Snapshot::Own(reader) => {
-            verify(*reader, skip_hash_check)?;
-            restore_own(file, &dir, &options)?
+        Backup::Own(input) => {
+            let input = verify(input.reader(file)?, skip_hash_check)?;
+            restore_own(input, &dir, &options)?
         }
-        Snapshot::Etcd(snapshot) => snapshot.restore(&dir, &options, skip_hash_check)?,
+        Backup::Etcd(snapshot) => snapshot.restore(&dir, &options, skip_hash_check)?,
     };
     member_folder::offer_restored(&dir).map_err(failed)?;
     writeln!(out, "restored revision {revision} to {}", dir.display())?;
@@ -329,23 +235,26 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
 }
 
 /// Verifies the checksums of a snapshot, before anything is written.
-fn verify(mut reader: OwnReader, skip_hash_check: bool) -> Result<(), CommandError> {
+fn verify(
+    mut reader: SnapshotReader<OwnInput>,
+    skip_hash_check: bool,
+) -> Result<OwnInput, CommandError> {
     while reader.next_record().map_err(snapshot_error)?.is_some() {}
+    let mut input = reader.into_inner();
     if !skip_hash_check {
-        check_sum(&mut reader.into_inner())?;
+        input.check_sum()?;
     }
-    Ok(())
+    Ok(input)
 }
 
-/// Restores a snapshot in quoin's format; returns the revision of the new store, and the state of
+/// Restores a snapshot that quoin has written; returns the revision of the new store, and the state of
 /// authentication in the file.
 fn restore_own(
-    file: &Path,
+    input: OwnInput,
     dir: &Path,
     options: &RestoreOptions,
 ) -> Result<(i64, AuthState), CommandError> {
-    let input = File::open(file).map_err(|e| failed(format_args!("{}: {e}", file.display())))?;
-    let mut input = BufReader::with_capacity(1 << 20, input);
+    let mut input = input.rewind().map_err(failed)?;
     let header = restore::restore(&mut input, dir, options).map_err(restore_error)?;
     Ok((
         header.revision + options.bump_revision,

@@ -223,7 +223,7 @@ fn a_failed_export_changes_no_file() {
     quoin.write_history(7, 80);
     place.exports = format!("export QUOINCTL_ENDPOINTS={}", quoin.address);
     place.run(
-        "quoinctl snapshot save backup.db; quoinctl snapshot export etcd.db; mkdir out
+        "quoinctl snapshot save backup.db; mkdir out
         echo old >out/export.db; head -c 200000 backup.db >cut.db; gzip <cut.db >packed.db
         (head -c -32 backup.db; head -c 32 /dev/zero) >sum.db
         (cat cut.db; echo damage; tail -c +200008 backup.db) >damaged.db",
@@ -236,7 +236,6 @@ fn a_failed_export_changes_no_file() {
         (format!("{export} --from sum.db"), "SHA-256"),
         (format!("{export} --from packed.db"), "gunzip"),
         (format!("{export} --from missing.db"), "missing.db"),
-        (format!("{export} --from etcd.db"), "etcd's format already"),
         (
             format!("QUOINCTL_ENDPOINTS=127.0.0.1:1,127.0.0.1:2 {export}"),
             "one member",

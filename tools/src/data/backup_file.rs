@@ -1,0 +1,221 @@
+//! Opens a backup in any format. One that quoin has written in etcd's format is read as if it were in
+//! quoin's, so that no command can treat the two differently.
+
+use super::etcd_snapshots::{EtcdSnapshot, file_error, seekable};
+use super::file_kind;
+use crate::error::{CommandError, failed};
+use quoin::etcd_file::layout::is_bolt;
+use quoin::etcd_file::{FileError, SupplementedFile};
+use quoin_storage::snapshot::{HEADER_BYTES, SnapshotError, SnapshotReader};
+use sha2::{Digest as _, Sha256};
+use std::fs::File;
+use std::io::{self, BufReader, Cursor, PipeReader, Read, Seek};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+
+/// The bytes that are read or written at a time.
+pub const BUFFER_BYTES: usize = 1 << 20;
+
+/// An open backup.
+pub enum Backup {
+    /// quoin has written it, in either format.
+    Own(Box<OwnInput>),
+    Etcd(Box<EtcdSnapshot>),
+}
+
+/// The bytes of a backup in quoin's format, from the first one.
+pub enum OwnInput {
+    /// The first bytes of the file have been read in advance.
+    Direct(HashingReader<BufReader<io::Chain<Cursor<Vec<u8>>, File>>>),
+    Converted(Conversion),
+}
+
+/// Opens a backup, or returns an error that says what the file is.
+pub fn open(path: &Path) -> Result<Backup, CommandError> {
+    file_kind::check(path)?;
+    let failed = |error| failed(format_args!("{}: {error}", path.display()));
+    let file = File::open(path).map_err(failed)?;
+    let mut head = Vec::new();
+    let read = (&file).take(HEADER_BYTES as u64).read_to_end(&mut head);
+    read.map_err(failed)?;
+    if !is_bolt(&head) {
+        let whole = BufReader::with_capacity(BUFFER_BYTES, Cursor::new(head).chain(file));
+        return Ok(Backup::Own(
+            OwnInput::Direct(HashingReader::new(whole)).into(),
+        ));
+    }
+    let file = seekable(path, &head, file)?;
+    let supplemented = SupplementedFile::from_file(file.try_clone().map_err(failed)?);
+    let Some(pages) = supplemented.map_err(|error| file_error(path, error))? else {
+        return Ok(Backup::Etcd(EtcdSnapshot::open(path, file)?.into()));
+    };
+    let conversion = Conversion::new(path.to_owned(), file, pages.into());
+    Ok(Backup::Own(OwnInput::Converted(conversion).into()))
+}
+
+impl OwnInput {
+    /// Reads the header, and refuses a file at `path` that is shorter than the header says.
+    pub fn reader(self, path: &Path) -> Result<SnapshotReader<OwnInput>, CommandError> {
+        let length = match &self {
+            OwnInput::Direct(direct) => {
+                let (_, file) = direct.input.get_ref().get_ref();
+                let metadata = file.metadata().ok().filter(|it| it.is_file());
+                metadata.map(|it| it.len())
+            }
+            OwnInput::Converted(_) => None,
+        };
+        let check_length = |needed: u64, at_least| match length {
+            Some(length) if length < needed => Err(CommandError::Damaged(format!(
+                "{} is cut off: it has {length} of {at_least}{needed} bytes; copy it again, or take \
+                 another snapshot",
+                path.display()
+            ))),
+            _ => Ok(()),
+        };
+        check_length(HEADER_BYTES as u64, "at least ")?;
+        let reader = SnapshotReader::open(self).map_err(snapshot_error)?;
+        check_length(reader.header().file_bytes(), "")?;
+        Ok(reader)
+    }
+
+    /// Compares a file whose records have all been read with its SHA-256; `false` if it has none.
+    pub fn check_sum(&mut self) -> Result<bool, CommandError> {
+        match self {
+            OwnInput::Direct(input) => input.check_sum(),
+            OwnInput::Converted(conversion) => conversion.check_sum(),
+        }
+    }
+
+    /// Reads a regular file once more.
+    pub fn rewind(self) -> io::Result<Box<dyn Read>> {
+        Ok(match self {
+            OwnInput::Direct(direct) => {
+                let (_, mut file) = direct.input.into_inner().into_inner();
+                file.rewind()?;
+                Box::new(BufReader::with_capacity(BUFFER_BYTES, file))
+            }
+            OwnInput::Converted(old) => Box::new(Conversion::new(old.path, old.file, old.pages)),
+        })
+    }
+}
+
+impl Read for OwnInput {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        match self {
+            OwnInput::Direct(input) => input.read(into),
+            OwnInput::Converted(input) => input.read(into),
+        }
+    }
+}
+
+/// Returns the error for a backup that could not be read.
+pub fn snapshot_error(error: SnapshotError) -> CommandError {
+    match error {
+        SnapshotError::Io(error) if error.kind() != io::ErrorKind::InvalidData => failed(error),
+        SnapshotError::Io(damaged) => CommandError::Damaged(damaged.to_string()),
+        damaged => CommandError::Damaged(damaged.to_string()),
+    }
+}
+
+/// Converts a file from etcd's format while it is read, so that the result takes no space.
+pub struct Conversion {
+    path: PathBuf,
+    file: File,
+    pages: Arc<SupplementedFile>,
+    /// The header is known without a pass over the file.
+    header: Cursor<[u8; HEADER_BYTES]>,
+    /// `None` until more than the header is read.
+    rest: Option<PipeReader>,
+    /// Writes to the pipe, and ends when that is closed.
+    converter: Option<JoinHandle<Result<(), FileError>>>,
+}
+
+impl Conversion {
+    fn new(path: PathBuf, file: File, pages: Arc<SupplementedFile>) -> Conversion {
+        Conversion {
+            path,
+            file,
+            header: Cursor::new(pages.header().encode()),
+            pages,
+            rest: None,
+            converter: None,
+        }
+    }
+
+    fn read_rest(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if let Some(rest) = &mut self.rest {
+            return rest.read(into);
+        }
+        let (pages, (rest, mut pipe)) = (Arc::clone(&self.pages), io::pipe()?);
+        self.converter = Some(thread::Builder::new().spawn(move || pages.convert(&mut pipe))?);
+        let rest = self.rest.insert(rest);
+        io::copy(&mut rest.take(HEADER_BYTES as u64), &mut io::sink())?;
+        rest.read(into)
+    }
+
+    fn check_sum(&self) -> Result<bool, CommandError> {
+        let mut file = &self.file;
+        file.rewind().map_err(failed)?;
+        let mut input = HashingReader::new(BufReader::with_capacity(BUFFER_BYTES, file));
+        let mut pages = input.by_ref().take(self.pages.bytes());
+        io::copy(&mut pages, &mut io::sink()).map_err(failed)?;
+        input.check_sum()
+    }
+}
+
+impl Read for Conversion {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let count = match self.header.read(into)? {
+            0 if !into.is_empty() => self.read_rest(into)?,
+            count => return Ok(count),
+        };
+        let Some(converter) = self.converter.take_if(|_| count == 0) else {
+            return Ok(count);
+        };
+        let converted = converter.join().expect("the conversion does not panic");
+        converted.map(|()| 0).map_err(|error| {
+            let kind = match &error {
+                FileError::Io(error) => error.kind(),
+                FileError::Damaged { .. } => io::ErrorKind::InvalidData,
+            };
+            io::Error::new(kind, format!("{}: {error}", self.path.display()))
+        })
+    }
+}
+
+/// A reader that computes the SHA-256 of what it reads.
+pub struct HashingReader<R> {
+    input: R,
+    sum: Sha256,
+}
+
+impl<R: Read> HashingReader<R> {
+    fn new(input: R) -> HashingReader<R> {
+        let sum = Sha256::new();
+        HashingReader { input, sum }
+    }
+
+    /// Compares what has been read with the SHA-256 that follows it; `false` if nothing follows.
+    fn check_sum(&mut self) -> Result<bool, CommandError> {
+        let sum = std::mem::take(&mut self.sum).finalize();
+        let mut rest = Vec::new();
+        let read = (&mut self.input).take(33).read_to_end(&mut rest);
+        read.map_err(failed)?;
+        let what = match rest.len() {
+            0 => return Ok(false),
+            32 if rest[..] == sum[..] => return Ok(true),
+            32 => "the SHA-256 at the end of the snapshot does not match",
+            _ => "the file continues after the snapshot with something else than its SHA-256",
+        };
+        Err(CommandError::Damaged(what.to_owned()))
+    }
+}
+
+impl<R: Read> Read for HashingReader<R> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let count = self.input.read(into)?;
+        self.sum.update(&into[..count]);
+        Ok(count)
+    }
+}
