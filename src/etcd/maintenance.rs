@@ -67,6 +67,26 @@ pub fn decode_member_list(message: &[u8]) -> Result<bool, DecodeError> {
     Ok(is_linearizable != 0)
 }
 
+/// The field by which the runtime marks a request for a snapshot. It has the highest possible number,
+/// which etcd will not use.
+const USER_AGENT_MARK: u32 = (1 << 29) - 1;
+
+/// Returns the request `Snapshot` of a gRPC call that has the header `user-agent`. The mark is part
+/// of the message, because the front keeps nothing else of a call that has to wait.
+pub fn mark_user_agent(message: &[u8]) -> Vec<u8> {
+    let mut marked = Vec::new();
+    pb::put_bool(&mut marked, USER_AGENT_MARK, true);
+    marked.extend_from_slice(message);
+    marked
+}
+
+/// Decodes `Snapshot`; returns whether it has the mark of [`mark_user_agent`].
+pub fn decode_snapshot(message: &[u8]) -> Result<bool, pb::Malformed> {
+    pb::check(message)?;
+    let first = Fields::of(message).field()?;
+    Ok(first.is_some_and(|(number, _)| number == USER_AGENT_MARK))
+}
+
 /// Responds to `MoveLeader`.
 pub fn encode_leader_moved(out: &mut Vec<u8>) {
     put_response(out, None, |_| {});

@@ -119,7 +119,7 @@ impl Client<'_> {
                 self.shared.audit_refusal((caller, address), call, refusal);
             }
             (
-                Operation::ChangeMembers(_) | Operation::MoveLeader(_) | Operation::Snapshot,
+                Operation::ChangeMembers(_) | Operation::MoveLeader(_) | Operation::Snapshot { .. },
                 None,
             ) => {
                 self.shared.record(who, |recorder, by| {
@@ -164,7 +164,7 @@ fn name(operation: &Operation<'_>) -> &'static str {
         Operation::Lock(ElectionRequest::Observe { .. }) => "Observe",
         Operation::Lock(ElectionRequest::Resign { .. }) => "Resign",
         Operation::MoveLeader(_) => "MoveLeader",
-        Operation::Snapshot => "Snapshot",
+        Operation::Snapshot { .. } => "Snapshot",
         Operation::Hash { all: true, .. } => "Hash",
         Operation::Hash { .. } => "HashKV",
         Operation::ListMembers(_) => "MemberList",

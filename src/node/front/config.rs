@@ -10,10 +10,9 @@ use crate::watch::WatchLimits;
 use std::sync::Arc;
 
 /// The format in which `Maintenance/Snapshot` sends the store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SnapshotFormat {
     /// The format of docs/FORMAT.md.
-    #[default]
     Quoin,
     /// A bbolt file, as etcd sends it.
     Etcd,
@@ -52,8 +51,8 @@ pub struct FrontConfig {
     pub members: Arc<[Member]>,
     /// Whether the member waits for a snapshot, and its store is only an empty stand-in.
     pub has_no_store: bool,
-    /// The format of backups.
-    pub snapshot_format: SnapshotFormat,
+    /// The format of all backups; `None` if it depends on the client.
+    pub snapshot_format: Option<SnapshotFormat>,
     /// The settings for users.
     pub auth: AuthConfig,
 }

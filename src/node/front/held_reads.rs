@@ -60,15 +60,17 @@ impl Router {
                 );
             }
             HeldKind::Frames(bytes) => client.connection.identity.covered = (bytes, freshness),
-            HeldKind::Snapshot => match client.shared.check_again(caller, Class::Root, turn) {
-                Ok(_) => {
-                    let begun = self.begin_snapshot(client, number, ok);
-                    client.finish(number, begun);
+            HeldKind::Snapshot(format) => {
+                match client.shared.check_again(caller, Class::Root, turn) {
+                    Ok(_) => {
+                        let begun = self.begin_snapshot(client, (number, format), ok);
+                        client.finish(number, begun);
+                    }
+                    Err(refusal) => {
+                        client.deny_call((number, caller), Call("Snapshot", Class::Root), refusal)
+                    }
                 }
-                Err(refusal) => {
-                    client.deny_call((number, caller), Call("Snapshot", Class::Root), refusal)
-                }
-            },
+            }
             HeldKind::Members if !ok => client.refuse(number, api::Error::NoLeader),
             HeldKind::Members => match client.shared.check_again(caller, Class::User, turn) {
                 Ok(_) => self.list_members(client, number, turn),

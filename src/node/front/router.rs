@@ -5,7 +5,7 @@
 use super::access::check::Refusal;
 use super::audit_searches::AuditSearches;
 use super::auth_calls::AuthCalls;
-use super::config::FrontConfig;
+use super::config::{FrontConfig, SnapshotFormat};
 use super::connections::budget::Budgets;
 use super::connections::clients::{Client, Clients, Notice};
 use super::connections::connection::Connection;
@@ -134,11 +134,9 @@ impl Router {
             Operation::Watch(request) => {
                 return self.watches.serve(client, (info, request), turn);
             }
-            Operation::Snapshot if self.pending.local_reads => {
-                return self.begin_snapshot(client, number, true);
+            Operation::Snapshot { has_user_agent } => {
+                return self.request_snapshot(client, info, *has_user_agent);
             }
-            // There is no time limit, because this member may first have to catch up with the others.
-            Operation::Snapshot => return self.hold(client, info, HeldKind::Snapshot, u64::MAX),
             // Tools take a list as proof that the cluster exists, or that it has a quorum.
             Operation::ListMembers(is_linearizable)
                 if !self.pending.local_reads
@@ -312,18 +310,32 @@ impl Router {
         (self.member).answer(client, (stream, Method::MemberList, &[]), turn.reader);
     }
 
+    /// Begins a snapshot, now or after a barrier.
+    fn request_snapshot(
+        &mut self,
+        client: &mut Client<'_>,
+        info: &RequestInfo<'_>,
+        has_user_agent: bool,
+    ) -> Result<(), api::Error> {
+        let format = self.member.snapshot_format(has_user_agent);
+        match self.pending.local_reads {
+            true => self.begin_snapshot(client, (info.number, format), true),
+            // There is no time limit, because this member may first have to catch up with the others.
+            false => self.hold(client, info, HeldKind::Snapshot(format), u64::MAX),
+        }
+    }
+
     /// Begins a snapshot; `is_current` says whether the store contains every acknowledged write. If
     /// it may not, the snapshot is refused, unless there is no leader: this member may be the only
     /// one that is left, so old data is better than none.
     pub(super) fn begin_snapshot(
         &mut self,
         client: &mut Client<'_>,
-        request: u64,
+        (request, format): (u64, SnapshotFormat),
         is_current: bool,
     ) -> Result<(), api::Error> {
         match self.member.check_backup() {
             Ok(()) if is_current || !self.member.has_leader() => {
-                let format = self.member.snapshot_format();
                 self.reads.streams.add_snapshot(client, request, format)
             }
             Ok(()) => Err(api::Error::NoLeader),

@@ -99,8 +99,8 @@ pub struct Config {
     pub log_format: Format,
     /// The destinations of the log.
     pub log_outputs: Vec<LogOutput>,
-    /// The format of backups.
-    pub snapshot_format: SnapshotFormat,
+    /// The format of all backups; `None` if it depends on the client.
+    pub snapshot_format: Option<SnapshotFormat>,
     /// The audit log.
     pub audit: AuditSettings,
     /// Whether the metrics include the durations of gRPC calls.

@@ -95,12 +95,13 @@ pub fn io_backend(value: FlagValue<'_>) -> Result<Option<IoBackend>, FlagError> 
     }
 }
 
-/// Parses the format of backups.
-pub fn snapshot_format(value: FlagValue<'_>) -> Result<SnapshotFormat, FlagError> {
+/// Parses the format of backups; `None` stands for `auto`.
+pub fn snapshot_format(value: FlagValue<'_>) -> Result<Option<SnapshotFormat>, FlagError> {
     match value.text {
-        "" | "quoin" => Ok(SnapshotFormat::Quoin),
-        "etcd" => Ok(SnapshotFormat::Etcd),
-        _ => Err(value.error("quoin or etcd")),
+        "" | "auto" => Ok(None),
+        "quoin" => Ok(Some(SnapshotFormat::Quoin)),
+        "etcd" => Ok(Some(SnapshotFormat::Etcd)),
+        _ => Err(value.error("auto, quoin or etcd")),
     }
 }
 

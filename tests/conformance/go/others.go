@@ -110,9 +110,9 @@ func (a *alike) snapshots() {
 		}
 		sum := sha256.Sum256(file[:size])
 		said.Whole = bytes.Equal(sum[:], file[size:])
-		// The offsets are those of docs/FORMAT.md.
-		if bytes.HasPrefix(file, b("quoinsnp")) {
-			if revision := int64(binary.LittleEndian.Uint64(file[16:])); revision != a.revision {
+		// Both formats of docs/FORMAT.md have quoin's header.
+		if at := bytes.Index(file, b("quoinsnp")); at >= 0 {
+			if revision := int64(binary.LittleEndian.Uint64(file[at+16:])); revision != a.revision {
 				return nil, fmt.Errorf("a backup of revision %d at revision %d", revision, a.revision)
 			}
 		}

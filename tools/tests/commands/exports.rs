@@ -1,5 +1,6 @@
 //! Snapshots in etcd's format: etcd's own tools restore them, and etcd then serves the same data.
 
+mod formats;
 mod stores;
 
 use super::ports::free_address;
@@ -128,18 +129,20 @@ fn etcd_continues_from_the_export_of_a_backup() {
 }
 
 #[test]
-fn with_the_flag_a_backup_job_of_etcd_works_unchanged() {
+fn a_backup_job_of_etcd_works_unchanged() {
     let (Some(etcd), Some(etcdctl)) = (etcd(), etcd_program("etcdctl")) else {
         return;
     };
-    let script = format!(
-        "{} $flags snapshot save export.db
-        $ctl snapshot export copied.db; {} snapshot status copied.db
-        $ctl snapshot save backup.db; quoinctl snapshot restore backup.db",
-        etcdctl.display(),
-        etcd.1.display()
-    );
-    check_export(&etcd, ("quoin --snapshot-format etcd", 3), &script);
+    let script = format!("{} $flags snapshot save export.db", etcdctl.display());
+    check_export(&etcd, ("quoin", 3), &script);
+}
+
+#[test]
+fn quoinctl_works_with_a_server_that_sends_only_etcds_format() {
+    let Some(etcd) = etcd() else { return };
+    let script = "$ctl snapshot export export.db
+        $ctl snapshot save backup.db; quoinctl snapshot restore backup.db";
+    check_export(&etcd, ("quoin --snapshot-format etcd", 3), script);
 }
 
 #[test]

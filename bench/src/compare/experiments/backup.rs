@@ -29,7 +29,9 @@ fn prepare(setup: &Setup, _: Side) -> Result<Round<'_>, String> {
     let programs = &setup.programs;
     let quoinctl = programs.quoinctl.as_ref().ok_or("quoinctl is missing")?;
     let etcdctl = programs.etcdctl.as_ref().ok_or("etcdctl is missing")?;
-    let server = setup.start_with(Target::Quoin, Mode::Usual, DATA)?;
+    // Otherwise etcdctl would get another format, and the server would do different work.
+    let mode = Mode::Flags(&["--snapshot-format=quoin"]);
+    let server = setup.start_with(Target::Quoin, mode, DATA)?;
     server.wait_for_checkpoints()?;
     Ok(Box::new(move || {
         Ok(Sample {

@@ -163,9 +163,13 @@ impl MemberState {
         }
     }
 
-    /// Returns the format of backups.
-    pub fn snapshot_format(&self) -> SnapshotFormat {
-        self.config.snapshot_format
+    /// Returns the format of a backup. gRPC libraries send a user agent, and their users expect etcd's
+    /// format. No release of quoinctl sends one.
+    pub fn snapshot_format(&self, has_user_agent: bool) -> SnapshotFormat {
+        self.config.snapshot_format.unwrap_or(match has_user_agent {
+            true => SnapshotFormat::Etcd,
+            false => SnapshotFormat::Quoin,
+        })
     }
 
     /// Refuses a backup if there is a leader and this member cannot catch up with it, because the

@@ -28,8 +28,8 @@ pub enum Operation<'a> {
     MoveLeader(u64),
     /// A subscription to the health of a service, with its current health.
     WatchHealth(Health),
-    /// A snapshot of the whole store.
-    Snapshot,
+    /// A snapshot of the whole store, and whether it is a gRPC call with a user agent.
+    Snapshot { has_user_agent: bool },
     /// The hash of the history up to a revision, and if `all`, of the rest of the state.
     Hash { revision: i64, all: bool },
     /// A call for the list of members, and whether the list must be linearizable.
@@ -84,7 +84,7 @@ impl<'a> Operation<'a> {
             ) => Class::Public,
             Operation::ListMembers(_) | Operation::UseToken => Class::User,
             Operation::MoveLeader(_)
-            | Operation::Snapshot
+            | Operation::Snapshot { .. }
             | Operation::Hash { .. }
             | Operation::SearchAudit(_)
             | Operation::ChangeMembers(_) => Class::Root,
@@ -158,8 +158,9 @@ impl<'a> Operation<'a> {
                 Operation::ChangeMembers(MemberRequest::from_call(method, message)?)
             }
             Method::Snapshot => {
-                etcd::pb::check(message).map_err(malformed)?;
-                Operation::Snapshot
+                let has_user_agent =
+                    etcd::maintenance::decode_snapshot(message).map_err(malformed)?;
+                Operation::Snapshot { has_user_agent }
             }
             Method::Hash | Method::HashKv => {
                 let named = etcd::hash::decode_revision(message);

@@ -8,7 +8,7 @@ use crate::auth::{Change, Stamp};
 use crate::etcd::Method;
 use crate::limits;
 use crate::node::front::access::identity::Caller;
-use crate::node::front::config::FrontConfig;
+use crate::node::front::config::{FrontConfig, SnapshotFormat};
 use crate::node::front::connections::budget::Budgets;
 use crate::node::front::connections::clients::{Client, Clients, Shared};
 use crate::node::front::fair_queue::FairQueue;
@@ -157,7 +157,7 @@ pub enum HeldKind {
     /// Keys, with a request of this kind in its body.
     Keys(Kind),
     /// A snapshot of the store.
-    Snapshot,
+    Snapshot(SnapshotFormat),
     /// The list of members.
     Members,
     /// The newest users and roles, to judge a call of this method whose message is the body.

@@ -85,7 +85,7 @@ impl Bench {
             election_ns: 1_000 * MS,
             members: Arc::default(),
             has_no_store: false,
-            snapshot_format: super::SnapshotFormat::Quoin,
+            snapshot_format: None,
             auth: super::AuthConfig::new(crate::auth::tokens::Secret([7; 32])),
         };
         change(&mut config);

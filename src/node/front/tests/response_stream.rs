@@ -483,7 +483,7 @@ fn begin_etcd_snapshot(bench: &mut Bench) -> ConnectionId {
 
 #[test]
 fn a_snapshot_in_etcds_format_takes_turns_and_shows_one_moment() {
-    let mut bench = Bench::configured(|config| config.snapshot_format = SnapshotFormat::Etcd);
+    let mut bench = Bench::configured(|config| config.snapshot_format = Some(SnapshotFormat::Etcd));
     bench.publish_many(b'1');
     let id = begin_etcd_snapshot(&mut bench);
     // The store changes during both passes.
@@ -504,7 +504,7 @@ fn a_snapshot_in_etcds_format_takes_turns_and_shows_one_moment() {
 
 #[test]
 fn a_purge_ends_a_snapshot_in_etcds_format() {
-    let mut bench = Bench::configured(|config| config.snapshot_format = SnapshotFormat::Etcd);
+    let mut bench = Bench::configured(|config| config.snapshot_format = Some(SnapshotFormat::Etcd));
     bench.publish_many(b'1');
     bench.publish_many(b'2');
     let id = begin_etcd_snapshot(&mut bench);

@@ -20,6 +20,8 @@ pub struct Call {
     pub token: CallToken,
     /// Whether the call is for [`Method::PrefixesPage`], and the front has yet to permit it.
     pub awaits_check: bool,
+    /// See [`CallHeaders::has_user_agent`](super::stream::CallHeaders::has_user_agent).
+    pub has_user_agent: bool,
     pub began_ns: u64,
     pub content_type: ContentType,
     pub deadline_ns: u64,

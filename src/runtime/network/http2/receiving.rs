@@ -5,6 +5,7 @@ use super::connection::{Codec, Http2Connection};
 use super::stream::{self, Admission, CallHeaders, HeaderRejection, Incoming, NextMessage};
 use crate::api;
 use crate::etcd::gzip;
+use crate::etcd::maintenance::mark_user_agent;
 use crate::etcd::timeout::{self, NO_DEADLINE_NS};
 use crate::etcd::{Code, Method};
 use crate::limits;
@@ -70,6 +71,7 @@ impl Http2Connection {
             version,
             gzip,
             requires_leader,
+            has_user_agent,
             timeout_ns,
             content_type,
             token,
@@ -102,6 +104,7 @@ impl Http2Connection {
             method,
             token,
             awaits_check: method == Method::PrefixesPage,
+            has_user_agent,
             began_ns: now_ns,
             deadline_ns,
             requires_leader,
@@ -332,6 +335,8 @@ impl Http2Connection {
         let counters = &self.handle.context.counters;
         counters.received_bytes.add(message.len() as u64);
         counters.calls(method).received.add(1);
+        let marked = call.has_user_agent.then(|| mark_user_agent(message));
+        let message = marked.as_deref().unwrap_or(message);
         *cost += self
             .handle
             .call(call.token.credentials(), (number, method, message), now_ns);

@@ -29,6 +29,8 @@ pub struct CallHeaders {
     pub gzip: bool,
     /// Whether the call is a stream that ends when the cluster has had no leader for a while.
     pub requires_leader: bool,
+    /// Whether the call is for a snapshot, and has the header `user-agent`.
+    pub has_user_agent: bool,
     /// The time limit, if there is one.
     pub timeout_ns: Option<u64>,
     pub content_type: ContentType,
@@ -151,6 +153,7 @@ fn read_call(head: &request::Parts, has_leader: bool) -> Result<CallHeaders, Sta
         version: client_version_index(version),
         gzip,
         requires_leader,
+        has_user_agent: method == Method::Snapshot && header("user-agent").is_some(),
         timeout_ns: None,
         content_type: None,
         token: CallToken::of_grpc(&head.headers),
