@@ -33,7 +33,9 @@ fn found<const N: usize>(schemes: [&str; N]) -> (Workplace, [(String, SocketAddr
     members.iter().for_each(|(command, _)| place.start(command));
     place.wait_for_logs("ready to serve client requests", 1);
     let first = members[0].1;
-    place.exports = format!("export QUOINCTL_ENDPOINTS=http://{first} QUOINCTL_DIAL_TIMEOUT=20s");
+    place.exports = format!(
+        "export QUOINCTL_ENDPOINTS=http://{first} QUOINCTL_DIAL_TIMEOUT=20s QUOINCTL_COMMAND_TIMEOUT=60s"
+    );
     let health = format!("quoinctl endpoint health --cluster {CERTIFIED} | wc -l");
     place.wait_for(&health, &N.to_string());
     (place, members)

@@ -196,7 +196,9 @@ fn both_authorities_of_a_joined_file_count() {
     place.serve(&format!(
         "quoin --listen-client-urls https://{address} --cert-file pki/127.0.0.1.crt --key-file pki/127.0.0.1.key"
     ));
-    place.exports = format!("export QUOINCTL_ENDPOINTS=https://{address}");
+    place.exports = format!(
+        "export QUOINCTL_ENDPOINTS=https://{address} QUOINCTL_DIAL_TIMEOUT=20s QUOINCTL_COMMAND_TIMEOUT=60s"
+    );
     for first in [
         "head -c -1 old/ca.crt",
         r"cat old/ca.crt; printf '\xef\xbb\xbf'",
