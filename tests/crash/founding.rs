@@ -1,9 +1,16 @@
 //! What the tools that manage a cluster rely on when it is founded and restarted.
 
 use crate::cluster::{Cluster, ask, wait_until};
+use crate::forwarders::Forwarders;
 use crate::server::Server;
+use crate::server::ports::free_address;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader};
+use std::net::TcpListener;
 use std::process::Child;
+use std::thread;
+use std::time::Duration;
 
 /// A process that may never serve.
 struct Waiting(Child);
@@ -114,18 +121,43 @@ fn a_founder_that_was_killed_before_the_first_election_completes_a_majority() {
     cluster.flags = &["--election-timeout=50000"];
     let mut founders = [0, 1, 2].map(|at| spawn(&cluster, at));
     for Waiting(child) in &mut founders {
-        let lines = std::io::BufRead::lines(std::io::BufReader::new(
-            child.stderr.as_mut().expect("it is piped"),
-        ));
-        // The second line of this kind follows the record of both confirmations.
-        let mut connected = lines
-            .map_while(Result::ok)
-            .filter(|line| line.contains("established TCP"));
-        assert!(connected.nth(1).is_some());
+        let mut lines = BufReader::new(child.stderr.as_mut().expect("it is piped")).lines();
+        // Each line of this kind follows the record of that member's confirmation. A connection that
+        // is opened again has a second line.
+        let mut connected = BTreeSet::new();
+        while connected.len() < 2 {
+            let line = lines.next().expect("it runs").expect("text");
+            if let Some((_, rest)) = line.split_once("remote peer: connected to member ") {
+                let id = rest.chars().take_while(char::is_ascii_hexdigit);
+                connected.insert(id.collect::<String>());
+            }
+        }
     }
     drop(founders);
     cluster.flags = &[];
     let started = [0, 1].map(|at| cluster.start_member(at));
     cluster.members = started.map(|member| member.join().ok()).into();
+    cluster.put(0, "key", "value");
+}
+
+#[test]
+fn a_founder_that_could_not_dial_another_at_first_takes_part_when_it_can() {
+    let cluster = Cluster::new(2);
+    let moved = free_address();
+    let mut hidden = cluster.command(1);
+    hidden.arg(format!("--listen-peer-urls=http://{moved}"));
+    let _founders = [
+        spawn(&cluster, 0),
+        Waiting(hidden.spawn().expect("it starts")),
+    ];
+    wait_until("the second has reached the first", || {
+        let metrics = cluster.metrics(1).unwrap_or_default();
+        let mut lines = metrics.lines();
+        lines.any(|line| line.starts_with("etcd_network_active_peers{") && line.ends_with(" 1"))
+    });
+    // Meanwhile the second opens connections on which the first can send.
+    thread::sleep(Duration::from_secs(4));
+    let listener = TcpListener::bind(cluster.addresses[1].peers).expect("the port is free");
+    let _route = Forwarders::new(vec![(listener, moved)]);
     cluster.put(0, "key", "value");
 }

@@ -164,11 +164,7 @@ pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<Introduced,
     match answer.directory {
         0 if local.directories.takes_part() => {}
         0 => return Err(PeerFailure::NotRecorded),
-        // If the book cannot be written, this member only has to ask again after a restart.
-        _ if local.directories.recorded_by(to) => {
-            drop(local.book.update(|book| book.confirmed_by.push(to)))
-        }
-        _ => {}
+        _ => local.store_confirmation(to),
     }
     Ok(Introduced {
         stream,

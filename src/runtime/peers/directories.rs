@@ -105,8 +105,7 @@ impl Directories {
     }
 
     /// Notes that another member has recorded this member's directory.
-    /// Returns whether that is new.
-    pub fn recorded_by(&self, member: u64) -> bool {
+    pub fn recorded_by(&self, member: u64) {
         lock(&self.refused_by).retain(|id| *id != member);
         let mut missing = lock(&self.missing);
         let is_new = missing.contains(&member);
@@ -116,7 +115,6 @@ impl Directories {
                 "enough members have been reached: this member takes part in the cluster"
             );
         }
-        is_new
     }
 
     /// Returns the members that have not recorded this member's directory.

@@ -97,6 +97,21 @@ impl LocalMember {
             _ => directory,
         }
     }
+
+    /// Stores that another member has recorded this member's directory. Several connections learn
+    /// that at the same time, and none of them returns before it is durable: the log then reports the
+    /// connection, and from that line on this member can restart without the other one.
+    pub fn store_confirmation(&self, member: u64) {
+        if self.directories.missing().contains(&member) {
+            // If the book cannot be written, this member only has to ask again after a restart.
+            let _ = self.book.update(|book| {
+                if !book.confirmed_by.contains(&member) {
+                    book.confirmed_by.push(member);
+                }
+            });
+        }
+        self.directories.recorded_by(member);
+    }
 }
 
 /// Returns those of these URLs that are valid.
@@ -104,4 +119,45 @@ pub fn parse_urls(urls: &[String]) -> Vec<Url> {
     urls.iter()
         .filter_map(|text| url::parse(text).ok())
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::cluster::book::Book;
+    use quoin_storage::disk::{Disk, sim::SimDisk};
+    use std::thread;
+    use std::time::Duration;
+
+    #[test]
+    fn no_connection_goes_on_before_its_confirmation_is_durable() {
+        let simulated = SimDisk::new(1);
+        let disk: Arc<dyn Disk> = Arc::new(simulated.clone());
+        let member = |id| Member {
+            id,
+            ..Member::default()
+        };
+        let book = Book {
+            log_id: 7,
+            members: vec![member(1), member(2)],
+            ..Book::default()
+        };
+        let book = Arc::new(BookFile::new(&disk, book));
+        let directories = Directories::open(disk, 7, (vec![2], 0)).unwrap();
+        let local = LocalMember::new((ClusterId(7), 1), book, directories, None);
+        thread::scope(|scope| {
+            // This update holds the file, as one on a slow disk does.
+            let slow = local.book.update(|_| {
+                let lanes = [(); 2].map(|()| scope.spawn(|| local.store_confirmation(2)));
+                thread::sleep(Duration::from_millis(200));
+                assert!(lanes.iter().all(|lane| !lane.is_finished()));
+                assert!(!local.directories.takes_part());
+            });
+            slow.unwrap();
+        });
+        assert!(local.directories.takes_part());
+        let disk: Arc<dyn Disk> = Arc::new(simulated.crash());
+        let book = BookFile::read(&disk, 7).unwrap().unwrap();
+        assert_eq!(book.get().confirmed_by, [2]);
+    }
 }

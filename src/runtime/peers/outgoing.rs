@@ -117,6 +117,9 @@ impl OutgoingPeer {
         state.stream = state.stream.take().filter(is_current);
         // The other member offers a connection only if it has none, whatever this one believes.
         let offered = lock(&self.sender().offered).take();
+        // A founder that still waits must go on dialling, because only the answer to its own hello
+        // confirms that its directory is recorded.
+        let offered = offered.filter(|_| self.local.directories.takes_part());
         if state.stream.is_some() && offered.is_none() {
             return true;
         }
