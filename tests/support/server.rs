@@ -26,8 +26,9 @@ use tempfile::TempDir;
 /// The server program that cargo has built for the tests.
 pub const PROGRAM: &str = env!("CARGO_BIN_EXE_quoin");
 
-/// Time limit for a server to start serving, and to stop.
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for a server to start serving, and to stop. It only ends a test that hangs: on a busy
+/// disk, a start can take half a minute.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A running server. It is killed by its process id when dropped.
 pub struct Server {

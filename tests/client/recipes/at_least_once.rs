@@ -1,12 +1,12 @@
 //! Tests the queue that delivers an item again until a consumer has completed it.
 
-use super::testbed::{Testbed, run, sleep};
+use super::testbed::{LONG_TTL, Testbed, run, sleep};
 use quoin::api::RangeRequest;
 use quoin::client::Client;
 use quoin::client::recipes::{Claim, Queue, RecipeError, Transaction};
 
-async fn open(client: &Client, ttl: i64) -> Queue {
-    let opened = Queue::open(client, "jobs", ttl).await;
+async fn open(client: &Client) -> Queue {
+    let opened = Queue::open(client, "jobs", LONG_TTL).await;
     opened.expect("trouble does not last")
 }
 
@@ -19,7 +19,7 @@ fn what_a_claimant_leaves_undone_comes_out_again() {
     let testbed = Testbed::new();
     run(async {
         let client = testbed.direct();
-        let (mut a, mut b) = (open(&client, 20).await, open(&client, 20).await);
+        let (mut a, mut b) = (open(&client).await, open(&client).await);
         for job in ["1", "2", "3"] {
             a.put(job).await.expect("a server");
         }
@@ -50,6 +50,7 @@ fn what_a_claimant_leaves_undone_comes_out_again() {
             a.done(&claim).await.expect("a server");
             a
         });
+        testbed.wait_for_keys("jobs/line", 1).await;
         sleep(100).await;
         assert!(!waits.is_finished());
         drop(b);
@@ -66,7 +67,7 @@ fn what_a_claimant_leaves_undone_comes_out_again() {
         }
         assert!(claims(&mut a).await.is_none());
         a.close().await.expect("a server");
-        let mut c = open(&client, 20).await;
+        let mut c = open(&client).await;
         assert_eq!(claims(&mut c).await.expect("it is there").value(), b"0");
     });
 }
@@ -75,22 +76,18 @@ fn what_a_claimant_leaves_undone_comes_out_again() {
 /// or returns an item instead. Returns the number of items that it took but did not complete.
 async fn work(client: Client, seed: u64) -> usize {
     let mut rng = quoin::rng::Rng::new(seed);
-    let (mut queue, mut undone) = (open(&client, 5).await, 0);
+    let (mut queue, mut undone) = (open(&client).await, 0);
     loop {
-        let Ok(claim) = queue.claim().await else {
-            // The queue's lease is lost.
-            queue = open(&client, 5).await;
-            continue;
-        };
+        let claim = queue.claim().await.expect("trouble does not last");
         let job = String::from_utf8(claim.value().to_vec()).expect("text");
         match rng.below(6) {
             0 if job != "over" => {
                 undone += 1;
-                queue = open(&client, 5).await;
+                queue = open(&client).await;
             }
             1 if job != "over" => {
                 undone += 1;
-                let _ = queue.release(claim).await;
+                queue.release(claim).await.expect("trouble does not last");
             }
             _ => {
                 let key = format!("done/{job}");
@@ -103,7 +100,8 @@ async fn work(client: Client, seed: u64) -> usize {
                     }
                 };
                 let done = queue.done_with(&claim, count).await;
-                if done.is_ok() && job == "over" {
+                done.expect("trouble does not last");
+                if job == "over" {
                     return undone;
                 }
             }
@@ -122,7 +120,7 @@ fn each_job_is_done_once_whoever_dies() {
             .collect();
         let client = testbed.client();
         let producer = tokio::spawn(async move {
-            let mut queue = open(&client, 20).await;
+            let mut queue = open(&client).await;
             for job in 0..JOBS {
                 let put = queue.put(format!("{job:03}")).await;
                 put.expect("the lease outlives the trouble");
@@ -130,27 +128,12 @@ fn each_job_is_done_once_whoever_dies() {
             }
         });
         for seed in 60..62 {
-            testbed.disrupt(seed, 700).await;
+            testbed.disrupt(seed, 8).await;
         }
         producer.await.expect("no panic");
         let direct = testbed.direct();
-        let all = RangeRequest::new(b"done/", b"done0");
-        // If a claimant could not release its item, the item is available again when the claimant's
-        // lease ends.
-        let mut patience = 400;
-        while direct
-            .range(all.clone())
-            .await
-            .expect("a server")
-            .body
-            .count
-            < JOBS as i64
-        {
-            patience -= 1;
-            assert!(patience > 0, "a job never comes out again");
-            sleep(100).await;
-        }
-        let mut queue = open(&direct, 20).await;
+        testbed.wait_for_keys("done", JOBS as i64).await;
+        let mut queue = open(&direct).await;
         for _ in 0..WORKERS {
             queue.put("over").await.expect("a server");
         }
@@ -160,6 +143,7 @@ fn each_job_is_done_once_whoever_dies() {
         }
         assert!(undone > 5, "{undone}: the test tests nothing");
         assert!(claims(&mut queue).await.is_none(), "something is left");
+        let all = RangeRequest::new(b"done/", b"done0");
         for kv in direct.range(all).await.expect("a server").body.kvs {
             let expected = if kv.key == b"done/over" { WORKERS } else { 1 };
             assert_eq!(kv.value.len() as u64, expected, "{kv:?}");

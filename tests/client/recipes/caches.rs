@@ -1,7 +1,7 @@
 //! Tests caches that follow the store, and the registry built on them.
 
-use super::testbed::{Testbed, run, sleep};
-use quoin::api::{CompactRequest, OwnedKeyValue, RangeRequest};
+use super::testbed::{LONG_TTL, SHORT_TTL, Testbed, run, sleep};
+use quoin::api::{CompactRequest, OwnedKeyValue, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use quoin::client::Client;
 use quoin::client::recipes::{Cache, CacheChange, RangeMirror, Registry};
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ fn a_copy_is_the_state_of_its_revision_and_shows_what_was_written() {
         let disruption = testbed.disruption(51);
         let mut rng = quoin::rng::Rng::new(51);
         let mut last = 0;
-        for round in 0..400 {
+        for round in (0..).take_while(|round| *round < 400 || disruption.cuts() < 3) {
             let revision = write(&direct, &mut rng).await;
             assert!(cache.revision() >= last, "it never goes back");
             if round % 20 == 0 {
@@ -67,7 +67,7 @@ fn a_copy_is_the_state_of_its_revision_and_shows_what_was_written() {
                 assert!(cache.changed_at() <= revision);
             }
         }
-        assert!(disruption.end() > 2);
+        disruption.end_after(3).await;
         assert!(cache.update_error().is_none(), "{:?}", cache.update_error());
     });
 }
@@ -144,8 +144,9 @@ fn a_copy_catches_up_over_a_slow_connection() {
         let cache = cache.expect("a server");
         // Longer than the time between two requests for progress.
         testbed.delay_requests(300);
+        testbed.hold_requests(Some(b"k/"));
         testbed.cut();
-        // The cache cannot connect before these changes are compacted, so it reads the range again.
+        // The cache cannot watch before these changes are compacted, so it reads the range again.
         direct.put("k/1", "old").await.expect("a server");
         let put = direct.put("k/1", "new").await.expect("a server");
         let revision = put.header.revision;
@@ -154,6 +155,7 @@ fn a_copy_catches_up_over_a_slow_connection() {
             physical: false,
         };
         direct.compact(compact).await.expect("a server");
+        testbed.hold_requests(None);
         cache
             .wait_for_revision(revision)
             .await
@@ -167,11 +169,15 @@ fn a_large_interval_is_copied_page_by_page_at_one_revision() {
     let testbed = Testbed::new();
     run(async {
         let client = testbed.direct();
-        for number in 0..2500 {
-            client
-                .put(format!("k/{number:05}"), "v")
-                .await
-                .expect("a server");
+        let keys: Vec<_> = (0..2500).map(|number| format!("k/{number:05}")).collect();
+        for keys in keys.chunks(100) {
+            let puts = keys.iter().map(|key| PutRequest::new(key.as_bytes(), b"v"));
+            let txn = TxnRequest {
+                compare: Vec::new(),
+                success: puts.map(RequestOp::Put).collect(),
+                failure: Vec::new(),
+            };
+            client.txn(txn).await.expect("a server");
         }
         let stop = AtomicBool::new(false);
         let writer = async {
@@ -207,11 +213,15 @@ fn instances_are_listed_while_they_live() {
                 .collect()
         };
         assert!(names(&endpoints).is_empty());
-        let a = registry.register("db", "a", "10.0.0.1:5432", 2).await;
+        let a = registry
+            .register("db", "a", "10.0.0.1:5432", SHORT_TTL)
+            .await;
         let a = a.expect("a server");
-        let b = registry.register("db", "b", "10.0.0.2:5432", 2).await;
+        let b = registry
+            .register("db", "b", "10.0.0.2:5432", LONG_TTL)
+            .await;
         let b = b.expect("a server");
-        let other = registry.register("web", "a", "10.0.0.3:80", 2).await;
+        let other = registry.register("web", "a", "10.0.0.3:80", LONG_TTL).await;
         let _other = other.expect("a server");
         while names(&endpoints) != ["a", "b"] {
             endpoints
@@ -232,7 +242,7 @@ fn instances_are_listed_while_they_live() {
         // The server is away for longer than the lease's TTL, and the lease ends after the restart.
         // The instance is still alive, and registers again.
         testbed.kill();
-        sleep(2500).await;
+        sleep(SHORT_TTL.unsigned_abs() * 1000 + 500).await;
         testbed.restart();
         let leases = direct.leases().await.expect("a server").body;
         for &lease in &leases {
@@ -240,19 +250,13 @@ fn instances_are_listed_while_they_live() {
             let _ = direct.lease_revoke(lease).await;
         }
         // The instance may have moved its key to a new lease before the old one was revoked.
-        let back = async {
-            loop {
-                let key = "services/db/a";
-                let now = direct.get(key).await.expect("a server").body;
-                if now.is_some_and(|kv| kv.value == b"10.0.0.9:5432" && !leases.contains(&kv.lease))
-                {
-                    return;
-                }
-                sleep(20).await;
+        loop {
+            let now = direct.get("services/db/a").await.expect("a server").body;
+            if now.is_some_and(|kv| kv.value == b"10.0.0.9:5432" && !leases.contains(&kv.lease)) {
+                break;
             }
-        };
-        let done = tokio::time::timeout(std::time::Duration::from_secs(20), back).await;
-        done.expect("it registers anew");
+            sleep(20).await;
+        }
         endpoints.cache().sync().await.expect("a server");
         assert_eq!(names(&endpoints), ["a"]);
         // A dropped registration disappears soon.

@@ -1,10 +1,10 @@
 //! Tests what must happen exactly once, although outcomes are unknown and requests arrive late.
 
-use super::testbed::{Testbed, run, sleep};
+use super::testbed::{LONG_TTL, Testbed, run, sleep, until};
 use quoin::client::recipes::{Lock, Queue, RecipeError, Transactor};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 fn number(bytes: &[u8]) -> i64 {
     let text = std::str::from_utf8(bytes).expect("text");
@@ -16,13 +16,13 @@ fn updates_of_one_key_are_neither_lost_nor_done_twice() {
     let mut testbed = Testbed::new();
     run(async {
         let stop = Arc::new(AtomicBool::new(false));
+        let counted = Arc::new(AtomicI64::new(0));
         let mut counters = Vec::new();
         for _ in 0..4 {
-            let (client, stop) = (testbed.client(), stop.clone());
+            let (client, stop, counted) = (testbed.client(), stop.clone(), counted.clone());
             counters.push(tokio::spawn(async move {
-                let opened = Transactor::open(&client, "receipts", 20).await;
+                let opened = Transactor::open(&client, "receipts", LONG_TTL).await;
                 let mut transactor = opened.expect("trouble does not last");
-                let mut counted = 0;
                 while !stop.load(Ordering::Relaxed) {
                     let one_more = |old: Option<Vec<u8>>| {
                         let old = old.map_or(0, |old| number(&old));
@@ -30,26 +30,24 @@ fn updates_of_one_key_are_neither_lost_nor_done_twice() {
                     };
                     let done = transactor.update("count", one_more).await;
                     done.expect("the lease outlives the trouble");
-                    counted += 1;
+                    counted.fetch_add(1, Ordering::SeqCst);
                 }
                 transactor.close().await.expect("a server");
-                counted
             }));
         }
         for seed in 20..24 {
-            testbed.disrupt(seed, 700).await;
+            testbed.disrupt(seed, 8).await;
+            let before = counted.load(Ordering::SeqCst);
+            until(|| counted.load(Ordering::SeqCst) >= before + 15).await;
         }
-        sleep(200).await;
         stop.store(true, Ordering::Relaxed);
-        let mut counted = 0;
         for counter in counters {
-            counted += counter.await.expect("no panic");
+            counter.await.expect("no panic");
         }
         let client = testbed.direct();
         let count = client.get("count").await.expect("a server").body;
         let count = number(&count.expect("it was counted").value);
-        assert_eq!(count, counted, "each update once");
-        assert!(counted > 50, "{counted} updates");
+        assert_eq!(count, counted.load(Ordering::SeqCst), "each update once");
     });
 }
 
@@ -64,14 +62,14 @@ fn money_moves_and_is_never_made_or_lost() {
             put.expect("a server");
         }
         let stop = Arc::new(AtomicBool::new(false));
+        let moved = Arc::new(AtomicUsize::new(0));
         let mut movers = Vec::new();
         for mover in 0..3u64 {
-            let (client, stop) = (testbed.client(), stop.clone());
+            let (client, stop, moved) = (testbed.client(), stop.clone(), moved.clone());
             movers.push(tokio::spawn(async move {
-                let opened = Transactor::open(&client, "receipts", 20).await;
+                let opened = Transactor::open(&client, "receipts", LONG_TTL).await;
                 let mut transactor = opened.expect("trouble does not last");
                 let mut rng = quoin::rng::Rng::new(mover);
-                let mut moved = 0;
                 while !stop.load(Ordering::Relaxed) {
                     let from = rng.below(ACCOUNTS);
                     let to = (from + 1 + rng.below(ACCOUNTS - 1)) % ACCOUNTS;
@@ -90,15 +88,13 @@ fn money_moves_and_is_never_made_or_lost() {
                     };
                     let done = transactor.transact(move_one).await;
                     done.expect("the lease outlives the trouble");
-                    moved += 1;
+                    moved.fetch_add(1, Ordering::SeqCst);
                 }
-                moved
             }));
         }
         // A reader in a transaction sees all of a change or nothing of it.
-        let mut reader = Transactor::open(&direct, "receipts", 20)
-            .await
-            .expect("a server");
+        let reader = Transactor::open(&direct, "receipts", LONG_TTL).await;
+        let mut reader = reader.expect("a server");
         let disruption = testbed.disruption(31);
         for round in 0..20 {
             let sum = |mut tx: quoin::client::recipes::Transaction| async move {
@@ -119,15 +115,15 @@ fn money_moves_and_is_never_made_or_lost() {
                 };
                 direct.compact(compact).await.expect("a server");
             }
+            let before = moved.load(Ordering::SeqCst);
             sleep(100).await;
+            until(|| moved.load(Ordering::SeqCst) >= before + 3).await;
         }
-        disruption.end();
+        disruption.end_after(20).await;
         stop.store(true, Ordering::Relaxed);
-        let mut moved = 0;
         for mover in movers {
-            moved += mover.await.expect("no panic");
+            mover.await.expect("no panic");
         }
-        assert!(moved > 50, "{moved} moves");
     });
 }
 
@@ -136,9 +132,9 @@ fn a_transaction_may_be_fenced_by_a_lock() {
     let testbed = Testbed::new();
     run(async {
         let client = testbed.direct();
-        let opened = Transactor::open(&client, "receipts", 10).await;
+        let opened = Transactor::open(&client, "receipts", LONG_TTL).await;
         let mut transactor = opened.expect("a server");
-        let guard = Lock::new(&client, "lock", 10).acquire().await;
+        let guard = Lock::new(&client, "lock", LONG_TTL).acquire().await;
         let guard = guard.expect("it is free");
         let (key, fence) = (guard.key().to_vec(), guard.fence());
         let write = |mut tx: quoin::client::recipes::Transaction| {
@@ -166,7 +162,9 @@ fn what_is_put_into_a_queue_comes_out_once_and_in_order() {
         for producer in 0..PRODUCERS {
             let client = testbed.client();
             producers.push(tokio::spawn(async move {
-                let mut queue = Queue::open(&client, "jobs", 20).await.expect("a server");
+                let mut queue = Queue::open(&client, "jobs", LONG_TTL)
+                    .await
+                    .expect("a server");
                 for item in 0..ITEMS {
                     let put = queue.put(format!("{producer}:{item}")).await;
                     put.expect("the lease outlives the trouble");
@@ -179,7 +177,9 @@ fn what_is_put_into_a_queue_comes_out_once_and_in_order() {
         for _ in 0..3 {
             let (client, taken) = (testbed.client(), taken.clone());
             consumers.push(tokio::spawn(async move {
-                let mut queue = Queue::open(&client, "jobs", 20).await.expect("a server");
+                let mut queue = Queue::open(&client, "jobs", LONG_TTL)
+                    .await
+                    .expect("a server");
                 let mut got = Vec::new();
                 loop {
                     let item = queue.take().await.expect("the lease outlives the trouble");
@@ -192,12 +192,12 @@ fn what_is_put_into_a_queue_comes_out_once_and_in_order() {
             }));
         }
         for seed in 40..42 {
-            testbed.disrupt(seed, 800).await;
+            testbed.disrupt(seed, 9).await;
         }
         for producer in producers {
             producer.await.expect("no panic");
         }
-        let mut queue = Queue::open(&testbed.direct(), "jobs", 20)
+        let mut queue = Queue::open(&testbed.direct(), "jobs", LONG_TTL)
             .await
             .expect("a server");
         for _ in 0..3 {
@@ -229,7 +229,9 @@ fn smaller_priorities_come_out_first() {
     let testbed = Testbed::new();
     run(async {
         let client = testbed.direct();
-        let mut queue = Queue::open(&client, "jobs", 20).await.expect("a server");
+        let mut queue = Queue::open(&client, "jobs", LONG_TTL)
+            .await
+            .expect("a server");
         queue.put("c").await.expect("a server");
         queue.put_with_priority(9, "b").await.expect("a server");
         queue.put_with_priority(0, "a").await.expect("a server");

@@ -1,11 +1,9 @@
 //! Tests barriers.
 
-use super::testbed::{Testbed, run, sleep};
+use super::testbed::{LONG_TTL, Testbed, run, sleep};
 use quoin::client::recipes::{Barrier, DoubleBarrier};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
-use tokio::time::timeout;
 
 #[test]
 fn a_closed_barrier_holds_clients_back_until_it_is_opened() {
@@ -25,7 +23,7 @@ fn a_closed_barrier_holds_clients_back_until_it_is_opened() {
                 passed.fetch_add(1, Ordering::SeqCst);
             }));
         }
-        testbed.disrupt(3, 400).await;
+        testbed.disrupt(3, 5).await;
         sleep(300).await;
         assert_eq!(passed.load(Ordering::SeqCst), 0);
         gate.open().await.expect("a server");
@@ -43,14 +41,15 @@ fn a_delayed_request_does_not_open_a_barrier_that_was_closed_meanwhile() {
         let (direct, delayed) = (testbed.direct(), testbed.client());
         let gate = Barrier::new(&direct, "gate");
         gate.close().await.expect("a server");
-        delayed.get("gate").await.expect("a server");
-        // To open the barrier, the client sends a read and then a write, and the proxy delays both.
-        // The caller gives up while the write is on its way.
-        testbed.delay_requests(500);
+        // The caller gives up while its write is on its way.
+        testbed.hold_requests(Some(b"open"));
         let opening = Barrier::new(&delayed, "gate");
-        let abandoned = timeout(Duration::from_millis(750), opening.open()).await;
-        abandoned.expect_err("the write is on its way");
+        tokio::select! {
+            opened = opening.open() => panic!("the write is held back: {opened:?}"),
+            () = testbed.request_held() => {}
+        }
         gate.close().await.expect("a server");
+        testbed.hold_requests(None);
         // This write follows the delayed one on the same connection, so it takes effect later.
         delayed.put("later", "").await.expect("a server");
         let state = direct.get("gate").await.expect("a server").body;
@@ -68,7 +67,8 @@ fn parties_begin_together_and_end_together_round_after_round() {
         let ended: Arc<[AtomicUsize; ROUNDS]> = Arc::default();
         let mut parties = Vec::new();
         for party in 0..PARTIES {
-            let meeting = DoubleBarrier::new(&testbed.client(), "meeting", PARTIES as u32, 20);
+            let meeting =
+                DoubleBarrier::new(&testbed.client(), "meeting", PARTIES as u32, LONG_TTL);
             let (begun, ended) = (begun.clone(), ended.clone());
             parties.push(tokio::spawn(async move {
                 let mut rounds = Vec::new();
@@ -86,7 +86,7 @@ fn parties_begin_together_and_end_together_round_after_round() {
                 rounds
             }));
         }
-        testbed.disrupt(5, 600).await;
+        testbed.disrupt(5, 7).await;
         let mut rounds = Vec::new();
         for party in parties {
             rounds.push(party.await.expect("no panic"));
@@ -106,19 +106,20 @@ fn a_party_that_dies_is_waited_for_no_longer() {
     let testbed = Testbed::new();
     run(async {
         let client = testbed.direct();
-        let meeting = DoubleBarrier::new(&client, "meeting", 2, 10);
+        let meeting = DoubleBarrier::new(&client, "meeting", 2, LONG_TTL);
         // A participant that arrived and died does not count: two more are needed.
         let dead = tokio::spawn({
             let meeting = meeting.clone();
             async move { meeting.enter().await.map(|_| ()) }
         });
-        sleep(300).await;
+        testbed.wait_for_keys("meeting/parties", 1).await;
         dead.abort();
-        sleep(300).await;
+        testbed.wait_for_keys("meeting/parties", 0).await;
         let one = tokio::spawn({
             let meeting = meeting.clone();
             async move { meeting.enter().await }
         });
+        testbed.wait_for_keys("meeting/parties", 1).await;
         sleep(300).await;
         assert!(!one.is_finished());
         let other = meeting.enter().await.expect("a server");

@@ -1,8 +1,12 @@
 //! A real server behind a proxy that disrupts connections: it cuts them, drops responses before a
 //! cut, and delays requests, which may reach the server after their client has reconnected.
+//!
+//! The tests wait for states and count operations. They sleep only to show that nothing happens, or
+//! to let a lease run out, so a slow machine merely makes them longer.
 
 use crate::server::ports::free_address;
 use crate::server::{Server, runtime};
+use quoin::api::RangeRequest;
 use quoin::client::{Client, ClientOptions};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -12,6 +16,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+
+/// The time limit of a test, and of each of its requests. It only ends a test that hangs.
+const PATIENCE: Duration = Duration::from_secs(300);
+
+/// The TTL of a lease that must not run out. It is longer than a test may take, so a key that a
+/// recipe leaves behind fails the test.
+pub const LONG_TTL: i64 = 3600;
+
+/// The TTL of a lease whose renewal or end a test waits for.
+pub const SHORT_TTL: i64 = 6;
 
 pub struct Testbed {
     server: Option<Server>,
@@ -29,6 +43,10 @@ struct Proxy {
     hold_responses: AtomicBool,
     /// Delay of requests in milliseconds; they are forwarded even if their client has disconnected.
     request_delay_ms: AtomicU64,
+    /// Requests that contain these bytes wait in the proxy.
+    held_bytes: Mutex<Option<&'static [u8]>>,
+    /// Whether a request has had to wait for that reason.
+    has_held_request: AtomicBool,
     /// The clients' ends of the open connections.
     open: Mutex<BTreeMap<u64, TcpStream>>,
 }
@@ -60,10 +78,11 @@ impl Testbed {
         testbed
     }
 
-    fn options() -> ClientOptions {
+    /// Returns the options of all clients.
+    pub fn options() -> ClientOptions {
         ClientOptions {
-            deadline: Duration::from_secs(3),
-            connect_timeout: Duration::from_secs(1),
+            deadline: PATIENCE,
+            connect_timeout: PATIENCE,
             backoff_max: Duration::from_millis(100),
             ..ClientOptions::default()
         }
@@ -100,24 +119,47 @@ impl Testbed {
         delay.store(milliseconds, Ordering::Relaxed);
     }
 
-    /// Disrupts connections for a while, and then restarts the server. Returns how often connections
-    /// were cut.
-    pub async fn disrupt(&mut self, seed: u64, milliseconds: u64) -> u64 {
-        let disruption = self.disruption(seed);
-        sleep(milliseconds).await;
-        let cuts = disruption.end();
+    /// Holds back the requests that contain these bytes; `None` lets them pass.
+    pub fn hold_requests(&self, bytes: Option<&'static [u8]>) {
+        *self.proxy.held_bytes.lock().expect("no panic") = bytes;
+    }
+
+    /// Waits until the proxy holds back a request.
+    pub async fn request_held(&self) {
+        until(|| self.proxy.has_held_request.load(Ordering::Relaxed)).await;
+    }
+
+    /// Waits until exactly `count` keys begin with `name` and a slash.
+    pub async fn wait_for_keys(&self, name: &str, count: i64) {
+        let (client, key, end) = (self.direct(), format!("{name}/"), format!("{name}0"));
+        let all = RangeRequest {
+            count_only: true,
+            ..RangeRequest::new(key.as_bytes(), end.as_bytes())
+        };
+        loop {
+            let found = client.range(all.clone()).await.expect("a server");
+            if found.body.count == count {
+                return;
+            }
+            sleep(50).await;
+        }
+    }
+
+    /// Disrupts connections until they have been cut `cuts` times, and then restarts the server.
+    pub async fn disrupt(&mut self, seed: u64, cuts: u64) {
+        self.disruption(seed).end_after(cuts).await;
         self.kill();
         self.restart();
-        cuts
     }
 
     /// Disrupts connections until the returned value is dropped.
     pub fn disruption(&self, seed: u64) -> Disruption {
-        let stop = Arc::new(AtomicBool::new(false));
-        let (proxy, stopped) = (self.proxy.clone(), stop.clone());
-        let thread = thread::spawn(move || proxy.disruption(seed, &stopped));
+        let (stop, cuts) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
+        let (proxy, stopped, counted) = (self.proxy.clone(), stop.clone(), cuts.clone());
+        let thread = thread::spawn(move || proxy.disruption(seed, &stopped, &counted));
         Disruption {
             stop,
+            cuts,
             thread: Some(thread),
         }
     }
@@ -126,15 +168,22 @@ impl Testbed {
 /// See [`Testbed::disruption`].
 pub struct Disruption {
     stop: Arc<AtomicBool>,
-    thread: Option<JoinHandle<u64>>,
+    cuts: Arc<AtomicU64>,
+    thread: Option<JoinHandle<()>>,
 }
 
 impl Disruption {
-    /// Stops the disruption; returns how often connections were cut.
-    pub fn end(mut self) -> u64 {
+    /// Returns how often connections were cut so far.
+    pub fn cuts(&self) -> u64 {
+        self.cuts.load(Ordering::Relaxed)
+    }
+
+    /// Stops the disruption when connections have been cut at least `cuts` times.
+    pub async fn end_after(mut self, cuts: u64) {
+        until(|| self.cuts() >= cuts).await;
         self.stop.store(true, Ordering::Relaxed);
         let thread = self.thread.take().expect("it runs");
-        thread.join().expect("no panic")
+        thread.join().expect("no panic");
     }
 }
 
@@ -151,11 +200,12 @@ impl Proxy {
         }
     }
 
-    fn disruption(&self, seed: u64, stop: &AtomicBool) -> u64 {
+    fn disruption(&self, seed: u64, stop: &AtomicBool, cuts: &AtomicU64) {
         let mut rng = quoin::rng::Rng::new(seed);
-        let mut cuts = 0;
         while !stop.load(Ordering::Relaxed) {
-            thread::sleep(Duration::from_millis(20 + rng.below(120)));
+            // The pauses grow, so that the clients get something done in them on any machine.
+            let longest = 120 * (1 + cuts.load(Ordering::Relaxed) / 20);
+            thread::sleep(Duration::from_millis(20 + rng.below(longest)));
             self.hold_responses.store(rng.one_in(2), Ordering::Relaxed);
             let request_delay_ms = match rng.one_in(2) {
                 true => 10 + rng.below(60),
@@ -165,11 +215,10 @@ impl Proxy {
                 .store(request_delay_ms, Ordering::Relaxed);
             thread::sleep(Duration::from_millis(rng.below(15)));
             self.cut();
-            cuts += 1;
+            cuts.fetch_add(1, Ordering::Relaxed);
             self.hold_responses.store(false, Ordering::Relaxed);
             self.request_delay_ms.store(0, Ordering::Relaxed);
         }
-        cuts
     }
 
     fn serve(self: Arc<Self>, number: u64, client: TcpStream, upstream: SocketAddr) {
@@ -200,6 +249,10 @@ impl Proxy {
             if request_delay_ms > 0 {
                 thread::sleep(Duration::from_millis(request_delay_ms));
             }
+            while self.must_hold(&bytes[..read]) {
+                self.has_held_request.store(true, Ordering::Relaxed);
+                thread::sleep(Duration::from_millis(5));
+            }
             if read == 0 || server.write_all(&bytes[..read]).is_err() {
                 break;
             }
@@ -207,6 +260,11 @@ impl Proxy {
         // Only this direction is closed, so that the server still reads everything that was
         // written.
         let _ = server.shutdown(Shutdown::Write);
+    }
+
+    fn must_hold(&self, request: &[u8]) -> bool {
+        let held = *self.held_bytes.lock().expect("no panic");
+        held.is_some_and(|held| request.windows(held.len()).any(|bytes| bytes == held))
     }
 
     fn answers(&self, mut server: TcpStream, mut client: TcpStream) {
@@ -228,10 +286,16 @@ impl Proxy {
 /// Runs a test on a single-threaded runtime.
 pub fn run(test: impl Future<Output = ()>) {
     runtime().block_on(async {
-        let patience = Duration::from_secs(90);
-        let done = tokio::time::timeout(patience, test).await;
+        let done = tokio::time::timeout(PATIENCE, test).await;
         done.expect("it ends in time");
     });
+}
+
+/// Waits until a condition holds.
+pub async fn until(holds: impl Fn() -> bool) {
+    while !holds() {
+        sleep(20).await;
+    }
 }
 
 pub async fn sleep(milliseconds: u64) {
