@@ -5,11 +5,11 @@ programs=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/release"
 # The process of each node, by the node's directory.
 declare -A nodes_running
 
-# build_release [-p PACKAGE]...: builds the server, the load tool, and the programs of these
-# packages. The server is built apart, so that the others are linked without its code.
+# build_release [--bin PROGRAM]...: builds the server, the load tool, and these programs. The packages
+# choose the features of all libraries, so with always the same packages each is compiled once.
 build_release() {
-    cargo build --release --quiet --bin quoin &&
-        cargo build --release --quiet -p quoin-bench "$@"
+    cargo build --release --quiet -p quoin -p quoin-bench -p quoin-tools \
+        --bin quoin --bin quoin-bench "$@"
 }
 
 # launch_node DIR FLAGS...: starts the built server in the new directory DIR, with its log in
