@@ -106,6 +106,10 @@ pub trait PageFile: Send + Sync {
     /// waiting. This is only a hint, and has no effect outside the file.
     fn will_need(&self, _offset: u64, _len: u64) {}
 
+    /// Asks the kernel to drop the range from memory, so that the next reads come from the device.
+    /// Bytes that are not written yet stay.
+    fn evict(&self, _offset: u64, _len: u64) {}
+
     /// Returns whether a read of the range through the map would not wait for the device; `true` if
     /// that is unknown.
     fn is_cached(&self, offset: u64, len: u64) -> bool;

@@ -151,6 +151,11 @@ impl Mapping {
         self.advise(offset, len, libc::MADV_POPULATE_READ)
     }
 
+    /// Unmaps the pages of a file's range until they are read again: the kernel keeps mapped pages.
+    pub(super) fn release(&self, offset: u64, len: u64) {
+        self.advise(offset, len, libc::MADV_DONTNEED);
+    }
+
     /// Gives advice that changes no data; returns whether the kernel has accepted it.
     fn advise(&self, offset: u64, len: u64, advice: i32) -> bool {
         // SAFETY: the range lies inside the mapping, and the advice changes no data.

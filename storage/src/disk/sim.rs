@@ -139,6 +139,13 @@ impl SimDisk {
         let id = *state.names.get(name).expect("the file to damage exists");
         state.file_mut(id).flip(byte, bit);
     }
+
+    /// Flips one durable bit of a file on the device, while the cache keeps the right one.
+    pub fn flip_bit_on_device(&self, name: &str, byte: u64, bit: u8) {
+        let mut state = self.state();
+        let id = *state.names.get(name).expect("the file to damage exists");
+        state.file_mut(id).flip_on_device(byte, bit);
+    }
 }
 
 impl Disk for SimDisk {
@@ -369,10 +376,11 @@ impl PageFile for SimPageFile {
     }
 
     fn load(&self, offset: u64, len: u64) -> bool {
-        if let Some(loaded) = &mut self.disk.state().loaded {
+        let mut state = self.disk.state();
+        if let Some(loaded) = &mut state.loaded {
             loaded.extend((offset..offset + len).step_by(super::BLOCK_SIZE));
         }
-        true
+        state.read_step(&self.name, Some(offset)).is_ok()
     }
 
     fn map(&self) -> &MemoryMap {

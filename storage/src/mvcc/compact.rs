@@ -29,6 +29,9 @@ use std::collections::BinaryHeap;
 
 /// Number of events removed in one batch; each takes 16 bytes of memory.
 const BATCH: usize = 1 << 20;
+/// A call of [`Purger::gather`] returns once it has read this many bytes of keys and values, of which
+/// the writer makes checked copies.
+const GATHERED_BYTES_MAX: usize = 4 << 20;
 /// A call of [`Purger::remove`] returns once it has changed this many pages. Changing a page takes
 /// some 20 us; removing another event from the same page takes less than 1 us.
 const CHANGED_PAGES_MAX: u64 = 32;
@@ -143,13 +146,14 @@ impl Purger {
         events: usize,
     ) -> Result<Revision, Error> {
         let beyond = Revision::first(compacted + 1);
-        let (mut seen, mut next) = (0, beyond);
+        let (mut seen, mut read, mut next) = (0, 0, beyond);
         scan_events(tree, from, beyond, |at, event| {
-            if seen >= events.max(1) {
+            if seen >= events.max(1) || read >= GATHERED_BYTES_MAX {
                 next = at;
                 return Ok(false);
             }
             seen += 1;
+            read += event.key.len() + event.value.len();
             let prev = event.fields.prev;
             if !prev.is_none() {
                 let value_len = event.fields.prev_value_len as usize;

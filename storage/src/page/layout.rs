@@ -30,7 +30,7 @@ use super::format::{
     VALUE_RUN,
 };
 use super::id::PageId;
-use super::pointer::{Child, Run};
+use super::pointer::{Child, Run, bytes_at};
 use rkyv::Portable;
 use rkyv::bytecheck::CheckBytes;
 use rkyv::primitive::{ArchivedU16, ArchivedU64};
@@ -41,7 +41,8 @@ const _: () = assert!(align_of::<Page>() == 1);
 /// A tree page: an archive whose root is the whole page.
 ///
 /// Any 4096 bytes are a valid value of this type; [`super::verify`] checks whether they are a
-/// well-formed page.
+/// well-formed page. A page in the map may be damaged after that check, so the methods that readers
+/// use never panic: what lies outside the page reads as empty, or as 0.
 #[derive(Portable, CheckBytes)]
 #[bytecheck(crate = rkyv::bytecheck)]
 #[repr(C)]
@@ -58,7 +59,7 @@ pub struct Page {
 
 #[inline(always)]
 pub(super) fn u16_at(bytes: &[u8], at: usize) -> usize {
-    usize::from(u16::from_le_bytes([bytes[at], bytes[at + 1]]))
+    usize::from(u16::from_le_bytes(bytes_at(bytes, at)))
 }
 
 impl Page {
@@ -86,6 +87,12 @@ impl Page {
         PageId::new(self.id.to_native())
     }
 
+    /// Returns whether the header is that of a stored page with this id and level.
+    #[inline(always)]
+    pub fn has_header(&self, id: PageId, level: u8) -> bool {
+        self.id() == id && self.level == level && (1..=PAGE_BODY / 2).contains(&self.count())
+    }
+
     /// Returns the transaction that wrote the page.
     #[inline(always)]
     pub fn txn(&self) -> u64 {
@@ -107,7 +114,7 @@ impl Page {
     /// Returns the number of bytes between the slots and the heap.
     #[inline(always)]
     pub fn gap(&self) -> usize {
-        self.heap() - PAGE_HEADER - 2 * self.count()
+        self.heap().saturating_sub(PAGE_HEADER + 2 * self.count())
     }
 
     /// Returns the number of free bytes, for cells and their slots. [`Page::compact`] joins them.
@@ -119,19 +126,19 @@ impl Page {
     /// Returns the number of bytes used by cells and their slots.
     #[inline(always)]
     pub fn used(&self) -> usize {
-        PAGE_BODY - self.free_space()
+        PAGE_BODY.saturating_sub(self.free_space())
     }
 
     #[inline(always)]
     pub(super) fn slot(&self, index: usize) -> usize {
-        debug_assert!(index < self.count());
         u16_at(&self.body, 2 * index)
     }
 
     /// Returns the cell's bytes from its header to the end of the page.
     #[inline(always)]
     pub(super) fn cell_to_end(&self, index: usize) -> &[u8] {
-        &self.body[self.slot(index) - PAGE_HEADER..]
+        let start = self.slot(index).wrapping_sub(PAGE_HEADER);
+        self.body.get(start..).unwrap_or_default()
     }
 
     #[inline(always)]
@@ -146,7 +153,7 @@ impl Page {
     /// Returns the cell's flags.
     #[inline(always)]
     pub fn flags(&self, index: usize) -> u8 {
-        self.cell_to_end(index)[0]
+        self.cell_to_end(index).first().copied().unwrap_or(0)
     }
 
     /// Returns the key as stored: the key itself, or a run pointer and a prefix.
@@ -154,7 +161,8 @@ impl Page {
     pub fn stored_key(&self, index: usize) -> &[u8] {
         let cell = self.cell_to_end(index);
         let cell_header = self.cell_header();
-        &cell[cell_header..cell_header + u16_at(cell, 1)]
+        cell.get(cell_header..cell_header + u16_at(cell, 1))
+            .unwrap_or_default()
     }
 
     /// Returns the run that holds the key, if the key is long.
@@ -171,7 +179,7 @@ impl Page {
     pub fn stored_value(&self, index: usize) -> &[u8] {
         let cell = self.cell_to_end(index);
         let start = LEAF_CELL_HEADER + u16_at(cell, 1);
-        &cell[start..start + u16_at(cell, 3)]
+        cell.get(start..start + u16_at(cell, 3)).unwrap_or_default()
     }
 
     /// Returns the run that holds the value, if the value is long. Leaves only.
@@ -186,7 +194,7 @@ impl Page {
     /// Returns the child pointer. Branches only.
     #[inline(always)]
     pub fn child(&self, index: usize) -> Child {
-        Child::decode(&self.cell_to_end(index)[3..])
+        Child::decode(self.cell_to_end(index).get(3..).unwrap_or_default())
     }
 
     /// Returns the cell's size in bytes, without its slot.

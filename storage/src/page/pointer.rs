@@ -63,7 +63,7 @@ impl PagePointer {
 ///
 /// A long value may begin in the page in which the value of the entry before it ends; the pages of
 /// a long key contain nothing else.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Run {
     /// The first page.
     pub id: PageId,
@@ -79,7 +79,7 @@ pub struct Run {
 const OFFSET_SHIFT: u32 = PageId::LIMIT.number().ilog2();
 
 impl Run {
-    /// Decodes a stored pointer; `bytes` must be at least [`RUN_BYTES`] long.
+    /// Decodes a stored pointer of [`RUN_BYTES`] bytes. Fields that are missing are 0.
     pub fn decode(bytes: &[u8]) -> Run {
         let start = u64_at(bytes, 0);
         Run {
@@ -109,7 +109,8 @@ impl Run {
 
     /// Returns the pages that contain bytes of the run.
     pub fn pages(self) -> PageRange {
-        PageRange::new(self.id, Run::pages_for(self.len + u32::from(self.offset)))
+        let end = self.len.saturating_add(u32::from(self.offset));
+        PageRange::new(self.id, Run::pages_for(end))
     }
 
     /// Returns the last of the run's pages.
@@ -153,10 +154,17 @@ impl Child {
 
 #[inline(always)]
 fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
+    u64::from_le_bytes(bytes_at(bytes, at))
 }
 
 #[inline(always)]
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
+    u32::from_le_bytes(bytes_at(bytes, at))
+}
+
+/// Returns the bytes at an offset; zeros if they do not all exist.
+#[inline(always)]
+pub(super) fn bytes_at<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
+    let found = bytes.get(at..).and_then(<[u8]>::first_chunk);
+    found.copied().unwrap_or([0; N])
 }

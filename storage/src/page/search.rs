@@ -279,7 +279,7 @@ impl Page {
         if self.flags(index) & KEY_RUN == 0 {
             return Ok(compare_keys(stored, key));
         }
-        let prefix = &stored[RUN_BYTES..];
+        let prefix = stored.get(RUN_BYTES..).unwrap_or_default();
         let prefix_len = prefix.len().min(key.len());
         match prefix.cmp(&key[..prefix_len]) {
             // Equal prefixes do not decide the order. The run contains the whole stored key.

@@ -1,4 +1,4 @@
-//! Validation of pages read from disk: a page that passes needs no further checks when it is read.
+//! Validation of pages read from disk: a page that passes can be changed without further checks.
 #![forbid(unsafe_code)]
 
 use super::format::{
@@ -105,8 +105,8 @@ fn verify_run(run: Run, above: usize) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// The fuzz target of page decoding: if a page passes [`verify`], every method can read it without
-/// leaving the page.
+/// The fuzz target of page decoding: readers can read any page that has a header, and the writer any
+/// that passes [`verify`].
 pub fn fuzz_page(bytes: &[u8]) {
     let mut copy = [0; PAGE_SIZE];
     let len = bytes.len().min(PAGE_SIZE);
@@ -114,8 +114,12 @@ pub fn fuzz_page(bytes: &[u8]) {
     if let Ok(meta) = super::MetaPage::decode(&copy) {
         assert!(meta.user_data.len() <= super::USER_DATA_MAX);
     }
-    let id = super::page_ref(&copy).id();
-    let Ok(page) = verify(&copy, id) else { return };
+    let page = super::page_ref(&copy);
+    let is_valid = verify(&copy, page.id()).is_ok();
+    if !page.has_header(page.id(), page.level()) {
+        assert!(!is_valid);
+        return;
+    }
     let load = |run: Run| {
         assert!(!run.pages().is_empty());
         Ok::<&[u8], ()>(b"the key of a run")
@@ -124,18 +128,18 @@ pub fn fuzz_page(bytes: &[u8]) {
     let key_bounds = page.key_bounds(page.count() / 2, KeyBounds::default());
     for index in 0..page.count() {
         let key = page.stored_key(index);
-        assert!(page.cell(index).len() >= key.len());
+        assert!(!is_valid || page.cell(index).len() >= key.len());
         let _ = page.key_run(index);
         let _ = page.counted_before(index);
         if page.is_leaf() {
             let _ = page.stored_value(index);
             let _ = page.value_run(index);
             let _ = page.find(key, key_bounds, &load);
-            let _ = page.bisect(key, &load);
+            let _ = is_valid.then(|| page.bisect(key, &load));
         } else {
             let _ = page.child(index);
             let _ = page.find_child(key, key_bounds, &load);
-            let _ = page.bisect_child(key, &load);
+            let _ = is_valid.then(|| page.bisect_child(key, &load));
         }
     }
     let _ = page.counted();

@@ -1,8 +1,8 @@
 //! The checker for a whole tree file.
 #![forbid(unsafe_code)]
 
-use super::api::{TREES, TreeError};
-use super::open::{DurableState, LoadedStates, TreeHandle, open_shared};
+use super::api::{TREES, TreeError, TreeId};
+use super::open::{DurableState, TreeHandle, open_shared};
 use super::page_source::{PageSource, child_page, key_of, root_page};
 use super::space::PageSet;
 use super::writer::Writer;
@@ -47,24 +47,25 @@ const ADDRESS_SPACE: u64 = if cfg!(miri) { 1 << 22 } else { 1 << 40 };
 /// pages reached as in use. If the other meta page names an older state, that state is checked in
 /// the same way. Changes nothing.
 pub fn check(disk: &dyn Disk, name: &str) -> Result<CheckReport, TreeError> {
-    let (shared, loaded) = load(disk, name)?;
+    let file = open_existing(disk, name)?;
+    // The page cache may hold good bytes of pages that are damaged on the device.
+    file.evict(0, file.len()?);
+    let (shared, loaded) = open_shared(file)?;
     let reader = shared.reader().expect("the first reader");
-    let snapshot = reader.pin();
+    // The walk checks each page itself, and keeps nothing.
+    let snapshot = reader.pin_in_place(0);
+    let pages = snapshot.pages(TreeId::Key);
     if let Some(older) = &loaded.older {
-        check_state(&snapshot, older)?;
+        check_state(pages, older)?;
     }
-    let mut report = check_state(&snapshot, &loaded.newest)?;
+    let mut report = check_state(pages, &loaded.newest)?;
     report.both_metas = loaded.both_valid;
     Ok(report)
 }
 
 /// Opens the tree file `name` to read its newest durable state; changes nothing.
 pub fn open_read_only(disk: &dyn Disk, name: &str) -> Result<TreeHandle, TreeError> {
-    Ok(load(disk, name)?.0)
-}
-
-fn load(disk: &dyn Disk, name: &str) -> Result<(TreeHandle, LoadedStates), TreeError> {
-    open_shared(open_existing(disk, name)?)
+    Ok(open_shared(open_existing(disk, name)?)?.0)
 }
 
 /// Opens the file `name`, which must exist, for reading.
@@ -240,7 +241,7 @@ impl<'s, S: PageSource> CheckWalk<'s, S> {
         let mut before: Option<&[u8]> = None;
         for index in 0..page.count() {
             if let Some(run) = page.key_run(index) {
-                self.run(run, run.pages())?;
+                self.run(page, run, run.pages())?;
             }
             if !page.is_leaf() && index == 0 {
                 if !page.stored_key(0).is_empty() {
@@ -280,14 +281,14 @@ impl<'s, S: PageSource> CheckWalk<'s, S> {
             counted += u64::from(page.flags(index) & COUNTED);
             let value = page.value_run(index);
             if let Some(run) = value {
-                self.value(run)?;
+                self.value(page, run)?;
             }
             self.last_value = value;
         }
         Ok(counted)
     }
 
-    fn value(&mut self, run: Run) -> Result<(), TreeError> {
+    fn value(&mut self, leaf: &Page, run: Run) -> Result<(), TreeError> {
         let mut pages = run.pages();
         let start = run.end() - u64::from(run.len);
         if let Some(last) = self.last_value
@@ -296,15 +297,15 @@ impl<'s, S: PageSource> CheckWalk<'s, S> {
         {
             pages.start = run.id.plus(1);
         }
-        self.run(run, pages)
+        self.run(leaf, run, pages)
     }
 
     /// Checks a long key or value; `pages` are its pages, except one that it shares with the
     /// previous value.
-    fn run(&mut self, run: Run, pages: PageRange) -> Result<(), TreeError> {
+    fn run(&mut self, holder: &Page, run: Run, pages: PageRange) -> Result<(), TreeError> {
         self.mark_reached(pages)?;
         self.report.run_pages += pages.len();
-        if crc32fast::hash(self.source.run(run)?) != run.crc {
+        if crc32fast::hash(self.source.run(holder, run)?) != run.crc {
             return Err(TreeError::corrupt(
                 run.id,
                 "the checksum of a long value does not match",

@@ -3,7 +3,9 @@
 
 use super::api::{TREES, TreeError};
 use super::edit::TreeEditor;
-use super::memory::{FrameOwner, Frames, PublishedRoot, Publisher, Reader, ReaderTable};
+use super::memory::{
+    FrameOwner, Frames, Medium, PublishedRoot, Publisher, Reader, ReaderTable, Stored,
+};
 use super::options::TreeOptions;
 use super::space::{PageAllocator, PageSet, ReserveFile};
 use super::version::Version;
@@ -75,7 +77,7 @@ fn decode_slot(bytes: &[u8]) -> Result<MetaPage, MetaPageError> {
 fn state(frames: &Frames, meta: MetaPage, slot: usize) -> Result<DurableState, TreeError> {
     let live = match meta.bitmap.len {
         0 => PageSet::new(),
-        _ => PageSet::from_bytes(frames.read_durable(meta.bitmap)?),
+        _ => PageSet::from_bytes(&frames.copy(Stored::run(meta.bitmap), Medium::Cache)?),
     };
     if live.len() != meta.live || live.last().is_some_and(|last| last >= meta.end) {
         return Err(TreeError::corrupt(

@@ -3,14 +3,33 @@
 
 use super::api::TreeError;
 use super::memory::Frames;
-use crate::page::{Page, PagePointer, Root, Run};
+use crate::page::{Page, PageId, PagePointer, Root, Run};
+
+/// A pointer to a page, and where it was read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Link {
+    pub pointer: PagePointer,
+    /// Whether the pointer was read in place, so that it may be damaged.
+    pub is_from_map: bool,
+}
+
+/// For the pointers of roots, and for those that the writer has read.
+impl From<PagePointer> for Link {
+    #[inline(always)]
+    fn from(pointer: PagePointer) -> Link {
+        Link {
+            pointer,
+            is_from_map: false,
+        }
+    }
+}
 
 /// Reads pages.
 pub(super) trait PageSource {
     /// Returns a page; fails if the page is not at this level of the tree.
-    fn page(&self, page: PagePointer, level: u8) -> Result<&Page, TreeError>;
-    /// Returns the bytes of a long key or value.
-    fn run(&self, run: Run) -> Result<&[u8], TreeError>;
+    fn page(&self, link: impl Into<Link>, level: u8) -> Result<&Page, TreeError>;
+    /// Returns the bytes of a long key or value; `holder` is the page with the pointer to it.
+    fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError>;
     /// Returns the memory of the pages, for prefetching.
     fn frames(&self) -> &Frames;
 }
@@ -24,7 +43,7 @@ pub(super) fn key_of<'a>(
 ) -> Result<&'a [u8], TreeError> {
     match page.key_run(index) {
         None => Ok(page.stored_key(index)),
-        Some(run) => source.run(run),
+        Some(run) => source.run(page, run),
     }
 }
 
@@ -37,7 +56,7 @@ pub(super) fn value_of<'a>(
 ) -> Result<&'a [u8], TreeError> {
     match page.value_run(index) {
         None => Ok(page.stored_value(index)),
-        Some(run) => source.run(run),
+        Some(run) => source.run(page, run),
     }
 }
 
@@ -58,5 +77,22 @@ pub(super) fn child_page<'a>(
     page: &Page,
     index: usize,
 ) -> Result<&'a Page, TreeError> {
-    source.page(page.child(index).page, page.level() - 1)
+    source.page(
+        child_link(source, page, index),
+        page.level().wrapping_sub(1),
+    )
+}
+
+/// Returns the pointer in a branch's cell.
+#[inline(always)]
+pub(super) fn child_link(source: &impl PageSource, page: &Page, index: usize) -> Link {
+    Link {
+        pointer: page.child(index).page,
+        is_from_map: source.frames().is_mapped(page),
+    }
+}
+
+/// Returns the error for a page that is not at the level at which its parent expects it.
+pub(super) fn wrong_level(id: PageId) -> TreeError {
+    TreeError::corrupt(id, "its level does not fit its parent's")
 }

@@ -2,14 +2,14 @@
 #![forbid(unsafe_code)]
 
 use super::api::{TreeError, WARM_KEYS};
-use super::page_source::{PageSource, key_of, value_of};
+use super::page_source::{Link, PageSource, child_link, key_of, value_of};
 use super::read::get;
 use super::version::Version;
 use crate::page::{KeyBounds, Page, PageId, PagePointer, Root};
 use std::cell::Cell;
 
 /// The leaf where a key belongs, the bounds of the leaf's keys, and the pointer to the leaf.
-type LeafPosition<'a> = (&'a Page, KeyBounds<'a>, PagePointer);
+type LeafPosition<'a> = (&'a Page, KeyBounds<'a>, Link);
 
 /// Descends the tree with all of these keys, level by level, so that memory for one key is fetched
 /// while the others are processed. Returns the leaves; `None` if the tree is empty or a page cannot
@@ -22,21 +22,21 @@ fn descend<'a>(
 ) -> Option<[LeafPosition<'a>; WARM_KEYS]> {
     let pointer = root.page?;
     let top = source.page(pointer, root.level).ok()?;
-    let mut leaves = [(top, KeyBounds::default(), pointer); WARM_KEYS];
-    let load = |run| source.run(run);
+    let mut leaves = [(top, KeyBounds::default(), Link::from(pointer)); WARM_KEYS];
     for level in (0..root.level).rev() {
         // Each loop prefetches what the next one reads: entries of the page table, slots, and cells.
-        for ((page, key_bounds, pointer), key) in leaves.iter_mut().zip(keys) {
+        for ((page, key_bounds, link), key) in leaves.iter_mut().zip(keys) {
+            let load = |run| source.run(page, run);
             let index = page.find_child(key, *key_bounds, &load).ok()?;
             *key_bounds = page.key_bounds(index, *key_bounds);
-            *pointer = page.child(index).page;
-            source.frames().prefetch_entry(pointer.id);
+            *link = child_link(source, page, index);
+            source.frames().prefetch_entry(link.pointer.id);
         }
-        for (_, _, pointer) in &leaves[..keys.len()] {
-            source.frames().prefetch_slots(pointer.id);
+        for (_, _, link) in &leaves[..keys.len()] {
+            source.frames().prefetch_slots(link.pointer.id);
         }
-        for ((page, key_bounds, pointer), key) in leaves.iter_mut().zip(keys) {
-            *page = source.page(*pointer, level).ok()?;
+        for ((page, key_bounds, link), key) in leaves.iter_mut().zip(keys) {
+            *page = source.page(*link, level).ok()?;
             // The few pages of the higher levels are usually in the cache.
             if level <= 1 {
                 page.prefetch_guess(key, *key_bounds);
@@ -96,7 +96,6 @@ fn find_leaves(
     keys: &[&[u8]],
 ) -> Option<[PagePointer; WARM_KEYS]> {
     let mut pointers = [root.page?; WARM_KEYS];
-    let load = |run| source.run(run);
     for level in (1..=root.level).rev() {
         if level < root.level {
             // The changes will copy the published branches.
@@ -107,6 +106,7 @@ fn find_leaves(
         }
         for (pointer, key) in pointers.iter_mut().zip(keys) {
             let branch = source.page(*pointer, level).ok()?;
+            let load = |run| source.run(branch, run);
             *pointer = branch.child(branch.bisect_child(key, &load).ok()?).page;
             source.frames().prefetch_entry(pointer.id);
         }
@@ -121,7 +121,7 @@ pub(super) struct PrefetchedKeys {
     /// The version of the state in which the positions were found.
     version: Cell<Version>,
     /// Invariant: the first `count` are set.
-    found: [Cell<Option<(PagePointer, usize)>>; WARM_KEYS],
+    found: [Cell<Option<(Link, usize)>>; WARM_KEYS],
     count: Cell<usize>,
     next: Cell<usize>,
 }
@@ -143,9 +143,9 @@ impl PrefetchedKeys {
             return;
         };
         let mut count = 0;
-        for ((leaf, key_bounds, pointer), key) in leaves.into_iter().zip(keys) {
-            if let Ok(Ok(index)) = leaf.find(key, key_bounds, &|run| source.run(run)) {
-                self.found[count].set(Some((pointer, index)));
+        for ((leaf, key_bounds, link), key) in leaves.into_iter().zip(keys) {
+            if let Ok(Ok(index)) = leaf.find(key, key_bounds, &|run| source.run(leaf, run)) {
+                self.found[count].set(Some((link, index)));
                 count += 1;
             }
         }
@@ -153,31 +153,30 @@ impl PrefetchedKeys {
     }
 
     /// Returns the value of `key`, if it is the next of the keys that were looked up. After the
-    /// last key the first one follows again.
+    /// last key the first one follows again. Damage is left to the look-up from the root, because it
+    /// may concern another key.
     #[inline(always)]
     fn take<'a>(
         &self,
         version: Version,
         source: &'a impl PageSource,
         key: &[u8],
-    ) -> Result<Option<&'a [u8]>, TreeError> {
+    ) -> Option<&'a [u8]> {
         if self.count.get() == 0 || self.version.get() != version {
-            return Ok(None);
+            return None;
         }
         let next = self.next.get();
-        let Some((pointer, index)) = self.found[next].get() else {
-            return Ok(None);
-        };
-        let leaf = source.page(pointer, 0)?;
-        if key_of(source, leaf, index)? != key {
-            return Ok(None);
+        let (link, index) = self.found[next].get()?;
+        let leaf = source.page(link, 0).ok()?;
+        if key_of(source, leaf, index).ok()? != key {
+            return None;
         }
         self.next.set(if next + 1 == self.count.get() {
             0
         } else {
             next + 1
         });
-        value_of(source, leaf, index).map(Some)
+        value_of(source, leaf, index).ok()
     }
 }
 
@@ -188,7 +187,7 @@ pub(super) fn get_prefetched<'a>(
     key: &[u8],
     (version, prefetched): (Version, &PrefetchedKeys),
 ) -> Result<Option<&'a [u8]>, TreeError> {
-    match prefetched.take(version, source, key)? {
+    match prefetched.take(version, source, key) {
         None => get(source, root, key),
         found => Ok(found),
     }

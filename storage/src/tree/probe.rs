@@ -6,10 +6,10 @@
 #![forbid(unsafe_code)]
 
 use super::api::{Interval, ScanMode, TreeError, TreeId, TreeRead};
-use super::memory::{Frames, Snapshot};
-use super::page_source::PageSource;
+use super::memory::{Frames, PinnedPages, Snapshot};
+use super::page_source::{Link, PageSource};
 use super::read;
-use crate::page::{Page, PageId, PagePointer, PageRange, Run};
+use crate::page::{Page, PageId, PageRange, Run};
 use std::cell::{Cell, RefCell};
 
 /// How many missing pages a scan records: the one at which it has failed, and those that follow.
@@ -56,6 +56,8 @@ impl SeenPages {
 /// A snapshot whose reads fail with [`TreeError::NotLoaded`] instead of waiting for the disk.
 pub struct Probe<'s> {
     snapshot: &'s Snapshot<'s>,
+    /// For all trees, because nothing that a probe reads is kept.
+    pages: &'s PinnedPages<'s>,
     seen: &'s SeenPages,
     /// The number of pages that may still be looked at. After that all reads fail.
     visits_left: Cell<u64>,
@@ -69,6 +71,7 @@ impl<'s> Probe<'s> {
     pub fn new(snapshot: &'s Snapshot<'s>, seen: &'s SeenPages, visits_max: u64) -> Probe<'s> {
         Probe {
             snapshot,
+            pages: snapshot.pages(TreeId::Key),
             seen,
             visits_left: Cell::new(visits_max),
             questions: Cell::new(0),
@@ -128,18 +131,19 @@ impl<'s> Probe<'s> {
 }
 
 impl PageSource for Probe<'_> {
-    fn page(&self, page: PagePointer, level: u8) -> Result<&Page, TreeError> {
-        self.check(PageRange::new(page.id, 1))?;
-        self.snapshot.page(page, level)
+    fn page(&self, link: impl Into<Link>, level: u8) -> Result<&Page, TreeError> {
+        let link: Link = link.into();
+        self.check(PageRange::new(link.pointer.id, 1))?;
+        self.pages.page(link, level)
     }
 
-    fn run(&self, run: Run) -> Result<&[u8], TreeError> {
+    fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError> {
         self.check(run.pages())?;
-        self.snapshot.run(run)
+        self.pages.run(holder, run)
     }
 
     fn frames(&self) -> &Frames {
-        self.snapshot.frames()
+        self.pages.frames()
     }
 }
 

@@ -2,34 +2,33 @@
 #![forbid(unsafe_code)]
 
 use super::api::{Interval, ScanMode, TreeError};
-use super::page_source::{PageSource, child_page, key_of, root_page, value_of};
-use crate::page::{KeyBounds, Page, PagePointer, Root};
+use super::page_source::{Link, PageSource, child_link, child_page, key_of, root_page, value_of};
+use crate::page::{KeyBounds, Page, Root};
 use std::cell::Cell;
 
 /// Returns the leaf where `key` belongs, the bounds of the leaf's keys, and the pointer to the
-/// leaf; `None` if the tree is empty. Calls `visit` for each branch on the way, with the pointer to
-/// it, and the index of the child that leads to the leaf.
+/// leaf; `None` if the tree is empty. Calls `visit` for each branch on the way, with the
+/// index of the child that leads to the leaf.
 #[inline(always)]
 pub(super) fn descend<'a>(
     source: &'a impl PageSource,
     root: &Root,
     key: &[u8],
-    mut visit: impl FnMut(PagePointer, &Page, usize),
-) -> Result<Option<(&'a Page, KeyBounds<'a>, PagePointer)>, TreeError> {
-    let load = |run| source.run(run);
-    let Some(mut pointer) = root.page else {
+    mut visit: impl FnMut(&Page, usize),
+) -> Result<Option<(&'a Page, KeyBounds<'a>, Link)>, TreeError> {
+    let Some(mut link) = root.page.map(Link::from) else {
         return Ok(None);
     };
-    let mut page = source.page(pointer, root.level)?;
+    let mut page = source.page(link, root.level)?;
     let mut key_bounds = KeyBounds::default();
-    while !page.is_leaf() {
-        let index = page.find_child(key, key_bounds, &load)?;
+    for level in (0..root.level).rev() {
+        let index = page.find_child(key, key_bounds, &|run| source.run(page, run))?;
         key_bounds = page.key_bounds(index, key_bounds);
-        visit(pointer, page, index);
-        pointer = page.child(index).page;
-        page = source.page(pointer, page.level() - 1)?;
+        visit(page, index);
+        link = child_link(source, page, index);
+        page = source.page(link, level)?;
     }
-    Ok(Some((page, key_bounds, pointer)))
+    Ok(Some((page, key_bounds, link)))
 }
 
 /// Returns the value of `key`, if this leaf has it.
@@ -40,7 +39,7 @@ fn find_value<'a>(
     key: &[u8],
     key_bounds: KeyBounds<'_>,
 ) -> Result<Option<&'a [u8]>, TreeError> {
-    match leaf.find(key, key_bounds, &|run| source.run(run))? {
+    match leaf.find(key, key_bounds, &|run| source.run(leaf, run))? {
         Ok(index) => value_of(source, leaf, index).map(Some),
         Err(_) => Ok(None),
     }
@@ -51,7 +50,7 @@ pub(super) fn get<'a>(
     root: &Root,
     key: &[u8],
 ) -> Result<Option<&'a [u8]>, TreeError> {
-    match descend(source, root, key, |_, _, _| ())? {
+    match descend(source, root, key, |_, _| ())? {
         Some((leaf, key_bounds, _)) => find_value(source, leaf, key, key_bounds),
         None => Ok(None),
     }
@@ -62,20 +61,20 @@ pub(super) fn get_near<'a>(
     source: &'a impl PageSource,
     root: &Root,
     key: &[u8],
-    last_leaf: &Cell<Option<PagePointer>>,
+    last_leaf: &Cell<Option<Link>>,
 ) -> Result<Option<&'a [u8]>, TreeError> {
-    if let Some(last) = last_leaf.get() {
-        let leaf = source.page(last, 0)?;
-        let found = find_value(source, leaf, key, KeyBounds::default())?;
-        if found.is_some() {
-            return Ok(found);
-        }
+    // Damage in that leaf may not concern this key.
+    if let Some(last) = last_leaf.get()
+        && let Ok(leaf) = source.page(last, 0)
+        && let Ok(Some(value)) = find_value(source, leaf, key, KeyBounds::default())
+    {
+        return Ok(Some(value));
     }
-    let found = descend(source, root, key, |_, _, _| ())?;
-    let Some((leaf, key_bounds, pointer)) = found else {
+    let found = descend(source, root, key, |_, _| ())?;
+    let Some((leaf, key_bounds, link)) = found else {
         return Ok(None);
     };
-    last_leaf.set(Some(pointer));
+    last_leaf.set(Some(link));
     find_value(source, leaf, key, key_bounds)
 }
 
@@ -109,7 +108,7 @@ fn cells_in_range(
     page: &Page,
     bounds: ScanBounds<'_>,
 ) -> Result<(usize, usize), TreeError> {
-    let load = |run| source.run(run);
+    let load = |run| source.run(page, run);
     let unbounded = KeyBounds::default();
     if page.is_leaf() {
         let place = |key| {
@@ -247,13 +246,13 @@ pub(super) fn count(
 /// Returns the number of counted entries whose keys are below `key`.
 fn count_below(source: &impl PageSource, root: &Root, key: &[u8]) -> Result<u64, TreeError> {
     let mut sum = 0u64;
-    let leaf = descend(source, root, key, |_, branch, index| {
+    let leaf = descend(source, root, key, |branch, index| {
         sum = sum.wrapping_add(branch.counted_before(index));
     })?;
     let Some((leaf, key_bounds, _)) = leaf else {
         return Ok(0);
     };
-    let found = leaf.find(key, key_bounds, &|run| source.run(run))?;
+    let found = leaf.find(key, key_bounds, &|run| source.run(leaf, run))?;
     let index = found.unwrap_or_else(|at| at);
     Ok(sum.wrapping_add(leaf.counted_before(index)))
 }

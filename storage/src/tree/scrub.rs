@@ -1,15 +1,13 @@
 //! Scrubbing: reading the whole tree again, a little at a time, to find damage before the data is
 //! needed.
 //!
-//! A page is checked when it is first read, and normally not again while the process lives. A scrub
-//! also reads the pages that no request reads, and checks every page again. It reads through the
-//! operating system's cache, so it does not notice damage on the disk while the page is still in
-//! that cache.
+//! Requests check only the pages that they read, and read them from the page cache. A scrub reads all
+//! pages, from the device. Damage that it finds is never read again, even if the cache has good bytes.
 #![forbid(unsafe_code)]
 
-use super::api::{TREES, TreeError};
-use super::memory::Snapshot;
-use super::page_source::{PageSource, key_of};
+use super::api::{TREES, TreeError, TreeId};
+use super::memory::{Medium, PinnedPages, Snapshot, Stored, as_page};
+use super::page_source::{PageSource, key_of, wrong_level};
 use crate::page::{Page, PageId, PagePointer, Root, Run};
 
 /// The maximum number of damaged pages reported by one step. A damaged page also hides the pages
@@ -20,6 +18,7 @@ const DAMAGE_MAX: usize = 16;
 /// since are checked in the next pass.
 #[derive(Debug, Default)]
 pub struct Scrub {
+    medium: Medium,
     tree: usize,
     /// The first key that has not been reached.
     from: Vec<u8>,
@@ -37,7 +36,8 @@ pub struct ScrubReport {
 }
 
 struct ScrubWalk<'s, 'r> {
-    snapshot: &'s Snapshot<'r>,
+    pages: &'s PinnedPages<'r>,
+    medium: Medium,
     step: ScrubReport,
     /// Number of pages, in memory or not, that the step may still read.
     left: u64,
@@ -46,10 +46,20 @@ struct ScrubWalk<'s, 'r> {
 }
 
 impl Scrub {
+    /// Returns a scrub that reads through the page cache, and so fills it.
+    pub fn warming() -> Scrub {
+        Scrub {
+            medium: Medium::Cache,
+            ..Scrub::default()
+        }
+    }
+
     /// Reads about `pages` pages of a state, and the long keys and values that they point to.
     pub fn step(&mut self, snapshot: &Snapshot<'_>, pages: u64) -> ScrubReport {
+        let snapshot = snapshot.checked();
         let mut walk = ScrubWalk {
-            snapshot,
+            pages: snapshot.pages(TreeId::Key),
+            medium: self.medium,
             step: ScrubReport::default(),
             left: pages.max(1),
             rest: None,
@@ -82,27 +92,24 @@ impl ScrubWalk<'_, '_> {
 
     /// Checks a page and reads the subtree below it, from the key `from` on.
     fn subtree(&mut self, pointer: PagePointer, level: u8, from: Option<&[u8]>) {
-        if !self.check(pointer) {
-            return;
-        }
-        match self.snapshot.page(pointer, level) {
-            Ok(page) => self.page(page, from),
-            Err(damage) => self.report_damage(damage),
-        }
-    }
-
-    /// Checks a page's bytes; returns whether the page may be read.
-    fn check(&mut self, page: PagePointer) -> bool {
         self.left = self.left.saturating_sub(1);
-        match self.snapshot.recheck_page(page) {
-            Ok(in_file) => {
-                self.step.pages += u64::from(in_file);
-                true
+        let pages = self.pages;
+        let copy = (pages.frames().is_in_file(pointer.id))
+            .then(|| pages.frames().copy(Stored::page(pointer)?, self.medium));
+        let read = copy.transpose().and_then(|copy| {
+            self.step.pages += u64::from(copy.is_some());
+            let page = match &copy {
+                Some(copy) => as_page(copy),
+                None => pages.page(pointer, level)?,
+            };
+            if page.level() != level {
+                return Err(wrong_level(pointer.id));
             }
-            Err(damage) => {
-                self.report_damage(damage);
-                false
-            }
+            self.page(page, from);
+            Ok(())
+        });
+        if let Err(damage) = read {
+            self.report_damage(damage);
         }
     }
 
@@ -113,21 +120,21 @@ impl ScrubWalk<'_, '_> {
             self.runs(page);
             return;
         }
-        let snapshot = self.snapshot;
+        let pages = self.pages;
+        let load = |run| pages.run(page, run);
         let first = match from.filter(|from| !from.is_empty()) {
             None => 0,
-            Some(from) => match page.find_child(from, Default::default(), &|run| snapshot.run(run))
-            {
+            Some(from) => match page.find_child(from, Default::default(), &load) {
                 Ok(index) => index,
                 Err(damage) => return self.report_damage(damage),
             },
         };
-        if page.level() == 1 {
+        if page.level() == 1 && self.medium == Medium::Cache {
             self.read_ahead(page, first);
         }
         for index in first..page.count() {
             if self.left == 0 && index > first {
-                match key_of(snapshot, page, index) {
+                match key_of(pages, page, index) {
                     Ok(key) => self.rest = Some(key.to_vec()),
                     // The key from which to continue is damaged, so this pass of the tree ends
                     // here.
@@ -151,7 +158,7 @@ impl ScrubWalk<'_, '_> {
         let count = usize::try_from(self.left).unwrap_or(usize::MAX).max(1);
         let indexes = (first..branch.count()).take(count);
         let mut leaves: Vec<PageId> = indexes.map(|index| branch.child(index).page.id).collect();
-        self.snapshot.will_need(&mut leaves);
+        self.pages.frames().will_need(&mut leaves);
     }
 
     /// Checks the long keys and values of a leaf.
@@ -166,9 +173,12 @@ impl ScrubWalk<'_, '_> {
     fn run(&mut self, run: Option<Run>) {
         let Some(run) = run else { return };
         self.left = self.left.saturating_sub(run.pages().len());
-        match self.snapshot.recheck_run(run) {
-            Ok(true) => self.step.pages += run.pages().len(),
-            Ok(false) => {}
+        let frames = self.pages.frames();
+        if !frames.is_run_in_file(run) {
+            return;
+        }
+        match frames.copy(Stored::run(run), self.medium) {
+            Ok(_) => self.step.pages += run.pages().len(),
             Err(damage) => self.report_damage(damage),
         }
     }

@@ -27,6 +27,7 @@ impl Writer {
     /// Begins a transaction, or continues the one that was suspended.
     pub fn begin(&mut self) -> Txn<'_> {
         self.open_txn();
+        self.editor.owner.trim_copies();
         Txn {
             writer: self,
             use_reserve: false,
@@ -56,6 +57,14 @@ impl Txn<'_> {
         self.writer.commit(user_data);
     }
 
+    /// Like [`Txn::commit`], but the changes are published only when a checkpoint has made them
+    /// durable: for changes that a replay of the log might not repeat. No transaction may begin
+    /// while [`Writer::is_withholding`].
+    pub fn commit_when_durable(self, user_data: &[u8]) {
+        self.writer.is_withholding = true;
+        self.commit(user_data);
+    }
+
     /// Leaves the transaction open; the next [`Writer::begin`] continues it. Until then nothing of
     /// it is visible, and checkpoints may begin and finish.
     pub fn suspend(mut self) {
@@ -77,6 +86,7 @@ impl Txn<'_> {
             options,
             ..
         } = &mut *self.writer;
+        editor.owner.trim_copies();
         let over = editor.taken_pages() + pages > self.pages_max;
         if over || editor.allocator.available() < PAGES_LEFT_MIN + pages {
             return Err(TreeError::NoSpace);

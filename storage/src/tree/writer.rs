@@ -90,6 +90,9 @@ pub struct Writer {
     running: Option<RunningCheckpoint>,
     checkpoint_writes: Arc<AtomicU64>,
     changed: bool,
+    /// Whether the newest commit is not published yet. Readers still reach the pages that it has
+    /// replaced, so nothing is reclaimed meanwhile.
+    pub(super) is_withholding: bool,
     pub(super) reserve_file: ReserveFile,
     /// Whether the reserve was incomplete after the last checkpoint.
     reserve_incomplete: bool,
@@ -128,6 +131,7 @@ impl Writer {
             running: None,
             checkpoint_writes: Arc::default(),
             changed: false,
+            is_withholding: false,
             reserve_file,
             reserve_incomplete: false,
             held_before: 0,
@@ -140,6 +144,7 @@ impl Writer {
 
     /// Opens a transaction, unless a suspended one is still open.
     pub(super) fn open_txn(&mut self) {
+        assert!(!self.is_withholding, "the last commit is not published");
         if !self.editor.is_open() {
             self.txn += 1;
             self.editor.begin(self.txn, self.roots);
@@ -186,6 +191,11 @@ impl Writer {
     /// Returns whether anything was committed since the last checkpoint began.
     pub fn changed(&self) -> bool {
         self.changed
+    }
+
+    /// Returns whether a [`super::Txn::commit_when_durable`] waits for a checkpoint.
+    pub fn is_withholding(&self) -> bool {
+        self.is_withholding
     }
 
     /// Returns whether a checkpoint is running.
@@ -320,6 +330,10 @@ impl Writer {
         self.user_data.extend_from_slice(user_data);
         self.committed = self.txn;
         self.changed = true;
+        if self.is_withholding {
+            (self.editor).close(Version(self.version.0 + 1), self.begun_generation);
+            return;
+        }
         self.publish();
         let retired = self.editor.close(self.version, self.begun_generation);
         // Reclaims more than this transaction has retired, so that the backlog never grows.
@@ -530,10 +544,14 @@ impl Writer {
             self.editor.allocator.release_live(running.bitmap);
             self.editor.allocator.restore_unflushed(&running.pages);
         }
-        // Publishes a new version. If pages have moved to the file, readers of this version read
-        // them there.
-        self.publish();
-        self.reclaim(0);
+        // If nothing is left for another checkpoint, both meta pages name the newest commit.
+        self.is_withholding &= self.changed;
+        if !self.is_withholding {
+            // Publishes a new version. If pages have moved to the file, readers of this version
+            // read them there.
+            self.publish();
+            self.reclaim(0);
+        }
         self.assess_disk_space();
         durable
     }

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use quoin_storage::disk::sim::SimDisk;
-use quoin_storage::tree::{CheckReport, Scrub, Snapshot, TreeError, TreeWrite, check};
+use quoin_storage::tree::{CheckReport, Scrub, Snapshot, TreeError, TreeRead, TreeWrite, check};
 use std::collections::BTreeSet;
 
 /// Returns the bytes of a file of a few hundred pages, and the checker's report about it.
@@ -147,4 +147,44 @@ fn what_is_in_memory_alone_is_passed_over() {
     writer.checkpoint_now().expect("a checkpoint");
     let (read, damage, _) = pass(&reader.pin(), 5);
     assert!(read > 50 && damage.is_empty(), "{read} {damage:?}");
+}
+
+#[test]
+fn damage_below_the_cache_is_found_and_its_page_is_not_read_again() {
+    let disk = SimDisk::new(9);
+    let (mut writer, shared) = open_at(&disk, options()).expect("a new file");
+    let mut txn = writer.begin();
+    // The three values share pages.
+    for byte in *b"abc" {
+        (txn.insert(IDS[0], &[byte], &[&[byte; 1500]], true)).expect("a step");
+    }
+    txn.commit(b"");
+    writer.checkpoint_now().expect("a checkpoint");
+    let reader = shared.reader().expect("a slot");
+    let readable = || b"abc".map(|key| reader.pin_in_place(0).get(IDS[0], &[key]).is_ok());
+    assert_eq!(readable(), [true; 3]);
+    let file = disk.bytes(NAME).expect("the file");
+    for (byte, expected) in [(b'b', [true, false, true]), (b'a', [false, false, true])] {
+        let at = file.windows(1500).position(|bytes| bytes == [byte; 1500]);
+        disk.flip_bit_on_device(NAME, at.expect("a value") as u64, 0);
+        assert!(!pass(&reader.pin(), 5).1.is_empty());
+        assert_eq!(readable(), expected);
+    }
+    assert!(writer.begin().get(IDS[0], b"a").is_err());
+}
+
+#[test]
+fn a_page_that_the_disk_cannot_read_is_not_read_again() {
+    for mut scrub in [Scrub::default(), Scrub::warming()] {
+        let disk = SimDisk::new(9);
+        let (mut writer, shared) = open_at(&disk, options()).expect("a new file");
+        let mut txn = writer.begin();
+        txn.insert(IDS[0], b"key", &[b"v"], true).expect("a step");
+        txn.commit(b"");
+        writer.checkpoint_now().expect("a checkpoint");
+        let reader = shared.reader().expect("a slot");
+        disk.fail_read_at(disk.reads() + 1);
+        assert_eq!(damaged_at(&scrub.step(&reader.pin(), 5).damage).len(), 1);
+        assert!(reader.pin_in_place(0).get(IDS[0], b"key").is_err());
+    }
 }

@@ -9,7 +9,7 @@ use crate::disk::aligned::{AlignedBuf, BLOCK_SIZE, assert_block_aligned};
 use crate::disk::api::PageFile;
 use crate::disk::error::{DiskError, DiskErrorKind, check_poisoned};
 use crate::disk::mmap::{self, Mapping, MemoryMap};
-use rustix::fs::fdatasync;
+use rustix::fs::{Advice, fadvise, fdatasync};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -155,6 +155,12 @@ impl PageFile for RealPageFile {
         }
     }
 
+    fn evict(&self, offset: u64, len: u64) {
+        self.mapping.release(offset, len);
+        // Where this call matters for durability, `DirectFile::open` has tried it.
+        let _ = fadvise(&self.file, offset, len.try_into().ok(), Advice::DontNeed);
+    }
+
     fn is_cached(&self, offset: u64, len: u64) -> bool {
         self.mapping.is_cached(offset, len)
     }
@@ -168,7 +174,9 @@ impl PageFile for RealPageFile {
 
     fn read_device(&self, offset: u64, into: &mut AlignedBuf) -> Result<(), DiskError> {
         assert_block_aligned(offset, into.len() as u64);
-        self.direct.drop_cached()?;
+        if !self.file_system().has(Feature::DirectIo) {
+            self.evict(offset, into.len() as u64);
+        }
         self.direct.read(offset, into)
     }
 

@@ -218,6 +218,10 @@ impl SimFile {
         self.contents.read(byte, &mut value);
         value[0] ^= 1 << bit;
         self.contents.write(byte, &value);
+        self.flip_on_device(byte, bit);
+    }
+
+    pub(super) fn flip_on_device(&mut self, byte: u64, bit: u8) {
         if let Some(value) = self.durable.get_mut(byte as usize) {
             *value ^= 1 << bit;
         }

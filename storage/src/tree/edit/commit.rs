@@ -93,7 +93,7 @@ fn compute_checksums(owner: &mut FrameOwner, id: PageId, level: u8) -> u32 {
         owner.page_mut(id).commit_child(index, crc);
         from = index + 1;
     }
-    owner.checksum(id, level)
+    owner.checksum(id)
 }
 
 /// Returns the first child from the index `from` on that belongs to the open transaction, and its

@@ -87,6 +87,7 @@ impl TreeEditor {
 
     /// Returns the value of `key`, and remembers its position for the change that follows.
     pub fn get_for_update(&mut self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
+        self.owner.trim_copies();
         let lookup = &mut self.lookup[tree as usize];
         let position = lookup.seek(&self.owner, &self.roots[tree as usize], key)?;
         self.next_leaves.prefetch_next(&self.owner);
@@ -152,10 +153,10 @@ impl TreeEditor {
         self.roots[tree as usize].page = Some(top);
         path.steps[0].page = top;
         for depth in 1..steps {
-            if !path.steps[depth].page.is_uncommitted() {
-                let parent = path.steps[depth - 1];
-                path.steps[depth].page =
-                    self.make_child_writable(parent.page.id, parent.slot, usage)?;
+            let (parent, page) = (path.steps[depth - 1], &mut path.steps[depth].page);
+            match page.is_uncommitted() {
+                true => self.owner.unspill(page.id)?,
+                false => *page = self.make_child_writable(parent.page.id, parent.slot, usage)?,
             }
         }
         Ok(())
@@ -170,9 +171,6 @@ impl TreeEditor {
     ) -> Result<PagePointer, TreeError> {
         let page = self.owner.page_mut(parent);
         let (child, level) = (page.child(slot), page.level() - 1);
-        if child.page.is_uncommitted() {
-            return Ok(child.page);
-        }
         let page = self.copy_if_published(child.page, level, usage)?;
         self.owner
             .page_mut(parent)
@@ -180,7 +178,7 @@ impl TreeEditor {
         Ok(page)
     }
 
-    /// Copies a published page and frees it; returns a page of the open transaction unchanged.
+    /// Copies a published page and frees it; a page of the open transaction stays the same.
     fn copy_if_published(
         &mut self,
         page: PagePointer,
@@ -188,6 +186,7 @@ impl TreeEditor {
         usage: PageUse,
     ) -> Result<PagePointer, TreeError> {
         if page.is_uncommitted() {
+            self.owner.unspill(page.id)?;
             return Ok(page);
         }
         let id = self.take_page(usage);

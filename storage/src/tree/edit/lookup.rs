@@ -50,7 +50,6 @@ impl Path {
         let Some(mut pointer) = root.page else {
             return Ok(Err(0));
         };
-        let load = |run| source.run(run);
         let mut level = root.level;
         loop {
             // The change that follows copies a published page, so it needs all its bytes anyway.
@@ -58,6 +57,7 @@ impl Path {
                 source.frames().prefetch_page(pointer.id);
             }
             let page = source.page(pointer, level)?;
+            let load = |run| source.run(page, run);
             let slot = match level {
                 0 => 0,
                 _ => page.bisect_child(key, &load)?,

@@ -224,7 +224,7 @@ impl TreeEditor {
             let Some(top) = root.page.filter(|page| page.is_uncommitted()) else {
                 return Ok(());
             };
-            let page = self.owner.page_mut(top.id);
+            let page = self.owner.own_page(top.id, root.level)?;
             if page.count() == 0 {
                 *root = Root::default();
             } else if page.is_leaf() || page.count() > 1 {

@@ -14,7 +14,7 @@ use crate::page::{
     PagePointer, Run, StoredKey, as_bytes, page_ref,
 };
 use crate::tree::api::{TreeError, TreeId};
-use crate::tree::page_source::{PageSource, child_page, key_of};
+use crate::tree::page_source::{child_page, key_of};
 use crate::tree::space::PageUse;
 use std::ops::Range;
 
@@ -219,7 +219,7 @@ impl TreeEditor {
         let stored = &cell[LEAF_CELL_HEADER..][..len];
         match cell[0] & KEY_RUN {
             0 => Ok(stored),
-            _ => self.owner.run(Run::decode(stored)),
+            _ => self.owner.own_run(Run::decode(stored)),
         }
     }
 

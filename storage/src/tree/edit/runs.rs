@@ -254,7 +254,7 @@ impl TreeEditor {
         if is_shared || !(is_sparse && can_follow || needs_fewer) {
             return Ok(());
         }
-        let value = self.owner.run(run)?.to_vec();
+        let value = self.owner.own_run(run)?.to_vec();
         let moved = self.write_run(&[&value], before)?;
         self.freed.push(run.pages());
         self.owner.page_mut(id).set_value_run(index, moved);

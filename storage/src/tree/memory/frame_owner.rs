@@ -3,11 +3,13 @@
 //! The safety comments refer to the numbered rules of the [parent module](super).
 
 use super::checksums::ChecksumCache;
+use super::file_pages::{Copies, Medium, Stored, as_page};
+use super::file_state::FileState;
 use super::frames::{CHUNK_FRAMES, Frames, Memory};
-use super::page_table::{VERIFIED, is_frame};
+use super::page_table::is_frame;
 use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, PageRange, Run};
 use crate::tree::api::TreeError;
-use crate::tree::page_source::PageSource;
+use crate::tree::page_source::{Link, PageSource, wrong_level};
 use crate::tree::version::Version;
 use std::alloc::Layout;
 use std::collections::{BTreeMap, VecDeque};
@@ -20,6 +22,8 @@ use std::sync::atomic::{AtomicPtr, Ordering};
 const ARENA_RUN_FRAMES: usize = CHUNK_FRAMES / 8;
 /// The maximum number of empty arenas that are kept for later runs.
 const EMPTY_ARENAS_MAX: usize = 32;
+/// Between two changes, checked copies are dropped when they take more than this.
+const COPIES_BYTES_MAX: usize = 256 << 10;
 
 struct RetiredFrame {
     /// The version that was current when the page moved to the file.
@@ -72,6 +76,11 @@ pub struct FrameOwner {
     checksums: ChecksumCache,
     /// The leaf that the open transaction has copied last.
     copied_leaf: Option<PageId>,
+    /// The checksums with which the leaves of the open transaction were spilled. Their parents get
+    /// them only at the commit.
+    spilled: BTreeMap<PageId, u32>,
+    /// Everything that the writer reads from the file, because all that it reads may last.
+    copies: Copies,
 }
 
 // SAFETY: the pointers lead to memory that only the owner changes, whichever thread it is on.
@@ -91,6 +100,8 @@ impl FrameOwner {
             bytes: 0,
             checksums: ChecksumCache::new(),
             copied_leaf: None,
+            spilled: BTreeMap::new(),
+            copies: Copies::default(),
         }
     }
 
@@ -109,9 +120,33 @@ impl FrameOwner {
         assert!(txn > self.txn, "transaction {txn} follows {}", self.txn);
         self.txn = txn;
         self.copied_leaf = None;
+        self.spilled.clear();
+        self.copies.trim(0);
         if let Some(tail) = &mut self.tail {
             tail.is_published = true;
         }
+    }
+
+    /// Bounds the memory of checked copies; called before each change.
+    #[inline]
+    pub fn trim_copies(&mut self) {
+        self.copies.trim(COPIES_BYTES_MAX);
+    }
+
+    /// Returns the bytes of a run that the open transaction reaches.
+    pub fn own_run(&self, run: Run) -> Result<&[u8], TreeError> {
+        // SAFETY: the writer reads no page in place. Dropping a frame needs `&mut self`, which nobody
+        // has while the reference lives.
+        match unsafe { self.frames.run_in_memory(run) }? {
+            Some(bytes) => Ok(bytes),
+            None => self.copies.get(&self.frames, Stored::run(run)),
+        }
+    }
+
+    /// Describes a page that has no frame.
+    fn stored(&self, pointer: PagePointer) -> Result<Stored, TreeError> {
+        let crc = (pointer.crc).or_else(|| self.spilled.get(&pointer.id).copied());
+        Stored::page(PagePointer { crc, ..pointer })
     }
 
     /// Makes the next run begin a new page. Called before a checkpoint begins, which copies the
@@ -225,25 +260,23 @@ impl FrameOwner {
     }
 
     /// Returns the checksum of a page of the open transaction.
-    pub fn checksum(&self, id: PageId, level: u8) -> u32 {
-        let compute = || {
-            let page = self.own_page(id, level);
-            let page = page.expect("a page of the open transaction needs no check");
-            crc32fast::hash(page::as_bytes(page))
+    pub fn checksum(&self, id: PageId) -> u32 {
+        let compute = || match self.frame_bytes(id) {
+            Some(bytes) => crc32fast::hash(bytes),
+            None => self.spilled[&id],
         };
         let crc = self.checksums.get(id).unwrap_or_else(compute);
         debug_assert_eq!(crc, compute(), "page {id} changed after its checksum");
         crc
     }
 
-    /// Returns a page of the open transaction for changing.
+    /// Returns a page of the open transaction for changing. It must be in memory; see
+    /// [`FrameOwner::unspill`].
     #[inline]
     pub fn page_mut(&mut self, id: PageId) -> &mut Page {
         self.checksums.remove(id);
         let at = self.entry(id).load(Ordering::Relaxed);
-        if !is_frame(at) {
-            return self.unspill(id);
-        }
+        assert!(is_frame(at), "page {id} is not in memory");
         // SAFETY: only this owner changes the frame. The check below makes sure that its page
         // belongs to the open transaction, which no reader can reach (rule 1).
         let page = page::page_mut(unsafe { &mut *at.cast::<PageBytes>() });
@@ -251,21 +284,18 @@ impl FrameOwner {
         page
     }
 
-    /// Brings a spilled page of the open transaction back into memory.
-    #[cold]
-    fn unspill(&mut self, id: PageId) -> &mut Page {
-        let copy = *page::as_bytes(self.frames.mapped(id));
-        assert_eq!(
-            page::page_ref(&copy).txn(),
-            self.txn,
-            "page {id} is published"
-        );
-        let frame = self.take_frame();
-        self.entry(id).store(frame.as_ptr(), Ordering::Release);
-        // SAFETY: as in `install`.
-        let bytes = unsafe { &mut *frame.as_ptr().cast::<PageBytes>() };
-        *bytes = copy;
-        page::page_mut(bytes)
+    /// Brings a page of the open transaction back into memory, if it was spilled.
+    #[inline]
+    pub fn unspill(&mut self, id: PageId) -> Result<(), TreeError> {
+        if self.spilled.is_empty() || self.frame_bytes(id).is_some() {
+            return Ok(());
+        }
+        let stored = self.stored(PagePointer::uncommitted(id))?;
+        let copy = self.frames.copy(stored, Medium::Map)?;
+        let page: *mut Page = self.install(id);
+        // SAFETY: the page was just borrowed exclusively, and any bytes are a valid page.
+        unsafe { &mut *page.cast::<PageBytes>() }.copy_from_slice(&copy);
+        Ok(())
     }
 
     /// Calls `edit` with two pages of the open transaction.
@@ -278,8 +308,7 @@ impl FrameOwner {
         assert_ne!(left, right);
         let right: *mut Page = self.page_mut(right);
         let left = self.page_mut(left);
-        // SAFETY: two different frames, both unpublished, as `page_mut` has checked; bringing
-        // `left` back into memory does not move or drop the frame of `right`.
+        // SAFETY: two different frames, both unpublished, as `page_mut` has checked.
         edit(left, unsafe { &mut *right.cast::<PageBytes>() })
     }
 
@@ -422,7 +451,7 @@ impl FrameOwner {
         for id in pages {
             let frame = self.entry(id).swap(null_mut(), Ordering::Release);
             if is_frame(frame) {
-                self.free_frame(NonNull::new(frame).expect("above the marks"));
+                self.free_frame(NonNull::new(frame).expect("a frame"));
             }
         }
     }
@@ -456,13 +485,16 @@ impl FrameOwner {
     }
 
     /// Records that the page is durable in the file: from now on readers find it there, and check
-    /// its bytes on first use. `version` is the newest published version; the frame is freed when
+    /// its bytes. `version` is the newest published version; the frame is freed when
     /// no reader has pinned that version or an older one.
     pub fn mark_flushed(&mut self, id: PageId, version: Version) {
-        let frame = self.entry(id).swap(null_mut(), Ordering::Release);
-        if is_frame(frame) {
-            let frame = NonNull::new(frame).expect("above the marks");
-            self.retired.push_back(RetiredFrame { version, frame });
+        let entry = self.entry(id);
+        match NonNull::new(entry.load(Ordering::Relaxed)).filter(|at| is_frame(at.as_ptr())) {
+            Some(frame) => {
+                entry.store(null_mut(), Ordering::Release);
+                self.retired.push_back(RetiredFrame { version, frame });
+            }
+            None => FileState::update(entry, FileState::flushed),
         }
     }
 
@@ -488,36 +520,40 @@ impl FrameOwner {
     /// Drops the frame of an unpublished page that was written to its place in the file.
     pub fn drop_spilled_frame(&mut self, id: PageId) {
         assert!(id < self.frames.file_end(), "page {id} is not in the file");
+        if !self.is_run_page(id) {
+            self.spilled.insert(id, self.checksum(id));
+        }
         self.drop_frames(PageRange::new(id, 1));
-        self.entry(id).store(VERIFIED, Ordering::Release);
+        (self.entry(id)).store(FileState::SPILLED.to_entry(), Ordering::Release);
     }
 
     /// Returns whether a page in memory belongs to a run.
     pub fn is_run_page(&self, id: PageId) -> bool {
         let frame = NonNull::new(self.entry(id).load(Ordering::Relaxed));
-        frame.is_some_and(|frame| self.arena_of(frame).is_some())
+        frame.is_some_and(|frame| is_frame(frame.as_ptr()) && self.arena_of(frame).is_some())
     }
 }
 
 impl PageSource for FrameOwner {
     #[inline(always)]
-    fn page(&self, page: PagePointer, level: u8) -> Result<&Page, TreeError> {
-        // `Frames::page` prefetches from the map. That costs a walk of the processor's page tables
-        // each time if the page has a frame, as most pages of the writer do.
-        if page.id < self.frames.table().end()
-            && let Some(found) = self.frame_bytes(page.id).map(page::page_ref)
-            && found.level() == level
+    fn page(&self, link: impl Into<Link>, level: u8) -> Result<&Page, TreeError> {
+        let Link { pointer, .. } = link.into();
+        let page = match self
+            .frames
+            .entry(pointer.id)
+            .map(|_| self.frame_bytes(pointer.id))?
         {
-            return Ok(found);
+            Some(bytes) => page::page_ref(bytes),
+            None => as_page(self.copies.get(&self.frames, self.stored(pointer)?)?),
+        };
+        match page.level() == level {
+            true => Ok(page),
+            false => Err(wrong_level(pointer.id)),
         }
-        // SAFETY: changing or dropping a frame needs `&mut self`, which nobody has while the
-        // reference lives.
-        unsafe { self.frames.page(page, level) }
     }
 
-    fn run(&self, run: Run) -> Result<&[u8], TreeError> {
-        // SAFETY: as in `page`.
-        unsafe { self.frames.run(run) }
+    fn run(&self, _holder: &Page, run: Run) -> Result<&[u8], TreeError> {
+        self.own_run(run)
     }
 
     #[inline(always)]

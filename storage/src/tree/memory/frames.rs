@@ -2,9 +2,9 @@
 //!
 //! The safety comments refer to the numbered rules of the [parent module](super).
 
-use super::page_table::{PageTable, VERIFIED, is_frame, mark_verified};
+use super::page_table::{PageTable, is_frame};
 use crate::disk::{AlignedBuf, BLOCK_SIZE, MemoryMap, PageFile};
-use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, Run};
+use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, Run};
 use crate::tree::api::TreeError;
 use std::alloc::{Layout, alloc, alloc_zeroed, dealloc, handle_alloc_error};
 use std::ptr::NonNull;
@@ -106,6 +106,18 @@ impl Frames {
         &self.file
     }
 
+    #[inline(always)]
+    pub(super) fn map(&self) -> &MemoryMap {
+        &self.map
+    }
+
+    /// Returns whether a page is read in place.
+    #[inline(always)]
+    pub fn is_mapped(&self, page: &Page) -> bool {
+        let offset = std::ptr::from_ref(page).addr();
+        offset.wrapping_sub(self.map.address()) < self.map.address_space()
+    }
+
     /// Returns the table of pages.
     pub fn table(&self) -> &PageTable {
         &self.table
@@ -155,26 +167,19 @@ impl Frames {
         inside.then(|| page::as_bytes(self.mapped(id)))
     }
 
-    /// Returns the bytes of a run of a durable state, after checking them; only while opening and
-    /// in the checker.
-    pub fn read_durable(&self, run: Run) -> Result<&[u8], TreeError> {
-        // SAFETY: no page of a durable state is written while the file is being opened or checked.
-        unsafe { self.run(run) }
-    }
-
     /// Returns the page after the last one of the file.
     pub fn file_end(&self) -> PageId {
         PageId::new(self.file_end.load(Ordering::Acquire))
     }
 
     #[inline(always)]
-    fn entry(&self, id: PageId) -> Result<&AtomicPtr<u8>, TreeError> {
+    pub(super) fn entry(&self, id: PageId) -> Result<&AtomicPtr<u8>, TreeError> {
         self.table
             .entry(id)
             .ok_or_else(|| TreeError::corrupt(id, "a pointer beyond the end of the file"))
     }
 
-    /// Prefetches into the processor's cache what [`Frames::page`] reads first.
+    /// Prefetches into the processor's cache the entry of a page in the table.
     #[inline(always)]
     pub fn prefetch_entry(&self, id: PageId) {
         if let Some(entry) = self.table.entry(id) {
@@ -205,86 +210,16 @@ impl Frames {
         }
     }
 
-    /// Returns a page, which must have the checksum and level that its parent records.
-    ///
-    /// # Safety
-    /// While the reference exists, the caller must have pinned a version that reaches the page, or
-    /// be the writer and neither change nor drop the page.
+    /// Returns a page of the map, without a check. It must lie in the file.
     #[inline(always)]
-    pub unsafe fn page(&self, pointer: PagePointer, level: u8) -> Result<&Page, TreeError> {
-        let id = pointer.id;
-        let entry = self.entry(id)?;
-        // Most pages are read from the map. So this fetches the page's first cache line there while
-        // the entry is being loaded.
-        page::prefetch(self.map.hint(id.offset()));
-        let at = entry.load(Ordering::Acquire);
-        let page = if is_frame(at) {
-            // SAFETY: a frame is a whole page of initialised bytes. By rules 1 and 2 it is neither
-            // changed nor freed while the caller fulfils the contract of this function.
-            page::page_ref(unsafe { &*at.cast::<PageBytes>() })
-        } else if at == VERIFIED {
-            self.mapped(id)
-        } else {
-            self.verify_page(pointer, entry)?
-        };
-        if page.level() != level {
-            return Err(TreeError::corrupt(
-                id,
-                "its level does not fit its parent's",
-            ));
-        }
-        Ok(page)
-    }
-
-    #[inline(always)]
-    pub fn mapped(&self, id: PageId) -> &Page {
+    pub(super) fn mapped(&self, id: PageId) -> &Page {
         debug_assert!(
             id < self.file_end(),
             "page {id} lies beyond the end of the file"
         );
-        // SAFETY: called only for pages below `file_end`; by rule 3 nobody writes to them while
-        // they can be reached.
+        // SAFETY: called only for pages below `file_end`; rules 3 and 4.
         let bytes = unsafe { self.map.bytes(id.offset(), PAGE_SIZE) };
         page::page_ref(bytes.try_into().expect("a page long"))
-    }
-
-    #[cold]
-    fn verify_page(
-        &self,
-        PagePointer { id, crc }: PagePointer,
-        entry: &AtomicPtr<u8>,
-    ) -> Result<&Page, TreeError> {
-        let crc = crc.expect("a page of the open transaction needs no check");
-        if id < PageId::FIRST || id >= self.file_end() {
-            return Err(TreeError::corrupt(
-                id,
-                "a pointer beyond the end of the file",
-            ));
-        }
-        let page = self.mapped(id);
-        if crc32fast::hash(page::as_bytes(page)) != crc {
-            return Err(TreeError::corrupt(
-                id,
-                "its checksum does not match its parent's pointer",
-            ));
-        }
-        page::verify(page::as_bytes(page), id).map_err(|what| TreeError::corrupt(id, what))?;
-        mark_verified(entry);
-        Ok(page)
-    }
-
-    /// Checks a page's bytes in the file, even if they were checked before; returns `false` if it
-    /// has a frame.
-    ///
-    /// # Safety
-    /// As for [`Frames::page`].
-    pub unsafe fn recheck_page(&self, pointer: PagePointer) -> Result<bool, TreeError> {
-        let entry = self.entry(pointer.id)?;
-        let in_file = !is_frame(entry.load(Ordering::Acquire));
-        if in_file {
-            self.verify_page(pointer, entry)?;
-        }
-        Ok(in_file)
     }
 
     /// Returns whether a page lies in the file, and has no frame.
@@ -304,87 +239,43 @@ impl Frames {
         }
     }
 
-    /// Like [`Frames::recheck_page`], for a run.
+    /// Returns the bytes of a run; `None` if it must be read from the file.
     ///
     /// # Safety
-    /// As for [`Frames::page`].
-    pub unsafe fn recheck_run(&self, run: Run) -> Result<bool, TreeError> {
-        let entry = self.entry(run.id)?;
-        let in_file = self.run_frames(run, entry)?.is_none();
-        if in_file {
-            self.verify_run(run, entry)?;
-        }
-        Ok(in_file)
+    /// The pointer must not come from the map. While the reference exists, the caller must have
+    /// pinned a version that reaches the run, or be the writer and not drop the run.
+    pub(super) unsafe fn run_in_memory(&self, run: Run) -> Result<Option<&[u8]>, TreeError> {
+        Ok(self.run_frames(run)?.map(|frames| {
+            // SAFETY: the frames of a run's pages lie side by side, and contain all bytes of the
+            // run. By rules 1 and 2 these are neither changed nor freed while the caller fulfils the
+            // contract of this function.
+            unsafe {
+                let start = frames.as_ptr().add(run.offset.into());
+                std::slice::from_raw_parts(start, run.len as usize)
+            }
+        }))
     }
 
-    /// Returns the bytes of a run.
-    ///
-    /// # Safety
-    /// As for [`Frames::page`].
-    pub unsafe fn run(&self, run: Run) -> Result<&[u8], TreeError> {
-        let entry = self.entry(run.id)?;
-        if let Some(frames) = self.run_frames(run, entry)? {
-            // SAFETY: the frames of a run's pages lie side by side, and contain all bytes of the
-            // run. Rules 1 and 2 as in `page`.
-            let start = unsafe { frames.as_ptr().add(run.offset.into()) };
-            // SAFETY: as above.
-            return Ok(unsafe { std::slice::from_raw_parts(start, run.len as usize) });
-        }
-        // Several values may begin in a page. The page's entry records only whether the value at
-        // offset 0 was checked.
-        match entry.load(Ordering::Acquire) == VERIFIED && run.offset == 0 {
-            true => self.mapped_run(run),
-            false => self.verify_run(run, entry),
-        }
+    /// Returns whether a run must be read from the file.
+    pub fn is_run_in_file(&self, run: Run) -> bool {
+        !matches!(self.run_frames(run), Ok(Some(_)))
     }
 
     /// Returns the frame of the run's first page, or `None` if the run must be read from the file.
-    /// `entry` is the table entry of the first page.
     ///
-    /// Usually `entry` shows where the run is. The exception is a run that shares its first page
+    /// Usually the entry of that page decides. The exception is a run that shares its first page
     /// with another value, and was deleted before the checkpoint. Then the checkpoint wrote only
-    /// this first page, and `entry` refers to the file. Readers of an older version still reach the
+    /// this first page, whose entry refers to the file. Readers of an older version still reach the
     /// run. For them the first page's frame still exists, directly before the frame of the second
     /// page.
-    fn run_frames(
-        &self,
-        run: Run,
-        entry: &AtomicPtr<u8>,
-    ) -> Result<Option<NonNull<u8>>, TreeError> {
-        let first = entry.load(Ordering::Acquire);
+    fn run_frames(&self, run: Run) -> Result<Option<NonNull<u8>>, TreeError> {
+        let first = self.entry(run.id)?.load(Ordering::Acquire);
         if is_frame(first) || run.offset == 0 || run.pages().len() == 1 {
             return Ok(NonNull::new(first).filter(|_| is_frame(first)));
         }
         let second = self.entry(run.id.plus(1))?.load(Ordering::Acquire);
         let first = second.wrapping_sub(PAGE_SIZE);
         Ok(NonNull::new(first).filter(|_| is_frame(second)))
-    }
-
-    fn mapped_run(&self, run: Run) -> Result<&[u8], TreeError> {
-        let inside = run.id >= PageId::FIRST && run.id < self.file_end();
-        if !inside || run.pages().end > self.file_end() {
-            return Err(TreeError::corrupt(
-                run.id,
-                "a run pointer beyond the end of the file",
-            ));
-        }
-        let start = run.id.offset() + u64::from(run.offset);
-        // SAFETY: inside the file by the check above; rule 3, as the callers are pinned.
-        Ok(unsafe { self.map.bytes(start, run.len as usize) })
-    }
-
-    fn verify_run(&self, run: Run, entry: &AtomicPtr<u8>) -> Result<&[u8], TreeError> {
-        let bytes = self.mapped_run(run)?;
-        if crc32fast::hash(bytes) != run.crc {
-            return Err(TreeError::corrupt(
-                run.id,
-                "the checksum of a long value does not match",
-            ));
-        }
-        if run.offset == 0 {
-            mark_verified(entry);
-        }
-        Ok(bytes)
     }
 
     /// Appends the frame of a published page to `into`; returns `false` if the page has none. Only

@@ -2,10 +2,10 @@
 //!
 //! The bytes of a new page are in memory, in a frame, until a checkpoint has written them to the
 //! file. Every page has one entry in a table: for an unflushed page, a pointer to its frame; for
-//! any other page, whether its bytes in the file were checked since the file was opened. Readers
-//! load the entry; only the writer stores frames in it.
+//! any other page, when its bytes in the file were checked, and whether they are damaged. Only the
+//! writer stores frames in it.
 //!
-//! The unsafe code rests on three rules that the writer keeps:
+//! The unsafe code rests on four rules. The writer keeps the first three:
 //! 1. A frame is changed only while its page belongs to the open transaction, whose pages no reader
 //!    can reach. The exception is the last page of the newest run: until a checkpoint begins, the
 //!    bytes after that run may be written, because no reader can reach these bytes.
@@ -14,15 +14,23 @@
 //!    page has moved to the file, when every pinned reader has pinned after the move.
 //! 3. The file's bytes of a page are written only while no reader can reach that page, or while it
 //!    has a frame.
+//! 4. A page that is read in place may be damaged, so its pointers never lead to a frame: they are
+//!    followed only within the file, where a checkpoint has written all that the page reaches. Any
+//!    bytes there are a valid [`crate::page::Page`], whose methods check their bounds.
 
 mod checksums;
+mod file_pages;
+mod file_state;
 mod frame_owner;
 mod frames;
 mod page_table;
+mod pinned_pages;
 mod readers;
 mod snapshot;
 
+pub use file_pages::{Medium, Stored, as_page};
 pub use frame_owner::FrameOwner;
 pub use frames::Frames;
+pub use pinned_pages::PinnedPages;
 pub use readers::{PublishedRoot, Publisher, READERS_MAX, ReaderTable};
 pub use snapshot::{Reader, Snapshot};

@@ -1,23 +1,14 @@
 //! The table in which readers find the bytes of each page.
 
 use crate::page::PageId;
-use std::ptr::{NonNull, null_mut, without_provenance_mut};
-use std::sync::atomic::{AtomicPtr, Ordering};
+use std::ptr::{NonNull, null_mut};
+use std::sync::atomic::AtomicPtr;
 
-/// The table entry of a page whose bytes in the file were checked. Higher addresses are frames; a
-/// null pointer marks a page that is in the file and was not checked yet.
-pub const VERIFIED: *mut u8 = without_provenance_mut(1);
-
-/// Returns whether a table entry points to a frame in memory.
+/// Returns whether a table entry points to a frame in memory. Any other entry is null or odd, and
+/// holds a [`FileState`](super::file_state::FileState).
 #[inline(always)]
 pub fn is_frame(entry: *mut u8) -> bool {
-    entry.addr() > VERIFIED.addr()
-}
-
-/// Records that the page's bytes in the file were checked.
-pub fn mark_verified(entry: &AtomicPtr<u8>) {
-    // Replaces only a null pointer: another reader may have stored the result first.
-    let _ = entry.compare_exchange(null_mut(), VERIFIED, Ordering::AcqRel, Ordering::Acquire);
+    !entry.is_null() && entry.addr().is_multiple_of(2)
 }
 
 /// A long zeroed array of entries; the kernel allocates memory only for the parts that are used.

@@ -1,10 +1,11 @@
 //! Readers, and the snapshots that they pin.
 
 use super::frames::Frames;
+use super::pinned_pages::PinnedPages;
 use super::readers::{PublishedRoot, ReaderTable};
-use crate::page::{Page, PageId, PagePointer, Root, Run};
+use crate::page::Root;
 use crate::tree::api::{Interval, ScanMode, TREES, TreeError, TreeId, TreeRead};
-use crate::tree::page_source::PageSource;
+use crate::tree::page_source::Link;
 use crate::tree::prefetch::{PrefetchedKeys, get_prefetched};
 use crate::tree::read;
 use std::cell::Cell;
@@ -36,18 +37,41 @@ impl Reader {
 
     /// Pins the newest published state. Cheap: two stores and two loads. A second snapshot taken
     /// while the first is alive shares its pin and may be newer.
+    ///
+    /// The snapshot never returns a damaged byte, so what it reads may be stored. For that it keeps
+    /// a checked copy of all that it reads from the file, until it is dropped.
     pub fn pin(&self) -> Snapshot<'_> {
+        self.snapshot(None, None)
+    }
+
+    /// Like [`Reader::pin`], but reads keys and events in place, for responses. Each page was checked
+    /// less than a second before `now_ns`, a time of the same monotonic clock for all readers.
+    #[inline]
+    pub fn pin_in_place(&self, now_ns: u64) -> Snapshot<'_> {
+        self.snapshot(None, Some(now_ns / 1_000_000))
+    }
+
+    /// Returns a snapshot of `root`, which another one has pinned, or else of the newest state.
+    #[inline]
+    fn snapshot<'r>(
+        &'r self,
+        root: Option<&'r PublishedRoot>,
+        now_ms: Option<u64>,
+    ) -> Snapshot<'r> {
         let pins = self.pins.get();
         if pins == 0 {
             self.readers.pin(self.slot);
         }
         self.pins.set(pins + 1);
         // SAFETY: pinned above, and unpinned only when the last snapshot is dropped.
-        let root = unsafe { self.readers.root() };
-        Snapshot {
-            reader: self,
-            root,
-            last_leaf: Default::default(),
+        unsafe {
+            Snapshot {
+                reader: self,
+                root: root.unwrap_or_else(|| self.readers.root()),
+                data: PinnedPages::new(&self.frames, now_ms),
+                state: PinnedPages::new(&self.frames, None),
+                last_leaf: Default::default(),
+            }
         }
     }
 }
@@ -62,11 +86,20 @@ impl Drop for Reader {
 pub struct Snapshot<'r> {
     reader: &'r Reader,
     root: &'r PublishedRoot,
+    /// The pages of the key tree and of the revision tree.
+    data: PinnedPages<'r>,
+    /// The state tree is never read in place: callers keep its users, keys and members for long.
+    state: PinnedPages<'r>,
     /// For each tree, the leaf in which a key was looked up last.
-    last_leaf: [Cell<Option<PagePointer>>; TREES],
+    last_leaf: [Cell<Option<Link>>; TREES],
 }
 
-impl Snapshot<'_> {
+impl<'r> Snapshot<'r> {
+    /// Returns the same state, as [`Reader::pin`] reads it.
+    pub fn checked(&self) -> Snapshot<'r> {
+        self.reader.snapshot(Some(self.root), None)
+    }
+
     /// Returns the user data that was given to the commit of this state.
     pub fn user_data(&self) -> &[u8] {
         &self.root.user_data
@@ -80,52 +113,34 @@ impl Snapshot<'_> {
         &self.reader.prefetched[tree as usize]
     }
 
-    /// Checks a page's bytes in the file, even if they were checked before; returns `false` if the
-    /// page is only in memory.
-    pub(in crate::tree) fn recheck_page(&self, page: PagePointer) -> Result<bool, TreeError> {
-        // SAFETY: pinned, and the page is reached from the pinned root.
-        unsafe { self.reader.frames.recheck_page(page) }
-    }
-
-    /// Asks the device to start reading those of the pages that are not in memory. Sorts `ids`.
-    pub(in crate::tree) fn will_need(&self, ids: &mut [PageId]) {
-        self.reader.frames.will_need(ids);
-    }
-
-    /// Like [`Snapshot::recheck_page`], for a run.
-    pub(in crate::tree) fn recheck_run(&self, run: Run) -> Result<bool, TreeError> {
-        // SAFETY: pinned, and the page is reached from the pinned root.
-        unsafe { self.reader.frames.recheck_run(run) }
-    }
-}
-
-impl PageSource for Snapshot<'_> {
     #[inline(always)]
-    fn page(&self, page: PagePointer, level: u8) -> Result<&Page, TreeError> {
-        // SAFETY: pinned, and the page is reached from the pinned root.
-        unsafe { self.reader.frames.page(page, level) }
-    }
-
-    fn run(&self, run: Run) -> Result<&[u8], TreeError> {
-        // SAFETY: as in `page`.
-        unsafe { self.reader.frames.run(run) }
-    }
-
-    #[inline(always)]
-    fn frames(&self) -> &Frames {
-        &self.reader.frames
+    pub(in crate::tree) fn pages(&self, tree: TreeId) -> &PinnedPages<'r> {
+        match tree {
+            TreeId::Key | TreeId::Revision => &self.data,
+            TreeId::State => &self.state,
+        }
     }
 }
 
 impl TreeRead for Snapshot<'_> {
     fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
         let prefetched = (self.root.version, self.prefetched(tree));
-        get_prefetched(self, &self.roots()[tree as usize], key, prefetched)
+        get_prefetched(
+            self.pages(tree),
+            &self.roots()[tree as usize],
+            key,
+            prefetched,
+        )
     }
 
     fn get_near(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
         let last_leaf = &self.last_leaf[tree as usize];
-        read::get_near(self, &self.roots()[tree as usize], key, last_leaf)
+        read::get_near(
+            self.pages(tree),
+            &self.roots()[tree as usize],
+            key,
+            last_leaf,
+        )
     }
 
     fn scan_with<'v>(
@@ -135,16 +150,22 @@ impl TreeRead for Snapshot<'_> {
         mode: ScanMode,
         visit: &mut dyn FnMut(&'v [u8], &'v [u8]) -> bool,
     ) -> Result<(), TreeError> {
-        read::scan(self, &self.roots()[tree as usize], interval, mode, visit)
+        read::scan(
+            self.pages(tree),
+            &self.roots()[tree as usize],
+            interval,
+            mode,
+            visit,
+        )
     }
 
     fn count(&self, tree: TreeId, interval: Interval<'_>) -> Result<u64, TreeError> {
-        read::count(self, &self.roots()[tree as usize], interval)
+        read::count(self.pages(tree), &self.roots()[tree as usize], interval)
     }
 
     fn warm(&self, tree: TreeId, keys: &[&[u8]]) {
         let root = &self.roots()[tree as usize];
-        (self.prefetched(tree)).look_up(self.root.version, self, root, keys);
+        (self.prefetched(tree)).look_up(self.root.version, self.pages(tree), root, keys);
     }
 }
 

@@ -1,0 +1,195 @@
+//! Reads pages and runs from the file, and checks them.
+//!
+//! The bytes of the map can change at any moment: the kernel drops a page, and reads it again from a
+//! disk that has damaged it. So there are two ways to read (docs/decisions/checked-pages.md):
+//!
+//! - A *checked copy* is made first and checked then. It is right for as long as it exists.
+//! - Bytes that are read *in place* were right a short time ago. They may serve only responses.
+//!
+//! A page is treated as a run of one page, whose structure is checked, too.
+
+use super::file_state::FileState;
+use super::frames::Frames;
+use crate::disk::{AlignedBuf, BLOCK_SIZE, DiskError, DiskErrorKind};
+use crate::page::{self, PAGE_SIZE, Page, PageId, PagePointer, Run};
+use crate::tree::api::TreeError;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::atomic::Ordering;
+
+const UNREADABLE: &str = "the disk cannot read it";
+
+/// Bytes of the file, with their checksum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stored {
+    run: Run,
+    is_page: bool,
+}
+
+impl Stored {
+    /// Fails if the pointer has no checksum.
+    pub fn page(PagePointer { id, crc }: PagePointer) -> Result<Stored, TreeError> {
+        let run = Run {
+            id,
+            offset: 0,
+            crc: crc.ok_or_else(|| TreeError::corrupt(id, "its pointer has no checksum"))?,
+            len: PAGE_SIZE as u32,
+        };
+        Ok(Stored { run, is_page: true })
+    }
+
+    pub fn run(run: Run) -> Stored {
+        let is_page = false;
+        Stored { run, is_page }
+    }
+
+    /// `was_checked` says that bytes with this checksum are known to have a valid structure.
+    fn check(self, bytes: &[u8], was_checked: bool) -> Result<(), &'static str> {
+        match (crc32fast::hash(bytes) == self.run.crc, self.is_page) {
+            (false, true) => Err("its checksum does not match its parent's pointer"),
+            (false, false) => Err("the checksum of a long value does not match"),
+            (true, true) if !was_checked => {
+                page::verify(page::as_bytes(as_page(bytes)), self.run.id).map(drop)
+            }
+            (true, _) => Ok(()),
+        }
+    }
+}
+
+/// Interprets the bytes of a [`Stored::page`].
+#[inline(always)]
+pub fn as_page(bytes: &[u8]) -> &Page {
+    page::page_ref(bytes.try_into().expect("a page long"))
+}
+
+/// Where a copy comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Medium {
+    /// The device, whatever the page cache holds.
+    #[default]
+    Device,
+    /// The page cache, into which the kernel reads what is missing.
+    Cache,
+    /// The same without a system call. If the device cannot read the bytes, the process ends.
+    Map,
+}
+
+impl Frames {
+    /// Checks bytes in the map, and returns them there. `now_ms` is the time, or an earlier one.
+    #[cold]
+    pub(super) fn check_in_place(&self, stored: Stored, now_ms: u64) -> Result<&[u8], TreeError> {
+        let bytes = self.usable(stored.run)?;
+        self.check(stored, bytes)?;
+        // The entry has one time, which is that of the bytes with which the page begins.
+        if stored.run.offset == 0 {
+            FileState::update(self.entry(stored.run.id)?, |state| state.checked(now_ms));
+        }
+        Ok(bytes)
+    }
+
+    /// Returns a checked copy of bytes of the file.
+    pub fn copy(&self, stored: Stored, medium: Medium) -> Result<Vec<u8>, TreeError> {
+        let run = stored.run;
+        let mapped = self.usable(run)?;
+        let bytes = match medium {
+            Medium::Device => self.read_device(run)?,
+            Medium::Cache if !self.file().load(run.id.offset(), run.pages().bytes()) => {
+                return Err(self.mark_damaged(run, UNREADABLE));
+            }
+            Medium::Cache | Medium::Map => mapped.to_vec(),
+        };
+        self.check(stored, &bytes)?;
+        Ok(bytes)
+    }
+
+    fn read_device(&self, run: Run) -> Result<Vec<u8>, TreeError> {
+        let mut pages = AlignedBuf::new(run.pages().bytes() as usize / BLOCK_SIZE);
+        match self.file().read_device(run.id.offset(), &mut pages) {
+            Ok(()) => Ok(pages[usize::from(run.offset)..][..run.len as usize].to_vec()),
+            // File systems with checksums of their own report damage in this way, too.
+            Err(DiskError {
+                kind: DiskErrorKind::Io(error),
+                ..
+            }) if error.raw_os_error() == Some(libc::EIO) => {
+                Err(self.mark_damaged(run, UNREADABLE))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Like [`Frames::mapped_run`], but fails if the run has ever failed a check.
+    fn usable(&self, run: Run) -> Result<&[u8], TreeError> {
+        match self.state(run.id)?.is_damaged(run.offset) {
+            true => Err(TreeError::corrupt(run.id, "it has failed an earlier check")),
+            false => self.mapped_run(run),
+        }
+    }
+
+    /// Returns what is known about a page in the file.
+    pub(super) fn state(&self, id: PageId) -> Result<FileState, TreeError> {
+        Ok(FileState::of(self.entry(id)?.load(Ordering::Acquire)))
+    }
+
+    fn check(&self, stored: Stored, bytes: &[u8]) -> Result<(), TreeError> {
+        let checked = stored.check(bytes, self.state(stored.run.id)?.was_checked());
+        checked.map_err(|what| self.mark_damaged(stored.run, what))
+    }
+
+    /// Keeps everybody from reading a run again, and returns the error for its damage.
+    fn mark_damaged(&self, run: Run, what: &'static str) -> TreeError {
+        if let Ok(entry) = self.entry(run.id) {
+            FileState::update(entry, |state| state.damaged(run.offset));
+        }
+        TreeError::corrupt(run.id, what)
+    }
+
+    /// Returns the bytes of a run in the map, without a check.
+    #[inline(always)]
+    pub(super) fn mapped_run(&self, run: Run) -> Result<&[u8], TreeError> {
+        let end = self.file_end().min(self.table().end());
+        if !(PageId::FIRST..end).contains(&run.id) || run.pages().end > end {
+            let what = "a pointer beyond the end of the file";
+            return Err(TreeError::corrupt(run.id, what));
+        }
+        let start = run.id.offset() + u64::from(run.offset);
+        // SAFETY: inside the file by the check above; rules 3 and 4 of the parent module.
+        Ok(unsafe { self.map().bytes(start, run.len as usize) })
+    }
+}
+
+/// Checked copies that stay in memory for as long as they are borrowed.
+#[derive(Debug, Default)]
+pub struct Copies(RefCell<CopyTable>);
+
+#[derive(Debug, Default)]
+struct CopyTable {
+    copies: BTreeMap<Stored, Vec<u8>>,
+    bytes: usize,
+}
+
+impl Copies {
+    /// Returns a checked copy; it is made now, unless there is one.
+    pub fn get(&self, frames: &Frames, stored: Stored) -> Result<&[u8], TreeError> {
+        let CopyTable { copies, bytes } = &mut *self.0.borrow_mut();
+        let copy = match copies.entry(stored) {
+            Entry::Occupied(found) => found.into_mut(),
+            Entry::Vacant(place) => {
+                let copy = place.insert(frames.copy(stored, Medium::Map)?);
+                *bytes += copy.len();
+                copy
+            }
+        };
+        // SAFETY: the bytes of a vector do not move with it, and only `trim` changes or drops a
+        // vector, for which nothing may borrow `self`.
+        Ok(unsafe { std::slice::from_raw_parts(copy.as_ptr(), copy.len()) })
+    }
+
+    /// Drops all copies if they take more than `bytes_max`.
+    #[inline]
+    pub fn trim(&mut self, bytes_max: usize) {
+        if self.0.get_mut().bytes > bytes_max {
+            *self = Copies::default();
+        }
+    }
+}
