@@ -28,6 +28,7 @@ pub struct Engine {
     thread: Checkpointer,
     /// The number of checkpoints finished since the measurement began.
     checkpoints: u64,
+    opened: std::time::Instant,
 }
 
 /// The thread that writes checkpoints.
@@ -91,6 +92,7 @@ impl Engine {
             logged: 0,
             thread,
             checkpoints: 0,
+            opened: std::time::Instant::now(),
         })
     }
 
@@ -191,7 +193,7 @@ impl Store for Engine {
     }
 
     fn get(&mut self, keys: &[u64]) -> Result<u64, BoxError> {
-        let snapshot = self.reader.pin();
+        let snapshot = (self.reader).pin_in_place(self.opened.elapsed().as_nanos() as u64);
         let view = View::new(&snapshot, Horizon::decode(snapshot.user_data())?);
         let mut sum = 0;
         // Fetch some pages ahead, as the server does for the requests of a connection.

@@ -185,7 +185,10 @@ impl AuthCalls {
                 pending.complete(clients, call.waiter);
                 continue;
             }
-            let (turn, now_ns) = (&mut TurnContext::new(reader), clients.shared.now_ns);
+            let (turn, now_ns) = (
+                &mut TurnContext::new(reader, clients.shared.now_ns),
+                clients.shared.now_ns,
+            );
             let unix_ms = clients.shared.access.unix_ms(now_ns);
             let step = turn
                 .root()

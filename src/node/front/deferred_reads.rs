@@ -228,7 +228,7 @@ impl DeferredReads {
         (reads, pending): (&mut Reads, &mut Pending),
         reader: &Reader,
     ) {
-        let turn = &mut TurnContext::new(reader);
+        let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
         while turn.cost < limits::TURN_COST
             && self.is_loaded(&clients.shared)
             && let Some(read) = self.cold.pop_front()
@@ -273,7 +273,7 @@ impl DeferredReads {
         if self.count == 0 {
             return;
         }
-        let (turn, mut is_blocked) = (&mut TurnContext::new(reader), true);
+        let (turn, mut is_blocked) = (&mut TurnContext::new(reader, clients.shared.now_ns), true);
         for _ in 0..self.count {
             let next = (turn.cost < limits::TURN_COST).then(|| self.queue.pop());
             let Some((read, budget_needed)) = next.flatten() else {

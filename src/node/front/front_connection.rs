@@ -208,7 +208,7 @@ impl FrontConnection<'_> {
     ) -> usize {
         let client = &mut self.client;
         client.shared.now_ns = now_ns;
-        let mut turn = TurnContext::new(self.reader);
+        let mut turn = TurnContext::new(self.reader, now_ns);
         if !client.close_if_over_budget() {
             let caller =
                 (client.shared.access).caller(&mut client.connection.identity, credentials);

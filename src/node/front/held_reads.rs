@@ -19,7 +19,7 @@ impl Router {
     /// All of them together may cost as much as one connection's requests in a turn; the rest
     /// follows in the next turns.
     pub fn serve_held_reads(&mut self, clients: &mut Clients, reader: &Reader) {
-        let turn = &mut TurnContext::new(reader);
+        let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
         while turn.cost < limits::TURN_COST
             && let Some((held, ok)) = self.pending.next_released_read()
         {

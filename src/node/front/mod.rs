@@ -104,6 +104,7 @@ impl Front {
             next_scan_ns: now_ns,
         };
         front.clients.shared.access.may_stamp = front.router.member.supports_users(&front.reader);
+        front.clients.shared.has_others = front.router.member.has_others();
         front
     }
 
@@ -330,6 +331,7 @@ impl Front {
         clients.shared.shrink_pool();
         router.locks.tick(now_ns);
         router.member.review(&mut router.pending, reader);
+        clients.shared.has_others = router.member.has_others();
         clients.shared.access.may_stamp = router.member.supports_users(reader);
         clients.shared.access.tick(now_ns);
         (router.leader_transfers).notify(clients, router.member.raft.leader);

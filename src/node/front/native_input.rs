@@ -186,7 +186,7 @@ impl FrontConnection<'_> {
     /// number of bytes used.
     fn serve_frames(&mut self, bytes: &[u8]) -> usize {
         let decoder = self.decoder();
-        let mut turn = TurnContext::new(self.reader);
+        let mut turn = TurnContext::new(self.reader, self.client.shared.now_ns);
         let (mut used, mut warmed) = (0, 0);
         while self.client.connection.phase == Phase::Serving && used < bytes.len() {
             if self.client.close_if_over_budget() {

@@ -431,7 +431,10 @@ impl Router {
             }
             Outcome::Denied { error, .. } => {
                 // If the token has ended meanwhile, say that: more clients log in again after this error.
-                let (caller, turn) = (waiter.caller.as_ref(), &mut TurnContext::new(reader));
+                let (caller, turn) = (
+                    waiter.caller.as_ref(),
+                    &mut TurnContext::new(reader, client.shared.now_ns),
+                );
                 let error = match client.shared.check_again(caller, Class::User, turn) {
                     Err(Refusal::Denied(ended)) if error == api::AuthError::OldRevision => ended,
                     _ => error,

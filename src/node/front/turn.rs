@@ -9,6 +9,8 @@ use quoin_storage::tree::{Reader, Snapshot};
 /// The work for one connection in one turn.
 pub struct TurnContext<'r> {
     pub reader: &'r Reader,
+    /// A time after the arrival of the requests.
+    now_ns: u64,
     /// The newest root, pinned at the first check or read. All requests that will use it have arrived by
     /// then, so it contains every write that was acknowledged before they were sent.
     pinned: Option<(Snapshot<'r>, Horizon, AuthState)>,
@@ -17,15 +19,16 @@ pub struct TurnContext<'r> {
 }
 
 impl<'r> TurnContext<'r> {
-    pub fn new(reader: &'r Reader) -> TurnContext<'r> {
+    pub fn new(reader: &'r Reader, now_ns: u64) -> TurnContext<'r> {
         TurnContext {
             reader,
+            now_ns,
             pinned: None,
             cost: 0,
         }
     }
 
-    /// Returns a view of the newest published root.
+    /// Returns a view of the newest published root. It reads in place, so it may serve only responses.
     pub fn view(&mut self) -> Result<View<'_, Snapshot<'r>>, mvcc::Error> {
         let (snapshot, horizon, _) = self.pin()?;
         Ok(View::new(snapshot, *horizon))
@@ -41,7 +44,7 @@ impl<'r> TurnContext<'r> {
     #[inline]
     fn pin(&mut self) -> Result<&(Snapshot<'r>, Horizon, AuthState), mvcc::Error> {
         if self.pinned.is_none() {
-            let snapshot = self.reader.pin();
+            let snapshot = self.reader.pin_in_place(self.now_ns);
             let horizon = Horizon::decode(snapshot.user_data())?;
             let users = AuthState::of_root(snapshot.user_data())?;
             self.pinned = Some((snapshot, horizon, users));

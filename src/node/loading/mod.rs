@@ -90,7 +90,7 @@ impl Loading {
             self.seen.clear();
             self.forget_ns = now_ns + limits::SEEN_PAGES_MS * MS;
         }
-        let snapshot = reader.pin();
+        let snapshot = reader.pin_in_place(now_ns);
         // The work itself reports damage.
         let Ok(horizon) = Horizon::decode(snapshot.user_data()) else {
             return false;

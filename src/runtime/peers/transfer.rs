@@ -12,7 +12,7 @@ use crate::node::messages::{ReplicaInput, TransferStage};
 use crate::node::peer::frame::Hello;
 use crate::runtime::os;
 use quoin_storage::mvcc;
-use quoin_storage::tree::{Reader, Scrub};
+use quoin_storage::tree::Reader;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -20,9 +20,6 @@ use std::time::{Duration, Instant};
 
 /// How long the cluster may take to record the data directory of a new member.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The pages that are checked for each part: about twice its size.
-const SCRUB_PAGES: u64 = 128;
 
 const TICK: Duration = Duration::from_millis(limits::TICK_MS);
 
@@ -109,23 +106,11 @@ fn copy(
     stream: &PeerStream,
     process: &Process,
 ) -> Result<(), String> {
-    let (mut part, mut scrub) = (Vec::new(), Some(Scrub::default()));
+    let mut part = Vec::new();
     while source.remaining() > 0 {
         part.clear();
         let read = source.step(reader, &mut part);
         read.map_err(|error| failed(error, process))?;
-        // Reads check a page only once in the life of a process, and the receiver computes new
-        // checksums. So the last part leaves only when a scrub has checked all pages again.
-        while let Some(running) = &mut scrub {
-            let report = running.step(&reader.pin(), SCRUB_PAGES);
-            if let Some(damage) = report.damage.into_iter().next() {
-                return Err(failed(damage.into(), process));
-            }
-            scrub.take_if(|_| report.pass_complete);
-            if source.remaining() > 0 {
-                break;
-            }
-        }
         stream.write_all(&part).map_err(|error| error.to_string())?;
     }
     Ok(())

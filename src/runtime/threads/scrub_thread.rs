@@ -1,5 +1,5 @@
 //! The scrub thread. It reads the whole tree once after the start, so that later reads do not wait
-//! for the disk, and then repeatedly, so that damage is found before the data is needed.
+//! for the disk, and then repeatedly from the disk, so that damage is found before the data is needed.
 
 use crate::limits;
 use crate::runtime::observability::metrics::Metrics;
@@ -20,6 +20,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The same for a member that can repair itself, and so gains more from finding damage soon.
 const PAUSE_MAX_IN_CLUSTER: Duration = Duration::from_secs(1);
 
+/// Unless a pass would then take too long, a pause is this many times as long as the step before it,
+/// so that a slow disk stays free for the log.
+const PAUSE_FACTOR: u32 = 20;
+
 /// The thread and its data.
 pub struct ScrubThread {
     pub reader: Reader,
@@ -30,22 +34,24 @@ impl ScrubThread {
     /// Runs for the life of the process.
     pub fn run(self) {
         os::lower_priority();
-        let mut scrub = Scrub::default();
-        let ended = self.warm_up(&mut scrub);
         // The number of steps is known only after a whole pass.
-        let mut steps = if ended { self.pages() / STEP_PAGES } else { 0 };
-        let mut so_far = 0;
+        let mut steps = match self.warm_up(&mut Scrub::warming()) {
+            true => self.pages() / STEP_PAGES,
+            false => 0,
+        };
+        let (mut scrub, mut so_far, mut took) = (Scrub::default(), 0, Duration::ZERO);
         loop {
-            let has_others = !lock(&self.metrics.peers).is_empty();
-            thread::sleep(pause(steps).min(if has_others {
-                PAUSE_MAX_IN_CLUSTER
-            } else {
-                PAUSE_MAX
-            }));
+            let longest = match lock(&self.metrics.peers).is_empty() {
+                true => PAUSE_MAX,
+                false => PAUSE_MAX_IN_CLUSTER.max(took * PAUSE_FACTOR),
+            };
+            thread::sleep(pause(steps).min(longest));
             so_far += 1;
+            let began = Instant::now();
             if self.step(&mut scrub) {
                 (steps, so_far) = (so_far, 0);
             }
+            took = began.elapsed();
         }
     }
 

@@ -59,6 +59,8 @@ pub struct Shared {
     /// The header of responses; its revision is the newest one seen.
     pub header: api::Header,
     pub access: Access,
+    /// Whether the cluster has other members, to which clients can turn.
+    pub has_others: bool,
     /// Records logins and refusals, if the member has an audit log.
     pub audit: Option<ClientRecorder>,
     pub budgets: Budgets,
@@ -111,6 +113,7 @@ impl Clients {
                 changed: Vec::new(),
                 resumable: Vec::new(),
                 notices: Vec::new(),
+                has_others: false,
                 next_damage_ns: 0,
                 prefix_counter: PrefixCounter::default(),
                 pool: Vec::new(),
@@ -247,7 +250,11 @@ impl Shared {
             self.next_damage_ns = self.now_ns + limits::DAMAGE_NOTICE_MS * 1_000_000;
             self.notice(Notice::Corrupt(error.to_string()));
         }
-        failure.to_api()
+        match failure {
+            // After this error, clients repeat the request on another member.
+            Failure::Broken(_) if self.has_others => api::Error::NoLeader,
+            _ => failure.to_api(),
+        }
     }
 
     /// Like [`Shared::report_failure`], for damage that a read has found.

@@ -302,10 +302,10 @@ impl KeyAges {
             return;
         }
         let mut context = SearchContext {
+            turn: TurnContext::new(reader, shared.now_ns),
             workflows,
             shared,
             revisions,
-            turn: TurnContext::new(reader),
         };
         let mut steps = 0;
         while steps < limits::SLICE_ENTRIES
@@ -332,7 +332,12 @@ impl KeyAges {
         let read_before = known.reading_revision();
         let mut steps = limits::SLICE_ENTRIES;
         let served = match context.turn.view() {
-            Ok(view) => known.answer(&view, &prefix, context.workflows, &mut steps),
+            Ok(view) => {
+                // What is read here decides who gets a lock for a long time.
+                let tree = view.tree().checked();
+                let view = View::new(&tree, view.horizon());
+                known.answer(&view, &prefix, context.workflows, &mut steps)
+            }
             Err(error) => Err(error.into()),
         };
         let waits = match served {

@@ -232,7 +232,7 @@ impl Locks {
             unreachable!("it was written here");
         };
         let by_age = range.sort_target == api::SortTarget::Create;
-        let mut turn = TurnContext::new(reader);
+        let mut turn = TurnContext::new(reader, clients.shared.now_ns);
         let (lock_workflow, request) = (self.workflows.get(id)?, Request::Range(range.clone()));
         if let Err(event) = check(lock_workflow, &request, clients, &mut turn) {
             return Some(event);
@@ -264,7 +264,7 @@ impl Locks {
         revision: i64,
         context: &mut LockContext<'_>,
     ) -> Result<(), api::Error> {
-        let mut turn = TurnContext::new(context.reader);
+        let mut turn = TurnContext::new(context.reader, context.clients.shared.now_ns);
         let read = turn.view().and_then(|view| {
             let latest = key.as_ref().map(|key| view.latest(key)).transpose()?;
             let created = latest.flatten().map(|latest| latest.create_revision);
@@ -390,12 +390,8 @@ fn send_store_op(
     let kind = encode_body(&request, &mut body)?;
     let operation = Operation::Store(StoreCall::from(request.clone()));
     context.admission.admit(&operation)?;
-    let clearance = check(
-        lock_workflow,
-        &request,
-        context.clients,
-        &mut TurnContext::new(context.reader),
-    )?;
+    let turn = &mut TurnContext::new(context.reader, context.clients.shared.now_ns);
+    let clearance = check(lock_workflow, &request, context.clients, turn)?;
     let (shared, caller) = (&context.clients.shared, lock_workflow.caller.as_ref());
     let user = caller.and_then(|caller| caller.user()).unwrap_or_default();
     let stamp = match lock_workflow.is_deleting_key() {

@@ -65,7 +65,11 @@ impl MemberState {
         let header = client.shared.header;
         let answered = result.map_err(Status::from).and_then(|id| {
             let roster = self.roster(reader);
-            let roster = roster.map_err(|failure| client.shared.report_failure(&failure))?;
+            let roster = roster.map_err(|failure| {
+                client.shared.report_failure(&failure);
+                // The change has taken effect, so the client must not repeat it elsewhere.
+                failure.to_api()
+            })?;
             let added = match waiter.body == ADDITION {
                 // Another call may have removed the member again.
                 true => Some(roster.member(id).ok_or(MemberRefusal::NotFound)?),

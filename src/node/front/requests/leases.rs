@@ -120,7 +120,10 @@ impl LeaseCalls {
             let leases = Rc::new(RefCell::new(leases));
             for waiter in responses.lists {
                 if let Some((waiter, mut client)) = pending.complete(clients, waiter) {
-                    let (caller, turn) = (waiter.caller.as_ref(), &mut TurnContext::new(reader));
+                    let (caller, turn) = (
+                        waiter.caller.as_ref(),
+                        &mut TurnContext::new(reader, client.shared.now_ns),
+                    );
                     if let Err(refusal) =
                         client
                             .shared
@@ -164,7 +167,7 @@ fn answer_time_to_live(
         unreachable!("the body was read when it came");
     };
     let budget = client.response_budget().min(limits::TXN_RESPONSE_BYTES_MAX);
-    let mut turn = TurnContext::new(reader);
+    let mut turn = TurnContext::new(reader, client.shared.now_ns);
     let clearance =
         match (client.shared).check_again(waiter.caller.as_ref(), Class::of(asked), &mut turn) {
             Ok(clearance) => clearance,

@@ -265,6 +265,10 @@ impl ResponseStreams {
                     (StreamTask::Snapshot(_), api::Error::Compacted) => {
                         client.close_call(stream, Some(snapshot::snapshot_too_slow()));
                     }
+                    // Nobody repeats a backup on another member unless they learn why.
+                    (StreamTask::Snapshot(_), _) if failure.is_damage() => {
+                        client.refuse(stream, api::Error::Corrupt)
+                    }
                     (_, error) => client.refuse(stream, error),
                 }
             }
@@ -331,7 +335,7 @@ fn step(
         return Err(api::Error::TooManyRequests.into());
     }
     budgets.buffered_bytes -= work.buffered();
-    let sliced = match TurnContext::new(reader).view() {
+    let sliced = match TurnContext::new(reader, client.shared.now_ns).view() {
         Ok(view) => work.step(&view, &mut client.connection.output),
         Err(error) => Err(Failure::from(error)),
     };

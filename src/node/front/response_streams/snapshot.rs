@@ -101,6 +101,9 @@ impl SnapshotStream {
         view: &View<'_, Snapshot<'_>>,
         out: &mut Vec<u8>,
     ) -> Result<SliceResult, Failure> {
+        // A backup gets checksums of its own, which would hide damage.
+        let tree = view.tree().checked();
+        let view = &View::new(&tree, view.horizon());
         let meta = &Meta::decode(view.tree().user_data())?;
         let most = (limits::CHUNK_BYTES / 2, limits::SLICE_ENTRIES);
         let writer = match &mut self.writer {

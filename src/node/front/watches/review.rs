@@ -13,7 +13,6 @@ use crate::node::front::connections::respond;
 use crate::node::front::ids::{ConnectionId, WatchOwner};
 use crate::node::front::locks::registry::LockWorkflows;
 use crate::watch::Watches;
-use quoin_storage::mvcc;
 use quoin_storage::tree::TreeRead;
 use std::collections::VecDeque;
 
@@ -47,7 +46,7 @@ impl Review {
         root: (&impl TreeRead, AuthState),
         (watches, workflows): (&mut Watches<WatchOwner>, &mut LockWorkflows),
         clients: &mut Clients,
-    ) -> Result<bool, mvcc::Error> {
+    ) -> bool {
         if std::mem::replace(&mut self.state, root.1) != root.1 {
             self.streams.clear();
             if root.1.is_enabled {
@@ -67,14 +66,14 @@ impl Review {
                 }
             } else if let Some(&(id, number)) = self.streams.front() {
                 if let Some(mut client) = clients.get(id) {
-                    cost += self.check(root, watches, (&mut client, number))?;
+                    cost += self.check(root, watches, (&mut client, number));
                 }
                 self.streams.pop_front();
             } else {
-                return Ok(true);
+                return true;
             }
         }
-        Ok(false)
+        false
     }
 
     /// Checks the watches of a stream, unless its user has lost nothing; returns how many it has checked.
@@ -83,9 +82,9 @@ impl Review {
         root: (&impl TreeRead, AuthState),
         watches: &Watches<WatchOwner>,
         (client, number): (&mut Client<'_>, u64),
-    ) -> Result<usize, mvcc::Error> {
+    ) -> usize {
         let Some(stream) = client.connection.streams.get_mut(&number) else {
-            return Ok(0);
+            return 0;
         };
         let (access, by) = (
             &mut client.shared.access,
@@ -117,12 +116,17 @@ impl Review {
                     Err(Refusal::Denied(error)) => {
                         self.denied.push_back(((client.id, number), watch, error))
                     }
-                    Err(Refusal::Damaged(error)) => return Err(error),
+                    // Nobody knows whether this watch may go on, but others need not wait for it.
+                    Err(Refusal::Damaged(error)) => {
+                        client.shared.report_damage(error);
+                        client.abandon(super::writer::WATCH_MEETS_DAMAGE);
+                        return checked;
+                    }
                 }
             }
         }
         stream.permitted_at = root.1.revision;
-        Ok(checked)
+        checked
     }
 }
 

@@ -59,6 +59,9 @@ struct RevisionPart {
     bytes: usize,
 }
 
+/// The reason for closing a connection.
+pub const WATCH_MEETS_DAMAGE: &str = "one of its watches needs damaged data";
+
 /// Delivers published events to watches, within the limits of a turn; returns their number.
 pub fn deliver(
     watches: &mut FrontWatches,
@@ -68,7 +71,7 @@ pub fn deliver(
     reader: &Reader,
 ) -> u64 {
     watches.published = false;
-    let snapshot = reader.pin();
+    let snapshot = reader.pin_in_place(clients.shared.now_ns);
     let horizon = match Horizon::decode(snapshot.user_data()) {
         Ok(horizon) => horizon,
         Err(error) => {
@@ -76,7 +79,7 @@ pub fn deliver(
             return 0;
         }
     };
-    let reviewed = AuthState::of_root(snapshot.user_data()).and_then(|state| {
+    let reviewed = AuthState::of_root(snapshot.user_data()).map(|state| {
         (watches.review).run(
             (&snapshot, state),
             (&mut watches.registry, lock_workflows),
@@ -439,6 +442,13 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
             return self
                 .lock_workflows
                 .push_event(lock_workflow, LockEvent::Failed(api::Error::Corrupt));
+        }
+        // Clients end a cancelled watch for good, but resume it elsewhere if its connection ends.
+        if why == WatchRefusal::Corrupt
+            && self.clients.shared.has_others
+            && let Some(mut client) = self.clients.get(owner.connection)
+        {
+            return client.abandon(WATCH_MEETS_DAMAGE);
         }
         let header = self.clients.shared.header;
         self.write(owner, |_, connection| {
