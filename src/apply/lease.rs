@@ -33,6 +33,13 @@ pub enum LeaseChange {
     },
     /// The lease has expired, or no longer existed.
     Expired(GrantedLease),
+    /// The lease still exists, because its expiry has met damage.
+    NotExpired {
+        /// The lease.
+        lease: GrantedLease,
+        /// Whether no other lease was to expire with it.
+        was_alone: bool,
+    },
     /// The remaining time of the lease was logged, if it still existed; 0 stands for its full TTL.
     Checkpointed {
         /// The lease.
@@ -40,6 +47,15 @@ pub enum LeaseChange {
         /// The remaining seconds.
         remaining: i64,
     },
+}
+
+/// Appends the changes that a command was to make, if it has met damage.
+pub(super) fn append_failures(request: &Request<'_>, changes: &mut Vec<LeaseChange>) {
+    if let Request::LeaseExpire(expire) = request {
+        let was_alone = expire.leases.len() == 1;
+        let failed = |&lease| LeaseChange::NotExpired { lease, was_alone };
+        changes.extend(expire.leases.iter().map(failed));
+    }
 }
 
 /// Appends the changes made by a command that was applied at this log index.

@@ -5,16 +5,17 @@ use super::audit;
 use super::command::{Action, Command};
 use super::compaction_hash::{CompactionHash, HashChange};
 use super::counts::Counts;
+use super::damage::{CommandId, Damage, or_if_damaged};
 use super::execute::execute;
 use super::failure::Failure;
-use super::lease::{LeaseChange, append_changes};
+use super::lease::{LeaseChange, append_changes, append_failures};
 use super::member::{self, RosterChange};
 use super::outcome::Outcome;
 use super::progress::CommandProgress;
 use super::space_estimate::{LargeChange, SpaceEstimate};
 use super::store::{Store, StoreTxn};
 use super::users::change_users;
-use crate::api::{GrantedLease, Request};
+use crate::api::{Error, GrantedLease, Request};
 use crate::audit::ChangeRecorder;
 use crate::auth::RightsCache;
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
@@ -113,14 +114,18 @@ pub struct StateMachine<S, W> {
     rights: RightsCache,
     /// Records the changes, if the member has an audit log.
     pub audit: Option<ChangeRecorder>,
+    /// Says whether commands that meet damage may fail.
+    pub damage: Damage,
 }
 
 /// A transaction of the tree that is not published yet. It spans several turns if one of its
-/// commands takes long.
+/// commands takes long, or has met damage.
 #[derive(Debug)]
 struct OpenTxn<W> {
     /// The state to commit, up to the last completed entry.
     meta: Meta,
+    /// Whether all commands are executed, and only the publication is left.
+    is_committed: bool,
     /// The number of completed commands of the next entry.
     commands: usize,
     /// The progress of the next command, if it has begun.
@@ -131,16 +136,52 @@ struct OpenTxn<W> {
     lease_changes: Vec<LeaseChange>,
 }
 
-impl<W> OpenTxn<W> {
+impl<W: Copy> OpenTxn<W> {
     fn new(meta: Meta) -> OpenTxn<W> {
         OpenTxn {
             meta,
+            is_committed: false,
             commands: 0,
             unfinished: None,
             outcomes: Vec::new(),
             purging: Vec::new(),
             lease_changes: Vec::new(),
         }
+    }
+
+    /// Returns the command that is being executed, or is next.
+    fn command(&self) -> CommandId {
+        CommandId {
+            index: self.meta.applied_index + 1,
+            at: self.commands,
+        }
+    }
+
+    /// Completes the next command, which has met damage.
+    fn fail(&mut self, command: &Command<'_, W>) {
+        let (revision, error) = (self.meta.revision, Error::Corrupt);
+        (self.outcomes).push((command.waiter, Outcome::Failed { revision, error }));
+        if let Some(request) = command.action.request() {
+            append_failures(request, &mut self.lease_changes);
+        }
+        self.commands += 1;
+    }
+
+    /// Completes the next command, which was executed.
+    #[inline]
+    fn complete(&mut self, command: &Command<'_, W>, outcome: Outcome) {
+        let mut waits = false;
+        if let Action::Store(request, _) = &command.action {
+            if !matches!(outcome, Outcome::Failed { .. } | Outcome::Denied { .. }) {
+                append_changes(request, self.command().index, &mut self.lease_changes);
+            }
+            waits = waits_for_purge(request, &outcome) && self.meta.purge_pending();
+        }
+        match waits {
+            true => self.purging.push((command.waiter, outcome)),
+            false => self.outcomes.push((command.waiter, outcome)),
+        }
+        self.commands += 1;
     }
 }
 
@@ -164,6 +205,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             counts: Counts::default(),
             rights: RightsCache::default(),
             audit: None,
+            damage: Damage::default(),
         })
     }
 
@@ -199,9 +241,9 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
     /// published, the outcomes of its commands are pushed in order. The outcome of a physical
     /// compaction comes later, from [`StateMachine::continue_purge`].
     ///
-    /// Returns whether all entries are applied. If not, either a command takes more than one turn,
-    /// or this turn has done enough work. Repeat the call then, with the same entries or with those
-    /// after [`Meta::applied_index`]; see also [`StateMachine::is_paused`].
+    /// Returns whether all entries are applied. If not, a command takes more than one turn or has met
+    /// [`Damage`], or this turn has done enough work. Repeat the call then, with the same entries or
+    /// with those after [`Meta::applied_index`]; see also [`StateMachine::is_paused`].
     ///
     /// After an error, everything up to [`Meta::applied_index`] is applied, `outcomes` contains its
     /// results, and nothing else was changed. The process must stop.
@@ -213,6 +255,12 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
     ) -> Result<bool, Failure> {
         let mut steps = self.limits.steps;
         loop {
+            if self.store.is_withholding() {
+                return Ok(false);
+            }
+            if let Some(open) = self.open.take_if(|open| open.is_committed) {
+                self.published(open, outcomes);
+            }
             let applied = match &self.open {
                 Some(open) => open.meta.applied_index,
                 None => self.meta.applied_index,
@@ -228,24 +276,40 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             let open = self.open.take();
             let mut open = open.unwrap_or_else(|| OpenTxn::new(self.meta.clone()));
             // After an error, the transaction and its results are dropped.
-            if self.try_batch(batch, &mut open, budget, &mut steps)? {
-                assert_eq!(open.commands, 0, "a part of an entry was published");
-                assert!(
-                    open.unfinished.is_none(),
-                    "a part of a command was published"
-                );
-                assert!(
-                    open.meta.applied_index > self.meta.applied_index,
-                    "nothing was applied"
-                );
-                self.meta = open.meta;
-                outcomes.append(&mut open.outcomes);
-                self.purging.append(&mut open.purging);
-                self.lease_changes.append(&mut open.lease_changes);
-            } else {
-                self.open = Some(open);
+            match self.try_batch(batch, &mut open, budget, &mut steps) {
+                Ok(is_committed) => {
+                    self.open = Some(OpenTxn {
+                        is_committed,
+                        ..open
+                    })
+                }
+                Err(failure) => {
+                    self.damage.fail_command(open.command(), entries, failure)?;
+                    if let Some(recorder) = &mut self.audit {
+                        recorder.undo();
+                    }
+                    return Ok(false);
+                }
             }
         }
+    }
+
+    /// Passes on the results of a transaction that is published.
+    fn published(&mut self, mut open: OpenTxn<W>, outcomes: &mut Vec<(W, Outcome)>) {
+        assert_eq!(open.commands, 0, "a part of an entry was published");
+        assert!(
+            open.unfinished.is_none(),
+            "a part of a command was published"
+        );
+        assert!(
+            open.meta.applied_index > self.meta.applied_index,
+            "nothing was applied"
+        );
+        self.meta = open.meta;
+        self.damage.applied(self.meta.applied_index);
+        outcomes.append(&mut open.outcomes);
+        self.purging.append(&mut open.purging);
+        self.lease_changes.append(&mut open.lease_changes);
     }
 
     /// Returns whether a command is suspended. Until it is complete, nothing else may begin a
@@ -267,7 +331,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
     }
 
     /// Continues a transaction with the next commands of these entries; returns whether all were run
-    /// and published.
+    /// and committed.
     fn try_batch(
         &mut self,
         entries: &[Entry<'_, W>],
@@ -278,45 +342,39 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         let mut txn = self.store.begin();
         let commands = entries.iter().map(|entry| entry.commands.len());
         open.outcomes.reserve(commands.sum());
-        let (meta, done) = (&mut open.meta, &mut open.commands);
         for entry in entries {
-            assert_eq!(entry.index, meta.applied_index + 1, "the log has a gap");
-            assert!(entry.term >= meta.applied_term, "the terms of the log fall");
-            while let Some(command) = entry.commands.get(*done) {
-                if done.is_multiple_of(WARM_KEYS) {
-                    prefetch(&txn, &entry.commands[*done..]);
+            assert_eq!(entry.index, open.command().index, "the log has a gap");
+            let term = open.meta.applied_term;
+            assert!(entry.term >= term, "the terms of the log fall");
+            while let Some(command) = entry.commands.get(open.commands) {
+                if open.commands.is_multiple_of(WARM_KEYS) {
+                    prefetch(&txn, &entry.commands[open.commands..]);
                 }
-                let Command { waiter, action, .. } = command;
+                if self.damage.has_failed(open.command()) {
+                    open.fail(command);
+                    continue;
+                }
+                let is_new = !self.damage.is_repeated(open.command());
+                let recorder = self.audit.as_mut().filter(|_| is_new);
                 let turn = (
-                    budget.budget_for(*waiter),
+                    budget.budget_for(command.waiter),
                     &mut open.unfinished,
                     &mut *steps,
                 );
-                let outcome = run_command(
-                    (&mut txn, meta),
-                    command,
-                    (&mut self.rights, &mut self.audit),
-                    turn,
-                )?;
-                let Some(outcome) = outcome else {
+                let store = (&mut txn, &mut open.meta);
+                let Some(outcome) =
+                    run_command(store, command, (&mut self.rights, recorder), turn)?
+                else {
                     txn.suspend();
                     return Ok(false);
                 };
-                *done += 1;
-                let mut waits = false;
-                if let Action::Store(request, _) = action {
+                if let Some(request) = command.action.request().filter(|_| is_new) {
                     self.counts.record(request, &outcome);
-                    if !matches!(outcome, Outcome::Failed { .. } | Outcome::Denied { .. }) {
-                        append_changes(request, entry.index, &mut open.lease_changes);
-                    }
-                    waits = waits_for_purge(request, &outcome) && meta.purge_pending();
                 }
-                match waits {
-                    true => open.purging.push((*waiter, outcome)),
-                    false => open.outcomes.push((*waiter, outcome)),
-                }
+                open.complete(command, outcome);
             }
-            *done = 0;
+            open.commands = 0;
+            let meta = &mut open.meta;
             meta.applied_index = entry.index;
             meta.applied_term = entry.term;
             if let Some(conf_state) = &entry.conf_state {
@@ -329,7 +387,11 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
                 member::change(&mut txn, change)?;
             }
         }
-        txn.commit(&meta.encode()).map_err(mvcc::Error::from)?;
+        let committed = match self.damage.has_failed_commands() {
+            true => txn.commit_when_durable(&open.meta.encode()),
+            false => txn.commit(&open.meta.encode()),
+        };
+        committed.map_err(mvcc::Error::from)?;
         Ok(true)
     }
 
@@ -346,7 +408,8 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
 
     /// Returns the number of keys that are attached to a lease.
     pub fn lease_keys(&mut self, id: i64) -> Result<u64, Failure> {
-        Ok(lease::key_count(&self.begin(), id)?)
+        let count = lease::key_count(&self.begin(), id);
+        or_if_damaged(count.map_err(Failure::from), 0)
     }
 
     /// Returns how many leases, counted from the first, have at most `keys_max` keys together.
@@ -362,7 +425,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         let txn = self.begin();
         let mut keys = 0;
         for (at, of) in leases.iter().enumerate() {
-            keys += lease::key_count(&txn, of.id)?;
+            keys += or_if_damaged(lease::key_count(&txn, of.id).map_err(Failure::from), 0)?;
             if keys > keys_max {
                 return Ok(at.max(1));
             }
@@ -380,7 +443,8 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         estimate: &mut SpaceEstimate,
         steps: &mut u64,
     ) -> Result<bool, Failure> {
-        estimate.advance(&self.begin(), changes, pending_len, steps)
+        let is_complete = estimate.advance(&self.begin(), changes, pending_len, steps);
+        or_if_damaged(is_complete, true)
     }
 
     /// Appends the changes of leases since the last call to `into`, in order. Call this after each
@@ -399,7 +463,8 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
     /// [`StateMachine::has_purge_work`]. Returns the number of removed revisions. When nothing is
     /// left to purge, pushes the outcomes of physical compactions.
     ///
-    /// If this fails for lack of space, nothing has changed, and it may be repeated later.
+    /// If this fails, nothing has changed, and it may be repeated later. After damage, the physical
+    /// compactions fail, too.
     pub fn continue_purge(
         &mut self,
         events: usize,
@@ -409,7 +474,12 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             return Ok(0);
         }
         let before = self.meta.clone();
-        let purged = self.purge(events);
+        let purged = self.purge(events).map_err(Failure::from);
+        if purged.as_ref().is_err_and(Failure::is_damage) {
+            let (revision, error) = (before.revision, Error::Corrupt);
+            let failed = |(waiter, _)| (waiter, Outcome::Failed { revision, error });
+            outcomes.extend(self.purging.drain(..).map(failed));
+        }
         // Each member purges at its own pace, so a purge must leave the replicated position alone.
         let position = |meta: &Meta| (meta.applied_index, meta.revision, meta.compacted);
         assert_eq!(
@@ -423,7 +493,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         } else if !self.has_purge_work() {
             outcomes.append(&mut self.purging);
         }
-        Ok(purged?)
+        purged
     }
 
     fn purge(&mut self, events: usize) -> Result<u64, mvcc::Error> {
@@ -449,16 +519,16 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
 fn run_command<W>(
     (tree, meta): (&mut impl StoreTxn, &mut Meta),
     command: &Command<'_, W>,
-    (rights, recorder): (&mut RightsCache, &mut Option<ChangeRecorder>),
+    (rights, mut recorder): (&mut RightsCache, Option<&mut ChangeRecorder>),
     (budget, unfinished, steps): (&mut usize, &mut Option<CommandProgress>, &mut u64),
 ) -> Result<Option<Outcome>, Failure> {
     let (action, mut refusal) = (&command.action, None);
     // A command that was suspended has been checked.
     if unfinished.is_none() {
-        refusal = access::refusal((tree, meta), rights, (action, &command.origin))?;
-        if let Some(recorder) = recorder {
+        if let Some(recorder) = &mut recorder {
             recorder.begin((tree, meta), action.request())?;
         }
+        refusal = access::refusal((tree, meta), rights, (action, &command.origin))?;
     }
     let revision = meta.revision;
     let outcome = match (action, refusal) {

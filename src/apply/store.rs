@@ -18,6 +18,10 @@ pub trait Store {
 
     /// Returns the user data of the last commit; empty at first.
     fn user_data(&self) -> &[u8];
+
+    /// Returns whether a [`StoreTxn::commit_when_durable`] waits for a checkpoint. No transaction
+    /// may begin meanwhile.
+    fn is_withholding(&self) -> bool;
 }
 
 /// A transaction of a [`Store`].
@@ -28,6 +32,9 @@ pub trait StoreTxn: TreeWrite + Sized {
 
     /// Publishes the transaction, together with the user data.
     fn commit(self, user_data: &[u8]) -> Result<(), TreeError>;
+
+    /// Like [`StoreTxn::commit`], but publishes only when the transaction is durable.
+    fn commit_when_durable(self, user_data: &[u8]) -> Result<(), TreeError>;
 }
 
 impl Store for Writer {
@@ -49,6 +56,10 @@ impl Store for Writer {
     fn user_data(&self) -> &[u8] {
         Writer::user_data(self)
     }
+
+    fn is_withholding(&self) -> bool {
+        Writer::is_withholding(self)
+    }
 }
 
 impl StoreTxn for Txn<'_> {
@@ -58,6 +69,11 @@ impl StoreTxn for Txn<'_> {
 
     fn commit(self, user_data: &[u8]) -> Result<(), TreeError> {
         Txn::commit(self, user_data);
+        Ok(())
+    }
+
+    fn commit_when_durable(self, user_data: &[u8]) -> Result<(), TreeError> {
+        Txn::commit_when_durable(self, user_data);
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The keys come from the events that a command has written to the history, so they are exactly those
 //! that watches see. A command that takes several turns is recorded turn by turn. That is before its
-//! changes are published, but a committed command is always completed.
+//! changes are published, but a committed command is completed unless it meets damage.
 
 use super::batch::{Author, Batch, Event, KeyChange, Position};
 use super::calls::{Call, request_name};
@@ -141,6 +141,16 @@ impl ChangeRecorder {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Records that the current command has met damage, if some of its keys are recorded already.
+    pub fn undo(&mut self) {
+        if self.next_event != Revision::first(self.first_revision) {
+            let mut event = Event::new("undone");
+            (event.fields).number("revision", self.first_revision.unsigned_abs());
+            self.event(event);
+        }
+        self.next_event = Revision::first(self.first_revision);
     }
 
     /// Records that a request was refused for its user.

@@ -80,6 +80,8 @@ pub struct Lessor<A> {
     timers: BinaryHeap<Reverse<(u64, i64)>>,
     /// Expired leases, in the order in which they were found.
     expired_leases: VecDeque<GrantedLease>,
+    /// The number of the first `expired_leases` that have to expire one by one.
+    singly: usize,
     /// Leases whose remaining time is to be logged.
     to_checkpoint: VecDeque<(GrantedLease, i64)>,
     /// The number of leases that are `EXPIRING`.
@@ -102,6 +104,7 @@ impl<A: Copy> Lessor<A> {
             leases: BTreeMap::new(),
             timers: BinaryHeap::new(),
             expired_leases: VecDeque::new(),
+            singly: 0,
             to_checkpoint: VecDeque::new(),
             expiring: 0,
             waiting: BTreeMap::new(),
@@ -309,10 +312,15 @@ impl<A: Copy> Lessor<A> {
     /// that together need more disk space than there is, although there is enough for each.
     pub fn take_proposals(&mut self) -> LeaseProposals {
         let mut proposals = LeaseProposals::default();
+        let most = match self.singly {
+            0 => limits::LEASES_EXPIRING_MAX,
+            _ => 1,
+        };
         while self.expiring == 0
-            && proposals.expire.len() < limits::LEASES_EXPIRING_MAX
+            && proposals.expire.len() < most
             && let Some(lease) = self.expired_leases.pop_front()
         {
+            self.singly = self.singly.saturating_sub(1);
             // A client may have revoked the lease in the meantime.
             if let Some(entry) = self.find(lease)
                 && entry.deadline_ns == EXPIRED
@@ -346,6 +354,15 @@ impl<A: Copy> Lessor<A> {
             if self.take_back_expiry(lease) {
                 self.expired_leases.push_back(lease);
             }
+        }
+    }
+
+    /// Records that the expiry of a lease has met damage. The leases of a group are tried again one
+    /// by one. A lease that fails alone stays, because its keys cannot be deleted.
+    pub fn not_expired(&mut self, lease: GrantedLease, was_alone: bool) {
+        if self.take_back_expiry(lease) && !was_alone {
+            self.expired_leases.push_front(lease);
+            self.singly += 1;
         }
     }
 

@@ -52,6 +52,8 @@ pub const GROWTH_MAX: u64 = 9;
 pub const WARM_UP_BYTES_PER_SECOND: u64 = 256 * MIB as u64;
 /// Duration of one pass of the scrub thread, which reads the whole tree to find damage.
 pub const SCRUB_PASS_MS: u64 = 24 * 3_600_000;
+/// The pause after which a purge that has met damage is tried again.
+pub const DAMAGED_PURGE_RETRY_MS: u64 = 5_000;
 /// The cost of a write against the quota in addition to its bytes, as in etcd.
 pub const QUOTA_COST_PER_WRITE: u64 = 256;
 /// The quota if `--quota-backend-bytes` is 0, which is the flag's default; see

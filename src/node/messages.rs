@@ -348,6 +348,8 @@ pub enum ReplicaOutput {
     Ready,
     /// Everything accepted is durable and in a checkpoint; the process may exit.
     Drained,
+    /// A write or the purge has failed for this damage; the server goes on.
+    Damage(String),
     /// The member cannot continue: the process must log the reason and stop at once. This is the
     /// last output.
     Fatal(Box<Fatal>),

@@ -16,6 +16,8 @@ mod cluster;
 
 mod commits;
 
+mod damage;
+
 mod full_disk;
 
 mod journal;

@@ -70,6 +70,10 @@ impl Store for MapStore {
     fn user_data(&self) -> &[u8] {
         &self.user_data
     }
+
+    fn is_withholding(&self) -> bool {
+        false
+    }
 }
 
 impl StoreTxn for MapTxn<'_> {
@@ -86,6 +90,10 @@ impl StoreTxn for MapTxn<'_> {
         self.store.user_data = user_data.to_vec();
         self.store.commits += 1;
         Ok(())
+    }
+
+    fn commit_when_durable(self, user_data: &[u8]) -> Result<(), TreeError> {
+        self.commit(user_data)
     }
 }
 

@@ -236,6 +236,7 @@ impl Replica {
     ) -> Result<(), Fatal> {
         // Apply what is committed: `apply::execute` runs each command.
         self.queue_committed(now_ns);
+        self.applier.set_alone(self.raft.is_alone());
         if self.applier.apply(now_ns)? {
             self.raft.applied(self.applier.meta().applied_index);
         }

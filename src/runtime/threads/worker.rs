@@ -377,6 +377,15 @@ impl Worker {
                 ReplicaOutput::Peer(message) => self.senders.peers.send(message),
                 ReplicaOutput::Ready => self.senders.events.send(LifecycleEvent::Ready),
                 ReplicaOutput::Drained => self.senders.events.send(LifecycleEvent::Drained),
+                ReplicaOutput::Damage(what) => {
+                    self.metrics.has_damaged_read.store(true, Ordering::Relaxed);
+                    if self.log_limit.may_log() {
+                        crate::log_error!(
+                            "a write or the purge found damaged data: {what} (quoin explain 'The \
+                             data is damaged')"
+                        );
+                    }
+                }
                 ReplicaOutput::Fatal(fatal) if fatal.is_damage() => {
                     self.senders
                         .events

@@ -56,6 +56,8 @@ pub struct Applier {
     pub loading: Loading,
     /// The pages that the queued entries wait for.
     wait: PageWait,
+    /// The last entry of the log at the start. An earlier process may have applied it.
+    recovered_index: u64,
     /// The index up to which the log was last asked to drop entries.
     log_cut: u64,
     /// The bytes of the tree's reserve that are kept for compaction.
@@ -83,6 +85,7 @@ impl Applier {
             purge: PurgeThrottle::new(config),
             readers: FrontReaders::new(config.fronts),
             checkpoints: CheckpointSchedule::new(config.checkpoint, now_ns),
+            recovered_index: log.last_index,
             log_cut: log.terms.base().index,
             reserve_kept: config.checkpoint.reserve_kept,
         }
@@ -149,9 +152,16 @@ impl Applier {
         Ok(true)
     }
 
+    /// Decides what happens to work that meets damage. A server that `is_alone` lets it fail; a
+    /// member of a cluster stops, and fetches a copy of the store.
+    pub fn set_alone(&mut self, is_alone: bool) {
+        self.machine.damage.survivable_after = is_alone.then_some(self.recovered_index);
+    }
+
     /// Returns whether nothing may be applied before a checkpoint ends.
     pub fn must_wait(&self) -> bool {
-        self.checkpoints.must_pause_applier(self.machine.store())
+        let store = self.machine.store();
+        store.is_withholding() || self.checkpoints.must_pause_applier(store)
     }
 
     /// Returns whether the queued entries wait for pages that are not in memory.
@@ -172,10 +182,12 @@ impl Applier {
         }
     }
 
-    /// Sends the responses of this turn.
+    /// Sends the responses of this turn, and reports damage that it has met.
     pub fn send_responses(&mut self, out: &mut Vec<ReplicaOutput>) {
         self.responses.add(self.outcomes.drain(..));
         self.responses.send(self.machine.is_paused(), out);
+        let found = self.machine.damage.found.take();
+        out.extend(found.map(|damage| ReplicaOutput::Damage(damage.to_string())));
     }
 
     /// Reports a newer root to the fronts that have watches.
@@ -297,6 +309,7 @@ impl Applier {
         let is_due = is_last
             || relief
             || is_due_unchanged
+            || store.is_withholding()
             || now_ns >= self.purge_checkpoint_ns()
             || self.checkpoints.due(now_ns, store);
         if !is_due || !self.checkpoints.is_allowed(now_ns) {

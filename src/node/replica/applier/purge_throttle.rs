@@ -26,7 +26,7 @@ pub struct PurgeThrottle {
     retry_after_ns: u64,
     /// Bytes of pages that the purge has changed since the last checkpoint began.
     changed_bytes: u64,
-    /// If the purge found no space, it does not retry before this time.
+    /// If the purge found no space, or damage, it does not retry before this time.
     retry_ns: u64,
     /// The purge waits until this time for readers; see
     /// [`super::front_readers::FrontReaders::purge_at`].
@@ -131,7 +131,10 @@ impl PurgeThrottle {
                 self.retry_ns = now_ns.saturating_add(self.retry_after_ns);
                 Ok(())
             }
-            Err(failure) => Err(Fatal::Store(failure)),
+            Err(failure) => {
+                self.retry_ns = now_ns.saturating_add(limits::DAMAGED_PURGE_RETRY_MS * 1_000_000);
+                machine.damage.survive(failure).map_err(Fatal::Store)
+            }
         }
     }
 

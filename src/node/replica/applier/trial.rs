@@ -52,6 +52,7 @@ pub fn count_fitting<'b>(
                     // `None`: the command takes too many steps for a trial. `Refused`: there is not
                     // enough space for it.
                     Ok(None) | Err(Failure::Refused(_)) => return Ok(fit),
+                    Err(failure) if failure.is_damage() => return Ok(fit),
                     Err(failure) => return Err(Fatal::Store(failure)),
                 }
             }

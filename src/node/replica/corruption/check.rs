@@ -226,6 +226,10 @@ impl CorruptionCheck {
         let mut others = raft.members();
         let members = others.iter().copied();
         let version = cluster_version(&applier.machine.store_mut().begin(), members);
+        let version = match version {
+            Err(failure) if !self.at_start => applier.machine.damage.survive(failure).map(|()| 0),
+            other => other,
+        };
         let version = version.map_err(Fatal::Store)?;
         if version < HASHES {
             self.pass_ns = now_ns + limits::HISTORY_RETRY_MS * MS;

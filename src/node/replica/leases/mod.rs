@@ -340,6 +340,7 @@ impl Leases {
             let id = match change {
                 LeaseChange::Granted { lease, .. }
                 | LeaseChange::Expired(lease)
+                | LeaseChange::NotExpired { lease, .. }
                 | LeaseChange::Checkpointed { lease, .. } => lease.id,
                 LeaseChange::Revoked { id } => id,
             };
@@ -353,6 +354,9 @@ impl Leases {
                 LeaseChange::Granted { lease, ttl } => lessor.add(lease, ttl, ttl, now_ns),
                 LeaseChange::Revoked { id } => lessor.revoked(id, respond),
                 LeaseChange::Expired(lease) => lessor.expired(lease, respond),
+                LeaseChange::NotExpired { lease, was_alone } => {
+                    lessor.not_expired(lease, was_alone)
+                }
                 LeaseChange::Checkpointed { lease, remaining } => {
                     lessor.written(lease, remaining, now_ns, respond);
                 }
