@@ -1,7 +1,9 @@
-//! Checks whether a log could be recovered, without changing anything.
+//! Checks or reads a log as recovery does, without changing anything.
 
 use super::api::{LogError, LogOptions, RecoveryReport};
-use super::recover::{Outcome, Repair, recover};
+use super::recover::{Outcome, Repair, recover, recover_files};
+use super::segments::candidates;
+use super::writer::Recovered;
 use crate::disk::Disk;
 
 /// Checks a log in the same way as [`super::LogWriter::open`]. Returns the report, or the reason
@@ -19,4 +21,20 @@ pub fn check(disk: &dyn Disk, options: &LogOptions) -> Result<RecoveryReport, Lo
         }),
         Outcome::Recovered(recovery) => Ok(recovery.report),
     }
+}
+
+/// Returns what [`super::LogWriter::open`] would; `None` if there is no log. This takes no locks, so a
+/// writer may have the log open, provided that it does not write.
+pub fn read(disk: &dyn Disk, options: &LogOptions) -> Result<Option<Recovered>, LogError> {
+    let outcome = recover_files(candidates(disk, false)?, options, Repair::No)?;
+    let Outcome::Recovered(recovery) = outcome else {
+        return Ok(None);
+    };
+    Ok(Some(Recovered {
+        hard_state: recovery.replay.hard_state,
+        terms: recovery.replay.terms,
+        last_index: recovery.replay.last.index,
+        entries: recovery.replay.entries.into(),
+        report: recovery.report,
+    }))
 }

@@ -39,6 +39,7 @@ pub use api::{
 };
 #[doc(hidden)]
 pub use check::check;
+pub use check::read;
 pub use format::{BATCH_BYTES_MAX, ENTRY_BYTES_MAX, SEGMENT_BYTES_MAX};
 pub use fuzz::fuzz_record;
 pub use inspect::{LogItem, inspect};

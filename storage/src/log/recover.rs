@@ -47,7 +47,15 @@ pub(super) fn recover(
     options: &LogOptions,
     repair: Repair,
 ) -> Result<Outcome, LogError> {
-    let files = candidates(disk, true)?;
+    recover_files(candidates(disk, true)?, options, repair)
+}
+
+/// Like [`recover`], for files that are open.
+pub(super) fn recover_files(
+    files: Vec<Candidate>,
+    options: &LogOptions,
+    repair: Repair,
+) -> Result<Outcome, LogError> {
     let Some(newest) = find_newest(&files, options.log_id)? else {
         return Ok(Outcome::Fresh(unused_files(files)?));
     };
