@@ -38,7 +38,7 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
         executors,
         core_claim: _claimed,
         listeners,
-        directories: _locked,
+        directories,
     } = startup::open(config, clock)?;
     // Probes and operators have to reach a member that catches up, however long that takes.
     let own = node
@@ -48,7 +48,18 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
         .find(|member| member.id == node.front.member_id);
     let serves_at_once = node.front.has_no_store || own.is_some_and(|own| own.is_learner);
     let exposure = Exposure::new(config, &listeners, node.tree.clone());
-    start::start(node, &placement, executors, clock)?.serve((listeners, &exposure), serves_at_once)
+    let threads = start::start(node, &placement, executors, clock)?;
+    threads.serve((listeners, &exposure), serves_at_once)?;
+    if directories.needs_stop_record() {
+        threads.log_gate.close();
+        if let Err(error) = directories.record_stop() {
+            crate::log_warn!(
+                "a copy of the folder 'member' starts only together with --wal-dir, because the end of \
+                 the log could not be recorded: {error}"
+            );
+        }
+    }
+    Ok(())
 }
 
 impl RunningThreads {
@@ -57,7 +68,7 @@ impl RunningThreads {
     /// the last member of a cluster is never ready, but its data and metrics are needed most. If
     /// another member leads, the fronts accept no gRPC clients until this one is ready.
     fn serve(
-        self,
+        &self,
         (listeners, exposure): (Vec<Listener>, &Exposure),
         serves_at_once: bool,
     ) -> Result<(), StartError> {

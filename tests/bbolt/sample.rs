@@ -67,7 +67,7 @@ fn a_store_is_continued_before_it_is_completed() {
     let mut store =
         NewStore::import(&sample(), &path, &mut |it| reports.push(it.done_bytes)).unwrap();
     assert_eq!(reports.last(), Some(&(PAGES_END as u64)));
-    assert!(reports.is_sorted() && !path.join("identity").exists());
+    assert!(reports.is_sorted() && !path.join("member/identity").exists());
     let put = |main, sub, key: &'static [u8]| Event {
         revision: Revision { main, sub },
         tombstone: false,

@@ -1,11 +1,14 @@
 //! Tests starts on the files of etcd, and on a folder `member` that a tool has replaced.
 
 use crate::etcd_process::{Etcd, succeed};
+use crate::member_folder::move_store_out;
 use crate::server::ports::free_address;
 use crate::server::{Server, command, refused};
 use crate::startup::assert_refused;
+use quoin::runtime::data_dir::Steps;
 use quoin::runtime::data_dir::adoption::adopt;
-use quoin::runtime::data_dir::member_folder::{offer_restored, read_identity};
+use quoin::runtime::data_dir::layout::is_marked;
+use quoin::runtime::data_dir::member_folder::read_identity;
 use quoin::runtime::data_dir::restore::{RestoreOptions, restore};
 use quoin_storage::disk::RealDisk;
 use quoin_storage::mvcc::Meta;
@@ -82,7 +85,14 @@ impl Place {
         server.link().put(b"old", b"x").expect("it serves");
     }
 
-    /// Restores the same keys with etcdutl to `by-etcd`, and with quoin to `by-quoin`.
+    /// Like [`Place::create_old`], with the store beside the folder `member`.
+    fn create_beside(&self, dir: &str, flags: &[&str]) {
+        self.create_old(dir, flags);
+        move_store_out(&self.path(dir));
+    }
+
+    /// Restores the same keys with etcdutl to `by-etcd`, with quoin to `by-quoin`, and as 0.2.0 does to
+    /// `by-release`.
     fn restore_both(&self) {
         (self.etcd).restore(&self.path("etcd.db"), &self.path("by-etcd"), &[]);
         self.run("cp -r by-etcd source");
@@ -91,7 +101,10 @@ impl Place {
         self.etcd.ctl(server.address, &save);
         let (mut file, dir) = (File::open(file).expect("a backup"), self.path("by-quoin"));
         restore(&mut file, &dir, &RestoreOptions::default()).expect("it is sound");
-        offer_restored(&dir).expect("it is ours");
+        self.run("cp -r by-quoin by-release");
+        move_store_out(&self.path("by-release"));
+        self.run("mkdir by-release/member/restored");
+        self.run("ln by-release/tree by-release/identity by-release/member/restored");
     }
 
     fn replace_member(&self, dir: &str, source: &str) {
@@ -123,7 +136,7 @@ impl Place {
 }
 
 /// Returns the name, inode, length and time of the last change of each file below `dir`.
-fn files(dir: &Path) -> BTreeSet<(String, u64, u64, i64, i64)> {
+pub fn files(dir: &Path) -> BTreeSet<(String, u64, u64, i64, i64)> {
     let mut found = BTreeSet::new();
     for entry in fs::read_dir(dir).expect("a folder") {
         let entry = entry.expect("an entry");
@@ -230,6 +243,7 @@ fn a_restored_cluster_keeps_its_ids_and_so_does_its_last_member() {
 fn a_replaced_member_folder_restores_the_backup() {
     let Some(place) = Place::new() else { return };
     place.restore_both();
+    let sources = ["by-etcd", "by-release", "by-quoin"];
     for (dir, flags) in [
         ("plain", &[][..]),
         ("nested", &["--wal-dir=nested/member/wal"]),
@@ -237,34 +251,44 @@ fn a_replaced_member_folder_restores_the_backup() {
     ] {
         place.create_old(dir, flags);
         // The same folder restores the backup each time.
-        for source in ["by-etcd", "by-quoin", "by-quoin"] {
+        for (source, is_beside) in sources.iter().flat_map(|it| [(it, true), (it, false)]) {
+            if is_beside {
+                move_store_out(&place.path(dir));
+            }
             place.replace_member(dir, source);
             let server = place.start(dir, flags);
             assert!(!has_old(&server), "{dir} {source}");
             place.assert_restored(&server);
             server.link().put(b"old", b"x").expect("it serves");
+            assert!(place.path(dir).join("member/tree").exists());
         }
         assert!(has_old(&place.start(dir, flags)), "{dir}");
     }
-    assert!(has_old(&place.start("plain/quoin.1", &[])));
+    assert!(has_old(&place.start("plain/quoin.3", &[])));
     assert!(has_old(
-        &place.start("apart/quoin.3", &["--wal-dir=log/quoin.3"])
+        &place.start("apart/quoin.1", &["--wal-dir=log/quoin.1"])
     ));
 
-    // The restored directory itself serves, and a copy of its folder restores it again.
-    place.assert_etcd_fails("by-quoin");
-    place.run("cp -r by-quoin saved");
-    place.create_old("by-quoin", &[]);
-    assert!(!place.path("by-quoin/quoin.1").exists());
-    place.replace_member("by-quoin", "saved");
-    place.assert_restored(&place.start("by-quoin", &[]));
+    // The restored directory itself serves, and a copy of its folder restores it again, with a new
+    // number by which other members would notice that.
+    for dir in ["by-quoin", "by-release"] {
+        place.assert_etcd_fails(dir);
+        place.run(&format!("cp -rT {dir} {dir}.saved"));
+        place.create_old(dir, &[]);
+        assert!(!place.path(dir).join("quoin.1").exists());
+        let guard = || fs::read(place.path(dir).join("member/snap")).expect("a guard");
+        let before = guard();
+        place.replace_member(dir, &format!("{dir}.saved"));
+        place.assert_restored(&place.start(dir, &[]));
+        assert_ne!(guard(), before);
+    }
 }
 
 #[test]
 fn a_member_folder_that_is_no_backup_is_never_adopted() {
     let Some(place) = Place::new() else { return };
     for dir in ["data", "other"] {
-        place.create_old(dir, &[]);
+        place.create_beside(dir, &[]);
     }
     place.replace_member("data", "other");
     place.assert_left_alone("data", "another store of quoin", OTHER_FOLDER);
@@ -291,10 +315,23 @@ fn a_member_folder_that_is_no_backup_is_never_adopted() {
 }
 
 #[test]
+fn an_etcd_that_was_started_without_the_guard_replaces_nothing() {
+    let Some(place) = Place::new() else { return };
+    place.create_old("data", &[]);
+    place.assert_etcd_fails("data");
+    place.run("rm data/member/snap");
+    place.etcd.start(&place.path("data"), &[]).stop();
+    place.assert_left_alone("data", "to keep the store", OTHER_FOLDER);
+    place.run("rm -r data/member/snap data/member/wal");
+    assert!(has_old(&place.start("data", &[])));
+    place.assert_etcd_fails("data");
+}
+
+#[test]
 fn a_refusal_warns_of_the_log_in_the_folder() {
     let Some(place) = Place::new() else { return };
     let nested = ["--wal-dir=data/member/wal"];
-    place.create_old("data", &nested);
+    place.create_beside("data", &nested);
     place.create_old("other", &[]);
     place.run("cp other/member/snap data/member/snap");
     let refusal = refused(&mut place.quoin("data", &nested));
@@ -342,13 +379,13 @@ fn crash_everywhere(place: &Place, case: &str) {
         place.run(&format!("cp -al {case} copy"));
         let mut old = files(&place.path("copy"));
         if dir.join("member/restored").exists() {
-            old.retain(|file| !files(&dir.join("member")).contains(file));
+            let restored = files(&dir.join("member/restored"));
+            old.retain(|file| !restored.contains(file) && file.0 != "snap");
         }
-        let run = |steps: u32| {
-            let left = Cell::new(steps);
-            let may_continue = || left.replace(left.get().saturating_sub(1)) > 0;
-            adopt(&dir, Some(&log), &may_continue)
-        };
+        let mut marker = files(&dir);
+        let inode = dir.join("identity").metadata().map(|it| it.ino()).ok();
+        marker.retain(|file| is_marked(&dir) && Some(file.1) == inode);
+        let run = |steps: u32| adopt(&dir, Some(&log), Steps(&limited_steps(steps)));
         let is_whole = run(steps).is_ok();
         let member = dir.join("member");
         let is_etcd_intact = member.join("snap/db").exists() && member.join("wal").exists();
@@ -357,17 +394,22 @@ fn crash_everywhere(place: &Place, case: &str) {
         run(u32::MAX).unwrap_or_else(|error| panic!("{case} after {steps} steps: {error}"));
 
         let mut kept = BTreeSet::new();
-        for name in ["data/etcd.1", "data/quoin.1", "log/quoin.1"] {
+        for name in [
+            "data/etcd.1",
+            "data/quoin.1",
+            "data/member/quoin.1",
+            "log/quoin.1",
+        ] {
             let aside = place.path("copy").join(name);
             if aside.exists() {
                 kept.extend(files(&aside));
             }
         }
-        old.retain(|file| file.0 != "guarded");
+        old.retain(|file| file.0 != "guarded" && !marker.contains(file));
         assert_eq!(kept, old, "{case} after {steps} steps");
-        assert!(read_identity(&dir).expect("sound").is_some());
+        assert!(is_marked(&dir) && read_identity(&member).expect("sound").is_some());
         assert!(!dir.join("member.new").exists() && !member.join("restored").exists());
-        assert_eq!(stored_revision(&dir), 5, "{case} after {steps} steps");
+        assert_eq!(stored_revision(&member), 5, "{case} after {steps} steps");
         if is_whole {
             assert!(steps > 15, "{case} was not interrupted");
             return place.assert_restored(&place.start("copy/data", &["--wal-dir=copy/log"]));
@@ -375,18 +417,30 @@ fn crash_everywhere(place: &Place, case: &str) {
     }
 }
 
+/// Returns the function of [`Steps`] that allows this many.
+pub fn limited_steps(steps: u32) -> impl Fn() -> bool {
+    let left = Cell::new(steps);
+    move || left.replace(left.get().saturating_sub(1)) > 0
+}
+
+/// Returns whether this process runs nothing but the test with this name; otherwise runs it in one that
+/// does. A test that locks directories needs that: the children of other tests would inherit its locks
+/// for a moment.
+pub fn in_own_process(test: &str) -> bool {
+    const ALONE: &str = "QUOIN_TEST_ALONE";
+    let is_alone = std::env::var_os(ALONE).is_some();
+    if !is_alone {
+        let mut alone = Command::new(std::env::current_exe().expect("this program"));
+        let report = succeed(alone.args(["--exact", test]).env(ALONE, "1"));
+        assert!(report.contains(" 1 passed"), "{report}");
+    }
+    is_alone
+}
+
 #[test]
 fn a_crash_at_any_step_loses_nothing() {
     let Some(etcd) = Etcd::find() else { return };
-    // This test locks directories itself. The children of other tests would inherit these locks for a
-    // moment, so it runs in a process of its own.
-    const ALONE: &str = "QUOIN_TEST_ALONE";
-    if std::env::var_os(ALONE).is_none() {
-        let mut alone = Command::new(std::env::current_exe().expect("this program"));
-        alone.args(["--exact", "adoption::a_crash_at_any_step_loses_nothing"]);
-        let report = succeed(alone.env(ALONE, "1"));
-        assert!(report.contains(" 1 passed"), "{report}");
-    } else {
+    if in_own_process("adoption::a_crash_at_any_step_loses_nothing") {
         crash_in_each_case(&Place::with(etcd));
     }
 }
@@ -397,21 +451,25 @@ fn crash_in_each_case(place: &Place) {
     place.run("mv etcd first/data");
     crash_everywhere(place, "first");
     place.create_old("later/data", &["--wal-dir=later/log"]);
-    for source in ["by-etcd", "by-quoin"] {
+    place.run("cp -r later inside");
+    move_store_out(&place.path("later/data"));
+    for source in ["by-etcd", "by-release"] {
         place.replace_member("later/data", source);
         crash_everywhere(place, "later");
     }
+    place.run("cp -r by-release/member inside/data");
+    crash_everywhere(place, "inside");
 }
 
 #[test]
 fn a_backup_that_a_copy_has_left_over_replaces_nothing() {
     let Some(place) = Place::new() else { return };
     place.restore_both();
-    place.run("cp -a by-quoin copy");
-    place.run("touch by-quoin/member/restored/stray");
-    place.create_old("by-quoin", &[]);
-    assert!(has_old(&place.start("by-quoin", &[])));
-    place.run("cp -a --remove-destination by-quoin/. copy");
+    place.run("cp -a by-release copy");
+    place.run("touch by-release/member/restored/stray");
+    place.create_old("by-release", &[]);
+    assert!(has_old(&place.start("by-release", &[])));
+    place.run("cp -a --remove-destination by-release/. copy");
     place.assert_left_alone("copy", "left over", OTHER_FOLDER);
     place.run("rm -r copy/member/restored");
     assert!(has_old(&place.start("copy", &[])));

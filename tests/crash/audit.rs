@@ -461,7 +461,7 @@ fn every_member_records_the_same_and_a_snapshot_leaves_a_gap() {
     cluster.put(2, "before", "v");
     stop(cluster.members[2].take().expect("it runs"));
     cluster.put(0, "during", "v");
-    fs::remove_file(cluster.data_dir(2).join("tree")).expect("ours");
+    fs::remove_file(cluster.data_dir(2).join("member/tree")).expect("ours");
     cluster.members[2] = start(&mut cluster, 2).join().ok();
     cluster.put(2, "after", "v");
     for at in 0..3 {

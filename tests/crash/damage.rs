@@ -63,9 +63,9 @@ fn a_damaged_leaf_is_an_error_to_the_client_and_named_in_the_log() {
     }
     // The stop ends with a checkpoint, so the next start does not write to these pages.
     assert_eq!(server.terminate().0.code(), Some(0));
-    let (page, above) = first_leaf(&dir);
+    let (page, above) = first_leaf(&dir.join("member"));
     assert!(above > 0, "a start looks at the roots");
-    flip(&dir.join("tree"), page * PAGE_SIZE as u64 + 3_000, 8);
+    flip(&dir.join("member/tree"), page * PAGE_SIZE as u64 + 3_000, 8);
 
     let server = Server::start(&dir);
     let mut link = server.link();
@@ -115,9 +115,9 @@ fn a_damaged_record_of_the_log_is_refused_by_file_and_place() {
         link.put(b"key", value).expect("it is served");
     }
     server.kill();
-    let (file, _, at) = segment_with(&dir, b"a needle in a log");
+    let (file, _, at) = segment_with(&dir.join("member"), b"a needle in a log");
     let at = at.expect("it was acknowledged");
-    flip(&dir.join(&file), at, 4);
+    flip(&dir.join("member").join(&file), at, 4);
     for _ in 0..2 {
         let (code, said) = refused(&mut command(&dir));
         let (_, place) = said
@@ -130,7 +130,7 @@ fn a_damaged_record_of_the_log_is_refused_by_file_and_place() {
         assert_refused((code, said), "", "'The data is damaged'");
     }
     // A refused start changes nothing, so no data is lost once the bytes are restored.
-    flip(&dir.join(&file), at, 4);
+    flip(&dir.join("member").join(&file), at, 4);
     let server = Server::start(&dir);
     let (pairs, _) = server.link().all(b"key").expect("it is served");
     assert_eq!(pairs[0].value, b"3");
@@ -145,9 +145,9 @@ fn a_write_to_the_log_that_was_broken_off_costs_nothing() {
         link.put(&key(n), b"value").expect("it is served");
     }
     server.kill();
-    let (file, end, _) = segment_with(&dir, b"value");
+    let (file, end, _) = segment_with(&dir.join("member"), b"value");
     // Damage blocks that do not contain a batch yet.
-    flip(&dir.join(&file), end, 8_192);
+    flip(&dir.join("member").join(&file), end, 8_192);
     let server = Server::start(&dir);
     let mut link = server.link();
     assert_eq!(link.all(b"key").expect("it is served").0.len(), 20);

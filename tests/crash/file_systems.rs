@@ -128,7 +128,7 @@ fn a_server_works_without_any_optional_call() {
         server.link().put(key.as_bytes(), b"").expect("it serves");
         server.kill();
     }
-    let reserve = fs::metadata(dir.join("tree.spare")).expect("it is there");
+    let reserve = fs::metadata(dir.join("member/tree.spare")).expect("it is there");
     assert!(reserve.blocks() * 512 >= 192 << 20, "{reserve:?}");
     let server = Server::start(&dir);
     assert_eq!(server.link().all(b"kept").expect("it serves").0.len(), 4);

@@ -41,7 +41,13 @@ fn either_directory_may_be_inside_the_other_or_the_same() {
             let put = server.link().put(b"key", b"value");
             assert_eq!(put.expect("it serves"), revision, "{data} {log}");
         }
-        assert!(path(log).join("log-000001.seg").exists(), "{data} {log}");
+        // With the same directory, the log is with the store.
+        let segment = if log == "link/" {
+            "member/log-000001.seg"
+        } else {
+            "log-000001.seg"
+        };
+        assert!(path(log).join(segment).exists(), "{data} {log}");
     }
 }
 
@@ -64,7 +70,12 @@ fn the_files_of_etcd_are_refused_in_that_layout_too() {
 #[test]
 fn the_log_cannot_take_a_name_that_the_server_needs() {
     let root = tempfile::tempdir().expect("a folder");
-    for log in ["d/waiting/log", "d/../d/tree", "d/cluster"] {
+    for log in [
+        "d/waiting/log",
+        "d/../d/tree",
+        "d/cluster",
+        "d/member/waiting",
+    ] {
         let refusal = refused(&mut command_in(root.path(), "d", log));
         assert_refused(refusal, "choose another name", "cannot be created");
         assert!(!root.path().join("d").exists());

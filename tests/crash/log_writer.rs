@@ -20,7 +20,7 @@ fn command(dir: &Path, backend: &str) -> Command {
 }
 
 fn segments(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).expect("the data directory");
+    let entries = fs::read_dir(dir.join("member")).expect("the store");
     let paths = entries.map(|entry| entry.expect("a file").path());
     paths
         .filter(|path| path.extension().is_some_and(|end| end == "seg"))
@@ -90,7 +90,7 @@ fn a_server_reads_its_log_only_after_the_last_write_of_the_previous_process() {
         let server = Server::start_as(&mut command(&dir, "io_uring"));
         server.link().put(b"k1", b"early").expect("it is served");
         server.kill();
-        let segment = dir.join("log-000001.seg");
+        let segment = dir.join("member/log-000001.seg");
         let before = fs::read(&segment).expect("a segment");
         let server = Server::start_as(&mut command(&dir, "io_uring"));
         server.link().put(b"k2", b"late").expect("it is served");

@@ -47,6 +47,8 @@ mod log_writer;
 
 mod lost_data;
 
+mod member_folder;
+
 mod members;
 
 mod memory;

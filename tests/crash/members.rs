@@ -215,6 +215,44 @@ fn a_second_voter_that_has_not_started_costs_no_quorum() {
 }
 
 #[test]
+fn a_removed_member_joins_again_without_its_folder_member() {
+    for has_log_dir in [false, true] {
+        let mut cluster = alone(2);
+        let (dir, log) = (cluster.data_dir(1), cluster.data_dir(2));
+        for round in ["first", "second"] {
+            cluster.put(0, "key", round);
+            add(&mut cluster, 1, true);
+            let mut command = joining(&cluster, 1);
+            command.args(has_log_dir.then(|| format!("--wal-dir={}", log.display())));
+            cluster.members[1] = Some(Server::start_as(&mut command));
+            assert_eq!(cluster.get(1, "key").as_deref(), Some(round.as_bytes()));
+            remove(&mut cluster, 1);
+            fs::remove_dir_all(dir.join("member")).expect("it is ours");
+        }
+        assert_eq!(log.join("quoin.1/log-000001.seg").exists(), has_log_dir);
+    }
+}
+
+#[test]
+fn a_stopped_member_continues_with_only_its_folder_member() {
+    let mut cluster = alone(2);
+    add(&mut cluster, 1, false);
+    let (dir, copy) = (cluster.data_dir(1), cluster.data_dir(2));
+    for round in ["first", "second"] {
+        let mut command = joining(&cluster, 1);
+        command.arg("--wal-dir").arg(dir.join("log"));
+        let member = Server::start_as(&mut command);
+        cluster.put(0, "key", round);
+        assert_eq!(cluster.get(1, "key").as_deref(), Some(round.as_bytes()));
+        assert_eq!(member.terminate().0.code(), Some(0));
+        fs::rename(dir.join("member"), &copy).expect("it is ours");
+        fs::remove_dir_all(&dir).expect("it is ours");
+        fs::create_dir(&dir).expect("a folder");
+        fs::rename(&copy, dir.join("member")).expect("it is ours");
+    }
+}
+
+#[test]
 fn a_learner_is_a_read_replica() {
     let mut cluster = alone(2);
     cluster.put(0, "key", "old");

@@ -189,7 +189,7 @@ fn members_with_tls_report_their_certificates_and_the_progress_of_a_repair() {
     }
     assert!(cluster.get(1, "key").is_none(), "it has applied the writes");
     cluster.kill(2);
-    fs::remove_file(cluster.data_dir(2).join("tree")).expect("it has one");
+    fs::remove_file(cluster.data_dir(2).join("member/tree")).expect("it has one");
     if !cluster.limit_links("8mbit") {
         return skip("slow links need the queueing discipline tbf");
     }

@@ -99,7 +99,7 @@ fn the_profile_allows_every_call_of_a_cluster() {
     compact(&members[2], 5);
     for (command, (name, _)) in commands.iter_mut().zip(names).take(2) {
         assert_eq!(members.remove(0).terminate().0.code(), Some(0));
-        fs::remove_file(files.path(name).join("tree")).expect("it is ours");
+        fs::remove_file(files.path(name).join("member/tree")).expect("it is ours");
         let repaired = Server::start_as(command);
         assert!(
             repaired

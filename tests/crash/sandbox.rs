@@ -128,7 +128,7 @@ fn a_file_system_whose_cache_cannot_be_bypassed_is_refused_with_the_way_out() {
             "'The file system does not support direct I/O'",
         );
     }
-    let left = fs::read_dir(&dir).expect("it was made");
+    let left = fs::read_dir(dir.join("member")).expect("it was made");
     let segments = left.filter_map(Result::ok).filter(|entry| {
         let name = entry.file_name();
         name.to_string_lossy().starts_with("log-")
@@ -283,7 +283,9 @@ fn a_directory_of_the_processes_group_is_served() {
         link.put(b"key", b"value").expect("it is served");
         assert_eq!(link.all(b"k").expect("it is served").1, 2 + round as i64);
         server.kill();
-        for entry in fs::read_dir(&dir).expect("it is there") {
+        give(&dir.join("identity"), 0o660).expect("we are root");
+        give(&dir.join("member"), 0o2770).expect("we are root");
+        for entry in fs::read_dir(dir.join("member")).expect("it is there") {
             give(&entry.expect("it is readable").path(), 0o660).expect("we are root");
         }
     }

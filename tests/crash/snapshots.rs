@@ -88,9 +88,9 @@ fn a_kill_at_any_moment_of_a_transfer_or_an_installation_loses_nothing() {
     ];
     for _ in 0..rounds / 2 {
         // The pause between two repairs would take most of the time.
-        forget_last_repair(&cluster.data_dir(2));
+        forget_last_repair(&cluster.data_dir(2).join("member"));
         // Without its tree file, the member needs a snapshot, unless it has a complete one.
-        for file in ["tree", "tree.install"] {
+        for file in ["member/tree", "member/tree.install"] {
             let _ = fs::remove_file(cluster.data_dir(2).join(file));
         }
         let moment = moments[rng.below(4) as usize];
@@ -133,7 +133,7 @@ fn flipped_bytes_in_the_tree_file_of_a_running_member_are_healed() {
     for round in 0..rounds.div_ceil(8) {
         let at = (round % 3) as usize;
         let (tree, repaired) = (
-            cluster.data_dir(at).join("tree"),
+            cluster.data_dir(at).join("member/tree"),
             format!("quoin_repairs_total {}\n", round / 3 + 1),
         );
         // Most of the file is in the large values, once a checkpoint has written them.

@@ -100,7 +100,7 @@ fn signals_that_come_together_are_one_graceful_stop() {
 /// founded.
 pub fn kill_when_founded(command: &mut Command, dir: &Path) {
     let mut child = command.spawn().expect("the server program starts");
-    let founded = || fs::read(dir.join("identity")).is_ok_and(|bytes| bytes[12] == 1);
+    let founded = || fs::read(dir.join("member/identity")).is_ok_and(|bytes| bytes[12] == 1);
     let deadline = Instant::now() + Duration::from_secs(30);
     while !founded() {
         assert!(Instant::now() < deadline, "it is not founded");
@@ -246,7 +246,7 @@ fn a_port_in_use_is_refused_before_anything_is_written() {
 fn a_damaged_identity_is_refused() {
     let (_parent, dir) = folder();
     Server::start(&dir).kill();
-    let path = dir.join("identity");
+    let path = dir.join("member/identity");
     let mut bytes = fs::read(&path).expect("it is there");
     bytes[20] ^= 1;
     fs::write(&path, bytes).expect("it is ours");
@@ -264,7 +264,7 @@ fn a_lost_log_or_tree_is_refused_and_not_begun_anew() {
         let server = Server::start(&dir);
         server.link().put(b"key", b"value").expect("it is served");
         server.kill();
-        for entry in fs::read_dir(&dir).expect("it is there") {
+        for entry in fs::read_dir(dir.join("member")).expect("it is there") {
             let entry = entry.expect("it is readable");
             if entry.file_name().to_string_lossy().starts_with(lost) {
                 fs::remove_file(entry.path()).expect("it is ours");
@@ -398,7 +398,7 @@ fn flags_for_another_cluster_are_refused() {
     member.args([two, "--listen-peer-urls=http://127.0.0.1:0"]);
     kill_when_founded(&mut member, &dir);
     // An earlier release wrote neither of these files, and so only the flags name the members.
-    for file in ["cluster", "members"] {
+    for file in ["member/cluster", "member/members"] {
         fs::remove_file(dir.join(file)).expect("it is ours");
     }
     let b = [
@@ -422,12 +422,12 @@ fn a_member_that_was_started_alone_does_not_join_the_others() {
     // The stop writes a checkpoint, which records this member as the only voter.
     Server::start(&alone).terminate();
     kill_when_founded(command(&member).args(FLAGS), &member);
-    let mut identity = fs::read(alone.join("identity")).expect("it is there");
-    let of_member = fs::read(member.join("identity")).expect("it is there");
+    let mut identity = fs::read(alone.join("member/identity")).expect("it is there");
+    let of_member = fs::read(member.join("member/identity")).expect("it is there");
     identity[16..24].copy_from_slice(&of_member[16..24]);
     let crc = crc32fast::hash(&identity[..56]);
     identity[56..].copy_from_slice(&crc.to_le_bytes());
-    fs::write(alone.join("identity"), identity).expect("it is ours");
+    fs::write(alone.join("member/identity"), identity).expect("it is ours");
     let refusal = refused(command(&alone).args(FLAGS));
     let section = "The data belongs to another cluster";
     assert_refused(refusal, "without the others", section);
@@ -449,7 +449,7 @@ fn a_configuration_file_sets_everything() {
         .arg(&file)
         .arg("--name=ignored");
     let server = Server::start_as(command.stderr(Stdio::piped()));
-    assert!(dir.join("identity").exists());
+    assert!(dir.join("member/identity").exists());
     let metrics = server.wait_for_address("ready to serve metrics and health on ");
     assert_ne!(metrics, server.address);
     TcpStream::connect(metrics).expect("it serves");
@@ -471,7 +471,7 @@ fn the_log_may_have_a_directory_of_its_own() {
             .filter(|name| name.to_string_lossy().starts_with("log-"))
             .count()
     };
-    assert!(segments(&log) > 0 && segments(&dir) == 0);
+    assert!(segments(&log) > 0 && segments(&dir.join("member")) == 0);
     let refusal = refused(&mut command(&dir));
     assert_eq!(refusal.0, Some(1), "a start without the log: {refusal:?}");
     let server = Server::start_with(&dir, &[&flag]);
@@ -505,7 +505,7 @@ fn a_page_that_cannot_be_read_ends_the_process_by_name() {
     let mut link = server.link();
     let tree = fs::OpenOptions::new()
         .write(true)
-        .open(dir.join("tree"))
+        .open(dir.join("member/tree"))
         .expect("it is ours");
     tree.set_len(8_192).expect("it can be cut");
     assert!(link.all(b"k").is_err(), "what was cut off was served");

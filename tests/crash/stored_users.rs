@@ -29,7 +29,7 @@ fn users_and_tokens_survive_a_repair_and_a_forced_cluster_and_reach_a_new_member
     (0..3).for_each(|at| cluster.kill(at));
 
     // A member without a store has no users to check, so it must reveal nothing.
-    fs::remove_file(cluster.data_dir(2).join("tree")).expect("it has one");
+    fs::remove_file(cluster.data_dir(2).join("member/tree")).expect("it has one");
     let mut waiting = cluster.command(2).spawn().expect("it starts");
     wait_until("it answers", || cluster.status(2).is_some());
     let range = json!({"key": "Y29uZmln", "serializable": true});

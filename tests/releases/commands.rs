@@ -155,7 +155,7 @@ fn prepare_files(fixtures: &Fixtures, dir: &Path) {
     take("backup", "backup.db", "backup.db");
     let tree = OpenOptions::new()
         .write(true)
-        .open(dir.join("damaged/tree"));
+        .open(crate::stores::store_of(&dir.join("damaged")).join("tree"));
     let both_meta_pages = [0xff; 2 * 4096];
     (tree.expect("the tree").write_all_at(&both_meta_pages, 0)).expect("a write");
     let backup = fs::read(dir.join("backup.db")).expect("the backup");

@@ -8,13 +8,16 @@
 use crate::RELEASES;
 use crate::cluster::{Cluster, eventually};
 use crate::contents::{self, PATIENCE};
-use crate::programs::{Programs, stop};
+use crate::programs::{Programs, stop, succeed};
 use crate::server::ports::free_address;
+use crate::server::refused;
+use crate::stores::quoinctl;
 use quoin::api::{
     DeleteRangeRequest, Error, PutRequest, RangeRequest, RequestOp, Response, TxnRequest,
 };
 use quoin::client::{BlockingClient, ClientError, ClientOptions};
 use std::collections::BTreeMap;
+use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -341,4 +344,37 @@ fn the_client_of_today_uses_the_servers_of_releases() {
         let recorded = crate::Fixtures::of(commit).read("stopped.txt");
         assert_eq!(contents::describe(&client), recorded, "{commit}");
     }
+}
+
+#[test]
+#[ignore = "builds all releases from the repository's history, which takes minutes"]
+fn a_moved_store_is_refused_by_releases_until_it_is_moved_back() {
+    let mut blocks = include_str!("../../docs/upgrades.md").split("```");
+    let way_back = blocks.find_map(|block| block.strip_prefix("sh\nrm -f"));
+    let way_back = format!("rm -f{}", way_back.expect("the manual has the commands"));
+    let newest = Programs::of_release("cf319b91");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let data = dir.path().join("data");
+    let server = newest.serve(&data, &[]);
+    contents::write_first_part(&server.client().with_deadline(PATIENCE));
+    let expected = contents::describe(&server.client());
+    stop(server);
+    succeed(quoinctl(dir.path()).args(["data", "move", "data"]));
+    for commit in ["4e4b940", "7a8a845a", "cf319b91"] {
+        let mut command = Programs::of_release(commit).command("quoin");
+        command.arg("--data-dir").arg(&data).stderr(Stdio::piped());
+        let (code, log) = refused(command.arg("--listen-client-urls=http://127.0.0.1:0"));
+        assert!(code != Some(0) && !log.contains("delete"), "{log}");
+        assert!(commit != "cf319b91" || log.contains("format 3"), "{log}");
+    }
+    let server = Programs::today().serve(&data, &[]);
+    assert_eq!(contents::describe(&server.client()), expected);
+    stop(server);
+    succeed(
+        Command::new("sh")
+            .args(["-ec", &way_back])
+            .env("DIR", &data),
+    );
+    let server = newest.serve(&data, &[]);
+    assert_eq!(contents::describe(&server.client()), expected);
 }

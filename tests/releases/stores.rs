@@ -17,7 +17,7 @@ use crate::server::ports::free_address;
 use quoin::api::{CompactRequest, DeleteRangeRequest, Error};
 use quoin::client::{BlockingClient, ClientError};
 use serde_json::json;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Starts a server on `dir/data`, with its log in `dir/log` if `has_log_dir`.
@@ -35,9 +35,17 @@ pub fn quoinctl(dir: &Path) -> Command {
     command
 }
 
+/// Returns the directory with the files of the store, whichever release has written it.
+pub fn store_of(data_dir: &Path) -> PathBuf {
+    match data_dir.join("member/identity").exists() {
+        true => data_dir.join("member"),
+        false => data_dir.to_owned(),
+    }
+}
+
 /// Fails unless a server can have the last writes only from its log.
 fn assert_tree_is_behind(data_dir: &Path) {
-    let tree = std::fs::read(data_dir.join("tree")).expect("the tree");
+    let tree = std::fs::read(store_of(data_dir).join("tree")).expect("the tree");
     let has_it = tree.windows(LATE_VALUE.len()).any(|it| it == LATE_VALUE);
     assert!(!has_it, "a checkpoint came before the kill; record again");
 }

@@ -6,7 +6,7 @@
 
 use crate::error::failed;
 use clap::error::ErrorKind;
-use quoin::runtime::data_dir::IDENTITY;
+use quoin::runtime::data_dir::{IDENTITY, layout};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -48,7 +48,7 @@ fn checks_load(arguments: &[OsString]) -> bool {
 fn names_directory(word: &OsStr) -> bool {
     let path = Path::new(word);
     match LOAD_CHECKS.iter().any(|name| word == *name) {
-        true => path.join(IDENTITY).exists(),
+        true => path.join(IDENTITY).exists() || layout::has_store(path),
         false => path.is_dir(),
     }
 }

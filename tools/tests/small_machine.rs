@@ -33,7 +33,9 @@ fn a_sound_store_is_never_called_damaged() {
         assert!(report.contains("store: sound"), "{report}");
         run(dir, mib, "data meta data").expect("shown");
     }
-    let tree = File::options().write(true).open(dir.join("data/tree"));
+    let tree = File::options()
+        .write(true)
+        .open(dir.join("data/member/tree"));
     tree.expect("it is there").set_len(4 << 30).expect("a hole");
     let error = run(dir, 2048, "data check data").expect_err("too large");
     assert!(error.contains("too little address space"), "{error}");

@@ -84,7 +84,7 @@ pub struct NewStore {
     // The fields are dropped in this order: the files are closed, then removed, then unlocked.
     contents: Contents,
     files: NewFiles,
-    _directory: (DataDir, NewDirectory),
+    directory: (DataDir, NewDirectory),
 }
 
 impl NewStore {
@@ -95,7 +95,15 @@ impl NewStore {
         path: &Path,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<NewStore, RestoreError> {
-        let directory = unfinished::open_directory(path)?;
+        NewStore::import_into(file, unfinished::open_directory(path)?, progress)
+    }
+
+    /// Like [`NewStore::import`], for a directory that is locked.
+    pub(super) fn import_into(
+        file: &EtcdFile,
+        directory: (DataDir, NewDirectory),
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<NewStore, RestoreError> {
         let disk = Arc::new(directory.0.disk()?);
         let files = NewFiles::begin(&directory.0, disk)?.ok_or(RestoreError::NotEmpty)?;
         let mut contents = Contents::read(file, &files.disk, true, progress)?;
@@ -108,7 +116,7 @@ impl NewStore {
         Ok(NewStore {
             contents,
             files,
-            _directory: directory,
+            directory,
         })
     }
 
@@ -196,7 +204,7 @@ impl NewStore {
         let checksum = self.contents.checksum()?;
         self.contents.tree.flush()?;
         restore::write_identity(&*self.files.disk, checksum, options, ids)?;
-        self.files.keep();
+        self.files.keep(&self.directory.0)?;
         Ok(self.contents.report)
     }
 }

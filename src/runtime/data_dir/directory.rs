@@ -1,6 +1,7 @@
 //! The data directory: creation, checks, and the lock.
 
-use crate::runtime::data_dir::identity::{IDENTITY, IDENTITY_BYTES, Identity};
+use crate::runtime::data_dir::identity::{IDENTITY, IDENTITY_BYTES, Identity, marker};
+use crate::runtime::data_dir::layout::{self, Layout, MEMBER};
 use crate::runtime::data_dir::paths;
 use crate::runtime::start_error::StartError;
 use quoin_storage::disk::{Disk, RealDisk, is_unsupported};
@@ -20,8 +21,9 @@ pub(super) const SPARE: &str = "tree.spare";
 pub const MEMBERS: &str = "members";
 /// The folder of the empty store with which a member waits for a snapshot. Each start removes it.
 pub const STAND_IN: &str = "waiting";
-/// The folder in which etcd keeps all its files.
-pub const MEMBER: &str = "member";
+/// The name of the stop record. Releases up to 0.2.0 would continue the log without removing the record,
+/// which would then undo their writes; but they refuse a directory with a name that ends like this.
+pub(super) const STOP_RECORD: &str = "stopped.wal";
 /// In [`MEMBER`]: etcd's folder with its database, or quoin's guard.
 pub const SNAP: &str = "snap";
 
@@ -30,6 +32,8 @@ pub const SNAP: &str = "snap";
 enum Purpose {
     /// Holds everything that a member stores, except that the log may be elsewhere.
     Data,
+    /// The same for the folder [`MEMBER`] of a data directory.
+    Store,
     /// Holds only the log.
     Log,
 }
@@ -41,6 +45,8 @@ pub struct DataDir {
     path: PathBuf,
     /// Holds the lock.
     directory: File,
+    /// The folder [`MEMBER`], if the store is there. It has a lock of its own.
+    member: Option<Box<DataDir>>,
 }
 
 impl DataDir {
@@ -57,7 +63,7 @@ impl DataDir {
     }
 
     /// Opens the directories of a server. Either may be inside the other. The second result is `None`
-    /// if the log is in the data directory itself.
+    /// if the log is with the store.
     pub fn open_with_log(
         path: &Path,
         log: Option<&Path>,
@@ -66,17 +72,20 @@ impl DataDir {
             return Ok((DataDir::open(path)?, None));
         };
         let (data_place, log_place) = (paths::resolve(path), paths::resolve(log));
-        let inside = log_place.strip_prefix(&data_place).ok();
-        let name = inside.and_then(|inside| inside.iter().next()?.to_str());
-        if let Some(name) = name.filter(|name| is_reserved(name)) {
-            let (log, name) = (log.to_owned(), name.to_owned());
-            return Err(StartError::LogInOwnFile { log, name });
+        let member_place = paths::resolve(&path.join(MEMBER));
+        for place in [&data_place, &member_place] {
+            let inside = log_place.strip_prefix(place).ok();
+            let name = inside.and_then(|inside| inside.iter().next()?.to_str());
+            if let Some(name) = name.filter(|name| is_reserved(name)) {
+                let (log, name) = (log.to_owned(), name.to_owned());
+                return Err(StartError::LogInOwnFile { log, name });
+            }
         }
         // The name may also be a symbolic link to the disk of the log.
-        let is_nested = log_place.starts_with(paths::resolve(&path.join(MEMBER)))
+        let is_nested = log_place.starts_with(member_place)
             || log_place == paths::resolve(&path.join(MEMBER).join("wal"));
         let dir = DataDir::create(path, Purpose::Data, is_nested)?;
-        if paths::is_same_directory(path, log) {
+        if dir.is_named_by(log) {
             return Ok((dir, None));
         }
         let log_dir = DataDir::create(log, Purpose::Log, data_place.starts_with(log_place))?;
@@ -91,7 +100,12 @@ impl DataDir {
     /// Locks an existing data directory for reading; creates and changes nothing. `None` if no
     /// server has written there.
     pub fn open_read_only(path: &Path) -> Result<Option<DataDir>, StartError> {
-        let (dir, is_new) = DataDir::lock(path, Purpose::Data, false)?;
+        let (mut dir, mut is_new) = DataDir::lock(path, Purpose::Data, false)?;
+        if Layout::of(path) == Layout::Inside && path.join(MEMBER).exists() {
+            let member;
+            (member, is_new) = DataDir::lock(&path.join(MEMBER), Purpose::Store, false)?;
+            dir.member = Some(Box::new(member));
+        }
         Ok((!is_new).then_some(dir))
     }
 
@@ -105,20 +119,28 @@ impl DataDir {
     fn create(path: &Path, purpose: Purpose, is_outer: bool) -> Result<DataDir, StartError> {
         let failed = |error| data_dir_error(path, error);
         paths::create_all(path).map_err(failed)?;
-        let (dir, _) = DataDir::lock(path, purpose, is_outer)?;
+        let (mut dir, _) = DataDir::lock(path, purpose, is_outer)?;
         // The start itself might write nothing, but the server will create files later.
         let writable = Access::WRITE_OK | Access::EXEC_OK;
         match accessat(&dir.directory, ".", writable, AtFlags::EACCESS).map_err(io::Error::from) {
             // Old container runtimes forbid this call.
-            Err(error) if !is_unsupported(&error) => Err(failed(error)),
-            _ => Ok(dir),
+            Err(error) if !is_unsupported(&error) => return Err(failed(error)),
+            _ => {}
         }
+        if purpose == Purpose::Data && Layout::of(path) == Layout::Inside {
+            let member = DataDir::create(&path.join(MEMBER), Purpose::Store, true)?;
+            dir.member = Some(Box::new(member));
+        }
+        Ok(dir)
     }
 
     /// Locks a directory that fits the purpose; also returns whether quoin has no files in it.
     fn lock(path: &Path, purpose: Purpose, is_outer: bool) -> Result<(DataDir, bool), StartError> {
         let dir = DataDir::lock_unchecked(path)?;
         let names = list_names(&dir.directory).map_err(|error| data_dir_error(path, error))?;
+        if purpose == Purpose::Data && layout::is_marked(path) {
+            return check_marked(path, &names).map(|()| (dir, true));
+        }
         let is_new = check_contents(path, &names, purpose, is_outer)?;
         Ok((dir, is_new))
     }
@@ -128,15 +150,23 @@ impl DataDir {
         let directory = File::open(path).map_err(|error| data_dir_error(path, error))?;
         let path = path.to_owned();
         match lock_exclusive(&directory) {
-            Ok(true) => Ok(DataDir { path, directory }),
+            Ok(true) => Ok(DataDir {
+                path,
+                directory,
+                member: None,
+            }),
             Ok(false) => Err(StartError::Locked(path)),
             Err(error) if is_unsupported(&error) => Err(StartError::NoLocks { path, error }),
             Err(error) => Err(data_dir_error(&path, error)),
         }
     }
 
-    /// Returns the files of the directory, which stay accessible if the directory is moved.
+    /// Returns the files of the store or the log, which stay accessible if the directory is moved.
     pub fn disk(&self) -> Result<RealDisk, StartError> {
+        self.member.as_deref().unwrap_or(self).own_disk()
+    }
+
+    fn own_disk(&self) -> Result<RealDisk, StartError> {
         let directory = self.directory.try_clone();
         let directory = directory.map_err(|error| data_dir_error(&self.path, error))?;
         Ok(RealDisk::in_directory(&self.path, directory)?)
@@ -154,13 +184,37 @@ impl DataDir {
         &self.path
     }
 
+    /// Returns the path of the directory with the files of the store or the log.
+    pub fn store_path(&self) -> &Path {
+        &self.member.as_deref().unwrap_or(self).path
+    }
+
+    /// Returns whether the store is in the folder `member`.
+    pub fn is_inside(&self) -> bool {
+        self.member.is_some()
+    }
+
+    /// Returns whether `path` leads to this directory, or to its folder with the store.
+    pub fn is_named_by(&self, path: &Path) -> bool {
+        let own = [self.path(), self.store_path()];
+        own.iter().any(|own| paths::is_same_directory(own, path))
+    }
+
+    /// Writes the marker if the store is in the folder `member`, unless it exists.
+    pub fn mark(&self) -> Result<(), StartError> {
+        if self.is_inside() && !layout::is_marked(&self.path) {
+            self.own_disk()?.write_small(IDENTITY, &marker())?;
+        }
+        Ok(())
+    }
+
     /// Returns the member that the directory belongs to; `None` if it is new.
     pub fn identity(&self, disk: &dyn Disk) -> Result<Option<Identity>, StartError> {
         let Some(bytes) = disk.read_small(IDENTITY, IDENTITY_BYTES)? else {
             return Ok(None);
         };
         let identity = Identity::decode(&bytes).map_err(|what| StartError::BadIdentity {
-            path: self.path.join(IDENTITY),
+            path: self.store_path().join(IDENTITY),
             what,
         })?;
         Ok(Some(identity))
@@ -178,7 +232,7 @@ impl DataDir {
             return Err(StartError::DamagedTree(format!(
                 "the file {} is missing, and the log does not contain all of its data: put the file \
                  back, or restore a backup into another directory",
-                self.path.join(TREE).display()
+                self.store_path().join(TREE).display()
             )));
         }
         Ok(has_tree)
@@ -199,6 +253,28 @@ fn list_names(directory: &File) -> io::Result<Vec<String>> {
     }
     names.sort_unstable();
     Ok(names)
+}
+
+/// Refuses a data directory with the marker if files of a store lie beside the folder [`MEMBER`], or
+/// files of etcd in it.
+fn check_marked(path: &Path, names: &[String]) -> Result<(), StartError> {
+    let is_own = |name: &&String| *name != IDENTITY && (is_segment(name) || is_data_file(name));
+    let what = match (Layout::of(path), names.iter().find(is_own)) {
+        (Layout::HalfMoved, _) => {
+            "holds only a part of the store, because a move was interrupted; complete it with \
+             'quoinctl data move', or start the server"
+        }
+        (_, Some(_)) => {
+            "is the place of the store, but files of a store ('tree' or 'log-*') lie beside it; move \
+             them into the folder if they belong to its store, and otherwise away"
+        }
+        (_, None) => return check_contents(path, names, Purpose::Data, true).map(drop),
+    };
+    Err(StartError::OtherMemberFolder {
+        path: path.to_owned(),
+        what,
+        holds_log: false,
+    })
 }
 
 /// Refuses a directory that holds another store's data; returns whether quoin has no files in it.
@@ -232,8 +308,10 @@ fn check_contents(
     }
     match (purpose, own) {
         (_, None) => Ok(true),
-        (Purpose::Data, Some(_)) if names.iter().any(|name| name == IDENTITY) => Ok(false),
-        (Purpose::Data, Some(own)) => Err(StartError::BadIdentity {
+        (Purpose::Data | Purpose::Store, Some(_)) if names.iter().any(|name| name == IDENTITY) => {
+            Ok(false)
+        }
+        (Purpose::Data | Purpose::Store, Some(own)) => Err(StartError::BadIdentity {
             path: path.join(IDENTITY),
             what: format!("it is missing, although '{own}' is there"),
         }),
@@ -250,12 +328,16 @@ fn check_contents(
 
 /// Whether this is a file of etcd's log.
 fn is_etcd_log(path: &Path) -> bool {
-    path.extension().is_some_and(|end| end == "wal") && !path.is_dir()
+    path.extension().is_some_and(|end| end == "wal")
+        && !path.is_dir()
+        && !path.ends_with(STOP_RECORD)
 }
 
-/// Whether this folder, which has the name [`MEMBER`], has quoin's guard or is empty.
+/// Whether this folder, which has the name [`MEMBER`], has files of quoin or is empty.
 fn is_own(folder: &Path) -> bool {
-    folder.join(SNAP).is_file()
+    [SNAP, IDENTITY, TREE]
+        .iter()
+        .any(|name| folder.join(name).is_file())
         || folder.is_dir() && paths::names(folder).is_ok_and(|it| it.is_empty())
 }
 
@@ -270,13 +352,13 @@ fn has_etcd_files(folder: &Path) -> bool {
     files("wal").any(|file| is_etcd_log(&file.path())) || folder.join("snap/db").exists()
 }
 
-/// Whether the server creates, replaces or removes this name in its data directory.
+/// Whether the server creates, replaces or removes this name in the directory of its store.
 pub(super) fn is_reserved(name: &str) -> bool {
     let name = name.strip_suffix(".tmp").unwrap_or(name);
     let others = ["cluster", "peers", "tree.new", "tree.part", "tree.install"];
     is_data_file(name)
         || is_segment(name)
-        || [MEMBERS, STAND_IN].contains(&name)
+        || [MEMBERS, STAND_IN, STOP_RECORD].contains(&name)
         || others.contains(&name)
 }
 

@@ -15,6 +15,29 @@ const MAGIC: [u8; 8] = *b"quoinid\n";
 const FORMAT_VERSION: u32 = 1;
 /// The format version if [`Identity::restored_state`] is not 0.
 const FORMAT_VERSION_RESTORED: u32 = 2;
+/// The format version of the [`marker`].
+const FORMAT_VERSION_MARKER: u32 = 3;
+/// The format version if [`Identity::renewed_log_id`] is not 0.
+const FORMAT_VERSION_RENEWED: u32 = 4;
+
+/// Returns the identity file of a data directory whose store is in the folder `member`. It names no
+/// member. Its version makes older releases refuse the directory before they look at that folder.
+pub(super) fn marker() -> [u8; IDENTITY_BYTES] {
+    encode(FORMAT_VERSION_MARKER, false, [0; 5])
+}
+
+fn encode(version: u32, initialized: bool, numbers: [u64; 5]) -> [u8; IDENTITY_BYTES] {
+    let mut bytes = [0; IDENTITY_BYTES];
+    bytes[..8].copy_from_slice(&MAGIC);
+    bytes[8..12].copy_from_slice(&version.to_le_bytes());
+    bytes[12..16].copy_from_slice(&u32::from(initialized).to_le_bytes());
+    for (at, number) in (16..).step_by(8).zip(numbers) {
+        bytes[at..at + 8].copy_from_slice(&number.to_le_bytes());
+    }
+    let crc = crc32fast::hash(&bytes[..56]);
+    bytes[56..].copy_from_slice(&crc.to_le_bytes());
+    bytes
+}
 
 /// The member that a data directory belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,8 +46,11 @@ pub struct Identity {
     pub cluster_id: u64,
     /// The id of the member.
     pub member_id: u64,
-    /// Ties the log's segments to this directory.
+    /// Ties the other files to this directory.
     pub log_id: u64,
+    /// Takes the place of `log_id` in the segments if the log was begun anew from a stop record;
+    /// otherwise 0.
+    pub renewed_log_id: u64,
     /// Identifies the restored state with which a cluster of several members began; otherwise 0.
     /// Members with different states refuse each other, because the id of the cluster depends on it.
     pub restored_state: u64,
@@ -39,6 +65,14 @@ impl Identity {
         self.cluster_id == ids::cluster_id(&[self.member_id], self.restored_state)
     }
 
+    /// Returns the log id that the segments of the log have.
+    pub fn segment_id(&self) -> u64 {
+        match self.renewed_log_id {
+            0 => self.log_id,
+            renewed => renewed,
+        }
+    }
+
     /// Stores the identity in a data directory, atomically and durably.
     pub fn write(&self, disk: &dyn Disk) -> Result<(), StartError> {
         Ok(self.store(disk)?)
@@ -50,22 +84,19 @@ impl Identity {
     }
 
     fn encode(&self) -> [u8; IDENTITY_BYTES] {
-        let mut bytes = [0; IDENTITY_BYTES];
-        bytes[..8].copy_from_slice(&MAGIC);
-        let version = match self.restored_state {
-            0 => FORMAT_VERSION,
-            _ => FORMAT_VERSION_RESTORED,
+        let version = match (self.renewed_log_id, self.restored_state) {
+            (0, 0) => FORMAT_VERSION,
+            (0, _) => FORMAT_VERSION_RESTORED,
+            _ => FORMAT_VERSION_RENEWED,
         };
-        bytes[8..12].copy_from_slice(&version.to_le_bytes());
-        bytes[12..16].copy_from_slice(&u32::from(self.initialized).to_le_bytes());
-        let (log_id, restored_state) = (self.log_id, self.restored_state);
-        let numbers = [self.cluster_id, self.member_id, 0, log_id, restored_state];
-        for (at, number) in (16..).step_by(8).zip(numbers) {
-            bytes[at..at + 8].copy_from_slice(&number.to_le_bytes());
-        }
-        let crc = crc32fast::hash(&bytes[..56]);
-        bytes[56..].copy_from_slice(&crc.to_le_bytes());
-        bytes
+        let numbers = [
+            self.cluster_id,
+            self.member_id,
+            self.renewed_log_id,
+            self.log_id,
+            self.restored_state,
+        ];
+        encode(version, self.initialized, numbers)
     }
 
     /// Reads the contents of an identity file. An error says what is wrong with them.
@@ -84,10 +115,13 @@ impl Identity {
             return Err("its checksum does not match".to_owned());
         }
         let version = u32::from_le_bytes([bytes[8], bytes[9], bytes[10], bytes[11]]);
-        if !(FORMAT_VERSION..=FORMAT_VERSION_RESTORED).contains(&version) {
+        if version == FORMAT_VERSION_MARKER {
+            return Err("it only says that the store is in a folder 'member' beside it".to_owned());
+        }
+        if !(FORMAT_VERSION..=FORMAT_VERSION_RENEWED).contains(&version) {
             return Err(format!(
                 "it was written in format {version}, and this program reads {FORMAT_VERSION} to \
-                 {FORMAT_VERSION_RESTORED}"
+                 {FORMAT_VERSION_RENEWED}"
             ));
         }
         let initialized = match bytes[12..16] {
@@ -106,6 +140,10 @@ impl Identity {
             cluster_id: number(16),
             member_id: number(24),
             log_id: number(40),
+            renewed_log_id: match version {
+                FORMAT_VERSION_RENEWED => number(32),
+                _ => 0,
+            },
             restored_state: number(48),
             initialized,
         })
@@ -114,12 +152,13 @@ impl Identity {
 
 #[cfg(test)]
 mod tests {
-    use super::Identity;
+    use super::{Identity, marker};
 
     const IDENTITY_OF_TESTS: Identity = Identity {
         cluster_id: 1,
         member_id: 2,
         log_id: 4,
+        renewed_log_id: 0,
         restored_state: 0,
         initialized: true,
     };
@@ -138,14 +177,15 @@ mod tests {
 
     #[test]
     fn the_format_of_an_identity_is_what_it_was() {
-        for (version, restored_state) in [(1u8, 0), (2, 5)] {
+        for (version, restored_state, renewed_log_id) in [(1u8, 0, 0), (2, 5, 0), (4, 5, 6)] {
             let identity = Identity {
                 restored_state,
+                renewed_log_id,
                 ..IDENTITY_OF_TESTS
             };
             let mut expected = b"quoinid\n".to_vec();
             expected.extend_from_slice(&[version, 0, 0, 0, 1, 0, 0, 0]);
-            for number in [1u64, 2, 0, 4, restored_state] {
+            for number in [1u64, 2, renewed_log_id, 4, restored_state] {
                 expected.extend_from_slice(&number.to_le_bytes());
             }
             let crc = crc32fast::hash(&expected).to_le_bytes();
@@ -153,5 +193,13 @@ mod tests {
             assert_eq!(identity.encode()[..], expected);
             assert_eq!(Identity::decode(&expected), Ok(identity));
         }
+    }
+
+    #[test]
+    fn the_format_of_the_marker_is_what_it_was() {
+        let mut expected = [&b"quoinid\n\x03"[..], &[0; 47]].concat();
+        expected.extend_from_slice(&crc32fast::hash(&expected).to_le_bytes());
+        assert_eq!(marker()[..], expected);
+        assert!(Identity::decode(&expected).is_err());
     }
 }

@@ -1,22 +1,25 @@
-//! The folder `member`, in which etcd keeps all its files. quoin keeps a guard there, on which etcd
-//! fails to start. After a restore the folder also holds the store, for tools that copy only this
-//! folder. `docs/FORMAT.md` specifies both.
+//! The folder `member`, in which etcd keeps all its files: the guard there, on which etcd fails to
+//! start, and a store that 0.2.0 has restored there. `docs/FORMAT.md` specifies both.
 
 use crate::runtime::data_dir::directory::{data_dir_error, is_segment};
 use crate::runtime::data_dir::identity::IDENTITY_BYTES;
-use crate::runtime::data_dir::{IDENTITY, Identity, MEMBERS, TREE, paths};
+use crate::runtime::data_dir::{IDENTITY, Identity, MEMBERS, TREE, layout, paths};
 use crate::runtime::start_error::StartError;
 use quoin_storage::disk::{Disk, RealDisk};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
 use std::path::Path;
 
-pub use crate::runtime::data_dir::directory::{MEMBER, SNAP};
+pub use crate::runtime::data_dir::directory::SNAP;
+pub use crate::runtime::data_dir::layout::MEMBER;
 
-/// In [`MEMBER`]: the folder with a restored store on which no server has started.
+/// In [`MEMBER`]: the folder with a store that 0.2.0 has restored, on which no server has started.
 pub const RESTORED: &str = "restored";
-/// In the data directory: an empty file that records that [`MEMBER`] has held the guard.
+/// Beside [`MEMBER`], if the store is there, too: an empty file that records that the folder has held
+/// the guard.
 pub const GUARDED: &str = "guarded";
+/// In the data directory: the folder in which a starting server builds the store that it adopts.
+pub(super) const STAGING: &str = "member.new";
 /// In the data directory: the file that marks a move from a running etcd, until the move is complete.
 pub const MIGRATION: &str = "migration.db";
 /// The files of a restored store. The identity comes last, because it marks the store as complete.
@@ -111,9 +114,16 @@ pub fn read_identity(folder: &Path) -> Result<Option<Identity>, StartError> {
     }
 }
 
-/// Refuses a folder that comes from another data directory of quoin. The tool that has copied it expects
-/// other data than the server would serve. `identity` is that of the data directory `dir`.
-pub fn check_owner(dir: &Path, identity: Option<&Identity>) -> Result<(), StartError> {
+/// Refuses a folder that has only the guard of another store. The tool that has copied it expects other
+/// data than the server would serve.
+pub fn check_owner(dir: &Path) -> Result<(), StartError> {
+    if layout::has_store_inside(dir) {
+        return Ok(());
+    }
+    let identity = match layout::is_marked(dir) {
+        true => None,
+        false => read_identity(dir)?,
+    };
     let is_foreign = match (MemberFolder::of(dir)?.snap, identity) {
         (Snap::Guard(Some(log_id)), Some(identity)) => log_id != identity.log_id,
         (Snap::Guard(_), None) => true,
@@ -141,10 +151,15 @@ pub fn refusal(dir: &Path, what: &'static str) -> StartError {
 
 /// Creates the guard of the data directory `dir`, unless a server has done so.
 pub fn guard(dir: &Path, log_id: u64) -> Result<(), StartError> {
-    if !matches!(MemberFolder::of(dir)?.snap, Snap::Guard(_)) || is_offered(dir) {
+    if MemberFolder::of(dir)?.snap != Snap::Guard(Some(log_id)) || is_offered(dir) {
         write_guard(dir, &encode_guard(log_id))?;
     }
-    record_guard(dir)
+    Ok(())
+}
+
+/// Creates the guard of a store that was just restored in the data directory `dir`.
+pub(super) fn offer(dir: &Path, log_id: u64) -> Result<(), StartError> {
+    write_guard(dir, &[&encode_guard(log_id), OFFERED.as_bytes()].concat())
 }
 
 fn write_guard(dir: &Path, contents: &[u8]) -> Result<(), StartError> {
@@ -159,29 +174,6 @@ fn write_guard(dir: &Path, contents: &[u8]) -> Result<(), StartError> {
 pub fn record_guard(dir: &Path) -> Result<(), StartError> {
     if !dir.join(GUARDED).exists() {
         RealDisk::open_existing(dir)?.write_small(GUARDED, &[])?;
-    }
-    Ok(())
-}
-
-/// Makes the store that was just restored in `dir` appear in its folder [`MEMBER`], too.
-pub fn offer_restored(dir: &Path) -> Result<(), StartError> {
-    let Some(identity) = read_identity(dir)? else {
-        return Err(data_dir_error(dir, ErrorKind::NotFound.into()));
-    };
-    let folder = dir.join(MEMBER).join(RESTORED);
-    let failed = |error| data_dir_error(&folder, error);
-    remove_restored(dir).map_err(failed)?;
-    write_guard(
-        dir,
-        &[&encode_guard(identity.log_id), OFFERED.as_bytes()].concat(),
-    )?;
-    record_guard(dir)?;
-    paths::create_all(&folder).map_err(failed)?;
-    for name in RESTORED_FILES {
-        if dir.join(name).exists() {
-            link_or_copy(&dir.join(name), &folder.join(name)).map_err(failed)?;
-            paths::sync(&folder).map_err(failed)?;
-        }
     }
     Ok(())
 }
@@ -203,26 +195,21 @@ pub fn remove_restored(dir: &Path) -> io::Result<()> {
     paths::sync(&dir.join(MEMBER))
 }
 
-/// Gives a file a second name, or copies it where that is impossible. Syncs its contents.
-pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
-    if fs::hard_link(from, to).is_err() {
-        fs::copy(from, to)?;
-    }
-    paths::sync(to)
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{MemberFolder, Snap, guard};
+    use super::{MemberFolder, Snap, guard, is_offered, offer};
     use std::fs;
 
     #[test]
     fn the_format_of_a_guard_is_what_it_was() {
         let dir = tempfile::tempdir().unwrap();
+        offer(dir.path(), 0xab).unwrap();
+        let offered = fs::read(dir.path().join("member/snap")).unwrap();
+        assert!(is_offered(dir.path()));
         guard(dir.path(), 0xab).unwrap();
         let written = fs::read(dir.path().join("member/snap")).unwrap();
         assert!(written.starts_with(b"quoin guard 1\n00000000000000ab\n"));
-        assert_eq!(fs::read(dir.path().join("guarded")).unwrap(), b"");
+        assert_eq!(offered, [&written[..], b"restored\n"].concat());
         let snap = MemberFolder::of(dir.path()).unwrap().snap;
         assert_eq!(snap, Snap::Guard(Some(0xab)));
     }

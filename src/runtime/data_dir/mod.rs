@@ -12,13 +12,20 @@ mod convert_state;
 mod directory;
 mod identity;
 pub mod ids;
+pub mod layout;
+#[cfg(feature = "server")]
+pub mod log_directory;
 pub mod member_folder;
 mod paths;
+pub mod relocation;
 pub mod restore;
+mod steps;
+pub mod stop_record;
 #[cfg(feature = "server")]
 pub mod storage;
 mod unfinished;
 
 pub use directory::{DataDir, MEMBERS, STAND_IN, TREE};
 pub use identity::{IDENTITY, Identity};
-pub use paths::is_same_directory;
+pub use steps::Steps;
+pub use unfinished::NewDirectory;

@@ -140,8 +140,7 @@ fn create_store<R: Read>(
     let files = NewFiles::begin(dir, Arc::clone(disk))?.ok_or(RestoreError::NotEmpty)?;
     write_tree(disk, reader, options, RestorePurpose::NewCluster)?;
     write_identity(&**disk, reader.checksum(), options, None)?;
-    files.keep();
-    Ok(())
+    Ok(files.keep(dir)?)
 }
 
 /// Records to which member and cluster the store belongs. `snapshot` is the snapshot's checksum.
@@ -177,6 +176,7 @@ pub(super) fn write_identity(
         cluster_id,
         member_id,
         log_id: ids::random()?,
+        renewed_log_id: 0,
         restored_state,
         initialized: false,
     };

@@ -2,6 +2,7 @@
 
 use crate::apply::Failure;
 use crate::consensus::RecoveredLog;
+use crate::runtime::data_dir::log_directory::log_of_other_data;
 use crate::runtime::data_dir::{self, DataDir, Identity};
 use crate::runtime::start_error::StartError;
 use quoin_storage::disk::Disk;
@@ -43,17 +44,9 @@ impl Storage {
         let (writer, shared) = tree::open(Arc::clone(&disk), data_dir::TREE, tree_options)?;
         let meta = Meta::decode(writer.user_data()).map_err(Failure::from)?;
         log_options.applied_index = meta.applied_index;
-        let older_log = || {
-            StartError::Storage(
-                "the data directory is new, but the log belongs to other data: check whether the \
-                 disk of the data directory is mounted; only if you do not need that data, empty \
-                 the log's directory, or choose another with --wal-dir"
-                    .into(),
-            )
-        };
         let opened = LogWriter::open(log_disk, log_options);
         let (mut log, recovered) = opened.map_err(|error| match error {
-            LogError::Foreign { .. } if !identity.initialized => older_log(),
+            LogError::Foreign { .. } if !identity.initialized => log_of_other_data(),
             error => error.into(),
         })?;
         let mut recovered = RecoveredLog::from(recovered);
@@ -65,7 +58,7 @@ impl Storage {
             }
             // Replaying an older log over a restored or a new tree would mix two histories.
             if recovered.terms.base().index != 0 || recovered.last_index > 1 {
-                return Err(older_log());
+                return Err(log_of_other_data());
             }
             recovered.bootstrap(&mut log)?;
             let initialized = Identity {
@@ -97,6 +90,7 @@ mod tests {
         cluster_id: 1,
         member_id: 2,
         log_id: 3,
+        renewed_log_id: 0,
         restored_state: 0,
         initialized: false,
     };

@@ -2,6 +2,7 @@
 //! store was completed.
 
 use crate::limits;
+use crate::runtime::data_dir::member_folder::{self, MEMBER, RESTORED};
 use crate::runtime::data_dir::{DataDir, TREE};
 use crate::runtime::start_error::StartError;
 use quoin_storage::disk::Disk;
@@ -19,7 +20,7 @@ const _: () = assert!(CHECKPOINT_BYTES < limits::UNFLUSHED_BYTES_MAX);
 
 /// The directories that were created for a store, innermost first. Those that are still empty are
 /// removed when this value is dropped.
-pub(super) struct NewDirectory(Vec<PathBuf>);
+pub struct NewDirectory(pub Vec<PathBuf>);
 
 impl Drop for NewDirectory {
     fn drop(&mut self) {
@@ -31,7 +32,8 @@ impl Drop for NewDirectory {
 
 /// Locks the directory for a new store, and creates it if it is missing.
 pub(super) fn open_directory(path: &Path) -> Result<(DataDir, NewDirectory), StartError> {
-    let missing = path.ancestors().take_while(|path| !path.exists());
+    let member = path.join(MEMBER);
+    let missing = member.ancestors().take_while(|path| !path.exists());
     let missing = missing.map(Path::to_owned).collect();
     let dir = DataDir::open_around_log(path)?;
     Ok((dir, NewDirectory(missing)))
@@ -48,16 +50,22 @@ impl NewFiles {
     /// Notes the files of a directory; `None` if it contains a store.
     pub fn begin(dir: &DataDir, disk: Arc<dyn Disk>) -> Result<Option<NewFiles>, StartError> {
         let before = disk.list()?;
-        if dir.identity(&*disk)?.is_some() || before.iter().any(|name| name == TREE) {
+        let has_tree = before.iter().any(|name| name == TREE);
+        if dir.identity(&*disk)?.is_some() || has_tree || dir.store_path().join(RESTORED).exists() {
             return Ok(None);
         }
         let before = Some(before);
         Ok(Some(NewFiles { disk, before }))
     }
 
-    /// Keeps the files.
-    pub fn keep(mut self) {
+    /// Keeps the files, which are a whole store, and makes `dir` its data directory.
+    pub fn keep(mut self, dir: &DataDir) -> Result<(), StartError> {
+        if let Some(identity) = dir.identity(&*self.disk)?.filter(|_| dir.is_inside()) {
+            member_folder::offer(dir.path(), identity.log_id)?;
+            dir.mark()?;
+        }
         self.before = None;
+        Ok(())
     }
 }
 

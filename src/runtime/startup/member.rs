@@ -71,6 +71,9 @@ pub fn open(
         1 => Vec::new(),
         _ => listen::open_for_peers(&config.listen_peer, config.reuse_port)?,
     };
+    if stored.is_none() {
+        dir.mark()?;
+    }
     let written = book.update(|book| {
         describe_own(book, config, identity.member_id);
         // A new member has nobody to remove, and must not do so when it starts itself again.
@@ -192,6 +195,7 @@ fn new_identity(config: &Config) -> Result<Identity, StartError> {
         cluster_id: ids::cluster_id(&founders(config), 0),
         member_id: founding_id(config, &config.advertise_peer),
         log_id: ids::random()?,
+        renewed_log_id: 0,
         restored_state: 0,
         initialized: false,
     })
@@ -242,6 +246,7 @@ fn join(config: &Config, tls: Option<&TlsContext>) -> Result<(Identity, Book), S
         cluster_id: joined.cluster.0,
         member_id: joined.member,
         log_id: ids::random()?,
+        renewed_log_id: 0,
         restored_state: 0,
         initialized: false,
     };

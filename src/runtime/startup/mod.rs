@@ -18,7 +18,10 @@ use crate::runtime::audit::writer::AuditWriter;
 use crate::runtime::cgroup::CgroupLimits;
 use crate::runtime::clock::Clock;
 use crate::runtime::config::Config;
-use crate::runtime::data_dir::{DataDir, IDENTITY, adoption, ids, member_folder};
+use crate::runtime::data_dir::log_directory::Directories;
+use crate::runtime::data_dir::{
+    DataDir, NewDirectory, Steps, adoption, ids, layout, member_folder,
+};
 use crate::runtime::network::access::HttpAccess;
 use crate::runtime::network::listen::{self, Listener};
 use crate::runtime::network::tls::acceptor::TlsAcceptor;
@@ -47,12 +50,12 @@ pub struct OpenedServer {
     /// The sockets for clients.
     pub listeners: Vec<Listener>,
     /// The directories of the data and of the log; keep them, because they hold the locks.
-    pub directories: Vec<DataDir>,
+    pub directories: Directories,
 }
 
 /// Checks the machine, opens the files and sockets of the configuration, and recovers the state.
 pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
-    if !config.data_dir.join(IDENTITY).exists() && !adoption::is_pending(&config.data_dir) {
+    if !layout::has_store(&config.data_dir) && !adoption::is_pending(&config.data_dir) {
         check_first_start(config)?;
     }
     let auth = settings::auth(config, tokens::open(&config.auth)?)?;
@@ -65,10 +68,12 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     let addresses = addresses.iter().map(|urls| urls.len()).sum();
     requirements::check_open_files(placement.workers.len(), addresses)?;
     let io = requirements::open_io(config.io_backend, &placement.executors())?;
-    let (dir, log_dir) = open_directories(config)?;
-    for dir in std::iter::once(&dir).chain(&log_dir) {
-        requirements::warn_if_not_private(dir)?;
-    }
+    adoption::adopt(&config.data_dir, config.wal_dir.as_deref(), Steps::ALL)?;
+    let (data, log) = DataDir::open_with_log(&config.data_dir, config.wal_dir.as_deref())?;
+    let directories = Directories { data, log };
+    // Scripts take the folder 'member' for a sign that the member has data.
+    let _if_refused = NewDirectory(vec![directories.data.store_path().to_owned()]);
+    check_directories(config, &directories)?;
     let tls = TlsContexts::open(config)?;
     tls.watch_files(&placement.background_cores)?;
     let acceptor = tls
@@ -77,36 +82,45 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         .map(|context| TlsAcceptor::start(context, &placement.cores_without_raft()).map(Arc::new));
     let acceptor = acceptor.transpose()?;
     let listeners = listen::open(config, acceptor.as_ref())?;
-    let disk = open_disk(&dir)?;
-    let log_disk = log_dir.as_ref().map(open_disk).transpose()?;
+    let disk = open_disk(&directories.data)?;
+    let log_disk = directories.log.as_ref().map(open_disk).transpose()?;
     let disks = Disks {
         log: for_log(log_disk.unwrap_or_else(|| disk.clone()), io.ring),
         data: Arc::new(disk),
     };
     let parts = (placement.fronts(), io.backend, tls);
     Ok(OpenedServer {
-        node: Node::open((config, auth), (&dir, &disks), clock, parts)?,
+        node: Node::open((config, auth), (&directories, &disks), clock, parts)?,
         placement,
         executors: io.executors,
         core_claim,
         listeners,
-        directories: std::iter::once(dir).chain(log_dir).collect(),
+        directories,
     })
 }
 
-/// Opens the directories of the data and of the log, with the store that the operator expects there.
-fn open_directories(config: &Config) -> Result<(DataDir, Option<DataDir>), StartError> {
-    let (path, log) = (&config.data_dir, config.wal_dir.as_deref());
-    adoption::adopt(path, log, &|| true)?;
-    let directories = DataDir::open_with_log(path, log)?;
-    member_folder::check_owner(path, member_folder::read_identity(path)?.as_ref())?;
-    Ok(directories)
+/// Refuses directories that lack the store which the operator expects there.
+fn check_directories(config: &Config, directories: &Directories) -> Result<(), StartError> {
+    member_folder::check_owner(directories.data.path())?;
+    if !config.is_existing_cluster {
+        directories.check_before_founding()?;
+    }
+    let mut both = std::iter::once(&directories.data).chain(&directories.log);
+    both.try_for_each(requirements::warn_if_not_private)
 }
 
-/// Keeps etcd from starting on the data directory. A failure is only logged, because a member must
-/// start on a full disk.
+/// Keeps etcd, and releases that do not know the layout, from starting on the data directory. A failure
+/// is only logged, because a member must start on a full disk.
 fn guard(dir: &DataDir, log_id: u64) {
     let path = dir.path();
+    if !dir.is_inside() {
+        crate::log_warn!(
+            "the store lies beside the folder 'member' in {0}, so a copy of that folder is no backup, \
+             and deleting it deletes no data; to move the store into the folder, stop the server and \
+             run 'quoinctl data move {0}'",
+            path.display()
+        );
+    }
     if path.join(member_folder::GUARDED).exists() && !path.join(member_folder::MEMBER).exists() {
         crate::log_warn!(
             "the folder 'member' in {} was deleted, but the data lies beside it and is served; to \
@@ -114,8 +128,14 @@ fn guard(dir: &DataDir, log_id: u64) {
             path.display()
         );
     }
-    if let Err(error) = member_folder::guard(path, log_id) {
-        crate::log_warn!("nothing keeps etcd from starting on the data directory: {error}");
+    let guarded = member_folder::guard(path, log_id).and_then(|()| match dir.is_inside() {
+        true => dir.mark(),
+        false => member_folder::record_guard(path),
+    });
+    if let Err(error) = guarded {
+        crate::log_warn!(
+            "nothing keeps etcd or an older release from starting on the data directory: {error}"
+        );
     }
 }
 
@@ -126,7 +146,7 @@ fn check_first_start(config: &Config) -> Result<(), StartError> {
     }
     match &config.unmerged_data_dir {
         // Otherwise an upgraded server would serve an empty store.
-        Some(other) if other.join(IDENTITY).exists() => Err(StartError::Flags(format!(
+        Some(other) if layout::has_store(other) => Err(StartError::Flags(format!(
             "a merge key in the configuration file selects the data directory '{}', which has no \
              data, but '{1}' has: 7a8a845a ignores merge keys, and keeps its data there. Move '{1}' \
              to '{0}', or elsewhere to begin with an empty store",
@@ -239,11 +259,14 @@ impl Node {
     /// and `tls` secures them.
     fn open(
         (config, auth): (&Config, AuthConfig),
-        (dir, disks): (&DataDir, &Disks),
+        (directories, disks): (&Directories, &Disks),
         clock: Clock,
         (fronts, io_backend, tls): (usize, IoBackend, TlsContexts),
     ) -> Result<Node, StartError> {
+        let dir = &directories.data;
+        adoption::take_restored(dir)?;
         let mut member = member::open(config, dir, &disks.data, tls.peers.as_deref())?;
+        directories.prepare_log(&mut member.identity, Steps::ALL)?;
         let store = Store::open(config, (dir, disks), &mut member)?;
         guard(dir, member.identity.log_id);
         let (audit, recorder) = settings::open_audit(config, (&member, &store))?.unzip();

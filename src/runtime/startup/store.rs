@@ -49,7 +49,7 @@ fn tree_options() -> TreeOptions {
 fn log_options(identity: &Identity) -> Result<LogOptions, StartError> {
     // The seed of the log must stay secret, so it is a random number of its own: clients can compute
     // other seeds from what they see, such as lease ids.
-    Ok(LogOptions::new(identity.log_id, ids::random()?))
+    Ok(LogOptions::new(identity.segment_id(), ids::random()?))
 }
 
 impl Store {
@@ -60,7 +60,7 @@ impl Store {
         member: &mut OpenedMember,
     ) -> Result<Store, StartError> {
         // There usually is none. One that stays is noticed when the next one is created.
-        let _ = std::fs::remove_dir_all(dir.path().join(STAND_IN));
+        let _ = std::fs::remove_dir_all(dir.store_path().join(STAND_IN));
         let is_installed = install_snapshot(disks, &mut member.identity)?;
         let (identity, book) = (member.identity, member.book.get());
         // A member must start on a full disk. The book is written as soon as that is possible.
@@ -249,7 +249,7 @@ fn intact_log(disks: &Disks, identity: &Identity, damage: &str) -> Result<u64, S
 }
 
 fn stand_in(dir: &DataDir, missing: MissingStore) -> Result<Store, StartError> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(&dir.path().join(STAND_IN))?);
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(&dir.store_path().join(STAND_IN))?);
     let options = TreeOptions {
         address_space_bytes: 64 << 20,
         unflushed_bytes_max: 4 << 20,
@@ -277,7 +277,7 @@ fn stand_in(dir: &DataDir, missing: MissingStore) -> Result<Store, StartError> {
 /// Makes the process name the tree file in its last message if a read through the memory map fails.
 fn report_map_errors(shared: &TreeHandle, dir: &DataDir) -> Result<(), StartError> {
     let file = shared.page_file();
-    let path = dir.path().join(TREE).display().to_string();
+    let path = dir.store_path().join(TREE).display().to_string();
     os::report_bus_errors(file.map().address(), file.map().address_space(), path).map_err(
         StartError::system("the handler of bus errors cannot be installed"),
     )

@@ -12,11 +12,23 @@ use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::threads::group_commit::GroupCommit;
 use crate::runtime::threads::messages::{LogJob, LogTask, WorkerInput};
 use crate::runtime::threads::queue::{Receiver, Sender};
+use crate::sync::lock;
 use quoin_storage::log::{LogError, LogWriter};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Once};
+use std::sync::{Arc, Mutex, Once};
 use std::thread;
 use std::time::Duration;
+
+/// Lets another thread end the writes to the log. The log thread holds the lock while it writes.
+#[derive(Clone, Default)]
+pub struct LogGate(Arc<Mutex<()>>);
+
+impl LogGate {
+    /// Waits for the current write. No other follows, so the member acknowledges nothing more.
+    pub fn close(&self) {
+        std::mem::forget(lock(&self.0));
+    }
+}
 
 /// The log thread and its queues.
 pub struct LogThread {
@@ -78,7 +90,7 @@ impl LogThread {
     }
 
     /// Runs for the life of the process.
-    pub fn run(mut self) {
+    pub fn run(mut self, gate: &LogGate) {
         let mut work = Vec::new();
         loop {
             let used = self.driver.segment_bytes_used();
@@ -93,9 +105,11 @@ impl LogThread {
             if self.work.wait_take(&mut work, limit) {
                 self.wait_for_group(&mut work);
             }
+            let open = lock(&gate.0);
             if let Err(error) = self.driver.turn(&mut work, &mut self.host) {
                 failed(&error);
             }
+            drop(open);
             if self.driver.is_full() {
                 log_disk_full();
             }

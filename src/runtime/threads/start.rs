@@ -18,7 +18,7 @@ use crate::runtime::start_error::StartError;
 use crate::runtime::startup::Node;
 use crate::runtime::threads::checkpoint_thread::CheckpointThread;
 use crate::runtime::threads::log_jobs_thread::LogJobsThread;
-use crate::runtime::threads::log_thread::LogThread;
+use crate::runtime::threads::log_thread::{LogGate, LogThread};
 use crate::runtime::threads::messages::{
     CheckpointJob, LifecycleEvent, LogTask, ThreadSenders, WorkerInput,
 };
@@ -45,6 +45,7 @@ pub struct RunningThreads {
     pub fronts: Vec<Sender<WorkerInput>>,
     pub book: Arc<BookFile>,
     pub audit: Option<Arc<AuditQueue>>,
+    pub log_gate: LogGate,
 }
 
 /// The receiving ends of the queues.
@@ -82,7 +83,7 @@ pub fn start(
         background_cores: placement.background_cores.clone(),
     };
     peers::start(node.peers, process, peers)?;
-    start_log(node.log, receivers.log, &senders, placement, &metrics)?;
+    let log_gate = start_log(node.log, receivers.log, &senders, placement, &metrics)?;
     let start_audit =
         |writer| AuditThreads::start(writer, &senders.fronts, &placement.background_cores);
     let audit = node.audit.map(start_audit).transpose()?;
@@ -121,6 +122,7 @@ pub fn start(
         fronts: senders.fronts,
         book,
         audit: records,
+        log_gate,
     })
 }
 
@@ -216,7 +218,7 @@ fn start_log(
     senders: &ThreadSenders,
     placement: &Placement,
     metrics: &Arc<Metrics>,
-) -> Result<(), StartError> {
+) -> Result<LogGate, StartError> {
     // At most one segment is created at a time, and at most one read runs.
     let (job_sender, jobs) = queue::bounded(QueueBounds::items(0, 2));
     let replica = senders.replica.clone();
@@ -231,9 +233,11 @@ fn start_log(
         Arc::clone(metrics),
     );
     let core = placement.is_pinned.then_some(placement.log_core);
+    let gate = LogGate::default();
+    let own_gate = gate.clone();
     start_thread("quoin-log", core.as_slice(), move || {
         os::prefer_short_slices(limits::SLICE_NS);
-        thread.run();
+        thread.run(&own_gate);
     })?;
     let thread = LogJobsThread {
         jobs,
@@ -243,7 +247,8 @@ fn start_log(
     };
     start_thread("quoin-segments", &placement.background_cores, move || {
         thread.run();
-    })
+    })?;
+    Ok(gate)
 }
 
 /// Starts the threads that write and check the tree file.

@@ -15,8 +15,14 @@ use std::io::Write;
 pub fn check(node: &Node, out: &mut dyn Write) -> Result<(), CommandError> {
     let mut damage = Vec::new();
     // The second argument is a seed that only new segments use.
-    let options = LogOptions::new(node.identity.log_id, 0);
+    let options = LogOptions::new(node.identity.segment_id(), 0);
+    let stopped = node.stop_record()?;
     match log::check(node.log_disk(), &options) {
+        Ok(report) if report.fresh && stopped.is_some() && !node.has_log_dir() => writeln!(
+            out,
+            "log: NOT CHECKED, because it is in the server's --wal-dir; the store records its \
+             end, and also starts without it"
+        )?,
         Ok(report) if report.fresh && node.identity.initialized => {
             damage.push(node.missing_log_error())
         }

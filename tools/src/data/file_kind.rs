@@ -93,7 +93,7 @@ fn describe_file(head: &[u8]) -> Option<String> {
 
 fn describe_directory(path: &Path) -> String {
     let has = |name| fs::exists(path.join(name)).unwrap_or(false);
-    if has("identity") {
+    if has("identity") || has("member/identity") {
         "it is the data directory of a quoin server; a server starts on it, or on a copy of it, with \
          --data-dir"
             .to_owned()

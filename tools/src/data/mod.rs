@@ -7,6 +7,7 @@ pub mod export;
 mod file_kind;
 mod node;
 pub mod part_file;
+mod relocate;
 mod save;
 mod show;
 pub mod snapshots;
@@ -19,12 +20,14 @@ use node::Node;
 use std::io::Write;
 use std::path::PathBuf;
 
-/// A command for the data directory of a stopped server. Its files are not changed.
+/// A command for the data directory of a stopped server. Only `move` changes its files.
 #[derive(Debug, Subcommand)]
 pub enum DataCommand {
     /// Checks the log, the tree file, and the data in them
     Check(Directories),
     /// Shows the server's ids and the tree file's two meta pages
+    // The alias keeps the abbreviation that 'move' would make ambiguous.
+    #[command(alias = "m")]
     Meta {
         /// The server's --data-dir
         dir: String,
@@ -45,6 +48,8 @@ pub enum DataCommand {
         /// The file; a file of that name is replaced once the snapshot is complete
         file: PathBuf,
     },
+    /// Moves a store that lies beside the folder 'member' into that folder; repeat it after a crash
+    Move(Directories),
 }
 
 #[derive(Debug, Args)]
@@ -67,6 +72,9 @@ pub fn run(command: &DataCommand, out: &mut dyn Write) -> Result<(), CommandErro
     match command {
         DataCommand::Check(directories) => check::check(&directories.open()?, out),
         DataCommand::Save { directories, file } => save::save(&directories.open()?, file, out),
+        DataCommand::Move(Directories { dir, wal_dir }) => {
+            relocate::relocate(dir, wal_dir.as_deref(), out)
+        }
         DataCommand::Meta { dir } => {
             let node = Node::open(dir)?;
             show::identity(&node.identity, out)?;

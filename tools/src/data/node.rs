@@ -1,7 +1,8 @@
 //! The directories of a stopped server.
 
 use crate::error::{CommandError, failed};
-use quoin::runtime::data_dir::{DataDir, Identity, is_same_directory};
+use quoin::runtime::data_dir::stop_record::StopRecord;
+use quoin::runtime::data_dir::{DataDir, Identity};
 use quoin::runtime::start_error::StartError;
 use quoin_storage::disk::{Disk as _, DiskError, DiskErrorKind, RealDisk};
 use quoin_storage::log::FILE_PREFIX;
@@ -97,8 +98,8 @@ impl Node {
 
     /// Opens a data directory, and the log's directory if it has its own.
     pub fn open_with_log(path: &str, wal_dir: Option<&str>) -> Result<Node, CommandError> {
-        if wal_dir.is_some_and(|log| is_same_directory(path.as_ref(), log.as_ref())) {
-            let node = Node::open(path)?;
+        let node = Node::open(path)?;
+        if wal_dir.is_some_and(|log| node.data.dir.is_named_by(log.as_ref())) {
             let files = node.disk().list().map_err(read_error)?;
             let has_log = files.iter().any(|name| name.starts_with(FILE_PREFIX));
             if node.identity.initialized && !has_log {
@@ -112,8 +113,18 @@ impl Node {
         let log = wal_dir.map(|path| Directory::open(path, DataDir::open_log_read_only, NO_LOG));
         Ok(Node {
             log: log.transpose()?,
-            ..Node::open(path)?
+            ..node
         })
+    }
+
+    /// Returns the end of the log as the server has recorded it in its store, if it has a `--wal-dir`.
+    pub fn stop_record(&self) -> Result<Option<StopRecord>, CommandError> {
+        StopRecord::read(self.disk(), &self.identity).map_err(read_error)
+    }
+
+    /// Returns whether the command was given a directory for the log alone.
+    pub fn has_log_dir(&self) -> bool {
+        self.log.is_some()
     }
 
     /// Returns whether the tree file exists; it is missing if the first start was interrupted.

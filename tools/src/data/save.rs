@@ -4,7 +4,7 @@ use super::node::{Node, read_error};
 use super::part_file::PartFile;
 use crate::error::{CommandError, failed};
 use quoin::runtime::data_dir::TREE;
-use quoin_storage::log::{self, LogItem};
+use quoin_storage::log::{self, Entry, EntryRef, LogItem};
 use quoin_storage::mvcc::{self, Meta, View};
 use quoin_storage::snapshot::SnapshotWriter;
 use quoin_storage::tree;
@@ -54,15 +54,19 @@ pub fn save(node: &Node, path: &Path, out: &mut dyn Write) -> Result<(), Command
 
 /// Fails if the log has commands that the tree file lacks, because they may have been acknowledged.
 fn check_log_is_applied(node: &Node, applied_index: u64) -> Result<(), CommandError> {
+    let is_lacking = |entry: EntryRef<'_>| entry.index > applied_index && !entry.data.is_empty();
     let (mut has_log, mut is_ahead) = (false, false);
-    log::inspect(node.log_disk(), &mut |found| match found {
-        LogItem::Segment { .. } => has_log = true,
-        LogItem::Entry { entry, .. } => {
-            is_ahead |= entry.index > applied_index && !entry.data.is_empty();
-        }
-        _ => {}
-    })
-    .map_err(read_error)?;
+    if let Some(stopped) = node.stop_record()? {
+        has_log = true;
+        is_ahead = stopped.entries.iter().map(Entry::as_ref).any(is_lacking);
+    } else {
+        log::inspect(node.log_disk(), &mut |found| match found {
+            LogItem::Segment { .. } => has_log = true,
+            LogItem::Entry { entry, .. } => is_ahead |= is_lacking(entry),
+            _ => {}
+        })
+        .map_err(read_error)?;
+    }
     if !has_log && node.identity.initialized {
         return Err(CommandError::Damaged(node.missing_log_error()));
     }

@@ -10,7 +10,6 @@ use clap::Args;
 use quoin::apply;
 use quoin::auth::AuthState;
 use quoin::etcd::member::STORAGE_VERSION;
-use quoin::runtime::data_dir::member_folder;
 use quoin::runtime::data_dir::restore::{self, RestoreError, RestoreOptions};
 use quoin_storage::snapshot::{SnapshotHeader, SnapshotReader, SnapshotRecord};
 use sha2::{Digest as _, Sha256};
@@ -169,7 +168,7 @@ fn directory(flag: &Option<OsString>) -> Option<PathBuf> {
     flag.as_ref().filter(|dir| !dir.is_empty()).map(Into::into)
 }
 
-/// Refuses a directory for the log that has files, because the server would refuse an old log.
+/// Refuses a directory for the log that has files, as etcdutl does.
 fn check_log_directory(dir: &Path) -> Result<(), CommandError> {
     let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
     // The root of a file system contains the directory lost+found.
@@ -222,7 +221,6 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
         }
         Backup::Etcd(snapshot) => snapshot.restore(&dir, &options, skip_hash_check)?,
     };
-    member_folder::offer_restored(&dir).map_err(failed)?;
     writeln!(out, "restored revision {revision} to {}", dir.display())?;
     report_auth(auth, options.disable_auth, out)?;
     if options.bump_revision == 0 || !options.mark_compacted {

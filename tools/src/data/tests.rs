@@ -24,12 +24,12 @@ fn call(arguments: &[&str]) -> Result<String, CommandError> {
 /// Creates a directory as a server leaves it, with some entries and a checkpointed tree. The
 /// log may have a directory of its own.
 fn node(path: &Path, log: Option<&Path>) {
-    let _locked = DataDir::open(path).unwrap();
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open_existing(path).unwrap());
+    let disk: Arc<dyn Disk> = Arc::new(DataDir::open(path).unwrap().disk().unwrap());
     let identity = Identity {
         cluster_id: 7,
         member_id: 8,
         log_id: 9,
+        renewed_log_id: 0,
         restored_state: 0,
         initialized: true,
     };
@@ -168,13 +168,13 @@ fn a_sound_directory_is_shown_and_a_damaged_one_named() {
 
     let tree = OpenOptions::new()
         .write(true)
-        .open(path.join(TREE))
+        .open(path.join("member/tree"))
         .unwrap();
     tree.write_all_at(b"!", root * 4096 + 4000).unwrap();
     let what = damage(&["check", dir]);
     assert!(what.contains(&format!("page {root}")), "{what}");
 
-    std::fs::remove_file(path.join(TREE)).unwrap();
+    std::fs::remove_file(path.join("member/tree")).unwrap();
     for command in ["check", "meta"] {
         let what = damage(&[command, dir]);
         assert!(what.contains("/tree is missing"), "{what}");
@@ -191,7 +191,7 @@ fn a_store_that_contradicts_itself_is_damaged() {
     assert!(sound.contains("store: sound"), "{sound}");
     let mut meta = None;
     let mut change = |revision, lose: Option<u32>| {
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk::open_existing(&path).unwrap());
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::open_existing(&path.join("member")).unwrap());
         let (mut writer, _shared) = tree::open(disk, TREE, TreeOptions::default()).unwrap();
         let meta = meta.get_or_insert_with(|| Meta::decode(writer.user_data()).unwrap());
         meta.revision = revision;

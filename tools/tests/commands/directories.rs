@@ -1,6 +1,7 @@
 //! Commands for the data directory of a stopped server.
 
 use super::server::QUOINCTL;
+use super::workplace::{Workplace, sh_blocks};
 use crate::ports::free_address;
 use std::process::Command;
 
@@ -23,4 +24,54 @@ fn a_directory_that_has_lost_its_files_is_checked_whatever_its_name() {
         );
         assert!(!output.status.success(), "{name}");
     }
+}
+
+#[test]
+fn a_store_is_moved_out_as_the_manual_says_and_in_again() {
+    let blocks = sh_blocks(include_str!("../../../docs/upgrades.md"));
+    let way_back = blocks
+        .iter()
+        .find(|block| block.contains("member/identity"));
+    let (mut place, at) = (Workplace::new(), free_address());
+    place.exports = format!("export ETCDCTL_ENDPOINTS={at}; DIR=d");
+    let quoin = |flags| format!("quoin --listen-client-urls http://{at} {flags}");
+    let mut serve = |flags, script: &str| {
+        let server = place.serve(&quoin(flags));
+        let said = place.run(script);
+        place.run(&format!("kill {}", place.servers[server].id()));
+        place.wait_for_end(server);
+        if server == 0 {
+            place.run(way_back.expect("the manual has the commands"));
+        }
+        said
+    };
+    serve("--data-dir d --wal-dir log", "quoinctl put a 1");
+    let said = serve(
+        "--data-dir d --wal-dir log",
+        "quoinctl put b 2; quoinctl data move d 2>&1 || true; test -e d/tree",
+    );
+    assert!(said.contains("in use"), "{said}");
+    place.run("quoinctl data check d --wal-dir log; ! quoinctl data move d --wal-dir nowhere");
+    place.run("test -e d/tree; mv d/tree .; ln -s ../tree d/tree");
+    assert!(place.refusal("quoinctl data move d").contains("relative"));
+    place.run("mv tree d; touch d/member/tree");
+    assert!(place.refusal("quoinctl data move d").contains("has a file"));
+
+    let said = place.run("rm d/member/tree; quoinctl data move d 2>&1");
+    assert!(
+        said.contains("moved") && said.contains("--wal-dir"),
+        "{said}"
+    );
+    let said = place.run("quoinctl data move d --wal-dir log 2>&1");
+    assert_eq!(said, "the store is in d/member already\n");
+    place.run("quoinctl data check d --wal-dir log; mkdir copy; cp -r d/member copy");
+    assert!(
+        place
+            .run("quoinctl data check copy")
+            .contains("NOT CHECKED")
+    );
+    let said = place.run("quoinctl data m copy; quoinctl data save copy backup.db");
+    assert!(said.contains("saved revision 3"), "{said}");
+    place.serve(&quoin("--data-dir copy"));
+    assert_eq!(place.run("quoinctl get a c"), "a\n1\nb\n2\n");
 }

@@ -370,7 +370,7 @@ fn clients_of_a_protected_cluster_keep_their_watch_and_lock() {
     // One member without a majority is enough to keep the move waiting.
     site.place.kill(0);
     site.place.kill(1);
-    site.place.run("sleep 0.3; test ! -e quoin/identity");
+    site.place.run("sleep 0.3; test ! -e quoin/member/identity");
     site.place.kill(2);
     assert_eq!(site.exit_code(moving), Some(0));
     let at = site.address;

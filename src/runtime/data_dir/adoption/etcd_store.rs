@@ -4,10 +4,11 @@ use super::etcd_wal::{self, Effect, Wal};
 use crate::etcd::Member;
 use crate::etcd_file::EtcdFile;
 use crate::node::cluster::book::{BOOK, Book};
-use crate::runtime::data_dir::convert::{Progress, convert};
+use crate::runtime::data_dir::convert::{NewStore, Progress};
 use crate::runtime::data_dir::directory::{data_dir_error, lock_exclusive};
 use crate::runtime::data_dir::member_folder::{MEMBER, SNAP, read_identity};
 use crate::runtime::data_dir::restore::{RestoreError, RestoreOptions};
+use crate::runtime::data_dir::{DataDir, NewDirectory};
 use crate::runtime::start_error::StartError;
 use quoin_storage::disk::{Disk, RealDisk};
 use std::collections::BTreeSet;
@@ -201,8 +202,9 @@ impl EtcdStore {
                 logged = Instant::now();
             }
         };
-        let options = RestoreOptions::default();
-        let converted = convert(&self.file, folder, &options, Some(ids), &mut report);
+        let directory = (DataDir::lock_unchecked(folder)?, NewDirectory(Vec::new()));
+        let converted = NewStore::import_into(&self.file, directory, &mut report)
+            .and_then(|store| store.complete(&RestoreOptions::default(), Some(ids)));
         let converted = converted.map_err(|error| match error {
             RestoreError::Directory(error) => error,
             RestoreError::EtcdFile(error) => unreadable(&self.dir, error),

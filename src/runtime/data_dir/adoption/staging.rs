@@ -1,13 +1,15 @@
 //! Replaces the store of a data directory so that a crash at any point loses nothing. The new store
 //! is built in a folder of its own, and counts from the moment at which its guard is in place.
-//! `docs/FORMAT.md` lists the steps.
+//! It ends beside the folder `member`, with the request to move it inside, so that 0.2.0 and this
+//! release can complete each other's steps. `docs/FORMAT.md` lists them.
 
 use crate::node::cluster::book::BOOK;
 use crate::runtime::data_dir::directory::{SPARE, data_dir_error, is_reserved, is_segment};
+use crate::runtime::data_dir::layout::{self, MOVING};
 use crate::runtime::data_dir::member_folder::{
-    self, MEMBER, MemberFolder, SNAP, Snap, encode_guard, read_identity,
+    self, MEMBER, MemberFolder, SNAP, STAGING, Snap, encode_guard, read_identity,
 };
-use crate::runtime::data_dir::{IDENTITY, MEMBERS, TREE, paths};
+use crate::runtime::data_dir::{IDENTITY, MEMBERS, Steps, TREE, paths};
 use crate::runtime::start_error::StartError;
 use quoin_storage::disk::{Disk, RealDisk};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -15,15 +17,13 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-/// The folder in which the new store is built.
-pub const FOLDER: &str = "member.new";
 /// The file with the number in the names of the folders for old data. It exists until all old data
 /// is in these folders.
 const NUMBER: &str = "number";
 /// The name of etcd's folder `snap` here, if the file system cannot exchange two names.
 const PARKED_SNAP: &str = "snap.etcd";
 
-/// The folder [`FOLDER`] of a locked data directory.
+/// The folder [`STAGING`] of a locked data directory.
 pub struct Staging<'a> {
     dir: &'a Path,
     /// `--wal-dir`, if it exists and is not the data directory.
@@ -31,22 +31,18 @@ pub struct Staging<'a> {
     folder: PathBuf,
     /// `member/snap`.
     snap: PathBuf,
-    may_continue: &'a dyn Fn() -> bool,
+    steps: Steps<'a>,
 }
 
 impl<'a> Staging<'a> {
     /// The arguments are those of [`super::adopt`].
-    pub fn new(
-        dir: &'a Path,
-        log: Option<&'a Path>,
-        may_continue: &'a dyn Fn() -> bool,
-    ) -> Staging<'a> {
+    pub fn new(dir: &'a Path, log: Option<&'a Path>, steps: Steps<'a>) -> Staging<'a> {
         Staging {
             dir,
             log,
-            folder: dir.join(FOLDER),
+            folder: dir.join(STAGING),
             snap: dir.join(MEMBER).join(SNAP),
-            may_continue,
+            steps,
         }
     }
 
@@ -63,7 +59,8 @@ impl<'a> Staging<'a> {
         &self,
         build: impl FnOnce(&Path) -> Result<(), StartError>,
     ) -> Result<(), StartError> {
-        self.step(&self.folder, || paths::create_all(&self.folder))?;
+        self.steps
+            .run(&self.folder, || paths::create_all(&self.folder))?;
         let committed = build(&self.folder).and_then(|()| self.commit());
         if committed.is_err() && matches!(self.is_committed(), Ok(false)) {
             // If this fails, too, the next start tries again.
@@ -89,18 +86,19 @@ impl<'a> Staging<'a> {
         if self.snap.is_dir() {
             // With one call, etcd finds either all its files or the guard.
             let exchange = || renameat_with(CWD, &guard, CWD, &self.snap, RenameFlags::EXCHANGE);
-            if self.step(&self.snap, || Ok(exchange().is_ok()))? {
-                return self.sync_parents(&guard, &self.snap);
+            if self.steps.run(&self.snap, || Ok(exchange().is_ok()))? {
+                return self.steps.sync_parents(&guard, &self.snap);
             }
-            self.rename(&self.snap, &self.folder.join(PARKED_SNAP))?;
+            self.steps
+                .rename(&self.snap, &self.folder.join(PARKED_SNAP))?;
         }
-        self.rename(&guard, &self.snap)
+        self.steps.rename(&guard, &self.snap)
     }
 
     fn unused_number(&self) -> u64 {
         let is_used = |number: u64| {
             let names = [format!("etcd.{number}"), format!("quoin.{number}")];
-            let mut places = self.log_places().into_iter();
+            let mut places = self.log_places().into_iter().chain([self.dir.join(MEMBER)]);
             places.any(|place| names.iter().any(|name| place.join(name).exists()))
         };
         (1..u64::MAX).find(|number| !is_used(*number)).unwrap_or(0)
@@ -120,18 +118,20 @@ impl<'a> Staging<'a> {
         }
         let parked = self.folder.join(PARKED_SNAP);
         if parked.exists() {
-            self.rename(&parked, &self.snap)?;
+            self.steps.rename(&parked, &self.snap)?;
         }
         for name in self.names(&self.folder)? {
             let file = self.folder.join(name);
-            self.step(&file, || fs::remove_file(&file))?;
+            self.steps.run(&file, || fs::remove_file(&file))?;
         }
-        self.step(&self.folder, || fs::remove_dir(&self.folder))
+        self.steps
+            .run(&self.folder, || fs::remove_dir(&self.folder))
     }
 
     fn complete(&self) -> Result<(), StartError> {
         // The process that has put the guard in place may have ended before it could sync.
-        self.sync_parents(&self.folder.join(SNAP), &self.snap)?;
+        self.steps
+            .sync_parents(&self.folder.join(SNAP), &self.snap)?;
         let file = self.folder.join(NUMBER);
         if file.exists() {
             let read = |text: String| text.parse().map_err(io::Error::other);
@@ -139,16 +139,20 @@ impl<'a> Staging<'a> {
             let number: u64 = number.map_err(|error| data_dir_error(&file, error))?;
             self.move_etcd_aside(&format!("etcd.{number}"))?;
             self.move_quoin_aside(&format!("quoin.{number}"))?;
-            self.step(self.dir, || member_folder::remove_restored(self.dir))?;
-            self.step(self.dir, || Ok(()))?;
+            self.steps
+                .run(self.dir, || member_folder::remove_restored(self.dir))?;
+            self.steps.run(self.dir, || Ok(()))?;
             member_folder::record_guard(self.dir)?;
-            self.step(&file, || fs::remove_file(&file))?;
-            self.step(&self.folder, || paths::sync(&self.folder))?;
+            self.steps.run(&file, || fs::remove_file(&file))?;
+            self.steps.run(&self.folder, || paths::sync(&self.folder))?;
         }
+        self.steps.run(self.dir, || Ok(()))?;
+        RealDisk::open_existing(self.dir)?.write_small(MOVING, &[])?;
         // The identity comes last: without it, the folder is discarded.
         for name in [TREE, SPARE, MEMBERS, BOOK, IDENTITY] {
             if self.folder.join(name).exists() {
-                self.rename(&self.folder.join(name), &self.dir.join(name))?;
+                self.steps
+                    .rename(&self.folder.join(name), &self.dir.join(name))?;
             }
         }
         self.discard()
@@ -168,8 +172,11 @@ impl<'a> Staging<'a> {
         // A link or a mount point must stay, because it leads to the disk of the log.
         if !wal.is_symlink() && self.names(&wal)?.iter().any(|it| it.ends_with(".wal")) {
             let target = kept.join("wal");
-            if self.step(&wal, || Ok(fs::rename(&wal, &target).is_ok()))? {
-                self.sync_parents(&wal, &target)?;
+            if self
+                .steps
+                .run(&wal, || Ok(fs::rename(&wal, &target).is_ok()))?
+            {
+                self.steps.sync_parents(&wal, &target)?;
             }
         }
         for place in self.log_places() {
@@ -183,17 +190,17 @@ impl<'a> Staging<'a> {
     }
 
     fn move_quoin_aside(&self, aside: &str) -> Result<(), StartError> {
-        self.move_files(self.dir, aside, is_reserved)?;
+        let (member, is_marked) = (self.dir.join(MEMBER), layout::is_marked(self.dir));
+        let is_beside = |name: &str| is_reserved(name) && !(is_marked && name == IDENTITY);
+        self.move_files(self.dir, aside, is_beside)?;
+        self.move_files(&member, aside, is_reserved)?;
         if let Some(log) = self.log {
             self.move_files(log, aside, is_segment)?;
         }
-        if self.dir.join(aside).exists() {
-            crate::log_warn!(
-                "the folder '{MEMBER}' was replaced, so the server serves the store that was in it; \
-                 the previous data is kept in {}",
-                self.dir.join(aside).display()
-            );
-        }
+        let places = [self.dir, &member].into_iter().chain(self.log);
+        let kept = places.map(|place| place.join(aside));
+        kept.filter(|it| it.exists())
+            .for_each(|it| report_replaced(&it));
         Ok(())
     }
 
@@ -218,8 +225,8 @@ impl<'a> Staging<'a> {
     }
 
     fn move_into(&self, from: &Path, folder: &Path, name: &str) -> Result<(), StartError> {
-        self.step(folder, || paths::create_all(folder))?;
-        self.rename(from, &folder.join(name))
+        self.steps.run(folder, || paths::create_all(folder))?;
+        self.steps.rename(from, &folder.join(name))
     }
 
     fn names(&self, folder: &Path) -> Result<Vec<String>, StartError> {
@@ -227,27 +234,16 @@ impl<'a> Staging<'a> {
     }
 
     fn write(&self, name: &str, bytes: &[u8]) -> Result<(), StartError> {
-        self.step(&self.folder, || Ok(()))?;
+        self.steps.run(&self.folder, || Ok(()))?;
         Ok(RealDisk::open_existing(&self.folder)?.write_small(name, bytes)?)
     }
+}
 
-    fn rename(&self, from: &Path, to: &Path) -> Result<(), StartError> {
-        self.step(from, || fs::rename(from, to))?;
-        self.sync_parents(from, to)
-    }
-
-    /// Makes a rename durable. The new name comes first, so that the file always has a name.
-    fn sync_parents(&self, from: &Path, to: &Path) -> Result<(), StartError> {
-        let mut parents = [to, from].into_iter().filter_map(Path::parent);
-        self.step(to, || parents.try_for_each(paths::sync))
-    }
-
-    /// Runs one step; an error names `path`.
-    fn step<T>(&self, path: &Path, run: impl FnOnce() -> io::Result<T>) -> Result<T, StartError> {
-        let result = match (self.may_continue)() {
-            true => run(),
-            false => Err(ErrorKind::Interrupted.into()),
-        };
-        result.map_err(|error| data_dir_error(path, error))
-    }
+/// Logs that a folder holds data which was replaced.
+pub fn report_replaced(aside: &Path) {
+    crate::log_warn!(
+        "the folder '{MEMBER}' was replaced, so the server serves what was put there; the previous \
+         data is kept in {}",
+        aside.display()
+    );
 }

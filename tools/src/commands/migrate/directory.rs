@@ -2,8 +2,10 @@
 
 use super::console::megabytes;
 use crate::error::{CommandError, failed, refusal};
+use quoin::runtime::data_dir::layout::{MEMBER, has_store, is_marked};
 use quoin::runtime::data_dir::{IDENTITY, TREE};
 use rustix::fs::{FlockOperation, flock, statvfs};
+use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -24,7 +26,7 @@ pub struct Directory {
 /// Checks that a move can use the directory, and that its disk has `needed` bytes.
 pub fn check(path: &Path, needed: u64) -> Result<(), CommandError> {
     let shown = path.display();
-    if path.join(SNAPSHOT).exists() && !path.join(IDENTITY).exists() {
+    if path.join(SNAPSHOT).exists() && !has_store(path) {
         return Err(refusal(format_args!(
             "{shown} belongs to another move; if that was killed, repeat its command with --abort"
         )));
@@ -34,7 +36,8 @@ pub fn check(path: &Path, needed: u64) -> Result<(), CommandError> {
         entries => Some(entries.map_err(|error| error_in(path, error))?),
     };
     let mut entries = entries.into_iter().flatten().flatten();
-    if entries.any(|entry| entry.file_name() != "lost+found") {
+    let is_marker = |name: &OsStr| name == IDENTITY && is_marked(path);
+    if entries.any(|entry| entry.file_name() != "lost+found" && !is_marker(&entry.file_name())) {
         return Err(refusal(format_args!(
             "{shown} is not empty; name a new directory with --data-dir"
         )));
@@ -94,7 +97,7 @@ impl Directory {
                 "the move into {shown} still runs; end it with Ctrl-C or SIGTERM instead"
             )));
         }
-        if path.join(IDENTITY).exists() {
+        if has_store(path) {
             return Err(refusal(format_args!(
                 "{shown} is a complete store, and etcd must not serve beside it. Stop quoin, move the \
                  directory away, and repeat this command. etcd lacks what quoin has written since \
@@ -134,12 +137,15 @@ impl Directory {
     /// Removes the files of the move, as far as that is possible. The next move names what is left.
     pub fn discard(&self) {
         // With an identity, the files are those of a server that was started here by mistake.
-        if !self.path.join(IDENTITY).exists() {
-            for entry in fs::read_dir(&self.path).into_iter().flatten().flatten() {
+        if !has_store(&self.path) {
+            // A move that 0.2.0 has begun has its files beside the folder.
+            let folders = [self.path.join(MEMBER), self.path.clone()];
+            for entry in folders.iter().flat_map(fs::read_dir).flatten().flatten() {
                 if entry.path().file_stem().is_some_and(|stem| stem == TREE) {
                     let _ = fs::remove_file(entry.path());
                 }
             }
+            let _ = fs::remove_dir(self.path.join(MEMBER));
         }
         let _ = fs::remove_file(self.path.join(SNAPSHOT));
         if self.is_new {

@@ -25,7 +25,6 @@ use copy::StoreCopy;
 use directory::Directory;
 use hashes::Remainder;
 use leases::Leases;
-use quoin::runtime::data_dir::member_folder;
 use shutdown::Shutdown;
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -219,10 +218,6 @@ fn finish(
         error.with_note("start etcd again, then repeat this command with --abort")
     })?;
     let path = directory.keep();
-    // If this fails, the server's first start writes the guard.
-    if let Ok(Some(identity)) = member_folder::read_identity(&path) {
-        let _ = member_folder::guard(&path, identity.log_id);
-    }
     let path = path.display();
     console.line(format_args!(
         "5/5 etcd has stopped: start quoin now with --data-dir {path}, and send the clients there"

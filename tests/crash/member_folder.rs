@@ -1,0 +1,307 @@
+//! Tests what scripts do with the folder `member`, and the move of a store into it.
+
+use crate::adoption::{files, in_own_process, limited_steps};
+use crate::etcd_process::succeed;
+use crate::server::{Server, command, refused};
+use crate::startup::assert_refused;
+use quoin::runtime::data_dir::adoption::adopt;
+use quoin::runtime::data_dir::layout::Layout;
+use quoin::runtime::data_dir::log_directory::Directories;
+use quoin::runtime::data_dir::member_folder::read_identity;
+use quoin::runtime::data_dir::relocation::move_store;
+use quoin::runtime::data_dir::{DataDir, Steps};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use tempfile::TempDir;
+
+const APART: &[&str] = &["--wal-dir=log"];
+const OTHER_FOLDER: &str = "The folder member does not fit the data";
+
+/// Gives a data directory the layout in which 0.2.0 leaves it.
+pub fn move_store_out(dir: &Path) {
+    for entry in fs::read_dir(dir.join("member")).expect("a folder") {
+        let entry = entry.expect("an entry");
+        if entry.path().is_file() && entry.file_name() != "snap" {
+            fs::rename(entry.path(), dir.join(entry.file_name())).expect("it is ours");
+        }
+    }
+    fs::write(dir.join("guarded"), "").expect("it is ours");
+}
+
+/// A folder in which servers and scripts run.
+struct Place(TempDir);
+
+impl Place {
+    fn new() -> Place {
+        Place(tempfile::tempdir().expect("a folder"))
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    #[track_caller]
+    fn run(&self, script: &str) {
+        succeed(
+            Command::new("sh")
+                .args(["-ec", script])
+                .current_dir(&self.0),
+        );
+    }
+
+    fn quoin(&self, dir: &str, flags: &[&str]) -> Command {
+        let mut command = command(Path::new(dir));
+        command.current_dir(&self.0).args(flags);
+        command
+    }
+
+    /// Starts a server, checks its keys, which are single letters, and adds one.
+    #[track_caller]
+    fn serve(&self, dir: &str, flags: &[&str], (expected, new): (&str, &str)) -> Server {
+        let server = Server::start_as(&mut self.quoin(dir, flags));
+        let (pairs, _) = server.link().all(b"k").expect("it serves");
+        let found: Vec<u8> = pairs.iter().map(|pair| pair.key[1]).collect();
+        assert_eq!(String::from_utf8_lossy(&found), expected, "{dir} {flags:?}");
+        let key = format!("k{new}");
+        server.link().put(key.as_bytes(), b"").expect("it serves");
+        server
+    }
+
+    /// Puts the folder `member` of the directory `from` in the place of that of `d`.
+    fn replace_member(&self, from: &str) {
+        self.run(&format!("rm -rf d/member; cp -r {from}/member d"));
+    }
+}
+
+#[track_caller]
+fn stop(server: Server) {
+    let (status, said) = server.terminate();
+    assert_eq!(status.code(), Some(0), "{said:?}");
+}
+
+#[test]
+fn an_archive_of_a_stopped_server_starts_wherever_the_log_was_and_is() {
+    for flags in [
+        &[][..],
+        APART,
+        &["--wal-dir=d/member/wal"],
+        &["--wal-dir=d"],
+    ] {
+        let place = Place::new();
+        stop(place.serve("d", flags, ("", "a")));
+        place.run("tar cSf backup.tar -C d member");
+        for (dir, flags) in [("x", &[][..]), ("y", &["--wal-dir=y.log"])] {
+            place.run(&format!("mkdir {dir}; tar xf backup.tar -C {dir}"));
+            place.serve(dir, flags, ("a", "b")).kill();
+            place.serve(dir, flags, ("ab", "c")).kill();
+            assert!(place.path(dir).join("identity").exists());
+            place.run(&format!("rm -r {dir}"));
+        }
+    }
+}
+
+#[test]
+fn a_newer_or_older_log_is_set_aside_and_never_comes_back() {
+    let place = Place::new();
+    stop(place.serve("d", APART, ("", "a")));
+    place.run("cp -r d first");
+    stop(place.serve("d", APART, ("a", "b")));
+    place.run("cp -r d second; test ! -e log/quoin.1");
+    place.serve("d", APART, ("ab", "c")).kill();
+    place.run("mv d killed; mkdir d");
+    for (from, keys, aside) in [("first", "a", "quoin.1"), ("second", "ab", "quoin.2")] {
+        let before = files(&place.path("log"));
+        place.replace_member(from);
+        let server = place.serve("d", APART, (keys, "z"));
+        assert!(server.start_log.concat().contains(aside));
+        server.kill();
+        assert!(files(&place.path("log")).is_superset(&before));
+    }
+    // This log continues the tree file, but lacks the last write.
+    let refusal = refused(&mut place.quoin("d", &["--wal-dir=log/quoin.1"]));
+    assert_eq!(refusal.0, Some(1), "{refusal:?}");
+    place.serve("d", APART, ("abz", "z")).kill();
+    // After a kill, the folder alone lacks writes.
+    assert_eq!(
+        refused(&mut place.quoin("killed", &["--wal-dir=new"])).0,
+        Some(1)
+    );
+    place.serve("killed", &["--wal-dir=log/quoin.1"], ("abc", "z"));
+}
+
+#[test]
+fn a_record_from_an_earlier_stop_undoes_nothing() {
+    let place = Place::new();
+    stop(place.serve("d", APART, ("", "a")));
+    place.run("cp d/member/stopped.wal .");
+    stop(place.serve("d", APART, ("a", "b")));
+    place.serve("d", APART, ("ab", "c")).kill();
+    place.run("echo damaged >d/member/stopped.wal");
+    let refusal = refused(&mut place.quoin("d", APART));
+    assert_refused(refusal, "'stopped.wal'", "The data is damaged");
+    place.run("cp stopped.wal d/member");
+    place.serve("d", APART, ("abc", "d"));
+}
+
+#[test]
+fn without_the_folder_the_directory_is_empty() {
+    let place = Place::new();
+    place.serve("d", APART, ("", "a")).kill();
+    let log = files(&place.path("log"));
+    // The disk of the data directory may not be mounted.
+    for _ in 0..2 {
+        let refusal = refused(&mut place.quoin("unmounted", APART));
+        assert_refused(refusal, "is mounted", "The data is damaged");
+    }
+    place.run("mv d/member old");
+    place.serve("d", APART, ("", "b")).kill();
+    assert_eq!(files(&place.path("log/quoin.1")), log);
+    // This is all that an archive of 0.2.0's folder has.
+    place.run("rm -r d/member; mkdir d/member; cp old/snap d/member");
+    let refusal = refused(&mut place.quoin("d", APART));
+    assert_refused(refusal, "holds none of its data", OTHER_FOLDER);
+    // Nor is a store beside the marker overlooked.
+    place.run("rm -r d/member; mv old/tree d");
+    assert_refused(
+        refused(&mut place.quoin("d", APART)),
+        "lie beside it",
+        OTHER_FOLDER,
+    );
+}
+
+#[test]
+fn a_store_beside_the_folder_stays_there_until_the_folder_is_replaced() {
+    let place = Place::new();
+    stop(place.serve("other", &[], ("", "z")));
+    place.serve("d", &[], ("", "a")).kill();
+    place.run("cp -r d same");
+    move_store_out(&place.path("d"));
+    let server = place.serve("d", &[], ("a", "b"));
+    assert!(server.start_log.concat().contains("quoinctl data move d"));
+    stop(server);
+    place.run("test -e d/tree; test ! -e d/member/tree");
+    place.replace_member("same");
+    assert_refused(
+        refused(&mut place.quoin("d", &[])),
+        "another one",
+        OTHER_FOLDER,
+    );
+    place.replace_member("other");
+    place.run("mv d/member/tree .");
+    assert_refused(
+        refused(&mut place.quoin("d", &[])),
+        "only a part",
+        OTHER_FOLDER,
+    );
+    place.run("mv tree d/member");
+    place.serve("d", &[], ("z", "z")).kill();
+    place.serve("d/quoin.1", &[], ("ab", "c"));
+}
+
+/// Returns the files of a store that a move keeps as they are, and its identity, which it writes anew.
+fn store_in(dir: &Path) -> impl PartialEq + std::fmt::Debug + use<> {
+    let mut files = files(dir);
+    let is_new = |name: &str| {
+        ["identity", "snap", "guarded"]
+            .iter()
+            .any(|it| name.starts_with(it))
+    };
+    files.retain(|file| !is_new(&file.0));
+    (files, read_identity(dir).expect("it is sound"))
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_move_loses_nothing() {
+    if !in_own_process("member_folder::a_crash_at_any_step_of_a_move_loses_nothing") {
+        return;
+    }
+    let (place, all) = (Place::new(), Steps::ALL);
+    place.serve("case", &[], ("", "a")).kill();
+    move_store_out(&place.path("case"));
+    // Older releases have no folder.
+    place.run("rm -r case/member case/guarded");
+    let (dir, store) = (place.path("d"), store_in(&place.path("case")));
+    for steps in 0.. {
+        let mut is_whole = false;
+        for by_server in [false, true] {
+            place.run("rm -rf d; cp -al case d");
+            is_whole = move_store(&dir, Steps(&limited_steps(steps))).is_ok();
+            // Tools and older releases find the whole store, or refuse the directory.
+            match Layout::of(&dir) {
+                Layout::Beside => assert_eq!(store_in(&dir), store),
+                Layout::Inside => assert_eq!(store_in(&dir.join("member")), store),
+                Layout::HalfMoved => assert!(DataDir::open_read_only(&dir).is_err()),
+            }
+            let _ = move_store(&dir, Steps(&limited_steps(steps % 5)));
+            if by_server {
+                adopt(&dir, None, all).expect("it is completed");
+            }
+            if !by_server || Layout::of(&dir) == Layout::Beside {
+                move_store(&dir, all).expect("it is completed");
+            }
+            assert_eq!(store_in(&dir.join("member")), store, "{steps} steps");
+            place.run("test \"$(echo $(ls d))\" = 'identity member'; test -f d/member/snap");
+        }
+        if is_whole {
+            assert!(steps > 20, "the move was not interrupted");
+            break;
+        }
+    }
+    place.serve("d", &[], ("a", "b"));
+}
+
+#[test]
+fn nor_does_one_while_a_replaced_store_is_set_aside() {
+    if !in_own_process("member_folder::nor_does_one_while_a_replaced_store_is_set_aside") {
+        return;
+    }
+    let place = Place::new();
+    place.serve("new", &[], ("", "z")).kill();
+    place.serve("case", &[], ("", "a")).kill();
+    move_store_out(&place.path("case"));
+    let (old, new) = (
+        store_in(&place.path("case")),
+        store_in(&place.path("new/member")),
+    );
+    let dir = place.path("d");
+    for steps in 0.. {
+        place.run("rm -rf d; cp -al case d; rm -r d/member; cp -al new/member d");
+        let is_whole = adopt(&dir, None, Steps(&limited_steps(steps))).is_ok();
+        adopt(&dir, None, Steps::ALL).expect("it is completed");
+        assert_eq!(store_in(&dir.join("member")), new, "{steps} steps");
+        assert_eq!(store_in(&dir.join("quoin.1")), old, "{steps} steps");
+        place.run("test \"$(echo $(ls d))\" = 'identity member quoin.1'");
+        if is_whole {
+            return assert!(steps > 15, "it was not interrupted");
+        }
+    }
+}
+
+#[test]
+fn nor_does_one_while_the_log_is_begun_anew() {
+    if !in_own_process("member_folder::nor_does_one_while_the_log_is_begun_anew") {
+        return;
+    }
+    let place = Place::new();
+    stop(place.serve("d", APART, ("", "a")));
+    place.run("rm d/member/tree.spare; cp -r d case");
+    place.serve("d", APART, ("a", "b")).kill();
+    place.run("mv log newer");
+    let (dir, log) = (place.path("d"), place.path("log"));
+    for steps in 0.. {
+        place.run("rm -rf d log; cp -r case d; cp -al newer log");
+        let (data, log_dir) = DataDir::open_with_log(&dir, Some(&log)).expect("they are ours");
+        let identity = read_identity(data.store_path()).expect("it is sound");
+        let directories = Directories { data, log: log_dir };
+        let may_continue = limited_steps(steps);
+        let prepared =
+            directories.prepare_log(&mut identity.expect("a store"), Steps(&may_continue));
+        drop(directories);
+        place.serve("d", APART, ("a", "c")).kill();
+        assert!(files(&log).is_superset(&files(&place.path("newer"))));
+        if prepared.is_ok() {
+            return assert!(steps > 10, "it was not interrupted");
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Moves a store into the folder `member` of its data directory.
+
+use super::node::{Node, read_error};
+use crate::error::{CommandError, failed};
+use quoin::runtime::data_dir::layout::Layout;
+use quoin::runtime::data_dir::relocation::{Relocated, move_store};
+use quoin::runtime::data_dir::{Steps, stop_record};
+use quoin_storage::log::{self, LogOptions};
+use std::io::Write;
+use std::path::Path;
+
+/// Moves the store of the data directory `dir`. With `wal_dir`, also records the end of that log in the
+/// store, as the server does when it stops.
+pub fn relocate(dir: &str, wal_dir: Option<&str>, out: &mut dyn Write) -> Result<(), CommandError> {
+    let path = Path::new(dir);
+    if Layout::of(path) != Layout::HalfMoved {
+        // A mistake in the arguments must not change anything.
+        Node::open_with_log(dir, wal_dir)?;
+    }
+    match move_store(path, Steps::ALL).map_err(failed)? {
+        Relocated::Inside => writeln!(out, "moved the store to {dir}/member")?,
+        Relocated::Nothing => writeln!(out, "the store is in {dir}/member already")?,
+        Relocated::Aside(aside) => {
+            return Ok(writeln!(
+                out,
+                "{dir}/member was replaced or deleted during a move; the files that lay beside it are \
+                 kept in {}",
+                aside.display()
+            )?);
+        }
+    }
+    let node = Node::open_with_log(dir, wal_dir)?;
+    if !node.identity.initialized || node.stop_record()?.is_some() {
+        return Ok(());
+    }
+    let is_complete = match node.has_log_dir() {
+        true => stop_record::record(node.disk(), node.log_disk(), &node.identity),
+        false => {
+            // The second argument is a seed that only new segments use.
+            let options = LogOptions::new(node.identity.segment_id(), 0);
+            let checked = log::check(node.disk(), &options);
+            checked.map(|report| !report.fresh).map_err(Into::into)
+        }
+    };
+    if !is_complete.map_err(read_error)? {
+        eprintln!(
+            "The log of this store was not found, so a copy of {dir}/member does not start by itself \
+             yet. Repeat this command with the server's --wal-dir, or start the server and stop it."
+        );
+    }
+    Ok(())
+}
