@@ -218,7 +218,8 @@ impl<'q> RangeWalk<'q> {
             none => none.insert(KeyCounter::new(view, interval, self.revision)?),
         };
         let count = counting.step(view, interval, steps_max)?;
-        Ok(count.map(|count| i64::try_from(count).expect("fewer keys than bytes in a file")))
+        // Only a page that was damaged just now can count more.
+        Ok(count.map(|count| i64::try_from(count).unwrap_or(i64::MAX)))
     }
 
     /// Returns whether values are left out.

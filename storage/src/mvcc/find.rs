@@ -32,15 +32,19 @@ pub(super) fn scan_events<'v, T: TreeRead>(
     end: Revision,
     mut visit: impl FnMut(Revision, EventView<'v>) -> Result<bool, Error>,
 ) -> Result<(), Error> {
-    let (start, end) = (from.to_key(), end.to_key());
-    let events = Interval::new(&start, &end);
+    let (first, beyond) = (from.to_key(), end.to_key());
+    let (events, mut last) = (Interval::new(&first, &beyond), None);
     try_scan(
         tree,
         TreeId::Revision,
         events,
         ScanMode::default(),
-        |at, event| {
-            let at = Revision::from_key(at)?;
+        |key, event| {
+            let at = Revision::from_key(key)?;
+            // Watches keep this position, so damage to a page that is read in place must not move it.
+            if !(from..end).contains(&at) || last.replace(at) >= Some(at) {
+                return Err(Error::corrupt(TreeId::Revision, key, "it is out of order"));
+            }
             visit(at, EventView::decode(at, event)?)
         },
     )

@@ -82,7 +82,8 @@ fn damage_in(error: CommandError) -> Result<String, CommandError> {
 fn check_store(disk: &RealDisk) -> Result<(), mvcc::Error> {
     let shared = tree::open_read_only(disk, TREE)?;
     let reader = shared.reader().expect("the first reader");
-    let snapshot = reader.pin();
+    // Copies would fill the memory, and nothing that is read here is kept.
+    let snapshot = reader.pin_in_place(0);
     let meta = mvcc::Meta::open(&snapshot, snapshot.user_data())?;
     apply::check_store(&snapshot, &meta)
 }

@@ -33,9 +33,11 @@ pub fn save(node: &Node, path: &Path, out: &mut dyn Write) -> Result<(), Command
     let mut part = PartFile::create(path).map_err(unwritable)?;
     let (cluster, member) = (node.identity.cluster_id, node.identity.member_id);
     let mut writer = SnapshotWriter::begin(&tree, &meta, cluster, member).map_err(damaged)?;
-    let (view, mut sum) = (View::new(&tree, meta.horizon()), Sha256::new());
+    let mut sum = Sha256::new();
     while writer.remaining() > 0 {
-        let mut bytes = Vec::new();
+        // Each step frees its checked copies.
+        let (tree, mut bytes) = (reader.pin(), Vec::new());
+        let view = View::new(&tree, meta.horizon());
         writer
             .step(&view, &meta, STEP, &mut bytes)
             .map_err(damaged)?;

@@ -158,6 +158,10 @@ impl Frames {
     }
 }
 
+/// Beyond this many bytes of copies, long values are checked in place at each read. Only the
+/// conditions and responses of one transaction read so much, and nothing stores these bytes.
+const COPIES_BYTES_MAX: usize = 128 << 20;
+
 /// Checked copies that stay in memory for as long as they are borrowed.
 #[derive(Debug, Default)]
 pub struct Copies(RefCell<CopyTable>);
@@ -170,10 +174,14 @@ struct CopyTable {
 
 impl Copies {
     /// Returns a checked copy; it is made now, unless there is one.
-    pub fn get(&self, frames: &Frames, stored: Stored) -> Result<&[u8], TreeError> {
+    pub fn get<'c>(&'c self, frames: &'c Frames, stored: Stored) -> Result<&'c [u8], TreeError> {
         let CopyTable { copies, bytes } = &mut *self.0.borrow_mut();
         let copy = match copies.entry(stored) {
             Entry::Occupied(found) => found.into_mut(),
+            Entry::Vacant(_) if *bytes > COPIES_BYTES_MAX && !stored.is_page => {
+                let mapped = frames.usable(stored.run)?;
+                return frames.check(stored, mapped).map(|()| mapped);
+            }
             Entry::Vacant(place) => {
                 let copy = place.insert(frames.copy(stored, Medium::Map)?);
                 *bytes += copy.len();
