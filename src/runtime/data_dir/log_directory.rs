@@ -1,6 +1,7 @@
 //! Gives a store the log that belongs to it. Tools delete and replace the folder `member` without
 //! regard to `--wal-dir`, so that directory may hold another log, which is set aside.
 
+use crate::node::cluster::book::{BOOK, BOOK_BYTES_MAX, Book};
 use crate::runtime::data_dir::directory::{STOP_RECORD, is_segment};
 use crate::runtime::data_dir::steps::{Steps, names_in};
 use crate::runtime::data_dir::stop_record::{self, StopRecord};
@@ -69,7 +70,18 @@ impl Directories {
         if let Some(record) = record
             && !record.is_end_of(&log, identity)?
         {
-            self.renew_log(&record, identity, steps)?;
+            let book = store
+                .read_small(BOOK, BOOK_BYTES_MAX)?
+                .and_then(|it| Book::decode(&it));
+            if book.is_some_and(|book| book.members.len() > 1) && record.is_behind(&log, identity) {
+                // The other members rely on the votes and acknowledgements in that log.
+                crate::log_warn!(
+                    "the log in --wal-dir is newer than the folder 'member', and this member goes on \
+                     with it; to restore a whole cluster from copies, empty --wal-dir on all members"
+                );
+            } else {
+                self.renew_log(&record, identity, steps)?;
+            }
         }
         // From now on the log may get entries that the record lacks.
         steps.remove(self.data.store_path(), STOP_RECORD)?;
@@ -107,6 +119,14 @@ impl Directories {
     /// Returns whether the folder `member` needs a stop record to be complete.
     pub fn needs_stop_record(&self) -> bool {
         self.log.is_some() && self.data.is_inside()
+    }
+
+    /// Writes the stop record again if a start has removed it, and has then failed.
+    pub fn record_failed_start(&self) {
+        if self.needs_stop_record() && !self.data.store_path().join(STOP_RECORD).exists() {
+            // The error of the start is the one to report.
+            let _ = self.record_stop();
+        }
     }
 
     /// Writes the stop record. The process must never write to the log again.

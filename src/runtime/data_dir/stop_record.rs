@@ -11,6 +11,8 @@ use quoin_storage::disk::Disk;
 use quoin_storage::log::{self, Entry, EntryId, HardState, LogError, LogOptions, LogWriter};
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree;
+use std::os::unix::fs::{MetadataExt, chown};
+use std::path::Path;
 
 const MAGIC: [u8; 8] = *b"quoinend";
 const VERSION: u32 = 1;
@@ -45,6 +47,16 @@ pub fn record(store: &dyn Disk, log: &dyn Disk, identity: &Identity) -> Result<b
     }
     store.write_small(STOP_RECORD, &bytes)?;
     Ok(true)
+}
+
+/// Gives the record in the folder `store` the owner of the tree file, because root may have written it
+/// for the server's user.
+pub fn give_to_owner(store: &Path) -> std::io::Result<()> {
+    let (owner, record) = (store.join(TREE).metadata()?, store.join(STOP_RECORD));
+    match record.metadata()?.uid() {
+        0 if owner.uid() != 0 => chown(record, Some(owner.uid()), Some(owner.gid())),
+        _ => Ok(()),
+    }
 }
 
 /// Returns the index of the last entry that the tree file contains.
@@ -111,6 +123,22 @@ impl StopRecord {
             Err(LogError::Disk(error)) => Err(error.into()),
             Err(_) => Ok(false),
         }
+    }
+
+    /// Returns whether `log` is this store's own, and has gone on since the record was written.
+    pub fn is_behind(&self, log: &dyn Disk, identity: &Identity) -> bool {
+        let options = LogOptions {
+            applied_index: u64::MAX,
+            ..LogOptions::new(identity.segment_id(), 0)
+        };
+        let recorded = (self.hard_state.term, self.hard_state.vote != 0);
+        log::read(log, &options)
+            .ok()
+            .flatten()
+            .is_some_and(|found| {
+                let state = (found.hard_state.term, found.hard_state.vote != 0);
+                (state, found.last_index) > (recorded, self.last_index())
+            })
     }
 
     /// Makes an empty log end as recorded.
@@ -260,11 +288,13 @@ mod tests {
             assert!(!record.is_end_of(&disk, &identity).unwrap());
             record.write_to(&mut log).unwrap();
             assert!(record.is_end_of(&disk, &identity).unwrap());
+            assert!(!record.is_behind(&disk, &identity));
             let later_term = HardState {
                 term: 4,
                 ..record.hard_state
             };
             log.append(Some(&later_term), std::iter::empty()).unwrap();
+            assert!(record.is_behind(&disk, &identity));
             assert!(!record.is_end_of(&disk, &identity).unwrap());
         }
     }

@@ -89,8 +89,9 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         data: Arc::new(disk),
     };
     let parts = (placement.fronts(), io.backend, tls);
+    let node = Node::open((config, auth), (&directories, &disks), clock, parts);
     Ok(OpenedServer {
-        node: Node::open((config, auth), (&directories, &disks), clock, parts)?,
+        node: node.inspect_err(|_| directories.record_failed_start())?,
         placement,
         executors: io.executors,
         core_claim,

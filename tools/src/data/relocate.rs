@@ -34,7 +34,13 @@ pub fn relocate(dir: &str, wal_dir: Option<&str>, out: &mut dyn Write) -> Result
         return Ok(());
     }
     let is_complete = match node.has_log_dir() {
-        true => stop_record::record(node.disk(), node.log_disk(), &node.identity),
+        true => {
+            let recorded = stop_record::record(node.disk(), node.log_disk(), &node.identity);
+            if matches!(recorded, Ok(true)) {
+                stop_record::give_to_owner(&path.join("member")).map_err(failed)?;
+            }
+            recorded
+        }
         false => {
             // The second argument is a seed that only new segments use.
             let options = LogOptions::new(node.identity.segment_id(), 0);
