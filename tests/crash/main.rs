@@ -26,6 +26,8 @@ mod stored_users;
 
 mod cluster;
 
+mod changed_pages;
+
 mod chaos;
 
 mod discovery;
