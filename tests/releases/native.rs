@@ -25,6 +25,8 @@ const SERVER_PREAMBLE_BYTES: usize = 48;
 const FRAME_HEADER_BYTES: usize = 20;
 const KIND_AT: usize = 8;
 const REPLY_HEADER_BYTES: usize = 32;
+/// A watching client asks for the leader at times of its own, so these frames have no fixed place.
+const LEADER_AND_REPLY: [u8; 2] = [0x40, 0xc0];
 const STATUS_REPLY: u8 = 0x91;
 const TIME_TO_LIVE_REPLY: u8 = 0xb3;
 
@@ -62,12 +64,16 @@ fn relay(from: TcpStream, mut to: TcpStream, prefix: String, conversation: Conve
         true => Some(CLIENT_PREAMBLE_BYTES),
         false => Some(SERVER_PREAMBLE_BYTES),
     };
+    let mut is_preamble = true;
     let add = |text: &str| {
         let mut lines = conversation.lock().expect("no panic");
         lines.push(format!("{prefix} {text}"));
     };
     while let Some(message) = read_message(&from, &mut preamble_bytes) {
-        add(&hex(&message));
+        if is_preamble || !LEADER_AND_REPLY.contains(&message[KIND_AT]) {
+            add(&hex(&message));
+        }
+        is_preamble = false;
         to.write_all(&message).expect("it is read");
     }
     add("end");

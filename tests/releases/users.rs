@@ -8,6 +8,7 @@ use crate::programs::{Programs, stop, succeed};
 use crate::server::Server;
 use crate::stores::{disarm, quoinctl};
 use crate::two_users::{CHEAP_HASHES, assert_checked, backup, call, enable, log_in, read};
+use quoin::client::{BlockingClient, ClientOptions, Security};
 use serde_json::json;
 use std::fs;
 use std::path::Path;
@@ -73,11 +74,17 @@ fn the_files_let_an_operator_replace_the_lost_password_of_root() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let dir = dir.path();
     let server = serve(dir, "data");
-    server.client().put("config", "value").expect("a write");
     enable(server.address);
     let root = log_in(server.address, "root");
     let change = |password| json!({"name": "root", "password": password});
     call(server.address, &root, "auth/user/changepw", &change("lost")).expect("root may");
+    // A checkpoint follows each change of users at once, but not the write below.
+    stop(server);
+    let server = serve(dir, "data");
+    let root = Security::default().with_user("root", "lost");
+    let addresses = [server.address.to_string()];
+    let client = BlockingClient::with_security(addresses, ClientOptions::default(), &root);
+    client.put("config", "value").expect("a write");
     server.kill();
     let save = "data save data backup.db";
     let refused = quoinctl(dir)
