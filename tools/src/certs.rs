@@ -9,9 +9,9 @@ use rcgen::{
     KeyPair, KeyUsagePurpose, PublicKeyData as _,
 };
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -109,7 +109,7 @@ pub fn certs(arguments: &CertsArgs, out: &mut dyn Write) -> Result<(), CommandEr
         let path = path.display();
         return Err(failed(format_args!("{path} exists; --renew replaces it")));
     }
-    let created = DirBuilder::new().recursive(true).mode(0o700).create(dir.0);
+    let created = quoin_storage::disk::create_all(dir.0);
     created.map_err(|error| failed(format_args!("{}: {error}", dir.0.display())))?;
     if is_new {
         dir.create_authority(arguments.days.max(AUTHORITY_DAYS))?;

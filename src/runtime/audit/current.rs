@@ -2,6 +2,7 @@
 
 use super::files;
 use crate::audit::LineFormatter;
+use quoin_storage::disk::is_unsupported;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use std::fs::{self, File, OpenOptions};
@@ -47,8 +48,14 @@ impl CurrentFile {
         if bytes < metadata.len() {
             file.set_len(bytes)?;
         }
-        // Some file systems cannot sync a directory. If a power cut takes the file, the start records a gap.
-        let _ = File::open(files::directory(path)).and_then(|directory| directory.sync_all());
+        match File::open(files::directory(path))?.sync_all() {
+            // If a power cut takes the file, the start records a gap.
+            Err(error) if is_unsupported(&error) => crate::log_warn!(
+                "the directory of the audit log cannot be synced, so a power cut may remove its \
+                 newest file: {error}"
+            ),
+            synced => synced?,
+        }
         let id = (metadata.dev(), metadata.ino());
         Ok(CurrentFile { file, id, bytes })
     }

@@ -1,28 +1,11 @@
 //! Creates, lists, syncs and compares directories by their paths.
 
-use std::fs::{DirBuilder, File};
+use std::fs::File;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-/// Creates a directory and its missing parents, with durable names, for their owner only.
-pub fn create_all(path: &Path) -> io::Result<()> {
-    // This removes a `.` at the end, which cannot be created.
-    let path: PathBuf = path.components().collect();
-    let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
-    let create = || DirBuilder::new().mode(0o700).create(&path);
-    let created = match (create(), parent) {
-        (Err(e), Some(parent)) if e.kind() == io::ErrorKind::NotFound => {
-            create_all(parent).and_then(|()| create())
-        }
-        (created, _) => created,
-    };
-    match created {
-        Ok(()) => File::open(parent.unwrap_or(Path::new(".")))?.sync_all(),
-        Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        Err(e) => Err(e),
-    }
-}
+pub use quoin_storage::disk::create_all;
 
 /// Makes a file, or the names in a directory, durable.
 pub fn sync(path: &Path) -> io::Result<()> {

@@ -52,11 +52,7 @@ impl RealDisk {
             .try_exists()
             .map_err(|e| directory_error(path, "open", e))?;
         if !exists {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(path)
-                .map_err(|e| directory_error(path, "create", e))?;
+            create_all(path).map_err(|e| directory_error(path, "create", e))?;
         }
         Self::open_existing(path)
     }
@@ -278,6 +274,25 @@ impl Disk for RealDisk {
     fn free_bytes(&self) -> Result<u64, DiskError> {
         let free = self.file_system.free_bytes(&self.directory);
         free.map_err(|e| directory_error(&self.path, "statvfs", e))
+    }
+}
+
+/// Creates a directory and its missing parents, with durable names, for their owner only.
+pub fn create_all(path: &Path) -> io::Result<()> {
+    // This removes a `.` at the end, which cannot be created.
+    let path: PathBuf = path.components().collect();
+    let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let create = || DirBuilder::new().mode(0o700).create(&path);
+    let created = match (create(), parent) {
+        (Err(e), Some(parent)) if e.kind() == io::ErrorKind::NotFound => {
+            create_all(parent).and_then(|()| create())
+        }
+        (created, _) => created,
+    };
+    match created {
+        Ok(()) => File::open(parent.unwrap_or(Path::new(".")))?.sync_all(),
+        Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        Err(e) => Err(e),
     }
 }
 
