@@ -167,7 +167,7 @@ pub fn warn_if_tree_is_limited(size_limit: u64, quota_bytes: Option<u64>) {
 pub fn log_missing_feature(feature: Feature) {
     let what = match feature {
         Feature::DirectIo => "has no direct I/O (O_DIRECT), so the log goes through the page cache",
-        Feature::DurableWrite => "refuses RWF_DSYNC, so fdatasync follows each write of the log",
+        Feature::DurableWrite => "may not honour RWF_DSYNC, so each write of the log gets a sync",
         Feature::Allocate => "has no fallocate, so the server reserves space by writing it",
         Feature::Punch => "cannot punch holes, so the tree file reuses freed space but keeps it",
         Feature::Overwrite => "needs new space for every write, so the server leaves some free",

@@ -11,6 +11,10 @@ use std::sync::atomic::{AtomicU8, Ordering};
 /// The types of btrfs, ZFS and bcachefs in `statfs`.
 const COPY_ON_WRITE: [u32; 3] = [0x9123_683e, 0x2fc1_2fc1, 0xca45_1a4e];
 
+/// The types of ext4, XFS and btrfs, whose code in Linux syncs every write with `RWF_DSYNC`. Others may
+/// ignore the flag without an error, as FUSE does for direct writes. overlayfs may lie on any of them.
+const HONOUR_DSYNC: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
+
 /// The space that the spare file and new segments leave free if every write needs new blocks. The log
 /// and the checkpoints are written in it.
 const HEADROOM_BYTES: u64 = 128 << 20;
@@ -21,7 +25,7 @@ const HEADROOM_BYTES: u64 = 128 << 20;
 pub enum Feature {
     /// `O_DIRECT`. Without it, the log is written through the page cache.
     DirectIo,
-    /// `RWF_DSYNC`. Without it, a sync follows each write of the log.
+    /// `RWF_DSYNC` is known to sync. Without it, a sync follows each write of the log.
     DurableWrite,
     /// `fallocate`. Without it, blocks are allocated by writing them.
     Allocate,
@@ -47,11 +51,18 @@ impl FileSystem {
     /// Returns what is known before any file of the directory is used.
     pub(super) fn of(directory: &File) -> FileSystem {
         let file_system = FileSystem::default();
-        let kind = rustix::fs::fstatfs(directory).map(|found| found.f_type as u32);
-        if kind.is_ok_and(|kind| COPY_ON_WRITE.contains(&kind)) {
+        if has_type(directory, &COPY_ON_WRITE) {
             file_system.set_missing(Feature::Overwrite);
         }
         file_system
+    }
+
+    /// Gives up `RWF_DSYNC` unless it is known to sync `file`.
+    pub(super) fn check_durable_writes(&self, file: &File) {
+        // 9p reports the type of its server's file system, but has none of its attributes.
+        if !has_type(file, &HONOUR_DSYNC) || rustix::fs::ioctl_getflags(file).is_err() {
+            self.set_missing(Feature::DurableWrite);
+        }
     }
 
     /// See [`RealDisk::on_missing`](super::RealDisk::on_missing).
@@ -135,6 +146,11 @@ impl FileSystem {
         }
         Ok(has_blocks)
     }
+}
+
+/// Returns whether the file system of `file` reports one of these types.
+fn has_type(file: &File, types: &[u32]) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|found| types.contains(&(found.f_type as u32)))
 }
 
 /// Returns the total size of the blocks that a file occupies.

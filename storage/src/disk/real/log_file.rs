@@ -6,7 +6,7 @@ use super::write::write_fully;
 use crate::disk::aligned::{AlignedBuf, BLOCK_SIZE, assert_block_aligned};
 use crate::disk::api::LogFile;
 use crate::disk::error::{DiskError, check_poisoned, is_unsupported};
-use crate::disk::ring::Ring;
+use crate::disk::ring::{Ring, SyncMethod, Written};
 use rustix::fs::{FlockOperation, fdatasync, flock};
 use rustix::io::{Errno, ReadWriteFlags, pwrite, pwritev2, retry_on_intr};
 use std::io::{self, IoSlice};
@@ -38,6 +38,8 @@ pub(super) struct RealLogFile {
 
 impl RealLogFile {
     pub(super) fn new(name: &str, direct: DirectFile, access: LogAccess) -> RealLogFile {
+        // Each segment is checked, because a link may lead to another file system.
+        direct.file_system().check_durable_writes(direct.file());
         RealLogFile {
             name: name.to_owned(),
             direct,
@@ -71,17 +73,18 @@ impl RealLogFile {
         bytes: &[u8],
         durable: bool,
     ) -> Result<(), (&'static str, io::Error)> {
-        let mut is_synced = true;
+        let (mut call, mut is_synced) = ("write", true);
         let pieces = write_fully(bytes.len(), |from| {
             let (offset, bytes) = (offset + from as u64, &bytes[from..]);
             if durable && let Some(written) = self.write_and_sync(offset, bytes)? {
-                return Ok(written);
+                is_synced &= written.is_synced.inspect_err(|_| call = "sync")?;
+                return Ok(written.len);
             }
             is_synced = false;
             let write = |file: &_| Ok(retry_on_intr(|| pwrite(file, bytes, offset))?);
             self.direct.transfer(write)
         });
-        let pieces = pieces.map_err(|e| ("write", e))?;
+        let pieces = pieces.map_err(|e| (call, e))?;
         // A short write may have returned before its bytes were durable.
         if durable && (pieces > 1 || !is_synced) {
             fdatasync(self.direct.file()).map_err(|e| ("sync", e.into()))?;
@@ -89,24 +92,28 @@ impl RealLogFile {
         Ok(())
     }
 
-    /// Issues a single durable write. Returns how many bytes it has written, or `None` if the system
-    /// has no such writes.
-    fn write_and_sync(&self, offset: u64, bytes: &[u8]) -> io::Result<Option<usize>> {
-        let file = self.direct.file();
-        self.direct
-            .file_system()
-            .attempt(Feature::DurableWrite, || {
-                if let Some(ring) = &self.access.ring {
-                    let mut ring = ring.lock().unwrap_or_else(PoisonError::into_inner);
-                    match ring.write_durable(file, offset, bytes) {
-                        Err(error) if was_not_started(&error) || is_unsupported(&error) => {}
-                        written => return written,
-                    }
-                }
-                let slices = [IoSlice::new(bytes)];
-                let write = || pwritev2(file, &slices, offset, ReadWriteFlags::DSYNC);
-                Ok(retry_on_intr(write)?)
+    /// Issues a single durable write. Returns `None` if the system has no such writes.
+    fn write_and_sync(&self, offset: u64, bytes: &[u8]) -> io::Result<Option<Written>> {
+        let (file, file_system) = (self.direct.file(), self.direct.file_system());
+        if let Some(ring) = &self.access.ring {
+            let method = match file_system.has(Feature::DurableWrite) {
+                true => SyncMethod::Flag,
+                false => SyncMethod::LinkedSync,
+            };
+            let mut ring = ring.lock().unwrap_or_else(PoisonError::into_inner);
+            match ring.write_durable(file, offset, bytes, method) {
+                Err(error) if was_not_started(&error) || is_unsupported(&error) => {}
+                written => return written.map(Some),
+            }
+        }
+        file_system.attempt(Feature::DurableWrite, || {
+            let slices = [IoSlice::new(bytes)];
+            let write = || pwritev2(file, &slices, offset, ReadWriteFlags::DSYNC);
+            Ok(Written {
+                len: retry_on_intr(write)?,
+                is_synced: Ok(true),
             })
+        })
     }
 
     /// Locks the file until it is closed; waits if another process has the lock.

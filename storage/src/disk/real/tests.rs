@@ -7,7 +7,7 @@ use super::log_file::{LogAccess, RealLogFile};
 use super::page_file::RealPageFile;
 use super::write::write_fully;
 use crate::disk::{
-    AlignedBuf, BLOCK_SIZE, Disk, DiskErrorKind, LogFile, PageFile, RealDisk, at_once,
+    AlignedBuf, BLOCK_SIZE, Disk, DiskErrorKind, LogFile, PageFile, RealDisk, Ring, at_once,
 };
 use rustix::fs::OFlags;
 use std::fs;
@@ -112,6 +112,23 @@ fn a_failed_write_latches_the_file() {
     assert!(matches!(error.kind, DiskErrorKind::Io(_)), "{error}");
     let error = log.write_durable(0, &buf).expect_err("latched");
     assert!(matches!(error.kind, DiskErrorKind::Poisoned), "{error}");
+}
+
+/// `/dev/null` accepts a write with `RWF_DSYNC`, and refuses a sync.
+#[test]
+fn on_an_unknown_file_system_the_log_depends_on_an_explicit_sync() {
+    let (_dir, plain) = disk();
+    let ring = Ring::new().expect("io_uring is allowed");
+    for disk in [plain.clone().with_ring(ring), plain] {
+        let open = |_| fs::File::options().write(true).open("/dev/null");
+        let file = DirectFile::open("a.log", &disk.file_system, open).expect("opened");
+        let mut log = RealLogFile::new("a.log", file, disk.log_access);
+        let buf = AlignedBuf::new(1);
+        let error = log.write_durable(0, &buf).expect_err("not synced");
+        assert_eq!(error.call, "sync", "{error}");
+        let error = log.write_durable(0, &buf).expect_err("latched");
+        assert!(matches!(error.kind, DiskErrorKind::Poisoned), "{error}");
+    }
 }
 
 /// The test runs in a process of its own, because the limit would affect the other tests.
