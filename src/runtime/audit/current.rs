@@ -48,9 +48,12 @@ impl CurrentFile {
         if bytes < metadata.len() {
             file.set_len(bytes)?;
         }
-        match File::open(files::directory(path))?.sync_all() {
+        let is_possible = |error: &io::Error| {
+            !is_unsupported(error) && error.kind() != io::ErrorKind::PermissionDenied
+        };
+        match File::open(files::directory(path)).and_then(|directory| directory.sync_all()) {
             // If a power cut takes the file, the start records a gap.
-            Err(error) if is_unsupported(&error) => crate::log_warn!(
+            Err(error) if !is_possible(&error) => crate::log_warn!(
                 "the directory of the audit log cannot be synced, so a power cut may remove its \
                  newest file: {error}"
             ),
