@@ -3,6 +3,7 @@
 
 use crate::server::seccomp::forbid;
 use crate::server::{Server, refused, unconfined_command, under};
+use crate::skip::skip;
 use crate::startup::folder;
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File};
@@ -38,6 +39,9 @@ fn only_a_server_without_io_uring_writes_its_log_with_a_system_call() {
     let filter = || forbid(&[libc::SYS_pwritev2], libc::EIO);
     let server = Server::start_as(under(&mut command(&dir, "io_uring"), filter()));
     server.link().put(b"key", b"value").expect("it is served");
+    if server.start_log.concat().contains("RWF_DSYNC") {
+        return skip("the temporary directory is not on ext4, XFS or btrfs");
+    }
     server.kill();
     let (code, said) = refused(under(&mut command(&dir, "epoll"), filter()));
     assert_ne!(code, Some(0));
