@@ -6,9 +6,9 @@ use quoin::runtime::data_dir::layout::{MEMBER, has_store, is_marked};
 use quoin::runtime::data_dir::{IDENTITY, TREE};
 use rustix::fs::{FlockOperation, flock, statvfs};
 use std::ffi::OsStr;
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// The file for etcd's snapshot. It exists during the whole move, and so marks the directory as one
@@ -71,7 +71,7 @@ impl Directory {
         let is_new = !path.exists();
         let create = || {
             // The files contain all keys and the password hashes.
-            DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+            quoin_storage::disk::create_all(path)?;
             let mut options = OpenOptions::new();
             options.write(true).create_new(true).mode(0o600);
             let file = options.open(path.join(SNAPSHOT))?;
