@@ -14,9 +14,11 @@ reached="
 storage/src/disk/aligned.rs
 storage/src/disk/tests.rs
 storage/src/page/cast.rs
+storage/src/tree/memory/file_pages.rs
 storage/src/tree/memory/frame_owner.rs
 storage/src/tree/memory/frames.rs
 storage/src/tree/memory/page_table.rs
+storage/src/tree/memory/pinned_pages.rs
 storage/src/tree/memory/readers.rs
 storage/src/tree/memory/snapshot.rs
 "
