@@ -5,8 +5,6 @@
 //! is repeated without the command, and is published only when a checkpoint has made it durable.
 
 use super::failure::Failure;
-use super::state_machine::Entry;
-use crate::api::Request;
 use std::collections::BTreeSet;
 
 /// A command in the log.
@@ -31,22 +29,9 @@ pub struct Damage {
 }
 
 impl Damage {
-    /// Records the failure of a command among `entries`; returns it if the server has to stop.
-    pub(super) fn fail_command<W>(
-        &mut self,
-        id: CommandId,
-        entries: &[Entry<'_, W>],
-        failure: Failure,
-    ) -> Result<(), Failure> {
-        let entry = entries.iter().find(|entry| entry.index == id.index);
-        let command = entry.and_then(|entry| entry.commands.get(id.at));
-        // If the table of leases is damaged, the server cannot tell which keys have to expire.
-        let may_fail = command.is_some_and(|command| {
-            !matches!(command.action.request(), Some(Request::LeaseCheckpoint(_)))
-        });
-        let is_new = self.survivable_after.is_some_and(|index| id.index > index);
-        let members_change = entries.iter().any(|entry| entry.conf_state.is_some());
-        if !may_fail || !is_new || members_change {
+    /// Records the failure of a command; returns it if the server has to stop.
+    pub(super) fn fail_command(&mut self, id: CommandId, failure: Failure) -> Result<(), Failure> {
+        if self.survivable_after.is_none_or(|index| id.index <= index) {
             return Err(failure);
         }
         self.survive(failure)?;

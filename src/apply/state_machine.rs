@@ -283,8 +283,9 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
                         ..open
                     })
                 }
+                Err(failure) if !may_fail(entries, open.command()) => return Err(failure),
                 Err(failure) => {
-                    self.damage.fail_command(open.command(), entries, failure)?;
+                    self.damage.fail_command(open.command(), failure)?;
                     if let Some(recorder) = &mut self.audit {
                         recorder.undo();
                     }
@@ -571,6 +572,16 @@ fn prefetch<W>(tree: &impl TreeRead, commands: &[Command<'_, W>]) {
     if found > 1 {
         mvcc::warm_keys(tree, &keys[..found]);
     }
+}
+
+/// Returns whether the other commands of these entries can be applied without this one.
+fn may_fail<W>(entries: &[Entry<'_, W>], id: CommandId) -> bool {
+    let entry = entries.iter().find(|entry| entry.index == id.index);
+    let command = entry.and_then(|entry| entry.commands.get(id.at));
+    // If the table of leases is damaged, the server cannot tell which keys have to expire. If the
+    // members change, another one may apply the command, too.
+    command.is_some_and(|it| !matches!(it.action.request(), Some(Request::LeaseCheckpoint(_))))
+        && entries.iter().all(|entry| entry.conf_state.is_none())
 }
 
 fn waits_for_purge(request: &Request<'_>, outcome: &Outcome) -> bool {

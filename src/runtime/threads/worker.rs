@@ -381,8 +381,8 @@ impl Worker {
                     self.metrics.has_damaged_read.store(true, Ordering::Relaxed);
                     if self.log_limit.may_log() {
                         crate::log_error!(
-                            "a write or the purge found damaged data: {what} (quoin explain 'The \
-                             data is damaged')"
+                            "a write or the purge found damaged data: {what} \
+                             (quoin explain 'The data is damaged')"
                         );
                     }
                 }

@@ -119,7 +119,7 @@ impl Review {
                     // Nobody knows whether this watch may go on, but others need not wait for it.
                     Err(Refusal::Damaged(error)) => {
                         client.shared.report_damage(error);
-                        client.abandon(super::writer::WATCH_MEETS_DAMAGE);
+                        client.abandon("the rights for one of its watches are damaged");
                         return checked;
                     }
                 }

@@ -59,9 +59,6 @@ struct RevisionPart {
     bytes: usize,
 }
 
-/// The reason for closing a connection.
-pub const WATCH_MEETS_DAMAGE: &str = "one of its watches needs damaged data";
-
 /// Delivers published events to watches, within the limits of a turn; returns their number.
 pub fn deliver(
     watches: &mut FrontWatches,
@@ -448,7 +445,7 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
             && self.clients.shared.has_others
             && let Some(mut client) = self.clients.get(owner.connection)
         {
-            return client.abandon(WATCH_MEETS_DAMAGE);
+            return client.abandon("one of its watches needs damaged data");
         }
         let header = self.clients.shared.header;
         self.write(owner, |_, connection| {
