@@ -96,7 +96,10 @@ impl Place {
     fn restore_both(&self) {
         (self.etcd).restore(&self.path("etcd.db"), &self.path("by-etcd"), &[]);
         self.run("cp -r by-etcd source");
-        let (server, file) = (self.start("source", &[]), self.path("quoin.db"));
+        let (server, file) = (
+            self.start("source", &["--snapshot-format=quoin"]),
+            self.path("quoin.db"),
+        );
         let save = format!("snapshot save {}", file.display());
         self.etcd.ctl(server.address, &save);
         let (mut file, dir) = (File::open(file).expect("a backup"), self.path("by-quoin"));

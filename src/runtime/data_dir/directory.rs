@@ -128,6 +128,8 @@ impl DataDir {
             _ => {}
         }
         if purpose == Purpose::Data && Layout::of(path) == Layout::Inside {
+            // An earlier process may have created the folder, and ended before it could sync.
+            dir.own_disk()?.sync_dir()?;
             let member = DataDir::create(&path.join(MEMBER), Purpose::Store, true)?;
             dir.member = Some(Box::new(member));
         }
