@@ -107,7 +107,12 @@ fn a_single_server_fails_only_what_meets_the_damage() {
 
     // This damages the key's leaf in the key tree, too.
     change(&dir, b"balance", 0);
-    assert!(is_corrupt(&client.put("balance", "200")));
+    // The refusal waits for a checkpoint, which may take a slow disk longer than a request may take.
+    wait_until("the write is refused", || {
+        let written = client.put("balance", "200");
+        assert!(written.is_err(), "{written:?}");
+        is_corrupt(&written)
+    });
     let revision = client.put("sound", "1").expect("a write").header.revision;
     server.kill();
     let server = Server::start(&dir);
