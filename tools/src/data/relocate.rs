@@ -4,9 +4,11 @@ use super::node::{Node, read_error};
 use crate::error::{CommandError, failed};
 use quoin::runtime::data_dir::layout::Layout;
 use quoin::runtime::data_dir::relocation::{Relocated, move_store};
-use quoin::runtime::data_dir::{Steps, stop_record};
+use quoin::runtime::data_dir::{IDENTITY, Steps, stop_record};
 use quoin_storage::log::{self, LogOptions};
-use std::io::Write;
+use std::fs;
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 
 /// Moves the store of the data directory `dir`. With `wal_dir`, also records the end of that log in the
@@ -30,6 +32,26 @@ pub fn relocate(dir: &str, wal_dir: Option<&str>, out: &mut dyn Write) -> Result
         }
     }
     let node = Node::open_with_log(dir, wal_dir)?;
+    record_log(&node, dir)?;
+    let member = node.disk().path();
+    give_to_owner(member).map_err(|error| failed(format_args!("{}: {error}", member.display())))
+}
+
+/// Gives root's files in a store to the owner of its identity, because the server must read the record.
+fn give_to_owner(store: &Path) -> io::Result<()> {
+    let owner = store.join(IDENTITY).metadata()?;
+    for entry in fs::read_dir(store)? {
+        let entry = entry?;
+        let file = entry.metadata()?;
+        if file.is_file() && file.uid() == 0 && owner.uid() != 0 {
+            lchown(entry.path(), Some(owner.uid()), Some(owner.gid()))?;
+        }
+    }
+    Ok(())
+}
+
+/// Records the end of the log in the store, or says that a copy of the store would lack its log.
+fn record_log(node: &Node, dir: &str) -> Result<(), CommandError> {
     if !node.identity.initialized || node.stop_record()?.is_some() {
         return Ok(());
     }

@@ -57,13 +57,16 @@ fn a_store_is_moved_out_as_the_manual_says_and_in_again() {
     place.run("mv tree d; touch d/member/tree");
     assert!(place.refusal("quoinctl data move d").contains("has a file"));
 
-    let said = place.run("rm d/member/tree; quoinctl data move d 2>&1");
+    // If root moves the store of another user, all files must belong to that user.
+    place.run("rm -r d/member; if [ $UID = 0 ]; then chown -R 20001 d; fi");
+    let said = place.run("quoinctl data move d 2>&1");
     assert!(
         said.contains("moved") && said.contains("--wal-dir"),
         "{said}"
     );
     let said = place.run("quoinctl data move d --wal-dir log 2>&1");
     assert_eq!(said, "the store is in d/member already\n");
+    assert_eq!(place.run("find d ! -uid $(stat -c %u d)"), "");
     place.run("quoinctl data check d --wal-dir log; mkdir copy; cp -r d/member copy");
     assert!(
         place
