@@ -11,8 +11,6 @@ use quoin_storage::disk::Disk;
 use quoin_storage::log::{self, Entry, EntryId, HardState, LogError, LogOptions, LogWriter};
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree;
-use std::os::unix::fs::{MetadataExt, chown};
-use std::path::Path;
 
 const MAGIC: [u8; 8] = *b"quoinend";
 const VERSION: u32 = 1;
@@ -47,16 +45,6 @@ pub fn record(store: &dyn Disk, log: &dyn Disk, identity: &Identity) -> Result<b
     }
     store.write_small(STOP_RECORD, &bytes)?;
     Ok(true)
-}
-
-/// Gives the record in the folder `store` the owner of the tree file, because root may have written it
-/// for the server's user.
-pub fn give_to_owner(store: &Path) -> std::io::Result<()> {
-    let (owner, record) = (store.join(TREE).metadata()?, store.join(STOP_RECORD));
-    match record.metadata()?.uid() {
-        0 if owner.uid() != 0 => chown(record, Some(owner.uid()), Some(owner.gid())),
-        _ => Ok(()),
-    }
 }
 
 /// Returns the index of the last entry that the tree file contains.

@@ -56,13 +56,7 @@ fn record_log(node: &Node, dir: &str) -> Result<(), CommandError> {
         return Ok(());
     }
     let is_complete = match node.has_log_dir() {
-        true => {
-            let recorded = stop_record::record(node.disk(), node.log_disk(), &node.identity);
-            if matches!(recorded, Ok(true)) {
-                stop_record::give_to_owner(&path.join("member")).map_err(failed)?;
-            }
-            recorded
-        }
+        true => stop_record::record(node.disk(), node.log_disk(), &node.identity),
         false => {
             // The second argument is a seed that only new segments use.
             let options = LogOptions::new(node.identity.segment_id(), 0);
