@@ -255,9 +255,12 @@ func (u *user) compactors() {
 // buckets attaches events with similar times to live to the same lease.
 func (u *user) buckets() {
 	var lease clientv3.LeaseID
+	// However slow the writes are, no lease ends before the watch exists.
+	writing, stopRenewing := context.WithCancel(u.ctx)
 	for n := range 250 {
 		if n%100 == 0 {
-			lease = must(u.client.Grant(u.ctx, 2)).ID
+			lease = must(u.client.Grant(u.ctx, 8)).ID
+			must(u.client.KeepAlive(writing, lease))
 		}
 		key := fmt.Sprintf("%sevents/%04d", registry, n)
 		answer := must(u.client.Txn(u.ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", 0)).
@@ -271,6 +274,7 @@ func (u *user) buckets() {
 	if n := count(); n != 250 && n != 251 {
 		fault("%d events", n)
 	}
+	stopRenewing()
 	// All keys of a lease are deleted in one revision.
 	gone := map[int64]int{}
 	for total := 0; total < 250; {
