@@ -293,7 +293,8 @@ fn all(client: &BlockingClient) -> (i64, i64) {
 #[test]
 fn leases_that_run_out_between_kills_end_once_and_in_time() {
     let (rounds, seed) = rounds_and_seed();
-    let rounds = rounds.div_ceil(3);
+    let rounds_min = rounds.div_ceil(3);
+    let leases_min = 50 * rounds_min as usize;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let data = dir.path().join("data");
     let mut rng = Rng::new(seed);
@@ -305,7 +306,13 @@ fn leases_that_run_out_between_kills_end_once_and_in_time() {
         })
         .collect();
     let (mut received, mut server_runs) = (ReceivedEvents::default(), Vec::new());
-    for round in 0..rounds {
+    // A slow machine needs more rounds for the same number of leases.
+    for round in 0..20 * rounds_min {
+        let leases = holders.iter().flat_map(|holder| holder.leases.values());
+        let with_keys = leases.filter(|lease| lease.keys.values().any(Option::is_some));
+        if round >= rounds_min && with_keys.count() > leases_min {
+            break;
+        }
         let (server, _) = start(&data, &mut server_runs);
         let address = server.address;
         // Half of the rounds are long enough for leases to expire.
@@ -340,9 +347,7 @@ fn leases_that_run_out_between_kills_end_once_and_in_time() {
         .flat_map(|holder| holder.leases)
         .collect();
     let ended = check(&received, &leases, &server_runs);
-    println!("{ended} leases with keys ended once and in time, over {rounds} kills");
-    assert!(
-        ended > 50 * rounds as usize,
-        "only {ended}: the test tests nothing"
-    );
+    let kills = server_runs.len() - 1;
+    println!("{ended} leases with keys ended once and in time, over {kills} kills");
+    assert!(ended > leases_min, "only {ended}: the test tests nothing");
 }

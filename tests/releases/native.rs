@@ -129,7 +129,7 @@ fn comparable(mut message: Vec<u8>) -> String {
     if kind == TIME_TO_LIVE_REPLY {
         // The checksum, and the lowest byte of the remaining seconds.
         message[..4].fill(0);
-        message[end - 25] = 0;
+        message[end - 17] = 0;
     }
     hex(&message)
 }
