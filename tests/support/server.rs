@@ -359,6 +359,11 @@ fn address_in(line: &str, what: &str) -> Option<SocketAddr> {
 impl Drop for Server {
     fn drop(&mut self) {
         let _ = self.child.kill();
-        let _ = self.child.wait();
+        let status = self.child.wait();
+        if std::thread::panicking() {
+            let said: Vec<String> = self.lines.try_iter().collect();
+            let last = said[said.len().saturating_sub(10)..].join("\n");
+            eprintln!("{} ended with {status:?}, after:\n{last}", self.address);
+        }
     }
 }
