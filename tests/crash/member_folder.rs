@@ -145,6 +145,32 @@ fn a_record_from_an_earlier_stop_undoes_nothing() {
 }
 
 #[test]
+fn a_start_that_fails_leaves_the_folder_complete() {
+    let place = Place::new();
+    stop(place.serve("d", APART, ("", "a")));
+    // The audit log is opened after the store.
+    let (_, said) = refused(&mut place.quoin("d", &["--wal-dir=log", "--audit-log=log"]));
+    assert!(said.contains("audit log"), "{said}");
+    place.run("mkdir x; cp -r d/member x");
+    place.serve("x", &[], ("a", "b"));
+}
+
+#[test]
+fn a_folder_that_cannot_be_read_does_not_count_as_empty() {
+    for folder in ["member", "member/snap", "member/wal", "member/restored"] {
+        let place = Place::new();
+        // Not even root can follow a link to itself.
+        place.run(&format!(
+            "mkdir -p d/{folder}; rmdir d/{folder}; ln -s $PWD/d/{folder} d/{folder}"
+        ));
+        let (status, said) = refused(&mut place.quoin("d", &[]));
+        assert_eq!(status, Some(1), "{said}");
+        assert!(said.contains(&format!("d/{folder}")), "{said}");
+        assert!(said.contains("symbolic links"), "{said}");
+    }
+}
+
+#[test]
 fn without_the_folder_the_directory_is_empty() {
     let place = Place::new();
     place.serve("d", APART, ("", "a")).kill();

@@ -26,6 +26,8 @@ pub const STAND_IN: &str = "waiting";
 pub(super) const STOP_RECORD: &str = "stopped.wal";
 /// In [`MEMBER`]: etcd's folder with its database, or quoin's guard.
 pub const SNAP: &str = "snap";
+/// In [`MEMBER`]: the folder with a store that 0.2.0 has restored, on which no server has started.
+pub const RESTORED: &str = "restored";
 
 /// The purpose of a directory, which determines which files must not be in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -150,6 +152,7 @@ impl DataDir {
     /// Locks an existing directory, whatever it contains.
     pub(super) fn lock_unchecked(path: &Path) -> Result<DataDir, StartError> {
         let directory = File::open(path).map_err(|error| data_dir_error(path, error))?;
+        check_readable(path)?;
         let path = path.to_owned();
         match lock_exclusive(&directory) {
             Ok(true) => Ok(DataDir {
@@ -246,6 +249,16 @@ pub(super) fn data_dir_error(path: &Path, error: io::Error) -> StartError {
         path: path.to_owned(),
         error,
     }
+}
+
+/// Fails if a folder that may hold a store cannot be searched, because its files would count as missing.
+fn check_readable(path: &Path) -> Result<(), StartError> {
+    let member = path.join(MEMBER);
+    let inner = [SNAP, "wal", RESTORED].map(|name| member.join(name));
+    for folder in [path.to_owned(), member].iter().chain(&inner) {
+        paths::names(&folder.join(".")).map_err(|error| data_dir_error(folder, error))?;
+    }
+    Ok(())
 }
 
 fn list_names(directory: &File) -> io::Result<Vec<String>> {

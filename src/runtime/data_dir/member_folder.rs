@@ -10,11 +10,9 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
 use std::path::Path;
 
-pub use crate::runtime::data_dir::directory::SNAP;
+pub use crate::runtime::data_dir::directory::{RESTORED, SNAP};
 pub use crate::runtime::data_dir::layout::MEMBER;
 
-/// In [`MEMBER`]: the folder with a store that 0.2.0 has restored, on which no server has started.
-pub const RESTORED: &str = "restored";
 /// Beside [`MEMBER`], if the store is there, too: an empty file that records that the folder has held
 /// the guard.
 pub const GUARDED: &str = "guarded";

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
@@ -14,11 +15,13 @@ pub fn sync(path: &Path) -> io::Result<()> {
 
 /// Returns the sorted names in a directory, except those that are not text; none if it is missing.
 pub fn names(path: &Path) -> io::Result<Vec<String>> {
+    let entries = match std::fs::read_dir(path) {
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(Vec::new()),
+        entries => entries?,
+    };
     let mut names = Vec::new();
-    if path.is_dir() {
-        for entry in std::fs::read_dir(path)? {
-            names.extend(entry?.file_name().into_string().ok());
-        }
+    for entry in entries {
+        names.extend(entry?.file_name().into_string().ok());
     }
     names.sort_unstable();
     Ok(names)
