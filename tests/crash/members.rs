@@ -2,6 +2,7 @@
 
 use crate::chaos::judge;
 use crate::cluster::{Cluster, ask, retry, wait_until};
+use crate::etcd_process::succeed;
 use crate::load::Load;
 use crate::pki::Files;
 use crate::server::ports::free_address;
@@ -11,6 +12,7 @@ use quoin::client::WatchMessage;
 use quoin::rng::Rng;
 use serde_json::{Value, json};
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -212,6 +214,45 @@ fn a_second_voter_that_has_not_started_costs_no_quorum() {
         code == Some(1) && said.contains("quoinctl member replace"),
         "{said}"
     );
+}
+
+#[test]
+fn a_member_with_an_older_folder_keeps_the_log_on_which_the_others_rely() {
+    let mut cluster = alone(2);
+    let [dir, log, copy] = [1, 2, 3].map(|at| cluster.data_dir(at));
+    add(&mut cluster, 1, true);
+    let mut command = joining(&cluster, 1);
+    command.arg("--wal-dir").arg(&log);
+    let copy_folder = |from: &Path, to: &Path| {
+        succeed(Command::new("cp").arg("-rT").args([from, to]));
+    };
+    for value in ["old", "new"] {
+        cluster.members[1] = Some(Server::start_as(&mut command));
+        cluster.put(1, "key", value);
+        assert!(
+            cluster.members[1]
+                .take()
+                .expect("it runs")
+                .terminate()
+                .0
+                .success()
+        );
+        if !copy.exists() {
+            copy_folder(&dir.join("member"), &copy);
+        }
+    }
+    fs::remove_dir_all(dir.join("member")).expect("it is ours");
+    copy_folder(&copy, &dir.join("member"));
+    let server = Server::start_as(&mut command);
+    assert!(
+        server
+            .start_log
+            .concat()
+            .contains("is newer than the folder")
+    );
+    assert!(!log.join("quoin.1").exists());
+    cluster.members[1] = Some(server);
+    assert_eq!(cluster.get(1, "key").as_deref(), Some(&b"new"[..]));
 }
 
 #[test]

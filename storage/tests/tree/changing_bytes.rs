@@ -209,6 +209,35 @@ fn a_damaged_pointer_never_leads_into_the_memory_of_the_writer() {
 }
 
 #[test]
+#[cfg_attr(miri, ignore = "too slow")]
+fn values_beyond_the_bound_on_copies_are_checked_at_each_read() {
+    let disk = SimDisk::new(1);
+    let options = TreeOptions {
+        address_space_bytes: 1 << 30,
+        ..TreeOptions::default()
+    };
+    let (mut writer, shared) = open_at(&disk, options).expect("a new file");
+    let value = |number: u8| vec![number; 1 << 20];
+    for number in 101..=240 {
+        let mut txn = writer.begin();
+        (txn.insert(IDS[0], &[number], &[&value(number)], true)).expect("a step");
+        txn.commit(b"");
+        writer.checkpoint_now().expect("a checkpoint");
+    }
+    let reader = shared.reader().expect("a slot");
+    let snapshot = reader.pin();
+    let is_right = |number| Ok(snapshot.get(IDS[0], &[number])? == Some(&value(number)[..]));
+    assert!((101..=240).all(|number| is_right(number).expect("a read")));
+    let file = disk.bytes(NAME).expect("the file");
+    for number in [101, 240] {
+        let page = (file.chunks(PAGE_SIZE)).position(|page| page == [number; PAGE_SIZE]);
+        disk.flip_bit(NAME, (page.expect("a value") * PAGE_SIZE) as u64, 0);
+    }
+    assert!(is_right(101).expect("its copy"));
+    assert!(has_failed(is_right(240).map(drop)));
+}
+
+#[test]
 fn a_commit_that_has_to_be_durable_is_published_by_its_checkpoint() {
     let disk = SimDisk::new(1);
     let (mut writer, shared) = open_at(&disk, options()).expect("a new file");

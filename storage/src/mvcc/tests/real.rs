@@ -4,7 +4,8 @@
 
 use super::history::{Model, Step, check, compact_both, steps, transact};
 use crate::disk::sim::SimDisk;
-use crate::mvcc::{Error, Meta, Purger, View, WriteTxn};
+use crate::mvcc::{Error, Meta, Purger, Revision, View, WriteTxn};
+use crate::page::PAGE_SIZE;
 use crate::tree::{
     self, Interval, TreeError, TreeHandle, TreeOptions, TreeRead, TreeWrite, Writer,
 };
@@ -287,4 +288,43 @@ fn keys_and_steps<T: TreeRead>(view: &View<'_, T>, reverse: bool) -> (Vec<Vec<u8
     });
     assert_eq!(rest.unwrap(), None);
     (keys, u64::MAX - left)
+}
+
+/// A watch keeps its position, so a wrong one would outlast the second in which damage may be served.
+#[test]
+fn damage_that_is_read_in_place_never_moves_a_scan_of_events_out_of_order() {
+    let disk = SimDisk::new(1);
+    let mut machine = Machine::open(&disk).unwrap();
+    let mut txn = machine.writer.begin();
+    for _ in 0..4 {
+        let mut write = WriteTxn::begin(&mut txn, &mut machine.meta);
+        write.put(b"key", b"needle", 0).unwrap();
+        write.finish();
+    }
+    txn.commit(&machine.meta.encode());
+    machine.writer.checkpoint_now().unwrap();
+    let reader = machine.shared.reader().unwrap();
+    let scan = || {
+        let (snapshot, mut seen) = (reader.pin_in_place(0), Vec::new());
+        let view = View::new(&snapshot, machine.meta.horizon());
+        let result = view.unpurged_events(Revision::first(2), &mut |event| {
+            seen.push(event.revision);
+            Ok(true)
+        });
+        assert!(seen.is_sorted_by(|a, b| a < b), "{seen:?}");
+        assert!(seen.iter().all(|at| (2..=5).contains(&at.main)), "{seen:?}");
+        result.map(|()| seen.len())
+    };
+    assert_eq!(scan().unwrap(), 4);
+    let (file, mut refused) = (disk.bytes(FILE).unwrap(), 0);
+    let pages = file.chunks(PAGE_SIZE).enumerate();
+    for (number, _) in pages.filter(|(_, page)| page.windows(6).any(|it| it == b"needle")) {
+        // A damaged header would mark the page for good.
+        for at in number * PAGE_SIZE + 32..(number + 1) * PAGE_SIZE {
+            disk.flip_bit(FILE, at as u64, 2);
+            refused += usize::from(scan().is_err_and(|e| e.to_string().contains("out of order")));
+            disk.flip_bit(FILE, at as u64, 2);
+        }
+    }
+    assert!(refused > 0);
 }
