@@ -86,4 +86,32 @@ mod dashboard;
 
 #[cfg(feature = "data")]
 #[cfg_attr(not(clippy), doc(hidden))]
+pub mod audit_files;
+
+#[cfg(feature = "server")]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod logger;
+
+#[cfg(feature = "server")]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod version;
+
+#[cfg(feature = "data")]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod troubleshooting;
+
+#[cfg(feature = "data")]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod start_error;
+
+#[cfg(feature = "server")]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod config;
+
+#[cfg(feature = "data")]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod data_dir;
+
+#[cfg(feature = "server")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod runtime;

@@ -1,7 +1,10 @@
 //! quoin: the server.
 
-use quoin::runtime::config::{self, Command};
-use quoin::runtime::{observability::logger, server, troubleshooting, version};
+use quoin::config::{self, Command};
+use quoin::logger;
+use quoin::runtime::server;
+use quoin::troubleshooting;
+use quoin::version;
 use std::process::ExitCode;
 
 /// The commit that the program was built from. `QUOIN_GIT_SHA` names it for sources without git.

@@ -3,7 +3,8 @@
 //!
 //! Reading order:
 //! - `pb` is protobuf's wire format, `message` gRPC's framing, and `gzip` its compression.
-//! - `method` lists the methods, `status` the errors; `timeout` parses deadlines, `url` URLs.
+//! - `method` lists the methods, `status` the errors; `timeout` parses deadlines, `url` URLs,
+//!   and `go_duration` the durations of flags.
 //! - `request` decodes requests in place. `response` encodes responses, and `range_chunks` those
 //!   that are sent in chunks.
 //! - `maintenance` and `member` respond to calls about the member, `cluster` to those about all
@@ -20,6 +21,7 @@ pub mod cluster;
 pub mod election;
 pub mod frames;
 pub mod fuzz;
+pub mod go_duration;
 pub mod gzip;
 pub mod hash;
 mod hpack;

@@ -2,19 +2,20 @@
 
 #![forbid(unsafe_code)]
 
+use crate::config::Config;
 use crate::limits;
+use crate::logger;
 use crate::node::messages::ReplicaInput;
-use crate::runtime::clock::Clock;
-use crate::runtime::config::Config;
-use crate::runtime::exposure::Exposure;
+use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
+use crate::runtime::machine::clock::Clock;
+use crate::runtime::machine::os;
 use crate::runtime::network::listen::Listener;
-use crate::runtime::observability::logger;
-use crate::runtime::start_error::StartError;
+use crate::runtime::observability::notify;
+use crate::runtime::startup::exposure::Exposure;
+use crate::runtime::startup::threads::{self, RunningThreads};
 use crate::runtime::startup::{self, OpenedServer};
-use crate::runtime::threads::messages::{LifecycleEvent, WorkerInput};
-use crate::runtime::threads::start::{self, RunningThreads};
-use crate::runtime::version::VERSION;
-use crate::runtime::{notify, os};
+use crate::start_error::StartError;
+use crate::version::VERSION;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -48,7 +49,7 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
         .find(|member| member.id == node.front.member_id);
     let serves_at_once = node.front.has_no_store || own.is_some_and(|own| own.is_learner);
     let exposure = Exposure::new(config, &listeners, node.tree.clone());
-    let threads = start::start(node, &placement, executors, clock)?;
+    let threads = threads::start(node, &placement, executors, clock)?;
     threads.serve((listeners, &exposure), serves_at_once)?;
     if directories.needs_stop_record() {
         threads.log_gate.close();

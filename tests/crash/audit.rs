@@ -5,9 +5,9 @@ use crate::full_disk::SmallDisk;
 use crate::server::{Server, command, refused, unconfined_command};
 use quoin::api::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use quoin::audit::{Page, Query};
+use quoin::audit_files;
 use quoin::client::{BlockingClient, Security};
 use quoin::etcd::Method;
-use quoin::runtime::audit::files;
 use quoin::transport::grpc::Channel;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -46,11 +46,11 @@ impl Place {
 }
 
 fn paths(log: &Path) -> Vec<PathBuf> {
-    let mut numbers = files::numbers(log).expect("a directory");
+    let mut numbers = audit_files::numbers(log).expect("a directory");
     numbers.pop();
     let rotated = numbers
         .into_iter()
-        .map(|number| files::rotated_path(log, number));
+        .map(|number| audit_files::rotated_path(log, number));
     rotated.chain([log.to_owned()]).collect()
 }
 
@@ -308,7 +308,7 @@ fn each_key_of_a_long_delete_is_recorded_in_files_of_bounded_size_and_number() {
     }
     let paths = paths(&place.log);
     assert!(
-        paths.len() == 7 && !files::rotated_path(&place.log, 1).exists(),
+        paths.len() == 7 && !audit_files::rotated_path(&place.log, 1).exists(),
         "{paths:?}"
     );
     for metadata in paths.iter().map(|path| fs::metadata(path).expect("a file")) {

@@ -3,7 +3,7 @@
 
 use crate::fixtures::{Fixtures, Lines};
 use crate::programs::{Programs, git, succeed};
-use quoin::runtime::config;
+use quoin::config;
 
 const LIST: &str = "flags.txt";
 

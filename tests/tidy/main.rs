@@ -57,6 +57,27 @@ const MAY_USE: &Directions = &[
             "watch",
         ],
     ),
+    ("logger", &["limits"]),
+    ("version", &["etcd"]),
+    ("troubleshooting", &[]),
+    ("start_error", &["apply", "troubleshooting"]),
+    ("audit_files", &["audit", "limits"]),
+    ("config", &["etcd", "limits", "auth", "node", "logger"]),
+    (
+        "data_dir",
+        &[
+            "etcd",
+            "limits",
+            "sync",
+            "propose",
+            "consensus",
+            "auth",
+            "apply",
+            "etcd_file",
+            "node",
+            "start_error",
+        ],
+    ),
     (
         "runtime",
         &[
@@ -77,6 +98,12 @@ const MAY_USE: &Directions = &[
             "dashboard",
             "transport",
             "tls",
+            "logger",
+            "version",
+            "start_error",
+            "audit_files",
+            "config",
+            "data_dir",
         ],
     ),
 ];
@@ -97,7 +124,7 @@ const QUARANTINED: &[(&str, &[&str])] = &[
     ("glommio", &["src/runtime/async_io/"]),
     (
         "io_uring",
-        &["storage/src/disk/ring.rs", "src/runtime/ring.rs"],
+        &["storage/src/disk/ring.rs", "src/runtime/async_io/ring.rs"],
     ),
     ("jsonwebtoken", &["src/auth/jwt/"]),
     ("raft", &["src/consensus/"]),
@@ -122,7 +149,7 @@ const QUARANTINED: &[(&str, &[&str])] = &[
             "src/dns.rs",
             "src/runtime/async_io/",
             "src/transport/",
-            "src/runtime/os.rs",
+            "src/runtime/machine/os.rs",
             // The traits through which the HTTP/2 codec accesses a socket.
             "src/runtime/network/http_io.rs",
         ],
@@ -170,8 +197,8 @@ const UNSAFE_HOMES: &[&str] = &[
     "storage/src/disk/",
     "storage/src/page/cast.rs",
     "storage/src/tree/memory/",
-    "src/runtime/os.rs",
-    "src/runtime/ring.rs",
+    "src/runtime/machine/os.rs",
+    "src/runtime/async_io/ring.rs",
     "bench/",
 ];
 

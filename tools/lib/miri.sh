@@ -25,8 +25,8 @@ storage/src/tree/memory/snapshot.rs
 left_out="
 storage/src/disk/mmap.rs: maps of files and the size of a file system (maps of memory are run)
 storage/src/disk/ring.rs: io_uring
-src/runtime/os.rs: calls of Linux
-src/runtime/ring.rs: io_uring
+src/runtime/machine/os.rs: calls of Linux
+src/runtime/async_io/ring.rs: io_uring
 bench/src/os.rs: calls of Linux
 bench/src/storage/lmdb.rs: LMDB, which is C
 "

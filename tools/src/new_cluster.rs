@@ -2,7 +2,7 @@
 
 use crate::error::{CommandError, bad_arguments};
 use clap::Args;
-use quoin::runtime::data_dir::restore::RestoreOptions;
+use quoin::data_dir::restore::RestoreOptions;
 use quoin::transport::{Endpoint, Location};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, ToSocketAddrs as _};

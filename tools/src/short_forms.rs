@@ -6,7 +6,7 @@
 
 use crate::error::failed;
 use clap::error::ErrorKind;
-use quoin::runtime::data_dir::{IDENTITY, layout};
+use quoin::data_dir::{IDENTITY, layout};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;

@@ -2,8 +2,8 @@
 
 use super::reactor::Reactor;
 use super::{BACKEND, IoBackend};
-use crate::runtime::os;
-use crate::runtime::ring::Ring;
+use crate::runtime::async_io::ring::Ring;
+use crate::runtime::machine::os;
 use glommio::{LocalExecutor, LocalExecutorBuilder, Placement};
 use std::io;
 use std::pin::Pin;

@@ -4,7 +4,7 @@
 
 use super::reactor::sockets::{RingSocket, Sockets};
 use super::{IoBackend, backend};
-use crate::runtime::os;
+use crate::runtime::machine::os;
 use socket2::SockRef;
 use std::future::poll_fn;
 use std::io;

@@ -1,7 +1,7 @@
 //! The file to which the audit log is appended.
 
-use super::files;
 use crate::audit::LineFormatter;
+use crate::audit_files;
 use quoin_storage::disk::is_unsupported;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -51,7 +51,7 @@ impl CurrentFile {
         let is_possible = |error: &io::Error| {
             !is_unsupported(error) && error.kind() != io::ErrorKind::PermissionDenied
         };
-        match File::open(files::directory(path)).and_then(|directory| directory.sync_all()) {
+        match File::open(audit_files::directory(path)).and_then(|directory| directory.sync_all()) {
             // If a power cut takes the file, the start records a gap.
             Err(error) if !is_possible(&error) => crate::log_warn!(
                 "the directory of the audit log cannot be synced, so a power cut may remove its \
@@ -109,11 +109,11 @@ fn end_of_lines(file: &File, mut end: u64) -> io::Result<u64> {
 /// Gives the current file its number, and removes the oldest files, so that `files_max` remain with the
 /// next current one. That is at least 2, so the highest number stays.
 pub fn rotate(path: &Path, files_max: usize) -> io::Result<()> {
-    let numbers = files::numbers(path)?;
+    let numbers = audit_files::numbers(path)?;
     let (current, rotated) = numbers.split_last().expect("the current file has a number");
-    fs::rename(path, files::rotated_path(path, *current))?;
+    fs::rename(path, audit_files::rotated_path(path, *current))?;
     for number in &rotated[..(rotated.len() + 2).saturating_sub(files_max)] {
-        let old = files::rotated_path(path, *number);
+        let old = audit_files::rotated_path(path, *number);
         if let Err(error) = fs::remove_file(&old) {
             crate::log_warn!(
                 "the old audit log '{}' cannot be removed: {error}",

@@ -5,14 +5,14 @@
 //! position, the changes in between are never applied again, and become a gap.
 
 use super::current::{self, CurrentFile};
-use super::files::BackwardReader;
 use super::queue::{AuditQueue, Item};
 use crate::audit::{ChangeRecorder, Event, JsonFields, LineFormatter, Position};
+use crate::audit_files::BackwardReader;
+use crate::config::AuditSettings;
 use crate::limits;
-use crate::runtime::clock::unix_ms;
-use crate::runtime::config::AuditSettings;
-use crate::runtime::observability::logger;
-use crate::runtime::start_error::StartError;
+use crate::logger;
+use crate::runtime::machine::clock::unix_ms;
+use crate::start_error::StartError;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Finds members through SRV records of the DNS.
 
+use crate::config::{Address, Config, DnsService};
 use crate::dns::{self, SrvTarget};
-use crate::runtime::config::{Address, Config, DnsService};
 use crate::runtime::network::listen;
 
 /// Returns the members in the form of `--initial-cluster`.
@@ -56,7 +56,7 @@ fn list_members(config: &Config, mut targets: Vec<SrvTarget>) -> Result<String, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::config::Url;
+    use crate::config::Url;
 
     fn list(own: (bool, u16), targets: &[(bool, u16)]) -> Result<String, String> {
         let url = Url {

@@ -8,9 +8,9 @@
 mod dns;
 mod registry;
 
-use crate::runtime::config::{Config, Discovery};
-use crate::runtime::data_dir::{DataDir, MEMBERS};
-use crate::runtime::start_error::StartError;
+use crate::config::{Config, Discovery};
+use crate::data_dir::{DataDir, MEMBERS};
+use crate::start_error::StartError;
 use quoin_storage::disk::Disk;
 
 /// The longest file of members. A cluster has few members, and their URLs are short.

@@ -2,9 +2,9 @@
 //! member registers itself. An operator first stores the number of members there.
 
 use crate::api::AuthError;
+use crate::config::{Config, DiscoveryService, Password};
+use crate::data_dir::ids;
 use crate::etcd::pb::{Fields, Malformed, put_bytes, put_u64};
-use crate::runtime::config::{Config, DiscoveryService, Password};
-use crate::runtime::data_dir::ids;
 use crate::tls::{DialSettings, Dialler};
 use crate::transport::grpc::{CallError, Channel};
 use crate::transport::{Connector, with_default_scheme};

@@ -5,13 +5,13 @@
 //! connections less evenly.
 
 use crate::limits;
+use crate::logger;
 use crate::runtime::async_io::socket::{AcceptedStream, AsyncListener};
 use crate::runtime::async_io::task::{Task, spawn_cancellable, yield_now};
 use crate::runtime::async_io::timer::sleep;
+use crate::runtime::machine::os;
 use crate::runtime::network::listen::{Listener, ListenerKind, ListenerTls};
 use crate::runtime::observability::log_limit::LogLimit;
-use crate::runtime::observability::logger;
-use crate::runtime::os;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;

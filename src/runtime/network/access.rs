@@ -1,7 +1,7 @@
 //! The rules for HTTP clients, as configured by the operator: the allowed origins and host
 //! names, for example. docs/ARCHITECTURE.md says where a permission check belongs.
 
-use crate::runtime::config::Config;
+use crate::config::Config;
 
 /// The access rules for HTTP clients.
 #[derive(Debug, Clone, Default)]

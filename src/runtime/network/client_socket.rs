@@ -1,7 +1,7 @@
 //! The socket of a client, below any encryption.
 
 use crate::runtime::async_io::socket::AsyncStream;
-use crate::runtime::os;
+use crate::runtime::machine::os;
 use std::io;
 use std::task::{Context, Poll};
 

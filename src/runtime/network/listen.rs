@@ -3,9 +3,9 @@
 //! The executor's own `bind` silently lets several processes share a port. These sockets are opened
 //! directly instead, which fails if another server has the port.
 
-use crate::runtime::config::{Address, Config, Url};
+use crate::config::{Address, Config, Url};
 use crate::runtime::network::tls::acceptor::TlsAcceptor;
-use crate::runtime::start_error::StartError;
+use crate::start_error::StartError;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};

@@ -12,9 +12,9 @@ use super::store_metrics::put_store;
 use super::text_format::{family, histogram, total};
 use crate::etcd::MemberStatus;
 use crate::etcd::http::{self as pages, Check, MemberMetrics};
-use crate::runtime::process;
-use crate::runtime::version::VERSION;
+use crate::runtime::machine::process;
 use crate::sync::lock;
+use crate::version::VERSION;
 use std::fmt::Write as _;
 
 /// The content type.

@@ -5,12 +5,13 @@
 //! workers publish these counts once per tick.
 
 use super::reports::Reports;
+use crate::config::Feature;
+use crate::config::IoBackend;
 use crate::etcd::http::Check;
 use crate::etcd::{Code, Method};
 use crate::limits;
 use crate::node::front::{FrontCounts, PrefixCounts};
 use crate::node::replica::ReplicaCounts;
-use crate::runtime::async_io::IoBackend;
 use crate::runtime::tls::TlsContext;
 use crate::sync::lock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -332,9 +333,6 @@ pub struct Metrics {
     /// Until when the fronts count calls by prefix; 0 if nobody has asked.
     count_prefixes_until_ns: AtomicU64,
 }
-
-/// A feature gate of etcd's as configured: its name, its stage, and whether it is on.
-pub type Feature = (&'static str, &'static str, bool);
 
 /// The settings for metrics and for warnings about slow requests.
 #[derive(Debug, Clone)]

@@ -1,8 +1,9 @@
-//! Logs and metrics.
+//! What the server tells about itself, apart from the lines of [`crate::logger`].
 //!
-//! `logger` writes the log. All threads count in `metrics`, and `exposition` writes the counts as
-//! the text of `/metrics`. `prefix_page` writes the calls by prefix. `slow_requests` logs requests
-//! that took too long. `overview_page` writes the state of the cluster, from the members' `reports`.
+//! All threads count in `metrics`, and `exposition` writes the counts as the text of `/metrics`.
+//! `prefix_page` writes the calls by prefix. `slow_requests` logs requests that took too long.
+//! `overview_page` writes the state of the cluster, from the members' `reports`. `notify` tells the
+//! service manager.
 
 #![forbid(unsafe_code)]
 
@@ -12,8 +13,8 @@ mod call_metrics;
 mod certificate_metrics;
 pub mod exposition;
 pub mod log_limit;
-pub mod logger;
 pub mod metrics;
+pub mod notify;
 pub mod overview_page;
 pub mod peer_metrics;
 pub mod prefix_page;

@@ -5,7 +5,7 @@ use crate::api::{Alarm, AlarmKind};
 use crate::etcd::Member;
 use crate::etcd::http::MemberMetrics;
 use crate::node::peer::report::Report;
-use crate::runtime::clock::unix_ms;
+use crate::runtime::machine::clock::unix_ms;
 use crate::sync::lock;
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;

@@ -2,10 +2,10 @@
 
 use crate::api::Request;
 use crate::apply;
+use crate::etcd::go_duration;
 use crate::etcd::{self, Method, request_summary};
 use crate::limits;
-use crate::runtime::go_duration;
-use crate::runtime::observability::logger::{self, Field, Level};
+use crate::logger::{self, Field, Level};
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 

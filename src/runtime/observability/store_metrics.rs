@@ -2,9 +2,9 @@
 
 use super::metrics::Metrics;
 use super::text_format::{counter, family, gauge, histogram, total};
+use crate::config::IoBackend;
 use crate::node::front::FrontCounts;
 use crate::node::replica::ReplicaCounts;
-use crate::runtime::async_io::IoBackend;
 
 /// The counts of all workers.
 struct Totals<'m> {

@@ -1,6 +1,6 @@
 //! Compares the URLs of members. As in etcd, a name equals the address that it resolves to.
 
-use crate::runtime::config::{Address, Url};
+use crate::config::{Address, Url};
 use crate::runtime::network::listen;
 
 /// Returns whether two URLs lead to the same socket. An error names a host that has no address.

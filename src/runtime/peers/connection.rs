@@ -3,13 +3,13 @@
 use super::failure::PeerFailure;
 use super::local::LocalMember;
 use super::stream::PeerStream;
+use crate::config::{Address, Url};
 use crate::limits;
+use crate::logger;
 use crate::node::peer::cluster_version::MEMBER_CHANGES;
 use crate::node::peer::frame::{Frame, HEADER_BYTES, Header, Hello};
 use crate::node::peer::member_frame::{Opening, Purpose, Welcome};
-use crate::runtime::config::{Address, Url};
 use crate::runtime::network::listen;
-use crate::runtime::observability::logger;
 use crate::runtime::tls::TlsContext;
 use crate::transport::{Endpoint, connect_unix};
 use socket2::SockRef;

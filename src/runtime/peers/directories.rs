@@ -11,7 +11,7 @@
 //! earlier cluster with the same ids, it refuses all others. So a member that already takes part
 //! stops only if a majority refuses it.
 
-use crate::runtime::start_error::StartError;
+use crate::start_error::StartError;
 use crate::sync::lock;
 use quoin_storage::disk::Disk;
 use std::sync::{Arc, Mutex};

@@ -4,14 +4,14 @@
 use super::incoming::IncomingPeers;
 use super::links::Links;
 use crate::apply::Failure;
+use crate::auth::AuthState;
+use crate::config::Url;
 use crate::etcd::Member;
 use crate::node::cluster::roster::Roster;
-use crate::runtime::config::Url;
-use crate::runtime::exposure::has_users;
+use crate::runtime::channels::messages::LifecycleEvent;
+use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::network::listen::{self, PeerListener};
-use crate::runtime::start_error::StartError;
-use crate::runtime::threads::messages::LifecycleEvent;
-use crate::runtime::threads::spawn::start_thread;
+use crate::start_error::StartError;
 use crate::sync::lock;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::Reader;
@@ -158,4 +158,11 @@ impl MemberFollower {
         // Founders that start together reach each other within this time.
         waiting.filter(|_| self.started.elapsed() >= Duration::from_secs(1))
     }
+}
+
+/// Returns whether authentication is enabled; `None` if the store is damaged, which its other readers
+/// report.
+pub fn has_users(reader: &Reader) -> Option<bool> {
+    let state = AuthState::of_root(reader.pin().user_data());
+    state.ok().map(|state| state.is_enabled)
 }

@@ -4,15 +4,15 @@ use super::addresses::have_same_address;
 use super::connection::{check_versions, greet, read_opening};
 use super::failure::PeerFailure;
 use super::local::parse_urls;
+use crate::config::{Config, Url};
 use crate::etcd::Member;
 use crate::node::cluster::changes::may_claim;
 use crate::node::messages::ClusterId;
 use crate::node::peer::cluster_version::{MEMBER_CHANGES, SUPPORTED};
 use crate::node::peer::frame::Hello;
 use crate::node::peer::member_frame::Opening;
-use crate::runtime::config::{Config, Url};
-use crate::runtime::start_error::StartError;
 use crate::runtime::tls::TlsContext;
+use crate::start_error::StartError;
 use std::thread;
 use std::time::{Duration, Instant};
 

@@ -4,12 +4,12 @@ use super::local::{LocalMember, parse_urls};
 use super::outgoing::OutgoingPeer;
 use super::process::Process;
 use super::senders::{Link, PeerSenders};
+use crate::config::Url;
 use crate::limits;
 use crate::node::cluster::roster::Roster;
 use crate::node::peer::member_frame::Lane;
-use crate::runtime::config::Url;
-use crate::runtime::os;
-use crate::runtime::threads::spawn::start_thread;
+use crate::runtime::machine::os;
+use crate::runtime::machine::spawn::start_thread;
 use crate::sync::lock;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -109,18 +109,18 @@ impl Links {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::IoBackend;
+    use crate::data_dir::book_file::BookFile;
     use crate::node::cluster::book::Book;
     use crate::node::messages::{ClusterId, ForwardedWrites, PeerBody, PeerMessage};
     use crate::node::peer::frame::{Frame, Hello};
     use crate::propose::MemberRun;
     use crate::propose::command::BatchId;
-    use crate::runtime::async_io::IoBackend;
-    use crate::runtime::data_dir::book_file::BookFile;
+    use crate::runtime::channels::queue::{self, QueueBounds};
     use crate::runtime::observability::metrics::{Metrics, MetricsSettings};
     use crate::runtime::peers::Directories;
     use crate::runtime::peers::connection::{read_frame, read_hello};
     use crate::runtime::peers::senders::DIRECT_BYTES_MAX;
-    use crate::runtime::threads::queue::{self, QueueBounds};
     use quoin_storage::disk::{Disk, sim::SimDisk};
     use quoin_storage::tree::{self, TreeOptions};
     use std::io::Write as _;

@@ -1,13 +1,13 @@
 //! This member, as it introduces itself to the others.
 
 use super::directories::Directories;
+use crate::config::Url;
+use crate::data_dir::book_file::BookFile;
 use crate::etcd::{Member, url};
 use crate::node::cluster::roster::Roster;
 use crate::node::messages::ClusterId;
 use crate::node::peer::cluster_version::SUPPORTED;
 use crate::node::peer::frame::Hello;
-use crate::runtime::config::Url;
-use crate::runtime::data_dir::book_file::BookFile;
 use crate::runtime::tls::TlsContext;
 use crate::sync::lock;
 use std::sync::atomic::AtomicBool;

@@ -36,6 +36,7 @@ mod transfer;
 pub use addresses::have_same_address;
 pub use directories::Directories;
 pub use fetch::MissingStore;
+pub use follow::has_users;
 pub use join::find_own_member;
 pub use local::LocalMember;
 pub use process::Process;

@@ -4,7 +4,7 @@
 use super::stream::PeerStream;
 use crate::etcd::{cluster, http};
 use crate::node::cluster::roster::Roster;
-use crate::runtime::version::VERSION;
+use crate::version::VERSION;
 use std::io::{self, BufRead, BufReader, Read};
 use std::time::Instant;
 

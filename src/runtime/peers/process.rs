@@ -1,9 +1,9 @@
 //! The rest of the process, as the threads of the connections use it.
 
 use crate::node::messages::ReplicaInput;
+use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
+use crate::runtime::channels::queue::{Full, Sender};
 use crate::runtime::observability::metrics::Metrics;
-use crate::runtime::threads::messages::{LifecycleEvent, WorkerInput};
-use crate::runtime::threads::queue::{Full, Sender};
 use quoin_storage::tree::TreeHandle;
 use std::sync::Arc;
 use std::thread;

@@ -2,12 +2,12 @@
 //! threads of the connections.
 
 use super::stream::PeerStream;
+use crate::config::Url;
 use crate::limits;
 use crate::node::messages::{PeerBody, PeerMessage};
 use crate::node::peer::member_frame::Lane;
-use crate::runtime::config::Url;
+use crate::runtime::channels::queue::{self, QueueBounds, Receiver, Sender};
 use crate::runtime::observability::metrics::PeerMetrics;
-use crate::runtime::threads::queue::{self, QueueBounds, Receiver, Sender};
 use crate::sync::lock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};

@@ -1,6 +1,6 @@
 //! The accepted connections whose other end has not yet shown that it is a member.
 
-use crate::runtime::config::{Address, Url};
+use crate::config::{Address, Url};
 use crate::runtime::network::listen;
 use crate::runtime::tls::Admission;
 use crate::sync::lock;

@@ -1,6 +1,6 @@
 //! The bytes of a connection between members, with or without TLS.
 
-use crate::runtime::config::Side;
+use crate::config::Side;
 use crate::runtime::tls::{Admission, Alpn, TlsContext, explain};
 use crate::sync::lock;
 use rustls::Connection;

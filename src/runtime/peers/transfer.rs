@@ -10,7 +10,7 @@ use crate::limits;
 use crate::node::cluster::snapshot::SnapshotSource;
 use crate::node::messages::{ReplicaInput, TransferStage};
 use crate::node::peer::frame::Hello;
-use crate::runtime::os;
+use crate::runtime::machine::os;
 use quoin_storage::mvcc;
 use quoin_storage::tree::Reader;
 use std::io;

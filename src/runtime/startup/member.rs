@@ -1,16 +1,17 @@
 //! Finds out which member of which cluster this server is. Once the data directory knows that, the
 //! flags no longer count.
 
+use crate::config::{ClusterMember, Config, FlagError, Url, all_match};
+use crate::data_dir::book_file::BookFile;
+use crate::data_dir::{DataDir, Identity, ids};
 use crate::etcd::Member;
 use crate::node::cluster::book::Book;
 use crate::node::peer::cluster_version::SUPPORTED;
-use crate::runtime::config::{ClusterMember, Config, FlagError, Url, all_match};
-use crate::runtime::data_dir::book_file::BookFile;
-use crate::runtime::data_dir::{DataDir, Identity, ids};
+use crate::runtime::discovery;
 use crate::runtime::network::listen::{self, PeerListener};
-use crate::runtime::start_error::StartError;
+use crate::runtime::peers;
 use crate::runtime::tls::TlsContext;
-use crate::runtime::{discovery, peers};
+use crate::start_error::StartError;
 use quoin_storage::disk::Disk;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,36 +1,38 @@
-//! Opens everything that a server needs before its threads start: the data directory, the listening
-//! sockets, and the state of the member.
+//! Opens everything that a server needs: the data directory, the listening sockets, and the state of
+//! the member. `threads` then starts its threads.
 
 #![forbid(unsafe_code)]
 
+pub mod exposure;
 mod member;
+mod requirements;
 mod settings;
 mod store;
+pub mod threads;
 mod tokens;
 
 use self::store::{Disks, Store};
+use crate::config::Config;
+use crate::config::IoBackend;
+use crate::data_dir::log_directory::Directories;
+use crate::data_dir::{DataDir, NewDirectory, Steps, adoption, ids, layout, member_folder};
 use crate::node::front::{AuthConfig, FrontConfig};
 use crate::node::replica::Replica;
 use crate::propose::command::CommandKind;
-use crate::runtime::async_io::IoBackend;
 use crate::runtime::async_io::executor::IdleExecutor;
 use crate::runtime::audit::writer::AuditWriter;
-use crate::runtime::cgroup::CgroupLimits;
-use crate::runtime::clock::Clock;
-use crate::runtime::config::Config;
-use crate::runtime::data_dir::log_directory::Directories;
-use crate::runtime::data_dir::{
-    DataDir, NewDirectory, Steps, adoption, ids, layout, member_folder,
-};
+use crate::runtime::machine::cgroup::CgroupLimits;
+use crate::runtime::machine::clock::Clock;
+use crate::runtime::machine::memory;
+use crate::runtime::machine::os;
 use crate::runtime::network::access::HttpAccess;
 use crate::runtime::network::listen::{self, Listener};
 use crate::runtime::network::tls::acceptor::TlsAcceptor;
 use crate::runtime::observability::metrics::MetricsSettings;
 use crate::runtime::peers::PeerSettings;
-use crate::runtime::start_error::StartError;
 use crate::runtime::threads::placement::{self, Placement};
 use crate::runtime::tls::TlsContexts;
-use crate::runtime::{memory, os, requirements};
+use crate::start_error::StartError;
 use quoin_storage::disk::{Disk, RealDisk, Ring};
 use quoin_storage::log::LogWriter;
 use quoin_storage::tree::TreeHandle;
@@ -310,8 +312,8 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::choose_placement;
-    use crate::runtime::config::Config;
-    use crate::runtime::os;
+    use crate::config::Config;
+    use crate::runtime::machine::os;
 
     #[test]
     fn other_servers_do_not_change_the_order_of_chosen_cores() {

@@ -3,18 +3,20 @@
 
 use super::member::OpenedMember;
 use crate::apply::{BatchLimits, StateMachine, version_floor};
+use crate::config::Config;
 use crate::consensus::RecoveredLog;
 use crate::consensus::confchange::{KIND_CHANGE, Membership};
+use crate::data_dir::storage::Storage;
+use crate::data_dir::{DataDir, Identity, STAND_IN, TREE, ids};
 use crate::limits;
 use crate::node::cluster::force;
 use crate::node::cluster::install::{InstallError, Installation, MemberFiles, install};
 use crate::node::replica::TreeStateMachine;
-use crate::runtime::config::Config;
-use crate::runtime::data_dir::storage::Storage;
-use crate::runtime::data_dir::{DataDir, Identity, STAND_IN, TREE, ids};
+use crate::runtime::machine::memory;
+use crate::runtime::machine::os;
 use crate::runtime::peers::MissingStore;
-use crate::runtime::start_error::StartError;
-use crate::runtime::{memory, os, requirements};
+use crate::runtime::startup::requirements;
+use crate::start_error::StartError;
 use quoin_storage::disk::{Disk, RealDisk};
 use quoin_storage::log::{LogOptions, LogWriter};
 use quoin_storage::tree::{self, TreeHandle, TreeOptions};

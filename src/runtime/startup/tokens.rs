@@ -2,8 +2,8 @@
 
 use crate::auth::jwt::{Jwt, KeyError};
 use crate::auth::tokens::Tokens;
-use crate::runtime::config::{AuthSettings, JwtSettings};
-use crate::runtime::start_error::StartError;
+use crate::config::{AuthSettings, JwtSettings};
+use crate::start_error::StartError;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};

@@ -1,17 +1,17 @@
 //! The threads that write and search the audit log, and the workers' side of both.
 
-use super::messages::WorkerInput;
-use super::queue::{self, Full, QueueBounds, Receiver, Sender};
-use super::spawn::start_thread;
 use crate::audit::{Page, Query};
+use crate::audit_files;
 use crate::limits;
 use crate::node::front::Front;
 use crate::node::messages::{FrontId, FrontInput};
 use crate::node::replica::Replica;
-use crate::runtime::audit::files;
 use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::audit::writer::AuditWriter;
-use crate::runtime::start_error::StartError;
+use crate::runtime::channels::messages::WorkerInput;
+use crate::runtime::channels::queue::{self, Full, QueueBounds, Receiver, Sender};
+use crate::runtime::machine::spawn::start_thread;
+use crate::start_error::StartError;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -85,7 +85,7 @@ fn search(
         jobs.wait_take(&mut taken, None);
         for (front, query) in taken.drain(..) {
             let is_behind = query.from.is_none() && !records.flush();
-            let mut found = files::search(path, &query);
+            let mut found = audit_files::search(path, &query);
             if let (Ok(page), true) = (&mut found, is_behind) {
                 page.lines.insert_str(0, Page::BEHIND);
             }

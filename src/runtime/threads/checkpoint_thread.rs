@@ -1,13 +1,15 @@
 //! The checkpoint thread: writes the tree file, with lower priority than everything else.
 
 use crate::limits;
+use crate::logger;
 use crate::node::messages::ReplicaInput;
 use crate::node::replica::ReplicaCounts;
 use crate::runtime::audit::queue::AuditQueue;
+use crate::runtime::channels::messages::{CheckpointJob, WorkerInput};
+use crate::runtime::channels::queue::{Receiver, Sender};
+use crate::runtime::machine::memory;
+use crate::runtime::machine::os;
 use crate::runtime::observability::metrics::Metrics;
-use crate::runtime::threads::messages::{CheckpointJob, WorkerInput};
-use crate::runtime::threads::queue::{Receiver, Sender};
-use crate::runtime::{memory, observability::logger, os};
 use quoin_storage::tree::TreeHandle;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

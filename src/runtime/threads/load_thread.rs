@@ -1,10 +1,10 @@
 //! The threads that read pages of the tree for a front or the replica, many at a time.
 
-use super::messages::WorkerInput;
-use super::queue::{self, Full, QueueBounds, Receiver, Sender};
-use super::spawn::start_thread;
+use crate::runtime::channels::messages::WorkerInput;
+use crate::runtime::channels::queue::{self, Full, QueueBounds, Receiver, Sender};
+use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::observability::metrics::Metrics;
-use crate::runtime::start_error::StartError;
+use crate::start_error::StartError;
 use quoin_storage::disk::PageFile;
 use quoin_storage::page::PageRange;
 use std::sync::Arc;

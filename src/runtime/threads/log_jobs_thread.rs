@@ -1,8 +1,8 @@
 //! The thread that does the long jobs of the log: it creates segments, and reads old entries.
 
 use crate::node::messages::{LogEntry, ReplicaInput};
-use crate::runtime::threads::messages::{LogJob, LogTask, ReadJob, WorkerInput};
-use crate::runtime::threads::queue::{Receiver, Sender};
+use crate::runtime::channels::messages::{LogJob, LogTask, ReadJob, WorkerInput};
+use crate::runtime::channels::queue::{Receiver, Sender};
 use quoin_storage::log::{LogError, Spare, SpareJob};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

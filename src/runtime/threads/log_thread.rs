@@ -3,15 +3,15 @@
 //! While a write is in progress, the next batch accumulates in the queue. If requests arrive often,
 //! the next write waits a little for more of them: see [`GroupCommit`].
 
+use crate::logger;
 use crate::node::log_driver::{LogDriver, LogHost};
 use crate::node::messages::ReplicaInput;
 use crate::propose::command::Batch;
-use crate::runtime::clock::Clock;
-use crate::runtime::observability::logger;
+use crate::runtime::channels::messages::{LogJob, LogTask, WorkerInput};
+use crate::runtime::channels::queue::{Receiver, Sender};
+use crate::runtime::machine::clock::Clock;
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::threads::group_commit::GroupCommit;
-use crate::runtime::threads::messages::{LogJob, LogTask, WorkerInput};
-use crate::runtime::threads::queue::{Receiver, Sender};
 use crate::sync::lock;
 use quoin_storage::log::{LogError, LogWriter};
 use std::sync::atomic::{AtomicU64, Ordering};

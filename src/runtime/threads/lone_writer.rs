@@ -2,7 +2,7 @@
 //! waits for this write; see docs/decisions/lone-writer.md.
 
 use crate::limits::{LONE_APPENDS, LONE_WAIT_US};
-use crate::runtime::threads::queue::Receiver;
+use crate::runtime::channels::queue::Receiver;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -47,7 +47,7 @@ impl LoneWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::threads::queue::{QueueBounds, bounded};
+    use crate::runtime::channels::queue::{QueueBounds, bounded};
 
     /// Returns whether the worker waits for a log that responds in time.
     fn waits(writer: &mut LoneWriter) -> bool {

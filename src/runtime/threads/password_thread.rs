@@ -1,12 +1,12 @@
 //! The threads that hash and compare passwords, one for each front.
 
-use super::messages::WorkerInput;
-use super::queue::{self, Full, QueueBounds, Receiver, Sender};
-use super::spawn::start_thread;
 use crate::auth::passwords::PasswordJob;
 use crate::node::messages::FrontInput;
-use crate::runtime::os;
-use crate::runtime::start_error::StartError;
+use crate::runtime::channels::messages::WorkerInput;
+use crate::runtime::channels::queue::{self, Full, QueueBounds, Receiver, Sender};
+use crate::runtime::machine::os;
+use crate::runtime::machine::spawn::start_thread;
+use crate::start_error::StartError;
 use std::thread;
 use std::time::Duration;
 

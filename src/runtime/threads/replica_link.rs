@@ -2,8 +2,8 @@
 
 use crate::node::messages::{ReplicaInput, ReplicaOutput};
 use crate::node::replica::Replica;
-use crate::runtime::threads::messages::WorkerInput;
-use crate::runtime::threads::queue::Sender;
+use crate::runtime::channels::messages::WorkerInput;
+use crate::runtime::channels::queue::Sender;
 use std::cell::RefCell;
 use std::rc::Rc;
 

@@ -7,16 +7,20 @@
 //! one message to each other worker, one wake-up to each connection that has something to send.
 
 use super::audit_threads::AuditThreads;
-use super::queue::Sender;
+use super::senders::ThreadSenders;
 use crate::auth::passwords::PasswordJob;
 use crate::limits;
+use crate::logger;
 use crate::node::front::{Front, FrontConfig, FrontOutput, Notice};
 use crate::node::messages::{FrontId, FrontInput, ReplicaInput, ReplicaOutput};
 use crate::node::replica::Replica;
 use crate::runtime::async_io::socket;
 use crate::runtime::async_io::task::Task;
 use crate::runtime::async_io::timer::{WakeAfterPoll, wake_again};
-use crate::runtime::clock::Clock;
+use crate::runtime::channels::messages::{LifecycleEvent, LogTask, WorkerInput};
+use crate::runtime::channels::queue::Sender;
+use crate::runtime::channels::queue::{Full, Receiver};
+use crate::runtime::machine::clock::Clock;
 use crate::runtime::network::accept::{self, Accepted, ConnectionLimit};
 use crate::runtime::network::access::HttpAccess;
 use crate::runtime::network::front_context::FrontContext;
@@ -24,10 +28,8 @@ use crate::runtime::network::listen::Listener;
 use crate::runtime::network::{client_log, serve};
 use crate::runtime::observability::log_limit::LogLimit;
 use crate::runtime::observability::metrics::{Metrics, WorkerMetrics};
-use crate::runtime::observability::{logger, slow_requests};
+use crate::runtime::observability::slow_requests;
 use crate::runtime::threads::lone_writer::LoneWriter;
-use crate::runtime::threads::messages::{LifecycleEvent, LogTask, ThreadSenders, WorkerInput};
-use crate::runtime::threads::queue::{Full, Receiver};
 use crate::runtime::threads::replica_link::ReplicaLink;
 use quoin_storage::disk::PageFile;
 use quoin_storage::page::PageRange;
@@ -169,7 +171,7 @@ impl Worker {
     fn send_stats(&self) {
         if let Some(context) = &self.front {
             let input = FrontInput::Time {
-                unix_ms: crate::runtime::clock::unix_ms(),
+                unix_ms: crate::runtime::machine::clock::unix_ms(),
             };
             (context.front.borrow_mut()).step(input, self.clock.now_ns());
         }

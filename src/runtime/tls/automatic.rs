@@ -1,6 +1,6 @@
 //! Creates the self-signed certificates of `--auto-tls` and `--peer-auto-tls`.
 
-use crate::runtime::config::{Address, Url};
+use crate::config::{Address, Url};
 use quoin_storage::disk::{Disk as _, RealDisk};
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
 use std::error::Error;

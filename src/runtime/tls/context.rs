@@ -3,7 +3,7 @@
 use super::closer::Closer;
 use super::credentials::{Credentials, Expiry};
 use super::protocol::Protocol;
-use crate::runtime::config::{CertificateSettings, Side};
+use crate::config::{CertificateSettings, Side};
 use crate::sync::lock;
 use crate::tls::certificate::{common_name, parse, server_name};
 use crate::tls::pem::{self, FileStamps};

@@ -2,7 +2,7 @@
 
 use super::protocol::Protocol;
 use super::trust::Trust;
-use crate::runtime::config::{CertificateSettings, Side};
+use crate::config::{CertificateSettings, Side};
 use crate::tls::certificate::{common_name, parse, server_name};
 use crate::tls::pem;
 use rustls::pki_types::{CertificateDer, UnixTime};

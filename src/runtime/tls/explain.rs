@@ -1,6 +1,6 @@
 //! Says why a handshake has failed, and what helps.
 
-use crate::runtime::config::Side;
+use crate::config::Side;
 use rustls::{AlertDescription, CertificateError, Error};
 
 /// Returns the rest of a sentence about the other end, which it calls "it".

@@ -1,6 +1,6 @@
 //! The versions of TLS and the cipher suites that the operator allows.
 
-use crate::runtime::config::TlsSettings;
+use crate::config::TlsSettings;
 use rustls::SupportedProtocolVersion;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::version::{TLS12, TLS13};

@@ -1,7 +1,7 @@
 //! Replaces the credentials when their files change.
 
 use super::context::TlsContext;
-use crate::runtime::config::Side;
+use crate::config::Side;
 use std::thread;
 use std::time::Duration;
 

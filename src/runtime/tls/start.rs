@@ -4,9 +4,9 @@ use super::automatic;
 use super::context::TlsContext;
 use super::protocol::Protocol;
 use super::rotation::watch_files;
-use crate::runtime::config::{Config, Side};
-use crate::runtime::start_error::StartError;
-use crate::runtime::threads::spawn::start_thread;
+use crate::config::{Config, Side};
+use crate::runtime::machine::spawn::start_thread;
+use crate::start_error::StartError;
 use std::sync::Arc;
 
 /// The contexts of the sides that have a certificate.

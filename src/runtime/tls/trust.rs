@@ -1,6 +1,6 @@
 //! Decides whether the certificate of the other end is accepted.
 
-use crate::runtime::config::{CertificateSettings, Side};
+use crate::config::{CertificateSettings, Side};
 use crate::tls::authorities::{Authorities, signature_checks};
 use crate::tls::certificate::{common_name, is_valid_for, parse};
 use crate::tls::pem::Source;

@@ -15,7 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use quoin::api::{Alarm, AuthError};
 use quoin::client::{BlockingClient, ClientError, ClientResponse};
-use quoin::runtime::go_duration;
+use quoin::etcd::go_duration;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 

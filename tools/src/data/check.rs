@@ -4,7 +4,7 @@ use super::node::{Node, read_error};
 use super::show;
 use crate::error::CommandError;
 use quoin::apply;
-use quoin::runtime::data_dir::TREE;
+use quoin::data_dir::TREE;
 use quoin_storage::disk::RealDisk;
 use quoin_storage::log::{self, LogOptions};
 use quoin_storage::mvcc;

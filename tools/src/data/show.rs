@@ -3,7 +3,7 @@
 use super::node::read_error;
 use crate::error::{CommandError, failed};
 use quoin::auth::AuthState;
-use quoin::runtime::data_dir::{Identity, TREE};
+use quoin::data_dir::{Identity, TREE};
 use quoin_storage::disk::Disk;
 use quoin_storage::log::{self, LogItem};
 use quoin_storage::mvcc;

@@ -1,6 +1,6 @@
 //! The thread that runs long functions for the tasks of an executor.
 
-use crate::runtime::os;
+use crate::runtime::machine::os;
 use std::cell::RefCell;
 use std::io;
 use std::sync::mpsc;

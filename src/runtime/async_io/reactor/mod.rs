@@ -11,7 +11,7 @@ mod tests;
 pub mod timers;
 pub mod wakers;
 
-use crate::runtime::ring::{Completion, Ring};
+use crate::runtime::async_io::ring::{Completion, Ring};
 use sockets::Sockets;
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;

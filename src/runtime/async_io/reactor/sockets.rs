@@ -6,8 +6,8 @@
 //! while the buffers are scarce or missing.
 
 use super::wakers::store_waker;
-use crate::runtime::os;
-use crate::runtime::ring::{BUFFER_BYTES, BUFFERS, Completion, Received, Ring};
+use crate::runtime::async_io::ring::{BUFFER_BYTES, BUFFERS, Completion, Received, Ring};
+use crate::runtime::machine::os;
 use slab::Slab;
 use socket2::SockRef;
 use std::cell::RefCell;

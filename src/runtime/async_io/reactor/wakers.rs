@@ -1,7 +1,7 @@
 //! The wakers of tasks. They show the reactor whether a task is ready, and end its sleep when another
 //! thread wakes a task; glommio's own wakers do neither.
 
-use crate::runtime::os;
+use crate::runtime::machine::os;
 use slab::Slab;
 use std::cell::{Cell, RefCell};
 use std::fs::File;

@@ -13,7 +13,7 @@ use crate::runtime::network::access::disallowed_host_text;
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::listen::ListenerKind;
 use crate::runtime::observability::exposition;
-use crate::runtime::version::VERSION;
+use crate::version::VERSION;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
     CONNECTION, HOST, HeaderName, HeaderValue, LOCATION, ORIGIN,

@@ -3,10 +3,10 @@
 
 use crate::limits;
 use crate::runtime::async_io::oneshot;
-use crate::runtime::memory;
-use crate::runtime::start_error::StartError;
-use crate::runtime::threads::spawn::start_thread;
+use crate::runtime::machine::memory;
+use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::tls::{Admission, Alpn, Closer, Credentials, TlsContext};
+use crate::start_error::StartError;
 use crate::sync::lock;
 use rustls::{Error, ServerConnection};
 use std::collections::BTreeMap;

@@ -2,10 +2,10 @@
 
 use super::acceptor::TlsAcceptor;
 use super::session::TlsSession;
+use crate::config::Side;
 use crate::limits;
 use crate::node::front::SocketAction;
 use crate::runtime::async_io::timer::sleep;
-use crate::runtime::config::Side;
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::listen::{ListenerKind, ListenerTls};
 use crate::runtime::network::transport::Transport;

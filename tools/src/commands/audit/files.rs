@@ -4,7 +4,7 @@
 use crate::error::{CommandError, refusal};
 use crate::input::LineReader;
 use quoin::audit::{LineFormatter, Page, Query};
-use quoin::runtime::audit::files;
+use quoin::audit_files;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
@@ -74,10 +74,10 @@ impl FileSearch {
 
     /// `current` is the device and the inode of the current file, which may have been rotated since.
     fn open_rotated(&mut self, current: Option<(u64, u64)>) -> io::Result<()> {
-        let numbers = files::numbers(&self.path)?;
+        let numbers = audit_files::numbers(&self.path)?;
         let mut searched = Vec::new();
         for pair in numbers.windows(2) {
-            let path = files::rotated_path(&self.path, pair[0]);
+            let path = audit_files::rotated_path(&self.path, pair[0]);
             searched.extend(path.file_name().map(ToOwned::to_owned));
             match File::open(&path) {
                 Ok(file) => {
@@ -96,7 +96,7 @@ impl FileSearch {
         }
         // Other programs call them audit.log.000001.gz, audit.log.1 or audit.log-20260101.
         let own = self.path.file_name().unwrap_or_default().as_encoded_bytes();
-        for entry in fs::read_dir(files::directory(&self.path))? {
+        for entry in fs::read_dir(audit_files::directory(&self.path))? {
             let name = entry?.file_name();
             let suffix = name.as_encoded_bytes().strip_prefix(own);
             if matches!(suffix, Some([b'.' | b'-', b'0'..=b'9', ..])) && !searched.contains(&name) {

@@ -8,9 +8,9 @@ use super::watch::{self, PATIENCE, Watch};
 use crate::error::{CommandError, failed};
 use crate::remote::Remote;
 use crate::remote::fields::no_fields;
+use quoin::data_dir::convert::{Converted, NewStore, Progress};
+use quoin::data_dir::restore::RestoreOptions;
 use quoin::etcd_file::EtcdFile;
-use quoin::runtime::data_dir::convert::{Converted, NewStore, Progress};
-use quoin::runtime::data_dir::restore::RestoreOptions;
 use quoin_storage::mvcc::lease::LeaseRecord;
 use std::io::{self, Write as _};
 

@@ -1,0 +1,19 @@
+//! The queues through which a thread reaches the others.
+
+use crate::runtime::channels::messages::{CheckpointJob, LifecycleEvent, LogTask, WorkerInput};
+use crate::runtime::channels::queue::Sender;
+use crate::runtime::peers::PeerSenders;
+
+/// The queues to all other threads.
+#[derive(Clone)]
+pub struct ThreadSenders {
+    pub log: Sender<LogTask>,
+    pub checkpoint: Sender<Box<CheckpointJob>>,
+    /// The worker of the replica.
+    pub replica: Sender<WorkerInput>,
+    /// The workers of the fronts, by number.
+    pub fronts: Vec<Sender<WorkerInput>>,
+    pub events: Sender<LifecycleEvent>,
+    /// The connections to the other members.
+    pub peers: PeerSenders,
+}
