@@ -1,10 +1,10 @@
 //! quoin: a strongly consistent, replicated key-value store.
 //!
 //! The client library consists of `client`, [`api`] and [`wire`]. A program that uses them keeps
-//! working with later releases; docs/upgrades.md has the details.
+//! working with later releases; docs/operating/upgrades.md has the details.
 //!
 //! The hidden modules are the server's own. They are public only for quoin's programs and tests, and
-//! may change in any release. docs/ARCHITECTURE.md follows a request through them.
+//! may change in any release. docs/internals/architecture.md follows a request through them.
 
 pub mod wire;
 

@@ -1,5 +1,5 @@
 //! Errors that keep the server from starting, each with its remedy, and the command that prints the
-//! section on it from docs/troubleshooting.md.
+//! section on it from docs/operating/troubleshooting.md.
 
 #![forbid(unsafe_code)]
 
@@ -148,7 +148,7 @@ impl StartError {
         }
     }
 
-    /// The title of the section in docs/troubleshooting.md that explains the remedy.
+    /// The title of the section in docs/operating/troubleshooting.md that explains the remedy.
     pub fn section(&self) -> &'static str {
         match self {
             StartError::OldKernel(_) => "The kernel is too old",

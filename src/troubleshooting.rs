@@ -4,7 +4,7 @@
 #![forbid(unsafe_code)]
 
 /// The page; `quoin explain` prints its sections.
-const PAGE: &str = include_str!("../docs/troubleshooting.md");
+const PAGE: &str = include_str!("../docs/operating/troubleshooting.md");
 
 /// Returns each section's title and text.
 fn sections() -> impl Iterator<Item = (&'static str, &'static str)> {

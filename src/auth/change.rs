@@ -1,4 +1,4 @@
-//! A change of users and roles, as the log stores it; docs/FORMAT.md describes the bytes.
+//! A change of users and roles, as the log stores it; docs/reference/formats.md describes the bytes.
 
 use super::Permission;
 use super::records::text;

@@ -1,4 +1,4 @@
-//! The bytes of everything about users that the log and the store contain; see docs/FORMAT.md.
+//! The bytes of everything about users that the log and the store contain; see docs/reference/formats.md.
 
 use super::fuzz::{fuzz_call, fuzz_stored};
 use super::records::{self, Record};

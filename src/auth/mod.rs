@@ -1,4 +1,4 @@
-//! Users, roles and permissions. docs/decisions/access.md has the reasons for the design.
+//! Users, roles and permissions. docs/internals/decisions/access.md has the reasons for the design.
 //!
 //! - `state` and `records` are what the store contains, and `change` is how the log changes it.
 //! - `class` says what each request needs, and `rights` whether a user has that.

@@ -1,4 +1,4 @@
-//! Users and roles as the state tree stores them; docs/FORMAT.md describes the bytes.
+//! Users and roles as the state tree stores them; docs/reference/formats.md describes the bytes.
 
 use crate::etcd::pb::{self, Value, read_fields};
 use quoin_storage::mvcc::Error;

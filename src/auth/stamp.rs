@@ -1,5 +1,5 @@
 //! The note with which a front sends a write to the log: who asked for it, and when it was checked.
-//! docs/FORMAT.md describes the bytes.
+//! docs/reference/formats.md describes the bytes.
 
 use core::net::{IpAddr, SocketAddr};
 

@@ -1,4 +1,4 @@
-//! Names that release 4e4b940 has in `client`, for the programs that use them (docs/upgrades.md).
+//! Names that release 4e4b940 has in `client`, for the programs that use them (docs/operating/upgrades.md).
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::time::Instant;

@@ -1,6 +1,6 @@
 //! All flags: the type and default of each, and how the server treats it.
 //!
-//! A new flag needs an entry in [`FLAGS`] and a field in [`Config`]; docs/ARCHITECTURE.md lists all
+//! A new flag needs an entry in [`FLAGS`] and a field in [`Config`]; docs/internals/architecture.md lists all
 //! steps.
 //!
 //! [`Config`]: super::settings::Config
@@ -374,7 +374,7 @@ mod tests {
 
     #[test]
     fn the_page_on_compatibility_lists_every_flag_as_it_is() {
-        let page = include_str!("../../docs/compatibility.md");
+        let page = include_str!("../../docs/reference/etcd/README.md");
         let (_, table) = page.split_once("| flags | here |").expect("the table");
         let (table, _) = table.split_once("\n\n").expect("its end");
         let mut listed: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -386,8 +386,12 @@ mod tests {
         }
         for flag in FLAGS {
             let said = listed.remove(flag.name);
-            let said = said
-                .unwrap_or_else(|| panic!("docs/compatibility.md does not list --{}", flag.name));
+            let said = said.unwrap_or_else(|| {
+                panic!(
+                    "docs/reference/etcd/README.md does not list --{}",
+                    flag.name
+                )
+            });
             let fits = said.iter().any(|said| match flag.support {
                 Support::Supported(_) => !said.starts_with("not"),
                 Support::Ignored(_) => said.starts_with("not needed"),

@@ -110,7 +110,7 @@ impl Membership {
         self.removed.drain(..surplus);
     }
 
-    /// Encodes the membership for storage; `docs/FORMAT.md` describes the bytes.
+    /// Encodes the membership for storage; `docs/reference/formats.md` describes the bytes.
     pub fn encode(&self) -> Vec<u8> {
         let version = match self.removed.is_empty() {
             true => VERSION,

@@ -1,4 +1,4 @@
-//! Raft messages as bytes, for the connections between members. `docs/PEERS.md` describes them.
+//! Raft messages as bytes, for the connections between members. `docs/reference/peer-protocol.md` describes them.
 //!
 //! The raft crate's own encoding is not used: its parser recurses without limit on malicious input.
 //! The data of entries is not copied when a message is decoded.

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 pub const TREE: &str = "tree";
 /// The name of the file that holds reserve space for the tree.
 pub(super) const SPARE: &str = "tree.spare";
-/// The name of the file that lists the members of the cluster; see `docs/FORMAT.md`.
+/// The name of the file that lists the members of the cluster; see `docs/reference/formats.md`.
 pub const MEMBERS: &str = "members";
 /// The folder of the empty store with which a member waits for a snapshot. Each start removes it.
 pub const STAND_IN: &str = "waiting";

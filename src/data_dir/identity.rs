@@ -1,4 +1,4 @@
-//! The identity file, which names the member that a data directory belongs to. `docs/FORMAT.md`
+//! The identity file, which names the member that a data directory belongs to. `docs/reference/formats.md`
 //! describes its format.
 
 use crate::data_dir::ids;

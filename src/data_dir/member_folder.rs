@@ -1,5 +1,5 @@
 //! The folder `member`, in which etcd keeps all its files: the guard there, on which etcd fails to
-//! start, and a store that 0.2.0 has restored there. `docs/FORMAT.md` specifies both.
+//! start, and a store that 0.2.0 has restored there. `docs/reference/formats.md` specifies both.
 
 use crate::data_dir::directory::{data_dir_error, is_segment};
 use crate::data_dir::identity::IDENTITY_BYTES;

@@ -1,5 +1,5 @@
 //! Moves a store that lies beside the folder `member` into that folder, or aside if the folder holds
-//! another store. A crash at any point loses nothing. `docs/FORMAT.md` lists the steps.
+//! another store. A crash at any point loses nothing. `docs/reference/formats.md` lists the steps.
 
 use crate::data_dir::directory::{data_dir_error, is_reserved};
 use crate::data_dir::identity::{IDENTITY, Identity, marker};

@@ -1,5 +1,5 @@
 //! The stop record: what a store needs of a log that is in another directory. With it, a copy of a
-//! stopped server's folder `member` starts without that directory. `docs/FORMAT.md` describes its
+//! stopped server's folder `member` starts without that directory. `docs/reference/formats.md` describes its
 //! format.
 
 use crate::apply::Failure;

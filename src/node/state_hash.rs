@@ -8,7 +8,7 @@
 //!   (`apply::execute`). The record of a lease contains the granted TTL and the remaining time that
 //!   a leader has logged; the deadlines, which depend on a clock, are never stored.
 //! - Each transaction of the store contains whole entries, and the applied index changes with it.
-//! - Each record has a single encoding (`docs/FORMAT.md`). A release that stores a record in another
+//! - Each record has a single encoding (`docs/reference/formats.md`). A release that stores a record in another
 //!   form has to hash the present form nevertheless, because other members may run older releases.
 //!   For the same reason, new kinds of state are hashed only from a new cluster version on.
 //!
@@ -34,7 +34,7 @@ const LOCAL: [u8; 2] = [StateKind::PURGE.0, StateKind::COMPACTION_HASH.0];
 
 /// Hashes a part of the state: up to `entries` entries of the state tree, from the key `first` on,
 /// and always the fields of `meta`. Returns the CRC-32C, and the first key of the next part; `None`
-/// if this part is the last one. `docs/PEERS.md` lists the hashed bytes.
+/// if this part is the last one. `docs/reference/peer-protocol.md` lists the hashed bytes.
 pub fn hash_state(
     tree: &impl TreeRead,
     meta: &Meta,

@@ -1,4 +1,4 @@
-//! Names that release 4e4b940 has in `wire`, for the programs that use them (docs/upgrades.md).
+//! Names that release 4e4b940 has in `wire`, for the programs that use them (docs/operating/upgrades.md).
 
 use super::{Events, Frame, Kind, RangeDraft, RangeEncoder, WatchIds, peek_requests};
 

@@ -59,7 +59,7 @@ pub const TXN_DEPTH_MAX: usize = 128;
 /// ones.
 pub const TXN_OPS_MAX: usize = 1 << 16;
 
-/// Defines the size of each struct of the archives, and checks it. The sizes are those of PROTOCOL.md:
+/// Defines the size of each struct of the archives, and checks it. The sizes are those of protocol.md:
 /// the alignment is 1, and there is no padding.
 macro_rules! sizes {
     ($($name:ident = $bytes:literal, $archived:ident;)*) => {$(

@@ -1,6 +1,6 @@
 //! The native protocol: conversions between bytes and messages. Uses no sockets and no clocks.
 //!
-//! docs/PROTOCOL.md specifies every byte, and a test compares this code with its golden vectors.
+//! docs/reference/protocol.md specifies every byte, and a test compares this code with its golden vectors.
 //! Reading order: `layout` shows the formats, `preamble` opens a connection, `frame` finds the
 //! frames in it, and `kind` lists the kinds of messages. `request` and `reply` encode all bodies and
 //! decode them in place, with one module for each group of messages: `kv_request` and `kv_reply`,

@@ -1,5 +1,5 @@
 //! Tests every key-value call against the real server over the native protocol: through the client
-//! for tokio, the client for threads, and the Python client that was written from PROTOCOL.md
+//! for tokio, the client for threads, and the Python client that was written from protocol.md
 //! alone.
 
 use std::io::Write;

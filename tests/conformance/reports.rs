@@ -91,7 +91,7 @@ fn labels(address: SocketAddr) -> BTreeSet<(String, String)> {
     all
 }
 
-/// Whether docs/compatibility.md lists a label of etcd as different, or it names this member.
+/// Whether docs/reference/etcd/README.md lists a label of etcd as different, or it names this member.
 fn may_differ(metric: &str, label: &str) -> bool {
     let (name, value) = label.split_once("=\"").unwrap_or_default();
     let value = value.trim_end_matches('"');

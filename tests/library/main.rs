@@ -2,7 +2,7 @@
 //!
 //! Most of the check is that this program compiles: `releases/` uses every public item of each
 //! release with its full signature. An error there means that a change breaks programs. Undo the
-//! change and add a new item instead (docs/upgrades.md); the recorded files stay as they are.
+//! change and add a new item instead (docs/operating/upgrades.md); the recorded files stay as they are.
 
 #[allow(
     dead_code,

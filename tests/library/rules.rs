@@ -129,11 +129,14 @@ fn every_recorded_release_is_compiled() {
 
 #[test]
 fn the_manual_lists_every_exception() {
-    let manual = read(&path("docs/upgrades.md"));
+    let manual = read(&path("docs/operating/upgrades.md"));
     let rows: Vec<&str> = manual.lines().filter(|l| l.starts_with('|')).collect();
     for exception in listed("exceptions.txt") {
         let item = exception.split(' ').next().unwrap_or(&exception);
         let is_listed = rows.iter().any(|row| row.contains(&format!("`{item}`")));
-        assert!(is_listed, "docs/upgrades.md has no row for `{item}`");
+        assert!(
+            is_listed,
+            "docs/operating/upgrades.md has no row for `{item}`"
+        );
     }
 }

@@ -1,4 +1,4 @@
-"""A client of quoin's native protocol, written from docs/PROTOCOL.md alone.
+"""A client of quoin's native protocol, written from docs/reference/protocol.md alone.
 
 It is small, blocking, and uses only Python's standard library. It shows that the page contains
 everything that is needed to write a client, and the tests use it as an independent client.

@@ -1,4 +1,4 @@
-"""Checks quoin_client.py against the golden vectors of docs/PROTOCOL.md and, if QUOIN_ADDRESS
+"""Checks quoin_client.py against the golden vectors of docs/reference/protocol.md and, if QUOIN_ADDRESS
 names a running, empty server, against that server. QUOIN_USERS_ADDRESS names one for `Logins`.
 
     python3 tests/python/test_protocol.py
@@ -62,7 +62,7 @@ from quoin_client import (
     WatchProgressed,
 )
 
-PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs" / "PROTOCOL.md"
+PAGE = pathlib.Path(__file__).resolve().parents[2] / "docs" / "reference" / "protocol.md"
 
 
 def vectors():

@@ -33,7 +33,7 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     // The page lists the flags of etcd that `--help` leaves out.
     let page = git(&[
         "show",
-        &format!("{}:docs/compatibility.md", fixtures.commit),
+        &format!("{}:docs/reference/etcd/README.md", fixtures.commit),
     ]);
     let text = page + &succeed(programs.command("quoin").arg("--help"));
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');

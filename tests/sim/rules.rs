@@ -348,7 +348,7 @@ fn reads_that_ask_are_answered_once_with_their_token() {
     assert_eq!(tokens, [(7, true), (8, true)]);
 }
 
-/// The numbers of Raft messages in docs/PEERS.md.
+/// The numbers of Raft messages in docs/reference/peer-protocol.md.
 const APPEND: u8 = 1;
 const VOTE_RESPONSE: u8 = 4;
 const HEARTBEAT: u8 = 7;

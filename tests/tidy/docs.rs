@@ -74,7 +74,8 @@ fn anchors_are_made_as_renderers_make_them() {
 
 #[test]
 fn messages_name_sections_that_exist() {
-    let page = fs::read_to_string(root().join("docs/troubleshooting.md")).expect("the page");
+    let page =
+        fs::read_to_string(root().join("docs/operating/troubleshooting.md")).expect("the page");
     let mut wrong = Vec::new();
     let mut found = 0;
     for (name, text) in sources(&["src"]) {
@@ -87,7 +88,7 @@ fn messages_name_sections_that_exist() {
             found += 1;
             if !page.contains(&format!("\n## {title}\n")) {
                 wrong.push(format!(
-                    "{name}: docs/troubleshooting.md has no section '{title}'"
+                    "{name}: docs/operating/troubleshooting.md has no section '{title}'"
                 ));
             }
         }

@@ -527,8 +527,8 @@ fn unsafe_code_stays_in_the_files_that_need_it() {
 
 #[test]
 fn pages_about_the_code_name_files_and_functions_that_exist() {
-    let mut pages = vec![root().join("docs/ARCHITECTURE.md")];
-    let decisions = fs::read_dir(root().join("docs/decisions")).expect("the decisions");
+    let mut pages = vec![root().join("docs/internals/architecture.md")];
+    let decisions = fs::read_dir(root().join("docs/internals/decisions")).expect("the decisions");
     pages.extend(decisions.map(|entry| entry.expect("a readable entry").path()));
     let mut wrong = Vec::new();
     for path in pages {

@@ -1,10 +1,10 @@
-//! Generates docs/quoinctl.md from the definitions of the commands, and compares it with the page.
+//! Generates docs/reference/quoinctl.md from the definitions of the commands, and compares it with the page.
 
 use crate::cli::Cli;
 use clap::{Arg, Command, CommandFactory};
 use std::fs;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/quoinctl.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/quoinctl.md");
 const REGENERATE: &str = "QUOIN_WRITE_REFERENCE=1 cargo test --workspace --bin quoinctl reference";
 
 /// Returns the visible commands below `parent`, each with its whole name.
@@ -103,7 +103,7 @@ fn the_page_is_up_to_date() {
     let page = fs::read_to_string(PAGE).unwrap_or_default();
     assert!(
         page == reference,
-        "docs/quoinctl.md differs from the definitions of the commands; regenerate it with: \
+        "docs/reference/quoinctl.md differs from the definitions of the commands; regenerate it with: \
          {REGENERATE}"
     );
 }

@@ -1,4 +1,4 @@
-# Three members of quoin for the programs of a Kubernetes cluster. docs/kubernetes.md explains each step.
+# Three members of quoin for the programs of a Kubernetes cluster. docs/operating/kubernetes.md explains each step.
 #
 # This example uses neither TLS nor users. The network policy therefore admits only pods with the
 # label quoin-client: "true"; your network plugin must support policies.

@@ -1,5 +1,5 @@
 # quoin in the place of etcd on a control plane of one machine, as /etc/kubernetes/manifests/etcd.yaml.
-# docs/kubernetes.md explains it. Replace "node" and 10.0.0.1 by the machine's name and address.
+# docs/operating/kubernetes.md explains it. Replace "node" and 10.0.0.1 by the machine's name and address.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -125,7 +125,7 @@ fn with_corrupt_data_no_client_writes_and_all_may_read() {
     assert_eq!(server.delete("k", ""), 1);
 }
 
-/// docs/FORMAT.md documents these bytes.
+/// docs/reference/formats.md documents these bytes.
 #[test]
 fn alarms_are_stored_as_the_format_says() {
     let mut server = Server::new();

@@ -2,7 +2,7 @@
 //! [`Barrier`] and a [`DoubleBarrier`], a [`Queue`], a [`Registry`] of services, a [`Transactor`]
 //! for updates of several keys, and a [`Cache`] that a watch keeps up to date.
 //!
-//! docs/RECIPES.md explains how each works and what it guarantees. These rules hold for all of
+//! docs/guide/recipes.md explains how each works and what it guarantees. These rules hold for all of
 //! them:
 //!
 //! - Everything that a client holds, such as a lock, depends on a lease (a [`Session`]). The lease

@@ -44,7 +44,7 @@ const committed = (overview) => Math.max(...overview.members.map((it) => it.repo
 /** @param {string} command */
 const run = (command) => el("code", "", command);
 
-/** Points to a section of docs/troubleshooting.md. @param {string} section */
+/** Points to a section of docs/operating/troubleshooting.md. @param {string} section */
 const explain = (section) => el("span", "", " More: ", run(`quoin explain '${section}'`));
 
 /** @param {"warn" | "bad"} tone @param {string} what @param {Child[]} remedy */

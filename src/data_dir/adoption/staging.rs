@@ -1,7 +1,7 @@
 //! Replaces the store of a data directory so that a crash at any point loses nothing. The new store
 //! is built in a folder of its own, and counts from the moment at which its guard is in place.
 //! It ends beside the folder `member`, with the request to move it inside, so that 0.2.0 and this
-//! release can complete each other's steps. `docs/FORMAT.md` lists them.
+//! release can complete each other's steps. `docs/reference/formats.md` lists them.
 
 use crate::data_dir::directory::{SPARE, data_dir_error, is_reserved, is_segment};
 use crate::data_dir::layout::{self, MOVING};

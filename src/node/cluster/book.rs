@@ -1,5 +1,5 @@
 //! What a member knows about its cluster without its store, which may be missing or damaged.
-//! `docs/FORMAT.md` describes the file.
+//! `docs/reference/formats.md` describes the file.
 
 use crate::etcd::Member;
 use crate::etcd::pb::{Fields, put_bool, put_element, put_u64};

@@ -1,5 +1,5 @@
 //! The context of a log entry that changes the membership: who has asked for the change, and what
-//! it stores. `docs/FORMAT.md` describes the bytes.
+//! it stores. `docs/reference/formats.md` describes the bytes.
 
 use crate::apply::RosterChange;
 use crate::etcd::Member;

@@ -1,5 +1,5 @@
 //! Copies a store from one member to another, as a stream: a prefix with the position in the log and
-//! the state that backups lack, and then a backup. `docs/PEERS.md` describes the bytes.
+//! the state that backups lack, and then a backup. `docs/reference/peer-protocol.md` describes the bytes.
 //!
 //! Both sides need bounded memory. The sender pins a root only for one step, so nothing may be
 //! purged meanwhile; each step checks that.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// The format in which `Maintenance/Snapshot` sends the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SnapshotFormat {
-    /// The format of docs/FORMAT.md.
+    /// The format of docs/reference/formats.md.
     Quoin,
     /// A bbolt file, as etcd sends it.
     Etcd,

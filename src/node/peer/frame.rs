@@ -1,4 +1,4 @@
-//! The frames in which members send each other messages. `docs/PEERS.md` specifies them.
+//! The frames in which members send each other messages. `docs/reference/peer-protocol.md` specifies them.
 //!
 //! A frame is a header of [`HEADER_BYTES`] and a body. The checksum covers everything after it, so
 //! a damaged message never reaches consensus.

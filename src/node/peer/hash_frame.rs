@@ -1,5 +1,5 @@
 //! Requests for hashes and their answers as bytes; see [`frame`](super::frame).
-//! `docs/PEERS.md` describes them.
+//! `docs/reference/peer-protocol.md` describes them.
 
 use crate::node::messages::{HashRequest, HashResponse, PeerBody, StateHashRequest};
 use crate::propose::MemberRun;

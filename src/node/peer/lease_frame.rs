@@ -1,5 +1,5 @@
 //! Forwarded lease requests and their responses as bytes; see [`frame`](super::frame).
-//! `docs/PEERS.md` describes them.
+//! `docs/reference/peer-protocol.md` describes them.
 
 use crate::node::messages::{
     ForwardedLeaseResponses, FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest, PeerBody,

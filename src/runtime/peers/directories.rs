@@ -4,7 +4,7 @@
 //! has acknowledged. If it took part in the cluster again, it could help to elect a leader without
 //! these writes. So each member records in the file `peers` which data directory every founder
 //! has, and refuses any other directory of the same member. A founder takes part in the cluster
-//! only after all others have recorded its directory. `docs/decisions/lost-data.md` gives the
+//! only after all others have recorded its directory. `docs/internals/decisions/lost-data.md` gives the
 //! reasons.
 //!
 //! The record of a single member can be wrong: if the member has started on the directory of an
@@ -16,7 +16,7 @@ use crate::sync::lock;
 use quoin_storage::disk::Disk;
 use std::sync::{Arc, Mutex};
 
-/// The name of the file; `docs/FORMAT.md` describes it.
+/// The name of the file; `docs/reference/formats.md` describes it.
 const FILE: &str = "peers";
 
 const MAGIC: [u8; 8] = *b"quoinprs";

@@ -1,4 +1,4 @@
-//! Checks the encoders and decoders against the golden vectors of docs/PROTOCOL.md.
+//! Checks the encoders and decoders against the golden vectors of docs/reference/protocol.md.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ const LEASE: i64 = 0x0102_0304_0506_0708;
 /// Returns the fenced blocks of the page whose info string is `golden KEY`: hex bytes, with `#`
 /// for comments.
 fn page() -> BTreeMap<String, Vec<u8>> {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/PROTOCOL.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/protocol.md");
     let page = std::fs::read_to_string(path).expect("the page exists");
     let mut vectors = BTreeMap::new();
     let mut open: Option<(String, Vec<u8>)> = None;
@@ -400,7 +400,7 @@ fn the_vectors_of_the_page_are_read_back() {
 
 #[test]
 fn the_page_lists_every_error_and_every_malformation() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/PROTOCOL.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/protocol.md");
     let page = std::fs::read_to_string(path).expect("the page exists");
     for error in Error::ALL {
         let unknown = if error.has_unknown_outcome() {

@@ -1,4 +1,4 @@
-//! The binary format of the log. `docs/FORMAT.md` describes it in prose; a test compares encoded
+//! The binary format of the log. `docs/reference/formats.md` describes it in prose; a test compares encoded
 //! records with fixed bytes.
 //!
 //! All numbers are little-endian.

@@ -1,7 +1,7 @@
 //! The write-ahead log: pre-zeroed, recycled segments of checksummed records, with one durable
 //! write at a time.
 //!
-//! `docs/FORMAT.md` describes the binary format. A [`LogWriter`] is used as follows:
+//! `docs/reference/formats.md` describes the binary format. A [`LogWriter`] is used as follows:
 //!
 //! 1. [`LogWriter::open`] recovers the log and returns its contents.
 //! 2. [`LogWriter::stage`] adds records, and [`LogWriter::flush`] makes everything staged durable

@@ -12,7 +12,7 @@
 //!                  | digits: the rest
 //! ```
 //!
-//! A record has exactly one valid encoding; anything else is rejected. docs/FORMAT.md describes
+//! A record has exactly one valid encoding; anything else is rejected. docs/reference/formats.md describes
 //! every field.
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! Encodes a store as one stream of bytes: its leases, alarms, users and roles, and all retained
-//! history up to one revision. docs/FORMAT.md describes every byte.
+//! history up to one revision. docs/reference/formats.md describes every byte.
 //!
 //! Writing and reading a snapshot each take one pass over the data, with bounded memory. The length
 //! is known before the first event is read, because the store records the total size of its events.

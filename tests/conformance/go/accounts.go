@@ -165,7 +165,7 @@ func (a *alike) grantPermission(role string) {
 	sameKey := func(of *authpb.Permission) bool { return bytes.Equal(of.Key, permission.Key) }
 	sameKeys := func(of *authpb.Permission) bool { return sameKey(of) && bytes.Equal(of.RangeEnd, permission.RangeEnd) }
 	// etcd replaces only the first permission with a key, and its order of these is unspecified in a
-	// long list: see docs/compatibility.md. It hides the permissions of the role root.
+	// long list: see docs/reference/etcd/README.md. It hides the permissions of the role root.
 	at := slices.IndexFunc(held, sameKeys)
 	if at >= 0 && at != slices.IndexFunc(held, sameKey) || len(held) >= 12 || role == "root" && len(permission.RangeEnd) > 0 {
 		return
@@ -195,7 +195,7 @@ func (a *alike) asksAboutUsers(name, role string) {
 	case 2:
 		a.invokes("Auth/RoleList", "/auth/role/list", &pb.AuthRoleListRequest{}, &pb.AuthRoleListResponse{})
 	case 3, 4:
-		// For etcd, a caller without a token is the user with the empty name: see docs/compatibility.md.
+		// For etcd, a caller without a token is the user with the empty name: see docs/reference/etcd/README.md.
 		if name != "" || !a.isAnonymous() {
 			a.invokes("Auth/UserGet", "/auth/user/get", &pb.AuthUserGetRequest{Name: name}, &pb.AuthUserGetResponse{})
 		}

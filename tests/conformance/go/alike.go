@@ -27,7 +27,7 @@ import (
 //	run N      make N more calls, and print the totals
 //	restarted  both servers have been restarted
 //
-// Deliberate differences are listed in docs/compatibility.md. The code below removes them before it
+// Deliberate differences are listed in docs/reference/etcd/README.md. The code below removes them before it
 // compares; each place names the page.
 
 const hurry = 20 * time.Second
@@ -475,7 +475,7 @@ func (a *alike) hashes() {
 	if at == 0 {
 		at = a.revision
 	}
-	// At compacted revisions the hashes may differ: see docs/compatibility.md.
+	// At compacted revisions the hashes may differ: see docs/reference/etcd/README.md.
 	if a.compacted[at] {
 		return
 	}
@@ -497,7 +497,7 @@ func (a *alike) streams() {
 		q.SortOrder = pb.RangeRequest_DESCEND
 	}
 	if q.Revision < 0 {
-		// etcd reads each message at the revision that is newest at that time: see docs/compatibility.md.
+		// etcd reads each message at the revision that is newest at that time: see docs/reference/etcd/README.md.
 		q.Revision = 0
 	}
 	both(a, "stream "+describe(q), func(ctx context.Context, s *side) (*pb.RangeResponse, error) {

@@ -70,7 +70,7 @@ func (a *alike) chooseCaller(rootPercent int) bool {
 }
 
 // isRefusedEarlier returns whether both servers have refused a call, quoin for its caller and etcd
-// for another reason that it checks first: see docs/compatibility.md.
+// for another reason that it checks first: see docs/reference/etcd/README.md.
 func (a *alike) isRefusedEarlier(theirs, ours string) bool {
 	has := func(text string, parts ...string) bool {
 		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(text, part) })
@@ -103,7 +103,7 @@ func (a *alike) usesKeys() {
 		q := a.txnRequest(2)
 		a.leased(q.Success)
 		a.leased(q.Failure)
-		// etcd accepts a transaction without keys from anyone: see docs/compatibility.md.
+		// etcd accepts a transaction without keys from anyone: see docs/reference/etcd/README.md.
 		if namesKeys(q) || !a.isAnonymous() {
 			a.invokes("KV/Txn", "/kv/txn", q, &pb.TxnResponse{})
 		}
@@ -288,7 +288,7 @@ func beAlikeWithUsers(endpoint, other string, seed int64) {
 		} else if lines.Text() == "restarted" {
 			a.sides[0].awaitStart()
 			a.sides[1].awaitStart()
-			// Only quoin's tokens survive a restart: see docs/compatibility.md.
+			// Only quoin's tokens survive a restart: see docs/reference/etcd/README.md.
 			clear(a.tokens)
 			a.actAsRoot()
 			fmt.Println("back")

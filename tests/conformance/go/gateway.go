@@ -56,7 +56,7 @@ func (a *alike) gateway() {
 	var compact bytes.Buffer
 	check(json.Compact(&compact, text))
 	text = compact.Bytes()
-	// Streams with an invalid message end differently: see docs/compatibility.md.
+	// Streams with an invalid message end differently: see docs/reference/etcd/README.md.
 	if a.chance(3) && path != "/lease/keepalive" {
 		for range 1 + a.Intn(3) {
 			text = a.damaged(text)

@@ -53,7 +53,7 @@ func (a *alike) maintains() {
 		if a.chance(6) {
 			q.Action = pb.DowngradeRequest_CANCEL
 		} else if a.chance(4) && !strings.HasPrefix(q.Version, "3.6") {
-			// Only quoin refuses a downgrade to a valid version: see docs/compatibility.md.
+			// Only quoin refuses a downgrade to a valid version: see docs/reference/etcd/README.md.
 			q.Action = pb.DowngradeRequest_ENABLE
 		}
 		both(a, "downgrade "+describe(q), func(ctx context.Context, s *side) (*pb.DowngradeResponse, error) {
@@ -110,7 +110,7 @@ func (a *alike) snapshots() {
 		}
 		sum := sha256.Sum256(file[:size])
 		said.Whole = bytes.Equal(sum[:], file[size:])
-		// Both formats of docs/FORMAT.md have quoin's header.
+		// Both formats of docs/reference/formats.md have quoin's header.
 		if at := bytes.Index(file, b("quoinsnp")); at >= 0 {
 			if revision := int64(binary.LittleEndian.Uint64(file[at+16:])); revision != a.revision {
 				return nil, fmt.Errorf("a backup of revision %d at revision %d", revision, a.revision)

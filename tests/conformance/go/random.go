@@ -10,7 +10,7 @@ type random struct {
 	*rand.Rand
 	revision int64
 	// Whether no interval ends before its first key, which is lastKey. The permission that etcd
-	// demands for such an interval is unspecified: see docs/compatibility.md.
+	// demands for such an interval is unspecified: see docs/reference/etcd/README.md.
 	ordersEnds bool
 	lastKey    []byte
 }

@@ -1,4 +1,4 @@
-//! Shows, on both servers, differences that docs/compatibility.md lists and that the random histories
+//! Shows, on both servers, differences that docs/reference/etcd/README.md lists and that the random histories
 //! therefore avoid.
 
 use super::deployment::{Deployment, anonymous, credentials, enable_users, grant, log_in, prefix};

@@ -1,4 +1,4 @@
-//! The audit log as an operator uses it: the commands of docs/audit.md, logins and refusals.
+//! The audit log as an operator uses it: the commands of docs/operating/audit.md, logins and refusals.
 
 use super::ports::free_address;
 use super::workplace::{Workplace, sh_blocks};
@@ -61,7 +61,7 @@ fn records(place: &mut Workplace) -> Vec<Value> {
 
 #[test]
 fn the_manual_finds_who_has_deleted_a_key() {
-    let blocks = sh_blocks(include_str!("../../../docs/audit.md"));
+    let blocks = sh_blocks(include_str!("../../../docs/operating/audit.md"));
     let [server, commands, files] = blocks[..] else {
         panic!("this test must run every block: {blocks:?}");
     };

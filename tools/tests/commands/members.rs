@@ -1,4 +1,4 @@
-//! The commands of docs/members.md and of the restore of a cluster, `member replace` and `recover`.
+//! The commands of docs/operating/members.md and of the restore of a cluster, `member replace` and `recover`.
 
 use super::ports::free_address;
 use super::workplace::{Workplace, sh_blocks};
@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-/// The ids in docs/members.md, and the members for which they stand.
+/// The ids in docs/operating/members.md, and the members for which they stand.
 const EXAMPLE_IDS: [(&str, &str); 2] = [("91bc3c398fb3c146", "c"), ("fd422379fda50e48", "replica")];
 
 /// Someone who follows the manual.
@@ -71,7 +71,7 @@ fn with_free_ports(page: &str, ports: &[u16]) -> String {
 #[test]
 fn the_manual_grows_shrinks_repairs_and_recovers_a_cluster() {
     let ports = [12379, 12380, 22379, 22380, 32379, 32380, 42379, 42380];
-    let page = with_free_ports(include_str!("../../../docs/members.md"), &ports);
+    let page = with_free_ports(include_str!("../../../docs/operating/members.md"), &ports);
     let blocks = sh_blocks(&page);
     let [
         first,
@@ -129,7 +129,7 @@ fn the_manual_grows_shrinks_repairs_and_recovers_a_cluster() {
 
 #[test]
 fn the_manual_restores_a_cluster() {
-    let page = include_str!("../../../docs/backup.md");
+    let page = include_str!("../../../docs/operating/backup.md");
     let (_, section) = page
         .split_once("# Restore a cluster\n")
         .expect("the section");

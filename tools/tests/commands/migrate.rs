@@ -1,4 +1,4 @@
-//! `migrate` and the other commands of docs/migration.md, with real etcd.
+//! `migrate` and the other commands of docs/operating/migration.md, with real etcd.
 
 use super::ports::free_address;
 use super::server::QUOINCTL;
@@ -119,7 +119,7 @@ const CHANGES: &str = r#"
 #[test]
 fn the_manual_leads_to_quoin_in_three_ways_and_back() {
     let Some(mut site) = Site::new() else { return };
-    let blocks = sh_blocks(include_str!("../../../docs/migration.md"));
+    let blocks = sh_blocks(include_str!("../../../docs/operating/migration.md"));
     let blocks: Vec<String> = blocks.iter().map(|block| site.here(block)).collect();
     let [check, live, abort, swap, restore, back] = &blocks[..] else {
         panic!("this test must run every block: {blocks:?}");
@@ -346,7 +346,7 @@ fn clients_of_a_protected_cluster_keep_their_watch_and_lock() {
         .place
         .refusal("quoinctl migrate --dry-run --user app:other");
     assert!(said.contains("permission denied"), "{said}");
-    let page = include_str!("../../../docs/kubernetes.md");
+    let page = include_str!("../../../docs/operating/kubernetes.md");
     let block = site.here(sh_blocks(page)[1]);
     let (variable, migrate) = block.split_once('\n').expect("two commands");
     site.place.exports += &format!("\n{}", variable.replace("/etc/kubernetes/pki/etcd", "pki"));

@@ -1,4 +1,4 @@
-//! `certs`, the commands of docs/security.md, and all commands at every kind of client URL.
+//! `certs`, the commands of docs/operating/security.md, and all commands at every kind of client URL.
 
 use super::ports::free_address;
 use super::workplace::{Workplace, sh_blocks};
@@ -12,7 +12,7 @@ fn the_manual_leads_to_mutual_tls_through_two_rotations_and_to_users() {
         let text = text.replace("10.0.0.", "127.0.0.");
         text.replace(":2379", &ports[0]).replace(":2380", &ports[1])
     };
-    let page = here(include_str!("../../../docs/security.md"));
+    let page = here(include_str!("../../../docs/operating/security.md"));
     let blocks = sh_blocks(&page);
     let [
         create,

@@ -1,4 +1,4 @@
-//! Who has sent a request, and whether they may. docs/decisions/access.md has the reasons.
+//! Who has sent a request, and whether they may. docs/internals/decisions/access.md has the reasons.
 //!
 //! `check` judges a request by the root that it reads. `identity` is what a connection knows about its
 //! client. `passwords` has the calls that wait for the password thread.

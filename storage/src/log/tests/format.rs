@@ -1,4 +1,4 @@
-//! Compares encoded segments with the fixed bytes that `docs/FORMAT.md` describes.
+//! Compares encoded segments with the fixed bytes that `docs/reference/formats.md` describes.
 
 use super::super::batch::Batch;
 use super::super::format::*;

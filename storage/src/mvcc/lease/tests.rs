@@ -10,7 +10,7 @@ const RECORD: LeaseRecord = LeaseRecord {
     granted_at: 0x1112_1314_1516_1718,
 };
 
-/// docs/FORMAT.md states these bytes.
+/// docs/reference/formats.md states these bytes.
 #[test]
 fn the_bytes_are_those_of_the_format() {
     let (mut tree, mut meta) = (ModelTree::new(), Meta::default());

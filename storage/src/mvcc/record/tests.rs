@@ -166,7 +166,7 @@ fn example_entry() -> (LatestFields, Digits) {
     (latest, digits_of(&trees))
 }
 
-/// docs/FORMAT.md explains these bytes.
+/// docs/reference/formats.md explains these bytes.
 #[test]
 fn golden_bytes() {
     let (at, fields) = example();
