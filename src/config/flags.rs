@@ -374,7 +374,7 @@ mod tests {
 
     #[test]
     fn the_page_on_compatibility_lists_every_flag_as_it_is() {
-        let page = include_str!("../../docs/reference/etcd/README.md");
+        let page = include_str!("../../docs/reference/etcd/flags.md");
         let (_, table) = page.split_once("| flags | here |").expect("the table");
         let (table, _) = table.split_once("\n\n").expect("its end");
         let mut listed: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -387,10 +387,7 @@ mod tests {
         for flag in FLAGS {
             let said = listed.remove(flag.name);
             let said = said.unwrap_or_else(|| {
-                panic!(
-                    "docs/reference/etcd/README.md does not list --{}",
-                    flag.name
-                )
+                panic!("docs/reference/etcd/flags.md does not list --{}", flag.name)
             });
             let fits = said.iter().any(|said| match flag.support {
                 Support::Supported(_) => !said.starts_with("not"),

@@ -20,7 +20,7 @@ pub fn help() -> String {
     }
     text.push_str(
         "\nFlags that are not given are read from the environment: --data-dir from ETCD_DATA_DIR.\n\
-         'quoin explain' lists problems and what to do about them. docs/reference/etcd/README.md lists etcd's other \
+         'quoin explain' lists problems and what to do about them. docs/reference/etcd/flags.md lists etcd's other \
          flags.\n",
     );
     text

@@ -339,7 +339,7 @@ mod tests {
 
     #[test]
     fn the_page_on_compatibility_lists_every_call_as_it_is() {
-        let page = include_str!("../../docs/reference/etcd/README.md");
+        let page = include_str!("../../docs/reference/etcd/calls.md");
         let (_, table) = page.split_once("| call | | |").expect("the table");
         let (table, _) = table.split_once("\n\n").expect("its end");
         let mut listed = Vec::new();

@@ -1,5 +1,5 @@
 //! Tests `/metrics`: a strict parser of Prometheus' text format must accept it, its metrics must be
-//! those that docs/reference/etcd/README.md lists, and its counters must match what was done.
+//! those that docs/reference/etcd/metrics.md lists, and its counters must match what was done.
 
 use super::http1::{Stream, ask};
 use super::programs::program;
@@ -196,7 +196,7 @@ fn the_page_on_compatibility_lists_every_metric_as_it_is() {
         };
         assert_eq!(family.kind, kind, "{name}");
     }
-    let page = include_str!("../../docs/reference/etcd/README.md");
+    let page = include_str!("../../docs/reference/etcd/metrics.md");
     let (_, table) = page.split_once("| metrics | | |").expect("the table");
     let (table, _) = table.split_once("\n\n").expect("its end");
     let mut of_etcd: BTreeMap<&str, &str> = include_str!("etcd-3.7.3-metrics.txt")
