@@ -1,7 +1,7 @@
 //! All flags: the type and default of each, and how the server treats it.
 //!
-//! A new flag needs an entry in [`FLAGS`] and a field in [`Config`]; docs/internals/architecture.md lists all
-//! steps.
+//! A new flag needs an entry in [`FLAGS`] and a field in [`Config`]; docs/internals/changes.md
+//! lists all steps.
 //!
 //! [`Config`]: super::settings::Config
 
@@ -370,36 +370,20 @@ pub fn unknown(name: &str) -> FlagError {
 #[cfg(test)]
 mod tests {
     use super::{FLAGS, Support};
-    use std::collections::BTreeMap;
+    use std::collections::BTreeSet;
 
+    /// The generated page lists the other flags, with the reason why they have no effect.
     #[test]
-    fn the_page_on_compatibility_lists_every_flag_as_it_is() {
+    fn the_page_on_compatibility_lists_every_supported_flag() {
         let page = include_str!("../../docs/reference/etcd/flags.md");
         let (_, table) = page.split_once("| flags | here |").expect("the table");
         let (table, _) = table.split_once("\n\n").expect("its end");
-        let mut listed: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-        for row in table.lines().skip(2) {
-            let cells: Vec<&str> = row.split('|').map(str::trim).collect();
-            for name in cells[1].split('`').skip(1).step_by(2) {
-                listed.entry(name).or_default().push(cells[2]);
-            }
-        }
+        let cells = table.lines().filter_map(|row| row.split('|').nth(1));
+        let names = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2));
+        let mut listed: BTreeSet<&str> = names.collect();
         for flag in FLAGS {
-            let said = listed.remove(flag.name);
-            let said = said.unwrap_or_else(|| {
-                panic!("docs/reference/etcd/flags.md does not list --{}", flag.name)
-            });
-            let fits = said.iter().any(|said| match flag.support {
-                Support::Supported(_) => !said.starts_with("not"),
-                Support::Ignored(_) => said.starts_with("not needed"),
-                Support::Unsupported(_) => said.starts_with("not yet: the server runs"),
-                Support::Rejected(_) => said.starts_with("not yet: refused"),
-            });
-            assert!(
-                fits,
-                "--{} is {:?}, and listed as {said:?}",
-                flag.name, flag.support
-            );
+            let is_supported = matches!(flag.support, Support::Supported(_));
+            assert_eq!(listed.remove(flag.name), is_supported, "--{}", flag.name);
         }
         assert!(listed.is_empty(), "there are no such flags: {listed:?}");
     }

@@ -20,8 +20,8 @@ pub fn help() -> String {
     }
     text.push_str(
         "\nFlags that are not given are read from the environment: --data-dir from ETCD_DATA_DIR.\n\
-         'quoin explain' lists problems and what to do about them. docs/reference/etcd/flags.md lists etcd's other \
-         flags.\n",
+         'quoin explain' lists problems and what to do about them. docs/reference/flags.md has \
+         etcd's other flags.\n",
     );
     text
 }

@@ -39,3 +39,9 @@ pub use yaml::read_file;
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+#[path = "../../tests/support/reference_page.rs"]
+pub(crate) mod reference_page;
+#[cfg(test)]
+mod reference_tests;

@@ -22,3 +22,6 @@ pub mod reports;
 pub mod slow_requests;
 mod store_metrics;
 mod text_format;
+
+#[cfg(test)]
+mod reference_tests;

@@ -1,0 +1,50 @@
+//! Generates docs/reference/flags.md from the table of flags, and compares it with the page.
+
+use super::flags::{FLAGS, Flag, Support, ValueType};
+use super::parse::variable_name;
+use super::reference_page;
+
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/flags.md");
+
+/// The text above each table, in the order of [`Support`].
+const SECTIONS: [&str; 4] = [
+    "The server `quoin` accepts these flags [on the command line, as variables, or in a configuration \
+     file](../operating/server.md#settings). Some [differ from etcd's](etcd/flags.md).",
+    "## Flags of etcd that are ignored\n\nThe server accepts these flags, and logs why they have no effect.",
+    "## Flags of etcd that only warn\n\nUnless such a flag has its default, the server logs a warning, \
+     and runs without the feature.",
+    "## Flags of etcd that are refused\n\nUnless such a flag has its default, the server does not start.",
+];
+
+/// Returns the index of a flag's section, and its row there.
+fn row(flag: &Flag) -> (usize, String) {
+    let (section, text) = match flag.support {
+        Support::Supported(_) => (0, flag.help),
+        Support::Ignored(why) => (1, why),
+        Support::Unsupported(why) => (2, why),
+        Support::Rejected(why) => (3, why),
+    };
+    let value = match flag.value_type {
+        ValueType::Text => "string",
+        ValueType::List => "list",
+        ValueType::Number => "integer",
+        ValueType::Duration => "duration",
+        ValueType::Bool => "boolean",
+    };
+    let code = |text: &str| format!("`{text}`").replace("``", "");
+    let variable = flag.is_setting().then(|| variable_name(flag.name));
+    let (name, default) = (flag.name, code(flag.default));
+    let variable = code(&variable.unwrap_or_default());
+    let row = format!("| `--{name}` | {value} | {default} | {text} | {variable} |\n");
+    (section, row)
+}
+
+#[test]
+fn the_page_is_up_to_date() {
+    let header = "| flag | value | default | description | variable |\n|---|---|---|---|---|\n";
+    let mut sections = SECTIONS.map(|text| format!("{text}\n\n{header}"));
+    for (section, row) in FLAGS.iter().map(row) {
+        sections[section] += &row;
+    }
+    reference_page::check(PAGE, "Flags", "src/config", &sections.join("\n"));
+}
