@@ -1,7 +1,7 @@
 //! Checks the references in the documentation: every link leads to a file and a heading that exist,
 //! and every message of the server names a section that `quoin explain` can print.
 
-use super::{files, report, root, sources};
+use super::{all_files, files, report, root, sources};
 use std::fs;
 use std::path::Path;
 
@@ -60,6 +60,54 @@ fn every_link_leads_somewhere() {
             } else if !fragment.is_empty() && !has_anchor(&target, fragment) {
                 wrong.push(format!("{name}: there is no heading {link}"));
             }
+        }
+    }
+    report(wrong);
+}
+
+/// Messages, comments, scripts and packages name pages by their paths.
+#[test]
+fn every_path_of_a_page_exists() {
+    let folders = ["src", "storage", "bench", "tools", "tests", "docs"];
+    let mut all: Vec<_> = (folders.iter())
+        .flat_map(|folder| all_files(&root().join(folder)))
+        .collect();
+    all.extend(["README.md", "Cargo.toml"].map(|name| root().join(name)));
+    // These describe releases, whose pages were elsewhere.
+    all.retain(|file| !file.iter().any(|part| part == "releases"));
+    let (mut wrong, mut found) = (Vec::new(), 0);
+    for file in all {
+        let text = fs::read_to_string(&file).unwrap_or_default();
+        for word in text.split(|c: char| !c.is_ascii_alphanumeric() && !"/._-".contains(c)) {
+            let path = word
+                .find("docs/")
+                .map(|at| word[at..].trim_end_matches('.'));
+            if let Some(path) = path.filter(|path| path.ends_with(".md")) {
+                found += 1;
+                if !root().join(path).exists() {
+                    wrong.push(format!("{}: there is no {path}", file.display()));
+                }
+            }
+        }
+    }
+    assert!(found > 100, "only {found} paths");
+    report(wrong);
+}
+
+#[test]
+fn every_page_is_on_a_map_and_has_a_name_in_lower_case() {
+    let mut wrong = Vec::new();
+    for page in files(&root().join("docs"), "md") {
+        let is_listed = page.ancestors().skip(1).any(|folder| {
+            let map = fs::read_to_string(folder.join("README.md")).unwrap_or_default();
+            let mut targets = links(&map)
+                .into_iter()
+                .filter_map(|link| link.split('#').next());
+            targets.any(|target| folder.join(target) == page)
+        });
+        let name = page.file_name().expect("a file").to_string_lossy();
+        if !is_listed || name != "README.md" && name != name.to_lowercase() {
+            wrong.push(page.display().to_string());
         }
     }
     report(wrong);

@@ -1,4 +1,4 @@
-//! Finds import cycles between files.
+//! Finds the imports between files, and their cycles.
 //!
 //! An import is a path that begins with `crate`, `super`, `self` or a child module, in a `use` line
 //! or in the code. A name that a module only re-exports counts as an import of the file that
@@ -17,10 +17,17 @@ struct Crate {
     exports: BTreeMap<Module, BTreeMap<String, Module>>,
 }
 
+/// For each file, the files that it imports.
+type Imports = BTreeMap<String, BTreeSet<String>>;
+
 /// Returns the groups of files that form import cycles. Each group is listed as lines
-/// `file -> file`. `sources` are the paths below `base`, the folder of the crate's root, with their
-/// code.
+/// `file -> file`.
 pub fn import_cycles(base: &str, sources: &[(String, String)]) -> Vec<Vec<String>> {
+    groups(&imports(base, sources))
+}
+
+/// `sources` are the paths below `base`, the folder of the crate's root, with their code.
+pub fn imports(base: &str, sources: &[(String, String)]) -> Imports {
     let modules: Vec<(Module, &str)> = sources
         .iter()
         .map(|(name, code)| (module_of(base, name), code.as_str()))
@@ -40,16 +47,16 @@ pub fn import_cycles(base: &str, sources: &[(String, String)]) -> Vec<Vec<String
             .collect();
         krate.exports.insert(module.clone(), exports);
     }
-    let mut imports: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    let mut imports = Imports::new();
     for (module, code) in &modules {
         let file = krate.files[module].as_str();
         let used = paths_used(code)
             .into_iter()
             .filter_map(|path| krate.file_of(module, &path))
             .filter(|other| *other != file);
-        imports.entry(file).or_default().extend(used);
+        imports.insert(file.to_owned(), used.map(str::to_owned).collect());
     }
-    groups(&imports)
+    imports
 }
 
 impl Crate {
@@ -163,16 +170,16 @@ fn paths_used(code: &str) -> Vec<Vec<String>> {
 }
 
 /// Returns the groups of files in which each reaches every other.
-fn groups(imports: &BTreeMap<&str, BTreeSet<&str>>) -> Vec<Vec<String>> {
-    let reached: BTreeMap<&str, BTreeSet<&str>> = imports
+fn groups(imports: &Imports) -> Vec<Vec<String>> {
+    let reached: BTreeMap<&String, BTreeSet<&String>> = imports
         .keys()
         .map(|file| {
-            let (mut seen, mut left) = (BTreeSet::new(), vec![*file]);
+            let (mut seen, mut left) = (BTreeSet::new(), vec![file]);
             while let Some(next) = left.pop() {
                 let more = imports.get(next).into_iter().flatten();
-                left.extend(more.copied().filter(|other| seen.insert(*other)));
+                left.extend(more.filter(|other| seen.insert(*other)));
             }
-            (*file, seen)
+            (file, seen)
         })
         .collect();
     let mut found = Vec::new();
@@ -181,13 +188,13 @@ fn groups(imports: &BTreeMap<&str, BTreeSet<&str>>) -> Vec<Vec<String>> {
         if !others.contains(file) || done.contains(file) {
             continue;
         }
-        let group: BTreeSet<&str> = others
+        let group: BTreeSet<&String> = others
             .iter()
             .copied()
             .filter(|other| reached[other].contains(file))
             .collect();
         let lines = group.iter().flat_map(|from| {
-            let to = imports[from].iter().filter(|to| group.contains(*to));
+            let to = imports[*from].iter().filter(|to| group.contains(to));
             to.map(move |to| format!("{from} -> {to}"))
         });
         found.push(lines.collect());

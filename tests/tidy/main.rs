@@ -3,6 +3,7 @@
 
 mod docs;
 mod imports;
+mod layers;
 mod pages;
 #[path = "../support/skip.rs"]
 mod skip;
@@ -11,112 +12,6 @@ mod skips;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-/// For each module of a crate (a folder or file), the modules of that crate that it may use.
-type Directions = [(&'static str, &'static [&'static str])];
-
-const MAY_USE: &Directions = &[
-    ("api", &[]),
-    ("limits", &[]),
-    ("rng", &[]),
-    ("wire", &["api"]),
-    ("etcd", &["api"]),
-    ("sync", &[]),
-    ("dns", &[]),
-    ("dashboard", &[]),
-    ("transport", &["etcd"]),
-    ("pem", &[]),
-    ("tls", &["pem", "sync", "transport"]),
-    ("client", &["wire", "api", "sync", "transport", "tls"]),
-    ("propose", &["wire", "api", "limits"]),
-    ("consensus", &["limits", "rng", "propose"]),
-    ("auth", &["api", "etcd", "limits", "pem"]),
-    ("audit", &["api", "auth", "etcd", "limits"]),
-    (
-        "apply",
-        &["wire", "api", "limits", "propose", "auth", "audit"],
-    ),
-    ("etcd_file", &["etcd", "limits", "auth", "apply"]),
-    ("lease", &["api", "limits"]),
-    ("watch", &["api", "limits", "rng"]),
-    (
-        "node",
-        &[
-            "wire",
-            "etcd",
-            "api",
-            "limits",
-            "rng",
-            "propose",
-            "consensus",
-            "auth",
-            "audit",
-            "apply",
-            "etcd_file",
-            "lease",
-            "watch",
-        ],
-    ),
-    ("logger", &["limits"]),
-    ("version", &["etcd"]),
-    ("troubleshooting", &[]),
-    ("start_error", &["apply", "troubleshooting"]),
-    ("audit_files", &["audit", "limits"]),
-    ("config", &["etcd", "limits", "auth", "node", "logger"]),
-    (
-        "data_dir",
-        &[
-            "etcd",
-            "limits",
-            "sync",
-            "propose",
-            "consensus",
-            "auth",
-            "apply",
-            "etcd_file",
-            "node",
-            "start_error",
-        ],
-    ),
-    (
-        "runtime",
-        &[
-            "wire",
-            "etcd",
-            "api",
-            "limits",
-            "rng",
-            "propose",
-            "consensus",
-            "auth",
-            "audit",
-            "apply",
-            "etcd_file",
-            "node",
-            "sync",
-            "dns",
-            "dashboard",
-            "transport",
-            "tls",
-            "logger",
-            "version",
-            "start_error",
-            "audit_files",
-            "config",
-            "data_dir",
-        ],
-    ),
-];
-
-/// The modules of the storage crate, each with those that it may use.
-const STORAGE_MAY_USE: &Directions = &[
-    ("disk", &[]),
-    ("log", &["disk"]),
-    ("page", &["disk"]),
-    ("tree", &["disk", "page"]),
-    ("mvcc", &["tree"]),
-    ("snapshot", &["mvcc", "tree"]),
-];
 
 /// External crates that only a few places may use: the crate, and the path prefixes where it is
 /// allowed.
@@ -228,15 +123,23 @@ fn root() -> PathBuf {
 
 /// Returns the files with this extension in a folder and below it.
 fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let mut found = all_files(dir);
+    found.retain(|path| path.extension().is_some_and(|it| it == extension));
+    found
+}
+
+/// Returns the files in a folder and below it, except those that were built or installed.
+fn all_files(dir: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).expect("a readable folder") {
         let path = entry.expect("a readable folder").path();
         let hidden = path
             .file_name()
             .is_some_and(|n| n.to_string_lossy().starts_with('.'));
-        if path.is_dir() && !hidden && !path.ends_with("target") {
-            found.extend(files(&path, extension));
-        } else if path.extension().is_some_and(|e| e == extension) {
+        if path.is_dir() && !hidden && !path.ends_with("target") && !path.ends_with("node_modules")
+        {
+            found.extend(all_files(&path));
+        } else if path.is_file() {
             found.push(path);
         }
     }
@@ -288,52 +191,6 @@ fn leading_name(text: &str) -> String {
         .collect()
 }
 
-/// Returns the modules of the same crate that a piece of code names.
-fn named_modules(code: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for (at, _) in code.match_indices("crate::") {
-        if code[..at].ends_with(|c: char| c.is_alphanumeric() || c == '_') {
-            continue;
-        }
-        let rest = &code[at + "crate::".len()..];
-        let names = match rest.strip_prefix('{') {
-            Some(list) => list
-                .split('}')
-                .next()
-                .unwrap_or("")
-                .split(',')
-                .map(leading_name)
-                .collect(),
-            None => vec![leading_name(rest)],
-        };
-        found.extend(names.into_iter().filter(|n| !n.is_empty()));
-    }
-    found
-}
-
-fn check_directions(base: &str, table: &Directions, wrong: &mut Vec<String>) {
-    for (name, text) in sources(&[base]) {
-        if is_test_file(&name) {
-            continue;
-        }
-        let inner = name[base.len()..].trim_start_matches('/');
-        let own = inner.split(['/', '.']).next().unwrap_or("");
-        if ["lib", "main"].contains(&own) {
-            continue;
-        }
-        let Some((_, allowed)) = table.iter().find(|(m, _)| *m == own) else {
-            wrong.push(format!("{name}: the folder `{own}` is not in the table"));
-            continue;
-        };
-        for used in named_modules(&product_code(&text)) {
-            let known = table.iter().any(|(m, _)| *m == used);
-            if known && used != own && !allowed.contains(&used.as_str()) {
-                wrong.push(format!("{name}: `{own}` must not know `{used}`"));
-            }
-        }
-    }
-}
-
 /// Returns whether the code names an external crate (and not a module whose name ends in the same
 /// way).
 fn names_crate(code: &str, krate: &str) -> bool {
@@ -345,21 +202,6 @@ fn names_crate(code: &str, krate: &str) -> bool {
 
 fn report(wrong: Vec<String>) {
     assert!(wrong.is_empty(), "\n{}\n", wrong.join("\n"));
-}
-
-#[test]
-fn folders_know_only_what_the_table_allows() {
-    let mut wrong = Vec::new();
-    check_directions("src", MAY_USE, &mut wrong);
-    check_directions("storage/src", STORAGE_MAY_USE, &mut wrong);
-    report(wrong);
-}
-
-#[test]
-fn the_direction_check_sees_grouped_and_single_names() {
-    let code =
-        "use crate::{apply::range, node};\nuse crate::runtime::x;\nfn f(y: mycrate::wire) {}";
-    assert_eq!(named_modules(code), ["apply", "node", "runtime"]);
 }
 
 /// Returns the name and the length of each function that is longer than `lines_max` lines.
@@ -527,9 +369,7 @@ fn unsafe_code_stays_in_the_files_that_need_it() {
 
 #[test]
 fn pages_about_the_code_name_files_and_functions_that_exist() {
-    let mut pages = vec![root().join("docs/internals/architecture.md")];
-    let decisions = fs::read_dir(root().join("docs/internals/decisions")).expect("the decisions");
-    pages.extend(decisions.map(|entry| entry.expect("a readable entry").path()));
+    let pages = files(&root().join("docs/internals"), "md");
     let mut wrong = Vec::new();
     for path in pages {
         let page = fs::read_to_string(&path).expect("a page is text");

@@ -25,7 +25,8 @@ fn find(root: &Path, name: &str) -> Option<PathBuf> {
 pub fn missing_paths(root: &Path, page: &str) -> Vec<String> {
     let paths = page.lines().flat_map(code_words).filter(|word| {
         let (folder, rest) = word.split_once('/').unwrap_or((word, ""));
-        !folder.is_empty() && !rest.is_empty() && find(root, folder).is_some()
+        let is_built = ["target", "build"].contains(&folder);
+        !is_built && !folder.is_empty() && !rest.is_empty() && find(root, folder).is_some()
     });
     paths
         .filter(|path| find(root, path).is_none())
