@@ -4,7 +4,7 @@
 //! working with later releases; docs/operating/upgrades.md has the details.
 //!
 //! The hidden modules are the server's own. They are public only for quoin's programs and tests, and
-//! may change in any release. docs/internals/architecture.md follows a request through them.
+//! may change in any release. docs/internals/architecture.md is their map.
 
 pub mod wire;
 

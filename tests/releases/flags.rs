@@ -30,11 +30,13 @@ fn accepts(programs: &Programs, flag: &str) -> bool {
 pub fn record(programs: &Programs, fixtures: &Fixtures) {
     assert!(accepts(programs, "--name=a"));
     assert!(!accepts(programs, "--no-such-flag=a"));
-    // The page lists the flags of etcd that `--help` leaves out.
+    // These pages list the flags of etcd that `--help` leaves out; a release has one of them.
+    let pages = ["docs/compatibility.md", "docs/reference/flags.md"];
     let page = git(&[
-        "show",
-        &format!("{}:docs/reference/etcd/README.md", fixtures.commit),
-    ]);
+        &["grep", "-h", "", fixtures.commit.as_ref(), "--"],
+        &pages[..],
+    ]
+    .concat());
     let text = page + &succeed(programs.command("quoin").arg("--help"));
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
     let words = words.map(|word| word.trim_start_matches('-').to_owned());

@@ -398,11 +398,13 @@ mod tests {
     #[test]
     fn the_documentation_shows_valid_commands() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let docs = fs::read_dir(root.join("docs")).expect("the documentation");
-        let pages = docs.map(|entry| entry.expect("a readable folder").path());
-        let pages = pages.filter(|path| path.extension().is_some_and(|it| it == "md"));
-        let mut checked = 0;
-        for path in pages.chain([root.join("README.md")]) {
+        let (mut paths, mut checked) = (vec![root.join("README.md"), root.join("docs")], 0);
+        while let Some(path) = paths.pop() {
+            let entries = fs::read_dir(&path).into_iter().flatten();
+            paths.extend(entries.map(|entry| entry.expect("a readable folder").path()));
+            if path.extension().is_none_or(|it| it != "md") {
+                continue;
+            }
             let page = fs::read_to_string(&path).expect("a page is text");
             for line in command_lines(&page) {
                 checked += 1;

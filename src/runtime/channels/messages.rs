@@ -8,7 +8,7 @@
 //! | the checkpoint thread | [`CheckpointJob`] |
 //! | the main thread | [`LifecycleEvent`] |
 //!
-//! The scrub thread receives and sends no messages. docs/internals/architecture.md lists the bounds of the
+//! The scrub thread receives and sends no messages. docs/internals/budgets.md lists the bounds of the
 //! queues.
 
 use crate::node::messages::{FrontInput, ReplicaInput};

@@ -1,5 +1,5 @@
 //! The rules for HTTP clients, as configured by the operator: the allowed origins and host
-//! names, for example. docs/internals/architecture.md says where a permission check belongs.
+//! names, for example. docs/internals/changes.md says where a permission check belongs.
 
 use crate::config::Config;
 
