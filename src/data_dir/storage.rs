@@ -32,12 +32,12 @@ impl Storage {
     /// on, an empty log means that the log was lost.
     pub fn open(
         dir: &DataDir,
-        disks: (Arc<dyn Disk>, Arc<dyn Disk>),
+        disk: Arc<dyn Disk>,
+        log_disk: Arc<dyn Disk>,
         identity: Identity,
         mut log_options: LogOptions,
         tree_options: TreeOptions,
     ) -> Result<Storage, StartError> {
-        let (disk, log_disk) = disks;
         // Fail if the tree file was lost, because a missing one is created below.
         dir.has_tree(&*disk, &identity)?;
         // The tree comes first: it determines which entries of the log are applied already.
@@ -120,9 +120,9 @@ mod tests {
         let number = STARTS.fetch_add(1, Ordering::Relaxed);
         let mut log_options = LogOptions::new(identity.log_id, number);
         log_options.segment_bytes = 64 << 10;
-        let disks = (Arc::clone(&shared), shared);
-        let storage =
-            Storage::open(dir, disks, identity, log_options, tree_options()).map_err(text)?;
+        let disk = Arc::clone(&shared);
+        let storage = Storage::open(dir, disk, shared, identity, log_options, tree_options())
+            .map_err(text)?;
         let applier = StateMachine::open(storage.writer, BatchLimits::default())
             .map_err(|failure| failure.to_string())?;
         let run = MemberRun {

@@ -50,7 +50,7 @@ pub fn serve(config: &Config) -> Result<(), StartError> {
     let serves_at_once = node.front.has_no_store || own.is_some_and(|own| own.is_learner);
     let exposure = Exposure::new(config, &listeners, node.tree.clone());
     let threads = threads::start(node, &placement, executors, clock)?;
-    threads.serve((listeners, &exposure), serves_at_once)?;
+    threads.serve(listeners, &exposure, serves_at_once)?;
     if directories.needs_stop_record() {
         threads.log_gate.close();
         if let Err(error) = directories.record_stop() {
@@ -70,7 +70,8 @@ impl RunningThreads {
     /// another member leads, the fronts accept no gRPC clients until this one is ready.
     fn serve(
         &self,
-        (listeners, exposure): (Vec<Listener>, &Exposure),
+        listeners: Vec<Listener>,
+        exposure: &Exposure,
         serves_at_once: bool,
     ) -> Result<(), StartError> {
         let limit = Duration::from_millis(limits::START_CLIENTS_MS);

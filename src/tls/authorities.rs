@@ -91,7 +91,8 @@ impl Authorities {
     /// Checks the certificate of a client or, with the name that was dialled, of a server.
     pub fn check(
         &self,
-        (leaf, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         server: Option<&ServerName<'_>>,
         now: UnixTime,
     ) -> Result<(), Error> {

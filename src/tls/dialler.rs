@@ -134,7 +134,7 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let Some(authorities) = &self.authorities {
-            authorities.check((leaf, intermediates), Some(name), now)?;
+            authorities.check(leaf, intermediates, Some(name), now)?;
         }
         Ok(ServerCertVerified::assertion())
     }

@@ -217,7 +217,8 @@ pub(super) fn finish_request(
     out: &mut Vec<u8>,
     start: usize,
     kind: Kind,
-    (id, timeout_ms): (u64, u16),
+    id: u64,
+    timeout_ms: u16,
 ) -> Result<(), Unencodable> {
     out[start + TIMEOUT_AT..start + ID_AT].copy_from_slice(&timeout_ms.to_le_bytes());
     finish(out, start, kind, id, BODY_BYTES_MAX)

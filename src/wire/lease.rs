@@ -160,7 +160,7 @@ pub(super) fn decode_request(kind: Kind, body: &[u8]) -> Result<Request<'_>, Mal
 // ---- replies: a transaction never contains one, so each has a header
 
 /// Writes the body of the reply to a grant or to a renewal.
-pub(super) fn write_ttl_reply(header: &Header, (id, ttl): (i64, i64), out: &mut Vec<u8>) {
+pub(super) fn write_ttl_reply(header: &Header, id: i64, ttl: i64, out: &mut Vec<u8>) {
     let root = StructWriter::<{ HEADER + LEASE_TTL_RESULT }>::append_to(out);
     with_header(root, header).i64(id).i64(ttl).done();
 }

@@ -27,7 +27,7 @@ pub fn encode_response(
     let start = frame::begin(out);
     let kind = match response {
         Response::LeaseGrant(grant) => {
-            lease::write_ttl_reply(header, (grant.id, grant.ttl), out);
+            lease::write_ttl_reply(header, grant.id, grant.ttl, out);
             Kind::LeaseGrantReply
         }
         Response::LeaseRevoke => {
@@ -35,7 +35,7 @@ pub fn encode_response(
             Kind::LeaseRevokeReply
         }
         Response::LeaseKeepAlive(kept) => {
-            lease::write_ttl_reply(header, (kept.id, kept.ttl), out);
+            lease::write_ttl_reply(header, kept.id, kept.ttl, out);
             Kind::LeaseKeepAliveReply
         }
         Response::LeaseTimeToLive(answer) => {

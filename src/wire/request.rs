@@ -56,7 +56,7 @@ pub fn encode_request_within(
         FRAME_HEADER_BYTES + bytes,
         "measured as written"
     );
-    frame::finish_request(out, start, request_kind(request), (id, timeout_ms))
+    frame::finish_request(out, start, request_kind(request), id, timeout_ms)
 }
 
 /// Appends only a request's body to `out`; used for requests that arrive in another protocol. On an

@@ -76,7 +76,7 @@ impl Etcd {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let peer = free_address();
         Etcd {
-            child: run_etcd((program, flags), dir.path(), address, peer),
+            child: run_etcd(program, flags, dir.path(), address, peer),
             flags: flags.to_owned(),
             address,
             peer,
@@ -88,7 +88,8 @@ impl Etcd {
     pub fn restart(&mut self, program: &Path) {
         self.kill();
         self.child = run_etcd(
-            (program, &self.flags),
+            program,
+            &self.flags,
             self.dir.path(),
             self.address,
             self.peer,
@@ -102,7 +103,8 @@ impl Etcd {
 }
 
 fn run_etcd(
-    (program, flags): (&Path, &str),
+    program: &Path,
+    flags: &str,
     dir: &Path,
     address: SocketAddr,
     peer: SocketAddr,

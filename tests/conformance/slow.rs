@@ -6,7 +6,7 @@ use super::start_with;
 use serde_json::Value;
 
 /// Returns the next line with this message whose `key` field contains `what`.
-fn line(server: &Server, message: &str, (key, what): (&str, &str)) -> Value {
+fn line(server: &Server, message: &str, key: &str, what: &str) -> Value {
     loop {
         let line = server.wait_for_log(&format!("\"msg\":\"{message}\""));
         let line: Value = serde_json::from_str(&line).expect("a line is an object");
@@ -36,7 +36,7 @@ fn slow_requests_are_logged_in_etcds_words() {
         }
     });
     const APPLY: &str = "apply request took too long";
-    let applied = line(&server, APPLY, ("request", "put"));
+    let applied = line(&server, APPLY, "request", "put");
     assert_eq!(
         applied["request"], "put:<key:\"slow\" value_size:2000>",
         "{applied}"
@@ -45,7 +45,7 @@ fn slow_requests_are_logged_in_etcds_words() {
         assert!(applied[key].is_string(), "{key}: {applied}");
     }
     assert_eq!(applied["expected-duration"], "1ns");
-    let stats = line(&server, "request stats", ("response type", "Put"));
+    let stats = line(&server, "request stats", "response type", "Put");
     assert_eq!(stats["response type"], "/etcdserverpb.KV/Put");
     assert_eq!(stats["request content"], "key:\"slow\" value_size:2000");
     assert!(
@@ -58,9 +58,9 @@ fn slow_requests_are_logged_in_etcds_words() {
     for key in ["start time", "time spent"] {
         assert!(stats[key].is_string(), "{key}: {stats}");
     }
-    let read = line(&server, APPLY, ("prefix", "read-only range "));
+    let read = line(&server, APPLY, "prefix", "read-only range ");
     assert_eq!(read["request"], "key:\"a\" range_end:\"b\" limit:7");
-    let read = line(&server, APPLY, ("request", "slow"));
+    let read = line(&server, APPLY, "request", "slow");
     assert_eq!(read["prefix"], "read-only range ");
     let size = read["response"].as_str().expect("a text");
     assert!(size.contains("size:20"), "{read}");

@@ -196,7 +196,7 @@ fn a_disk_whose_fallocate_reserves_nothing_raises_the_alarm_and_recovers() {
         return;
     };
     let mut command = disk.enter(&unconfined_command(&dir));
-    let filter = forbid_value(libc::SYS_fallocate, (1, 0), 0);
+    let filter = forbid_value(libc::SYS_fallocate, 1, 0, 0);
     let log = fill_and_recover(under(&mut command, filter));
     assert!(log.iter().any(|line| line.contains("for every write")));
 }

@@ -38,7 +38,7 @@ fn a_store_that_outgrows_its_map_raises_the_alarm_and_recovers() {
 #[test]
 fn a_server_whose_executors_get_no_rings_uses_epoll_and_says_so() {
     let (_parent, dir) = folder();
-    let filter = || forbid_value(libc::SYS_io_uring_setup, (0, 256), libc::ENOMEM);
+    let filter = || forbid_value(libc::SYS_io_uring_setup, 0, 256, libc::ENOMEM);
     let refusal = refused(under(&mut command_with(&dir, "io_uring"), filter()));
     assert_refused(refusal, "ulimit -l", "quoin explain");
     let mut command = command_with(&dir, "auto");

@@ -58,7 +58,7 @@ impl Place {
 
     /// Starts a server, checks its keys, which are single letters, and adds one.
     #[track_caller]
-    fn serve(&self, dir: &str, flags: &[&str], (expected, new): (&str, &str)) -> Server {
+    fn serve(&self, dir: &str, flags: &[&str], expected: &str, new: &str) -> Server {
         let server = Server::start_as(&mut self.quoin(dir, flags));
         let (pairs, _) = server.link().all(b"k").expect("it serves");
         let found: Vec<u8> = pairs.iter().map(|pair| pair.key[1]).collect();
@@ -89,12 +89,12 @@ fn an_archive_of_a_stopped_server_starts_wherever_the_log_was_and_is() {
         &["--wal-dir=d"],
     ] {
         let place = Place::new();
-        stop(place.serve("d", flags, ("", "a")));
+        stop(place.serve("d", flags, "", "a"));
         place.run("tar cSf backup.tar -C d member");
         for (dir, flags) in [("x", &[][..]), ("y", &["--wal-dir=y.log"])] {
             place.run(&format!("mkdir {dir}; tar xf backup.tar -C {dir}"));
-            place.serve(dir, flags, ("a", "b")).kill();
-            place.serve(dir, flags, ("ab", "c")).kill();
+            place.serve(dir, flags, "a", "b").kill();
+            place.serve(dir, flags, "ab", "c").kill();
             assert!(place.path(dir).join("identity").exists());
             place.run(&format!("rm -r {dir}"));
         }
@@ -104,16 +104,16 @@ fn an_archive_of_a_stopped_server_starts_wherever_the_log_was_and_is() {
 #[test]
 fn a_newer_or_older_log_is_set_aside_and_never_comes_back() {
     let place = Place::new();
-    stop(place.serve("d", APART, ("", "a")));
+    stop(place.serve("d", APART, "", "a"));
     place.run("cp -r d first");
-    stop(place.serve("d", APART, ("a", "b")));
+    stop(place.serve("d", APART, "a", "b"));
     place.run("cp -r d second; test ! -e log/quoin.1");
-    place.serve("d", APART, ("ab", "c")).kill();
+    place.serve("d", APART, "ab", "c").kill();
     place.run("mv d killed; mkdir d");
     for (from, keys, aside) in [("first", "a", "quoin.1"), ("second", "ab", "quoin.2")] {
         let before = files(&place.path("log"));
         place.replace_member(from);
-        let server = place.serve("d", APART, (keys, "z"));
+        let server = place.serve("d", APART, keys, "z");
         assert!(server.start_log.concat().contains(aside));
         server.kill();
         assert!(files(&place.path("log")).is_superset(&before));
@@ -121,38 +121,38 @@ fn a_newer_or_older_log_is_set_aside_and_never_comes_back() {
     // This log continues the tree file, but lacks the last write.
     let refusal = refused(&mut place.quoin("d", &["--wal-dir=log/quoin.1"]));
     assert_eq!(refusal.0, Some(1), "{refusal:?}");
-    place.serve("d", APART, ("abz", "z")).kill();
+    place.serve("d", APART, "abz", "z").kill();
     // After a kill, the folder alone lacks writes.
     assert_eq!(
         refused(&mut place.quoin("killed", &["--wal-dir=new"])).0,
         Some(1)
     );
-    place.serve("killed", &["--wal-dir=log/quoin.1"], ("abc", "z"));
+    place.serve("killed", &["--wal-dir=log/quoin.1"], "abc", "z");
 }
 
 #[test]
 fn a_record_from_an_earlier_stop_undoes_nothing() {
     let place = Place::new();
-    stop(place.serve("d", APART, ("", "a")));
+    stop(place.serve("d", APART, "", "a"));
     place.run("cp d/member/stopped.wal .");
-    stop(place.serve("d", APART, ("a", "b")));
-    place.serve("d", APART, ("ab", "c")).kill();
+    stop(place.serve("d", APART, "a", "b"));
+    place.serve("d", APART, "ab", "c").kill();
     place.run("echo damaged >d/member/stopped.wal");
     let refusal = refused(&mut place.quoin("d", APART));
     assert_refused(refusal, "'stopped.wal'", "The data is damaged");
     place.run("cp stopped.wal d/member");
-    place.serve("d", APART, ("abc", "d"));
+    place.serve("d", APART, "abc", "d");
 }
 
 #[test]
 fn a_start_that_fails_leaves_the_folder_complete() {
     let place = Place::new();
-    stop(place.serve("d", APART, ("", "a")));
+    stop(place.serve("d", APART, "", "a"));
     // The audit log is opened after the store.
     let (_, said) = refused(&mut place.quoin("d", &["--wal-dir=log", "--audit-log=log"]));
     assert!(said.contains("audit log"), "{said}");
     place.run("mkdir x; cp -r d/member x");
-    place.serve("x", &[], ("a", "b"));
+    place.serve("x", &[], "a", "b");
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn a_folder_that_cannot_be_read_does_not_count_as_empty() {
 #[test]
 fn without_the_folder_the_directory_is_empty() {
     let place = Place::new();
-    place.serve("d", APART, ("", "a")).kill();
+    place.serve("d", APART, "", "a").kill();
     let log = files(&place.path("log"));
     // The disk of the data directory may not be mounted.
     for _ in 0..2 {
@@ -181,7 +181,7 @@ fn without_the_folder_the_directory_is_empty() {
         assert_refused(refusal, "is mounted", "The data is damaged");
     }
     place.run("mv d/member old");
-    place.serve("d", APART, ("", "b")).kill();
+    place.serve("d", APART, "", "b").kill();
     assert_eq!(files(&place.path("log/quoin.1")), log);
     // This is all that an archive of 0.2.0's folder has.
     place.run("rm -r d/member; mkdir d/member; cp old/snap d/member");
@@ -199,11 +199,11 @@ fn without_the_folder_the_directory_is_empty() {
 #[test]
 fn a_store_beside_the_folder_stays_there_until_the_folder_is_replaced() {
     let place = Place::new();
-    stop(place.serve("other", &[], ("", "z")));
-    place.serve("d", &[], ("", "a")).kill();
+    stop(place.serve("other", &[], "", "z"));
+    place.serve("d", &[], "", "a").kill();
     place.run("cp -r d same");
     move_store_out(&place.path("d"));
-    let server = place.serve("d", &[], ("a", "b"));
+    let server = place.serve("d", &[], "a", "b");
     assert!(server.start_log.concat().contains("quoinctl data move d"));
     stop(server);
     place.run("test -e d/tree; test ! -e d/member/tree");
@@ -221,8 +221,8 @@ fn a_store_beside_the_folder_stays_there_until_the_folder_is_replaced() {
         OTHER_FOLDER,
     );
     place.run("mv tree d/member");
-    place.serve("d", &[], ("z", "z")).kill();
-    place.serve("d/quoin.1", &[], ("ab", "c"));
+    place.serve("d", &[], "z", "z").kill();
+    place.serve("d/quoin.1", &[], "ab", "c");
 }
 
 /// Returns the files of a store that a move keeps as they are, and its identity, which it writes anew.
@@ -243,7 +243,7 @@ fn a_crash_at_any_step_of_a_move_loses_nothing() {
         return;
     }
     let (place, all) = (Place::new(), Steps::ALL);
-    place.serve("case", &[], ("", "a")).kill();
+    place.serve("case", &[], "", "a").kill();
     move_store_out(&place.path("case"));
     // Older releases have no folder.
     place.run("rm -r case/member case/guarded");
@@ -274,7 +274,7 @@ fn a_crash_at_any_step_of_a_move_loses_nothing() {
             break;
         }
     }
-    place.serve("d", &[], ("a", "b"));
+    place.serve("d", &[], "a", "b");
 }
 
 #[test]
@@ -283,8 +283,8 @@ fn nor_does_one_while_a_replaced_store_is_set_aside() {
         return;
     }
     let place = Place::new();
-    place.serve("new", &[], ("", "z")).kill();
-    place.serve("case", &[], ("", "a")).kill();
+    place.serve("new", &[], "", "z").kill();
+    place.serve("case", &[], "", "a").kill();
     move_store_out(&place.path("case"));
     let (old, new) = (
         store_in(&place.path("case")),
@@ -310,9 +310,9 @@ fn nor_does_one_while_the_log_is_begun_anew() {
         return;
     }
     let place = Place::new();
-    stop(place.serve("d", APART, ("", "a")));
+    stop(place.serve("d", APART, "", "a"));
     place.run("rm d/member/tree.spare; cp -r d case");
-    place.serve("d", APART, ("a", "b")).kill();
+    place.serve("d", APART, "a", "b").kill();
     place.run("mv log newer");
     let (dir, log) = (place.path("d"), place.path("log"));
     for steps in 0.. {
@@ -324,7 +324,7 @@ fn nor_does_one_while_the_log_is_begun_anew() {
         let prepared =
             directories.prepare_log(&mut identity.expect("a store"), Steps(&may_continue));
         drop(directories);
-        place.serve("d", APART, ("a", "c")).kill();
+        place.serve("d", APART, "a", "c").kill();
         assert!(files(&log).is_superset(&files(&place.path("newer"))));
         if prepared.is_ok() {
             return assert!(steps > 10, "it was not interrupted");

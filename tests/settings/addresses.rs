@@ -96,8 +96,7 @@ fn wildcards_serve_ipv4_on_a_kernel_without_ipv6() {
     let dir = tempfile::tempdir().expect("a directory");
     let flags = "--listen-client-urls=http://0.0.0.0:1,http://[::]:2";
     let mut command = command(&quoin(), dir.path(), flags);
-    let family = (0, libc::AF_INET6);
-    let filter = seccomp::forbid_value(libc::SYS_socket, family, libc::EAFNOSUPPORT);
+    let filter = seccomp::forbid_value(libc::SYS_socket, 0, libc::AF_INET6, libc::EAFNOSUPPORT);
     let _server = Process::start(under(&mut command, filter)).ready();
     assert_eq!([1, 2].map(reachable), [[true, true, false]; 2]);
 }

@@ -68,7 +68,7 @@ pub fn forbid_flags(call: c_long, flags: c_int, errno: c_int) -> Vec<sock_filter
 
 /// Returns a filter under which `call` fails with `errno` if the argument at `index` is `value`. With
 /// an `errno` of 0, the call does nothing and reports success.
-pub fn forbid_value(call: c_long, (index, value): (u32, c_int), errno: c_int) -> Vec<sock_filter> {
+pub fn forbid_value(call: c_long, index: u32, value: c_int, errno: c_int) -> Vec<sock_filter> {
     vec![
         load(NUMBER),
         is(call, 0, 3),

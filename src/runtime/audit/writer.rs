@@ -81,7 +81,8 @@ fn read_end(path: &Path) -> io::Result<(Position, bool)> {
 impl AuditWriter {
     /// Opens the audit log at `path`. Also returns the recorder for the applier.
     pub fn open(
-        (path, settings): (&Path, &AuditSettings),
+        path: &Path,
+        settings: &AuditSettings,
         start: MemberStart,
     ) -> Result<(AuditWriter, ChangeRecorder), StartError> {
         let failed = |error| {
@@ -315,7 +316,7 @@ mod tests {
             applied_index: 0,
             last_index: 1,
         };
-        let (mut writer, _) = AuditWriter::open((&path, &settings), start).unwrap();
+        let (mut writer, _) = AuditWriter::open(&path, &settings, start).unwrap();
         for index in [5, 9] {
             writer.add_event(Event::new("progress"), Position::end_of(index));
             writer.write();

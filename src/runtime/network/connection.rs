@@ -74,7 +74,9 @@ impl ConnectionHandle {
     pub fn call(
         &self,
         by: Credentials<'_>,
-        (number, method, message): (u64, Method, &[u8]),
+        number: u64,
+        method: Method,
+        message: &[u8],
         now_ns: u64,
     ) -> usize {
         self.context.begin_http_request();
@@ -90,11 +92,7 @@ impl ConnectionHandle {
 
     /// Answers a call of [`Method::PrefixesPage`] that the front has permitted. `cached` is filled by the
     /// first of several calls that are answered together.
-    pub fn send_prefixes(
-        &self,
-        (by, number): (Credentials<'_>, u64),
-        cached: &mut Option<Vec<u8>>,
-    ) {
+    pub fn send_prefixes(&self, by: Credentials<'_>, number: u64, cached: &mut Option<Vec<u8>>) {
         self.context.begin_http_request();
         let page = cached.get_or_insert_with(|| page(&self.context.prefixes_text()));
         let (call, now_ns) = ((number, Method::PrefixesPage, &page[..]), self.now_ns());

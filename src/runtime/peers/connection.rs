@@ -37,7 +37,8 @@ const BODY_BYTES_ALLOCATED: usize = limits::MIB;
 pub fn open_stream(
     socket: TcpStream,
     tls: Option<&TlsContext>,
-    (secure, host): (bool, Option<&str>),
+    secure: bool,
+    host: Option<&str>,
     deadline: Instant,
 ) -> io::Result<PeerStream> {
     if !SockRef::from(&socket).local_addr()?.is_unix() {
@@ -108,7 +109,7 @@ pub fn greet(
         let socket = dial(&url.address)?;
         let (text, deadline) = (url.to_string(), Instant::now() + HELLO_TIMEOUT);
         let host = Endpoint::parse(&text)?.host();
-        let stream = open_stream(socket, tls, (url.secure, Some(host)), deadline)?;
+        let stream = open_stream(socket, tls, url.secure, Some(host), deadline)?;
         Ok((stream, deadline))
     });
     let (stream, deadline) = first_success(attempts)?;

@@ -50,7 +50,8 @@ impl Directories {
     pub fn open(
         disk: Arc<dyn Disk>,
         log_id: u64,
-        (missing, missing_max): (Vec<u64>, usize),
+        missing: Vec<u64>,
+        missing_max: usize,
     ) -> Result<Directories, StartError> {
         let recorded = match disk.read_small(FILE, FILE_BYTES_MAX)? {
             None => Vec::new(),
@@ -177,7 +178,7 @@ mod tests {
 
     fn open(disk: &SimDisk, log_id: u64, missing: &[u64]) -> Directories {
         let disk = Arc::new(disk.clone());
-        Directories::open(disk, log_id, (missing.to_vec(), 0)).expect("a sound file")
+        Directories::open(disk, log_id, missing.to_vec(), 0).expect("a sound file")
     }
 
     #[test]

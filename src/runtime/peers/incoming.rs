@@ -65,7 +65,7 @@ impl IncomingPeers {
             let (peers, permit) = (self.clone(), Arc::clone(&open));
             let serve = move || {
                 os::prefer_short_slices(limits::SLICE_NS);
-                match peers.introduce(socket, (secure, address.map(|at| at.ip()))) {
+                match peers.introduce(socket, secure, address.map(|at| at.ip())) {
                     Ok(None) => {}
                     Ok(Some((stream, hello))) => {
                         drop(stranger);
@@ -96,10 +96,11 @@ impl IncomingPeers {
     fn introduce(
         &self,
         socket: TcpStream,
-        (secure, address): (bool, Option<IpAddr>),
+        secure: bool,
+        address: Option<IpAddr>,
     ) -> Result<Option<(PeerStream, Hello)>, PeerFailure> {
         let (local, deadline) = (&self.links.local, Instant::now() + HELLO_TIMEOUT);
-        let stream = open_stream(socket, local.tls.as_deref(), (secure, None), deadline)?;
+        let stream = open_stream(socket, local.tls.as_deref(), secure, None, deadline)?;
         let (mut first, roster) = ([0; 4], local.roster());
         stream.reader(Some(deadline)).read_exact(&mut first)?;
         let hello = match &first {
@@ -194,16 +195,19 @@ impl IncomingPeers {
                 .ok_or(PeerFailure::Stranger(hello))
         };
         match purpose {
-            Purpose::Send(lane) => receive(stream, (&*link()?, lane), local, process),
+            Purpose::Send(lane) => receive(stream, &*link()?, lane, local, process),
             Purpose::Receive(lane) => *lock(&link()?.lanes[lane as usize].offered) = Some(stream),
             Purpose::Report(has_own) => self.reporter.answer(&stream, &answer, has_own),
             Purpose::Snapshot(applied_min) => {
                 let reply = |found| send_opening(&stream, &answer, &Opening::SnapshotAnswer(found));
                 transfer::send(
                     &stream,
-                    (&hello, applied_min),
+                    &hello,
+                    applied_min,
                     &reply,
-                    (local, process, &self.transfers),
+                    local,
+                    process,
+                    &self.transfers,
                 )?;
             }
         }

@@ -158,8 +158,8 @@ mod tests {
             background_cores: Vec::new(),
         });
         let book = Arc::new(BookFile::new(&disk, Book::default()));
-        let directories = Directories::open(disk, 7, (Vec::new(), 0)).unwrap();
-        let local = Arc::new(LocalMember::new((ClusterId(7), 1), book, directories, None));
+        let directories = Directories::open(disk, 7, Vec::new(), 0).unwrap();
+        let local = Arc::new(LocalMember::new(ClusterId(7), 1, book, directories, None));
         let (link, mut receivers) = Link::new(2, parse_urls(&[format!("http://{address}")]));
         let senders = PeerSenders(Arc::new(Mutex::new(vec![Arc::clone(&link)])));
         let messages = receivers.remove(0);

@@ -30,7 +30,8 @@ pub struct LocalMember {
 impl LocalMember {
     /// Begins with the members in the book.
     pub fn new(
-        (cluster, id): (ClusterId, u64),
+        cluster: ClusterId,
+        id: u64,
         book: Arc<BookFile>,
         directories: Directories,
         tls: Option<Arc<TlsContext>>,
@@ -143,8 +144,8 @@ mod tests {
             ..Book::default()
         };
         let book = Arc::new(BookFile::new(&disk, book));
-        let directories = Directories::open(disk, 7, (vec![2], 0)).unwrap();
-        let local = LocalMember::new((ClusterId(7), 1), book, directories, None);
+        let directories = Directories::open(disk, 7, vec![2], 0).unwrap();
+        let local = LocalMember::new(ClusterId(7), 1, book, directories, None);
         thread::scope(|scope| {
             // This update holds the file, as one on a slow disk does.
             let slow = local.book.update(|_| {

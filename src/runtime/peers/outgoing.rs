@@ -182,7 +182,7 @@ impl OutgoingPeer {
             if let Ok(stream) =
                 connected.and_then(|opened| opened.state(&local, Purpose::Receive(lane)))
             {
-                receive(stream, (&link, lane), &local, &process);
+                receive(stream, &link, lane, &local, &process);
             }
         });
     }

@@ -29,14 +29,15 @@ impl<R: Read> Read for CountingReader<'_, R> {
 /// Passes messages to the replica until the connection ends, and logs why it did.
 pub fn receive(
     stream: PeerStream,
-    (link, lane): (&Link, Lane),
+    link: &Link,
+    lane: Lane,
     local: &LocalMember,
     process: &Process,
 ) {
     let (member, incoming) = (link.member(), &link.lanes[lane as usize].incoming);
     let mut has_messages = false;
     incoming.fetch_add(1, Ordering::Relaxed);
-    let received = pass_on(&stream, link, (local, process), &mut has_messages);
+    let received = pass_on(&stream, link, local, process, &mut has_messages);
     incoming.fetch_sub(1, Ordering::Relaxed);
     drop(stream);
     let Err(failure) = received else {
@@ -65,7 +66,8 @@ pub fn receive(
 fn pass_on(
     stream: &PeerStream,
     link: &Link,
-    (local, process): (&LocalMember, &Process),
+    local: &LocalMember,
+    process: &Process,
     has_messages: &mut bool,
 ) -> Result<(), PeerFailure> {
     stream.limit_receiving(None)?;

@@ -60,7 +60,7 @@ impl PeerStream {
                 return Err(explained(error));
             }
         }
-        let admission = tls.admit((&connection, host), &credentials, Arc::default());
+        let admission = tls.admit(&connection, host, &credentials, Arc::default());
         let session = Some((Mutex::new(connection), admission.map_err(explained)?));
         Ok(PeerStream { socket, session })
     }

@@ -59,9 +59,12 @@ impl Drop for Hold<'_> {
 /// `reply` sends the length of the snapshot, or why there is none.
 pub fn send(
     stream: &PeerStream,
-    (hello, applied_min): (&Hello, u64),
+    hello: &Hello,
+    applied_min: u64,
     reply: &dyn Fn(Result<u64, String>) -> io::Result<()>,
-    (local, process, transfers): (&LocalMember, &Process, &AtomicUsize),
+    local: &LocalMember,
+    process: &Process,
+    transfers: &AtomicUsize,
 ) -> Result<(), PeerFailure> {
     let begun = claim(hello, local, process).and_then(|()| {
         let busy = "it is sending other snapshots";

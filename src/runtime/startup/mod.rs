@@ -12,8 +12,7 @@ pub mod threads;
 mod tokens;
 
 use self::store::{Disks, Store};
-use crate::config::Config;
-use crate::config::IoBackend;
+use crate::config::{Config, IoBackend};
 use crate::data_dir::log_directory::Directories;
 use crate::data_dir::{DataDir, NewDirectory, Steps, adoption, ids, layout, member_folder};
 use crate::node::front::{AuthConfig, FrontConfig};
@@ -90,8 +89,13 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         log: for_log(log_disk.unwrap_or_else(|| disk.clone()), io.ring),
         data: Arc::new(disk),
     };
-    let parts = (placement.fronts(), io.backend, tls);
-    let node = Node::open((config, auth), (&directories, &disks), clock, parts);
+    let prepared = Prepared {
+        auth,
+        fronts: placement.fronts(),
+        io_backend: io.backend,
+        tls,
+    };
+    let node = Node::open(config, &directories, &disks, clock, prepared);
     Ok(OpenedServer {
         node: node.inspect_err(|_| directories.record_failed_start())?,
         placement,
@@ -257,29 +261,38 @@ pub struct Node {
     pub audit: Option<AuditWriter>,
 }
 
+/// What a start has settled before it opens the store.
+struct Prepared {
+    auth: AuthConfig,
+    fronts: usize,
+    io_backend: IoBackend,
+    tls: TlsContexts,
+}
+
 impl Node {
-    /// Recovers the state in the data directory. `io_backend` is how the workers access all sockets,
-    /// and `tls` secures them.
+    /// Recovers the state in the data directory.
     fn open(
-        (config, auth): (&Config, AuthConfig),
-        (directories, disks): (&Directories, &Disks),
+        config: &Config,
+        directories: &Directories,
+        disks: &Disks,
         clock: Clock,
-        (fronts, io_backend, tls): (usize, IoBackend, TlsContexts),
+        prepared: Prepared,
     ) -> Result<Node, StartError> {
+        let tls = prepared.tls;
         let dir = &directories.data;
         adoption::take_restored(dir)?;
         let mut member = member::open(config, dir, &disks.data, tls.peers.as_deref())?;
         directories.prepare_log(&mut member.identity, Steps::ALL)?;
-        let store = Store::open(config, (dir, disks), &mut member)?;
+        let store = Store::open(config, dir, disks, &mut member)?;
         guard(dir, member.identity.log_id);
-        let (audit, recorder) = settings::open_audit(config, (&member, &store))?.unzip();
+        let (audit, recorder) = settings::open_audit(config, &member, &store)?.unzip();
         let boot = ids::random()?;
-        let settings = settings::replica(config, (&member, &store), boot, fronts);
-        let mut front = settings::front(config, (&member, &store), boot, auth)?;
+        let settings = settings::replica(config, &member, &store, boot, prepared.fronts);
+        let mut front = settings::front(config, &member, &store, boot, prepared.auth)?;
         front.auth.stamps_always = audit.is_some();
         let applied = store.machine.meta().applied_index;
         front.auth.unapplied_change = store.recovered.last_with(CommandKind::Auth, applied);
-        let peers = settings::peers(config, (member, &store), &disks.data, tls.peers.clone())?;
+        let peers = settings::peers(config, member, &store, &disks.data, tls.peers.clone())?;
         let (log, machine) = (store.recovered, store.machine);
         let mut replica = Replica::new(settings, log, machine, ids::random()?, clock.now_ns())
             .map_err(|error| StartError::Storage(error.to_string()))?;
@@ -298,7 +311,7 @@ impl Node {
                 extensive: config.extensive_metrics,
                 slow_turn_ns: config.slow_apply_ns,
                 slow_call_ns: config.slow_call_ns,
-                io_backend,
+                io_backend: prepared.io_backend,
                 tls: tls.iter().cloned().collect(),
                 audit: audit
                     .as_ref()

@@ -24,7 +24,8 @@ use std::sync::Arc;
 
 pub fn front(
     config: &Config,
-    (member, store): (&OpenedMember, &Store),
+    member: &OpenedMember,
+    store: &Store,
     boot: u64,
     auth: AuthConfig,
 ) -> Result<FrontConfig, StartError> {
@@ -75,7 +76,8 @@ fn secret() -> Result<Secret, StartError> {
 
 pub fn replica(
     config: &Config,
-    (member, store): (&OpenedMember, &Store),
+    member: &OpenedMember,
+    store: &Store,
     boot: u64,
     fronts: usize,
 ) -> ReplicaConfig {
@@ -114,7 +116,8 @@ pub fn replica(
 /// Returns how to reach the other members, and how they reach this one.
 pub fn peers(
     config: &Config,
-    (member, store): (OpenedMember, &Store),
+    member: OpenedMember,
+    store: &Store,
     disk: &Arc<dyn Disk>,
     tls: Option<Arc<TlsContext>>,
 ) -> Result<PeerSettings, StartError> {
@@ -136,13 +139,19 @@ pub fn peers(
         true => known.founders.len().saturating_sub(1) / 2,
         false => 0,
     };
-    let directories = Directories::open(Arc::clone(disk), identity.log_id, (missing, missing_max))?;
+    let directories = Directories::open(Arc::clone(disk), identity.log_id, missing, missing_max)?;
     if store.missing.is_some() || known.members.len() == 1 {
         listeners.clear();
     }
-    let ids = (ClusterId(identity.cluster_id), identity.member_id);
+    let cluster = ClusterId(identity.cluster_id);
     Ok(PeerSettings {
-        local: LocalMember::new(ids, Arc::new(book), directories, tls),
+        local: LocalMember::new(
+            cluster,
+            identity.member_id,
+            Arc::new(book),
+            directories,
+            tls,
+        ),
         listeners,
         addresses: (config.listen_peer.clone(), config.reuse_port),
         checks_addresses: !config.tls.skips_peer_addresses,
@@ -157,7 +166,8 @@ pub fn peers(
 /// Opens the audit log, if the member has one. A stand-in has none, because its log is not the member's.
 pub fn open_audit(
     config: &Config,
-    (member, store): (&OpenedMember, &Store),
+    member: &OpenedMember,
+    store: &Store,
 ) -> Result<Option<(AuditWriter, ChangeRecorder)>, StartError> {
     let start = MemberStart {
         cluster_id: member.identity.cluster_id,
@@ -170,6 +180,6 @@ pub fn open_audit(
         .path
         .as_deref()
         .filter(|_| store.missing.is_none());
-    path.map(|path| AuditWriter::open((path, &config.audit), start))
+    path.map(|path| AuditWriter::open(path, &config.audit, start))
         .transpose()
 }

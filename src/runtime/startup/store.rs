@@ -58,7 +58,8 @@ impl Store {
     /// See the module.
     pub fn open(
         config: &Config,
-        (dir, disks): (&DataDir, &Disks),
+        dir: &DataDir,
+        disks: &Disks,
         member: &mut OpenedMember,
     ) -> Result<Store, StartError> {
         // There usually is none. One that stays is noticed when the next one is created.
@@ -107,7 +108,6 @@ impl Store {
 
     fn recover(dir: &DataDir, disks: &Disks, identity: Identity) -> Result<Store, StartError> {
         let started = Instant::now();
-        let disks = (Arc::clone(&disks.data), Arc::clone(&disks.log));
         let Storage {
             log,
             recovered,
@@ -115,7 +115,8 @@ impl Store {
             shared,
         } = Storage::open(
             dir,
-            disks,
+            Arc::clone(&disks.data),
+            Arc::clone(&disks.log),
             identity,
             log_options(&identity)?,
             tree_options(),

@@ -82,22 +82,26 @@ pub fn start(
         background_cores: placement.background_cores.clone(),
     };
     peers::start(node.peers, process, peers)?;
-    let log_gate = start_log(node.log, receivers.log, &senders, placement, &metrics)?;
+    let starter = Starter {
+        tree: &node.tree,
+        senders: &senders,
+        placement,
+        metrics: &metrics,
+    };
+    let log_gate = starter.start_log(node.log, receivers.log)?;
     let start_audit =
         |writer| AuditThreads::start(writer, &senders.fronts, &placement.background_cores);
     let audit = node.audit.map(start_audit).transpose()?;
     let records = audit.as_ref().map(|audit| Arc::clone(&audit.records));
-    let checkpoints = (receivers.checkpoints, records.clone());
-    start_tree_threads(&node.tree, checkpoints, &senders, placement, &metrics)?;
+    starter.start_tree_threads(receivers.checkpoints, records.clone())?;
     let mut running = Vec::new();
     let mut replica = node.replica;
     replica.probe_with(node.tree.reader().expect("the first readers have slots"));
     let mut replica = Some(replica);
     let workers = placement.workers.iter().zip(&metrics.workers);
     for (((worker, counters), (sender, inbox)), executor) in workers.zip(inboxes).zip(executors) {
-        let has = (worker.front.is_some(), replica.is_some());
         let parts = WorkerParts {
-            helpers: start_helpers(has, (&node.tree, &sender), placement, &metrics)?,
+            helpers: starter.start_helpers(&sender, worker.front.is_some(), replica.is_some())?,
             front: worker.front.map(|front| FrontConfig {
                 front,
                 ..node.front.clone()
@@ -181,100 +185,114 @@ fn start_worker(executor: IdleExecutor, parts: WorkerParts) -> Result<(), StartE
     })
 }
 
-/// Starts a thread that loads pages for each part of a worker. They are separate, so that writes do
-/// not wait for the pages of reads.
-fn start_helpers(
-    (has_front, has_replica): (bool, bool),
-    (tree, worker): (&TreeHandle, &Sender<WorkerInput>),
-    placement: &Placement,
-    metrics: &Arc<Metrics>,
-) -> Result<Helpers, StartError> {
-    let start = |is_needed: bool, ended| {
-        let thread = LoadThread {
-            file: tree.page_file(),
-            worker: worker.clone(),
-            ended,
-            metrics: Arc::clone(metrics),
+/// Starts the threads that serve the workers.
+struct Starter<'s> {
+    tree: &'s TreeHandle,
+    senders: &'s ThreadSenders,
+    placement: &'s Placement,
+    metrics: &'s Arc<Metrics>,
+}
+
+impl Starter<'_> {
+    /// Starts a thread that loads pages for each part of a worker. They are separate, so that writes do
+    /// not wait for the pages of reads.
+    fn start_helpers(
+        &self,
+        worker: &Sender<WorkerInput>,
+        has_front: bool,
+        has_replica: bool,
+    ) -> Result<Helpers, StartError> {
+        let start = |is_needed: bool, ended| {
+            let thread = LoadThread {
+                file: self.tree.page_file(),
+                worker: worker.clone(),
+                ended,
+                metrics: Arc::clone(self.metrics),
+            };
+            (is_needed.then(|| thread.start(&self.placement.background_cores))).transpose()
         };
-        (is_needed.then(|| thread.start(&placement.background_cores))).transpose()
-    };
-    let passwords = || password_thread::start(worker.clone(), &placement.background_cores);
-    Ok(Helpers {
-        passwords: has_front.then(passwords).transpose()?,
-        front: start(has_front, |ok| {
-            WorkerInput::Front(FrontInput::PagesLoaded(ok))
-        })?,
-        replica: start(has_replica, |ok| {
-            WorkerInput::Replica(ReplicaInput::PagesLoaded(ok))
-        })?,
-    })
-}
+        let passwords = || password_thread::start(worker.clone(), &self.placement.background_cores);
+        Ok(Helpers {
+            passwords: has_front.then(passwords).transpose()?,
+            front: start(has_front, |ok| {
+                WorkerInput::Front(FrontInput::PagesLoaded(ok))
+            })?,
+            replica: start(has_replica, |ok| {
+                WorkerInput::Replica(ReplicaInput::PagesLoaded(ok))
+            })?,
+        })
+    }
 
-/// Starts the log thread, and its helper.
-fn start_log(
-    writer: LogWriter,
-    tasks: Receiver<LogTask>,
-    senders: &ThreadSenders,
-    placement: &Placement,
-    metrics: &Arc<Metrics>,
-) -> Result<LogGate, StartError> {
-    // At most one segment is created at a time, and at most one read runs.
-    let (job_sender, jobs) = queue::bounded(QueueBounds::items(0, 2));
-    let replica = senders.replica.clone();
-    let segment_bytes_used = Arc::new(AtomicU64::new(0));
-    let used = Arc::clone(&segment_bytes_used);
-    let thread = LogThread::new(
-        writer,
-        tasks,
-        replica,
-        job_sender,
-        used,
-        Arc::clone(metrics),
-    );
-    let core = placement.is_pinned.then_some(placement.log_core);
-    let gate = LogGate::default();
-    let own_gate = gate.clone();
-    start_thread("quoin-log", core.as_slice(), move || {
-        os::prefer_short_slices(limits::SLICE_NS);
-        thread.run(&own_gate);
-    })?;
-    let thread = LogJobsThread {
-        jobs,
-        log: senders.log.clone(),
-        replica: senders.replica.clone(),
-        segment_bytes_used,
-    };
-    start_thread("quoin-segments", &placement.background_cores, move || {
-        thread.run();
-    })?;
-    Ok(gate)
-}
+    /// Starts the log thread, and its helper.
+    fn start_log(
+        &self,
+        writer: LogWriter,
+        tasks: Receiver<LogTask>,
+    ) -> Result<LogGate, StartError> {
+        // At most one segment is created at a time, and at most one read runs.
+        let (job_sender, jobs) = queue::bounded(QueueBounds::items(0, 2));
+        let replica = self.senders.replica.clone();
+        let segment_bytes_used = Arc::new(AtomicU64::new(0));
+        let used = Arc::clone(&segment_bytes_used);
+        let thread = LogThread::new(
+            writer,
+            tasks,
+            replica,
+            job_sender,
+            used,
+            Arc::clone(self.metrics),
+        );
+        let core = self.placement.is_pinned.then_some(self.placement.log_core);
+        let gate = LogGate::default();
+        let own_gate = gate.clone();
+        start_thread("quoin-log", core.as_slice(), move || {
+            os::prefer_short_slices(limits::SLICE_NS);
+            thread.run(&own_gate);
+        })?;
+        let thread = LogJobsThread {
+            jobs,
+            log: self.senders.log.clone(),
+            replica: self.senders.replica.clone(),
+            segment_bytes_used,
+        };
+        start_thread(
+            "quoin-segments",
+            &self.placement.background_cores,
+            move || {
+                thread.run();
+            },
+        )?;
+        Ok(gate)
+    }
 
-/// Starts the threads that write and check the tree file.
-fn start_tree_threads(
-    tree: &TreeHandle,
-    (jobs, audit): (Receiver<Box<CheckpointJob>>, Option<Arc<AuditQueue>>),
-    senders: &ThreadSenders,
-    placement: &Placement,
-    metrics: &Arc<Metrics>,
-) -> Result<(), StartError> {
-    let thread = CheckpointThread {
-        jobs,
-        audit,
-        tree: tree.clone(),
-        replica: senders.replica.clone(),
-        metrics: Arc::clone(metrics),
-    };
-    start_thread("quoin-checkpt", &placement.background_cores, move || {
-        thread.run();
-    })?;
-    let thread = ScrubThread {
-        reader: tree.reader().expect("the first readers have slots"),
-        metrics: Arc::clone(metrics),
-    };
-    start_thread("quoin-scrub", &placement.background_cores, move || {
-        thread.run();
-    })
+    /// Starts the threads that write and check the tree file.
+    fn start_tree_threads(
+        &self,
+        jobs: Receiver<Box<CheckpointJob>>,
+        audit: Option<Arc<AuditQueue>>,
+    ) -> Result<(), StartError> {
+        let thread = CheckpointThread {
+            jobs,
+            audit,
+            tree: self.tree.clone(),
+            replica: self.senders.replica.clone(),
+            metrics: Arc::clone(self.metrics),
+        };
+        start_thread(
+            "quoin-checkpt",
+            &self.placement.background_cores,
+            move || {
+                thread.run();
+            },
+        )?;
+        let thread = ScrubThread {
+            reader: self.tree.reader().expect("the first readers have slots"),
+            metrics: Arc::clone(self.metrics),
+        };
+        start_thread("quoin-scrub", &self.placement.background_cores, move || {
+            thread.run();
+        })
+    }
 }
 
 /// Sends a tick to all workers, for the life of the process.

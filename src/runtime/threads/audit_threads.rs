@@ -45,7 +45,7 @@ impl AuditThreads {
         );
         start_thread("quoin-audit", cores, move || writer.run())?;
         start_thread("quoin-search", cores, move || {
-            search((&path, &records), &jobs, &fronts)
+            search(&path, &records, &jobs, &fronts)
         })?;
         Ok(threads)
     }
@@ -76,7 +76,8 @@ impl AuditThreads {
 }
 
 fn search(
-    (path, records): (&Path, &AuditQueue),
+    path: &Path,
+    records: &AuditQueue,
     jobs: &Receiver<(FrontId, Query)>,
     fronts: &[Sender<WorkerInput>],
 ) {

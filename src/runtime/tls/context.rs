@@ -66,12 +66,12 @@ impl Admission {
 
     fn check(&self, credentials: &Credentials) -> Result<(), Error> {
         // Whether a certificate is needed follows from the flags, which do not change.
-        let Some(chain) = self.chain.split_first() else {
+        let Some((leaf, intermediates)) = self.chain.split_first() else {
             return Ok(());
         };
         credentials
             .trust
-            .check(chain, self.server.as_ref(), self.since)
+            .check(leaf, intermediates, self.server.as_ref(), self.since)
     }
 }
 
@@ -111,7 +111,8 @@ impl TlsContext {
     /// again, so a worker must not call this.
     pub fn admit(
         &self,
-        (session, host): (&CommonState, Option<&str>),
+        session: &CommonState,
+        host: Option<&str>,
         used: &Arc<Credentials>,
         closer: Arc<Closer>,
     ) -> Result<Arc<Admission>, Error> {

@@ -58,14 +58,15 @@ impl Trust {
     /// Checks the certificate of a client or, with the name that was dialled, of a server.
     pub fn check(
         &self,
-        (leaf, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         server: Option<&ServerName<'_>>,
         now: UnixTime,
     ) -> Result<(), Error> {
         let Some(authorities) = &self.authorities else {
             return Ok(());
         };
-        authorities.check((leaf, intermediates), server, now)?;
+        authorities.check(leaf, intermediates, server, now)?;
         // Like etcd, this compares only serial numbers, so the list need not be signed or current.
         for der in std::iter::once(leaf).chain(intermediates) {
             if !self.revoked.is_empty() && self.revoked.contains(&parse(der)?.serial.to_bytes_be())
@@ -114,7 +115,7 @@ impl ClientCertVerifier for Trust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.check((leaf, intermediates), None, now)?;
+        self.check(leaf, intermediates, None, now)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -130,7 +131,7 @@ impl ServerCertVerifier for Trust {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.check((leaf, intermediates), Some(name), now)?;
+        self.check(leaf, intermediates, Some(name), now)?;
         Ok(ServerCertVerified::assertion())
     }
 

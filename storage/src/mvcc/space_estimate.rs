@@ -75,7 +75,7 @@ pub fn lease_delete_bytes<T: TreeRead>(
         if *steps == 0 {
             return false;
         }
-        match copied_bytes(tree, (&last[..], key), steps) {
+        match copied_bytes(tree, &last[..], key, steps) {
             Ok(copied) => bytes += copied + event_bytes(key) + detach_bytes(key),
             Err(error) => failed = Err(error),
         }
@@ -92,7 +92,8 @@ pub fn lease_delete_bytes<T: TreeRead>(
 /// upper bound: neighbours are usually in the same leaf, which is copied once.
 fn copied_bytes<T: TreeRead>(
     tree: &T,
-    (last, key): (&[u8], &[u8]),
+    last: &[u8],
+    key: &[u8],
     steps: &mut u64,
 ) -> Result<u64, Error> {
     *steps = steps.saturating_sub(1);

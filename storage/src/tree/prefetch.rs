@@ -185,7 +185,8 @@ pub(super) fn get_prefetched<'a>(
     source: &'a impl PageSource,
     root: &Root,
     key: &[u8],
-    (version, prefetched): (Version, &PrefetchedKeys),
+    version: Version,
+    prefetched: &PrefetchedKeys,
 ) -> Result<Option<&'a [u8]>, TreeError> {
     match prefetched.take(version, source, key) {
         None => get(source, root, key),

@@ -126,7 +126,7 @@ impl<'s> Probe<'s> {
         let goes_on =
             || self.missing_pages.get() < missing_max && self.visits_left.get() > visits_min;
         let root = &self.snapshot.roots()[tree as usize];
-        read::touch(self, root, (interval, mode), &goes_on);
+        read::touch(self, root, interval, mode, &goes_on);
     }
 }
 

@@ -187,11 +187,12 @@ fn scan_page<'v>(
 pub(super) fn touch(
     source: &impl PageSource,
     root: &Root,
-    (interval, mode): (Interval<'_>, ScanMode),
+    interval: Interval<'_>,
+    mode: ScanMode,
     goes_on: &dyn Fn() -> bool,
 ) {
     if let Ok(Some(page)) = root_page(source, root) {
-        touch_page(source, page, (interval.into(), mode), goes_on);
+        touch_page(source, page, interval.into(), mode, goes_on);
     }
 }
 
@@ -199,7 +200,8 @@ pub(super) fn touch(
 fn touch_page(
     source: &impl PageSource,
     page: &Page,
-    (bounds, mode): (ScanBounds<'_>, ScanMode),
+    bounds: ScanBounds<'_>,
+    mode: ScanMode,
     goes_on: &dyn Fn() -> bool,
 ) {
     let (first, last) = cells_in_range(source, page, bounds).unwrap_or_default();
@@ -218,7 +220,7 @@ fn touch_page(
                 start: bounds.start.filter(|_| index == first),
                 end: bounds.end.filter(|_| index + 1 == last),
             };
-            touch_page(source, child, (inner, mode), goes_on);
+            touch_page(source, child, inner, mode, goes_on);
         }
     }
 }

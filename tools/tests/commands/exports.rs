@@ -102,7 +102,7 @@ fn check_continuation(place: &mut Workplace, etcd: &Etcd, original: &Store, file
 }
 
 /// Runs a script that saves a filled server as `export.db`; `$ctl` reaches that server.
-fn check_export(etcd: &Etcd, (server, seed): (&str, u64), script: &str) {
+fn check_export(etcd: &Etcd, server: &str, seed: u64, script: &str) {
     let mut place = Workplace::new();
     let mut quoin = serve(&mut place, server, "data");
     fill(&mut quoin, seed);
@@ -114,7 +114,7 @@ fn check_export(etcd: &Etcd, (server, seed): (&str, u64), script: &str) {
 #[test]
 fn etcd_continues_from_the_export_of_a_server() {
     let Some(etcd) = etcd() else { return };
-    check_export(&etcd, ("quoin", 1), "$ctl snapshot export export.db");
+    check_export(&etcd, "quoin", 1, "$ctl snapshot export export.db");
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn etcd_continues_from_the_export_of_a_backup() {
         quoinctl snapshot export piped.db --from <(cat backup.db)
         cmp export.db piped.db
         test $(stat -c %a export.db) = 600";
-    check_export(&etcd, ("quoin", 2), script);
+    check_export(&etcd, "quoin", 2, script);
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn a_backup_job_of_etcd_works_unchanged() {
         return;
     };
     let script = format!("{} $flags snapshot save export.db", etcdctl.display());
-    check_export(&etcd, ("quoin", 3), &script);
+    check_export(&etcd, "quoin", 3, &script);
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn quoinctl_works_with_a_server_that_sends_only_etcds_format() {
     let Some(etcd) = etcd() else { return };
     let script = "$ctl snapshot export export.db
         $ctl snapshot save backup.db; quoinctl snapshot restore backup.db";
-    check_export(&etcd, ("quoin --snapshot-format etcd", 3), script);
+    check_export(&etcd, "quoin --snapshot-format etcd", 3, script);
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn etcd_3_4_continues_from_an_export() {
         return crate::skip::skip("Debian's etcdctl is not installed");
     }
     let etcd = Etcd(etcd, etcdctl);
-    check_export(&etcd, ("quoin", 4), "$ctl snapshot export export.db");
+    check_export(&etcd, "quoin", 4, "$ctl snapshot export export.db");
 }
 
 #[test]

@@ -146,7 +146,8 @@ impl Http1Connection {
     pub async fn call(
         self: &Rc<Self>,
         by: Credentials<'_>,
-        (method, message): (Method, &[u8]),
+        method: Method,
+        message: &[u8],
         deadline_ns: u64,
     ) -> Result<ResponseStart, Status> {
         if self.is_past_deadline(deadline_ns) {
@@ -154,7 +155,7 @@ impl Http1Connection {
         }
         let number = self.add_call();
         let now_ns = self.handle.now_ns();
-        self.handle.call(by, (number, method, message), now_ns);
+        self.handle.call(by, number, method, message, now_ns);
         self.take_responses();
         let response = poll_fn(|_| match self.next_response(number) {
             Some(response) => Poll::Ready(Some(response)),

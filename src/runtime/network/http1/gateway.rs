@@ -33,12 +33,12 @@ pub async fn respond(
     let metadata = Metadata::read(head);
     let is_stream = path.1.is_stream() || path.1.server_streaming();
     if !is_stream {
-        return match call(conn, path, (deadline_ns, metadata), body).await {
+        return match call(conn, path, deadline_ns, metadata, body).await {
             Ok(content) => call_response(content),
             Err(status) => error_response(&status),
         };
     }
-    let mut json_lines = JsonLines::new(conn, path, body, (deadline_ns, metadata));
+    let mut json_lines = JsonLines::new(conn, path, body, deadline_ns, metadata);
     match poll_fn(|cx| json_lines.poll_first(cx)).await {
         Ok(()) => call_response(Content::Lines(json_lines)),
         Err(status) => {
@@ -64,7 +64,8 @@ fn deadline(conn: &Http1Connection, head: &Parts) -> Result<u64, Status> {
 async fn call(
     conn: &Rc<Http1Connection>,
     path: &'static GatewayCall,
-    (deadline_ns, metadata): (u64, Metadata),
+    deadline_ns: u64,
+    metadata: Metadata,
     body: Incoming,
 ) -> Result<Content, Status> {
     let mut text = receive(conn, body).await?;
@@ -89,11 +90,7 @@ async fn call(
     conn.handle.context.counters.clients[metadata.version][0].add(1);
     let began_ns = conn.handle.now_ns();
     let response = conn
-        .call(
-            metadata.token.credentials(),
-            (*method, &message),
-            deadline_ns,
-        )
+        .call(metadata.token.credentials(), *method, &message, deadline_ns)
         .await;
     let code = response
         .as_ref()

@@ -42,7 +42,8 @@ pub async fn respond(conn: &Rc<Http1Connection>, query: Option<&str>) -> Respons
 /// Answers `/livez` and `/readyz`, and the paths of single checks.
 pub async fn respond_to_checks(
     conn: &Rc<Http1Connection>,
-    (checks, is_liveness): (&[Check], bool),
+    checks: &[Check],
+    is_liveness: bool,
     query: Option<&str>,
 ) -> Response<Body> {
     let mut results = Vec::with_capacity(checks.len());
@@ -97,11 +98,7 @@ async fn read(conn: &Rc<Http1Connection>, serializable: bool) -> Result<(), Stri
         message.extend_from_slice(&[0x38, 1]);
     }
     match conn
-        .call(
-            Credentials::Server,
-            (Method::Range, &message),
-            NO_DEADLINE_NS,
-        )
+        .call(Credentials::Server, Method::Range, &message, NO_DEADLINE_NS)
         .await
     {
         Ok(_) => Ok(()),

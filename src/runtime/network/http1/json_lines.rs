@@ -59,7 +59,8 @@ impl JsonLines {
         conn: &Rc<Http1Connection>,
         path: &'static GatewayCall,
         body: Incoming,
-        (deadline_ns, metadata): (u64, Metadata),
+        deadline_ns: u64,
+        metadata: Metadata,
     ) -> JsonLines {
         let counters = &conn.handle.context.counters;
         counters.calls(path.1).started.add(1);
@@ -273,7 +274,9 @@ impl JsonLines {
         let now_ns = self.conn.handle.now_ns();
         self.conn.handle.call(
             self.token.credentials(),
-            (self.number, method, &message),
+            self.number,
+            method,
+            &message,
             now_ns,
         );
         Ok(())

@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// Answers a request for the page.
 pub async fn respond(conn: &Rc<Http1Connection>, head: &Parts) -> Response<Body> {
     let (token, context) = (CallToken::of_http1(&head.headers), &conn.handle.context);
-    let check = conn.call(token.credentials(), (Method::Status, &[]), NO_DEADLINE_NS);
+    let check = conn.call(token.credentials(), Method::Status, &[], NO_DEADLINE_NS);
     if let Err(status) = check.await {
         return refusal_response(&status);
     }

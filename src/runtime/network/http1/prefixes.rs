@@ -14,7 +14,8 @@ pub async fn respond(conn: &Rc<Http1Connection>, head: &Parts) -> Response<Body>
     let token = CallToken::of_http1(&head.headers);
     let check = conn.call(
         token.credentials(),
-        (Method::PrefixesPage, &[]),
+        Method::PrefixesPage,
+        &[],
         NO_DEADLINE_NS,
     );
     match check.await {

@@ -145,7 +145,7 @@ async fn respond(
         Route::Call(path) => gateway::respond(conn, path, head, body).await,
         Route::Health => health::respond(conn, query).await,
         Route::Checks(checks, is_liveness) => {
-            health::respond_to_checks(conn, (checks, is_liveness), query).await
+            health::respond_to_checks(conn, checks, is_liveness, query).await
         }
         Route::Version => {
             let cluster_version = health::member_status(conn).cluster_version;

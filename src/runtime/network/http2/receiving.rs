@@ -339,7 +339,7 @@ impl Http2Connection {
         let message = marked.as_deref().unwrap_or(message);
         *cost += self
             .handle
-            .call(call.token.credentials(), (number, method, message), now_ns);
+            .call(call.token.credentials(), number, method, message, now_ns);
         if !method.is_stream() {
             if self.must_detect_reset(method) {
                 self.detect_reset(key);

@@ -29,7 +29,7 @@ impl Http2Connection {
             if response.refused.is_none() && std::mem::take(&mut call.awaits_check) {
                 self.in_flight.add(message.len());
                 self.handle
-                    .send_prefixes((call.token.credentials(), call.number), &mut prefixes);
+                    .send_prefixes(call.token.credentials(), call.number, &mut prefixes);
                 continue;
             }
             call.more = response.more;

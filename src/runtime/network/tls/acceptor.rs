@@ -160,6 +160,6 @@ fn advance(
         return Ok(None);
     }
     let closer = Arc::clone(&handshake.closer);
-    let admitted = context.admit((connection, None), &handshake.credentials, closer);
+    let admitted = context.admit(connection, None, &handshake.credentials, closer);
     admitted.map(Some)
 }

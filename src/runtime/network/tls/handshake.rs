@@ -63,7 +63,7 @@ async fn run(
 ) -> Option<()> {
     let input = read(transport).await?;
     if input[0] == HANDSHAKE_RECORD {
-        return shake_hands(handle, transport, (&tls.acceptor, closer), input).await;
+        return shake_hands(handle, transport, &tls.acceptor, closer, input).await;
     }
     if tls.allows_plain {
         transport.unread(input);
@@ -76,7 +76,8 @@ async fn run(
 async fn shake_hands(
     handle: &ConnectionHandle,
     transport: &mut Transport,
-    (acceptor, closer): (&TlsAcceptor, &Arc<Closer>),
+    acceptor: &TlsAcceptor,
+    closer: &Arc<Closer>,
     mut input: Vec<u8>,
 ) -> Option<()> {
     let alpn = match handle.listener_kind {

@@ -376,9 +376,9 @@ fn check_revision<T: TreeRead>(view: &View<'_, T>, model: &Model, revision: i64)
         assert_eq!(found.next(), None);
 
         let mut keys: Vec<&[u8]> = expected.iter().map(|(key, _)| &key[..]).collect();
-        assert_eq!(keys_in_parts(view, interval, revision, (false, 2)), keys);
+        assert_eq!(keys_in_parts(view, interval, revision, false, 2), keys);
         keys.reverse();
-        assert_eq!(keys_in_parts(view, interval, revision, (true, 5)), keys);
+        assert_eq!(keys_in_parts(view, interval, revision, true, 5), keys);
     }
 }
 
@@ -400,7 +400,8 @@ fn keys_in_parts<T: TreeRead>(
     view: &View<'_, T>,
     interval: Interval<'_>,
     revision: i64,
-    (back, entries_max): (bool, usize),
+    back: bool,
+    entries_max: usize,
 ) -> Vec<Vec<u8>> {
     let mut keys = Vec::new();
     let (mut start, mut end) = (interval.start.to_vec(), interval.end.map(<[u8]>::to_vec));

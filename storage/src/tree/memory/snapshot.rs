@@ -124,12 +124,12 @@ impl<'r> Snapshot<'r> {
 
 impl TreeRead for Snapshot<'_> {
     fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
-        let prefetched = (self.root.version, self.prefetched(tree));
         get_prefetched(
             self.pages(tree),
             &self.roots()[tree as usize],
             key,
-            prefetched,
+            self.root.version,
+            self.prefetched(tree),
         )
     }
 
