@@ -4,6 +4,7 @@
 //! because it recurses without limit on malicious input. The few fields of a change are decoded
 //! here instead.
 
+use crate::etcd::pb::{self, Value, read_fields};
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
 };
@@ -259,21 +260,12 @@ pub fn encode_change(context: &[u8], member: u64, role: MemberChange) -> Vec<u8>
         MemberChange::Remove => 1,
         MemberChange::Learner => 2,
     };
-    let varint = |out: &mut Vec<u8>, mut number: u64| {
-        while number >= 0x80 {
-            out.push(number as u8 | 0x80);
-            number >>= 7;
-        }
-        out.push(number as u8);
-    };
+    // The kind is written even if it is 0, which `put_u64` would omit.
     let mut single = vec![1 << 3, kind, 2 << 3];
-    varint(&mut single, member);
+    pb::put_varint(&mut single, member);
     let mut data = Vec::new();
-    for (field, bytes) in [(2, &single[..]), (3, context)] {
-        data.push(field << 3 | 2);
-        varint(&mut data, bytes.len() as u64);
-        data.extend_from_slice(bytes);
-    }
+    pb::put_element(&mut data, 2, &single);
+    pb::put_element(&mut data, 3, context);
     data
 }
 
@@ -289,10 +281,9 @@ pub fn changed_members(kind: u8, data: &[u8]) -> Vec<u64> {
 /// fields.
 pub fn decode_change(bytes: &[u8]) -> Option<ConfChangeV2> {
     let mut change = ConfChangeV2::default();
-    let mut fields = Fields { rest: bytes };
-    while let Some(field) = fields.next()? {
-        match field {
-            (1, Value::Number(n)) => change.set_transition(match n {
+    read_fields(bytes, |number, value| {
+        match (number, value) {
+            (1, Value::Varint(n)) => change.set_transition(match n {
                 0 => ConfChangeTransition::Auto,
                 1 => ConfChangeTransition::Implicit,
                 2 => ConfChangeTransition::Explicit,
@@ -309,75 +300,27 @@ pub fn decode_change(bytes: &[u8]) -> Option<ConfChangeV2> {
             }
             _ => return None,
         }
-    }
+        Some(())
+    })?;
     Some(change)
 }
 
 fn decode_single(bytes: &[u8]) -> Option<ConfChangeSingle> {
     let mut single = ConfChangeSingle::default();
-    let mut fields = Fields { rest: bytes };
-    while let Some(field) = fields.next()? {
-        match field {
-            (1, Value::Number(n)) => single.set_change_type(match n {
+    read_fields(bytes, |number, value| {
+        match (number, value) {
+            (1, Value::Varint(n)) => single.set_change_type(match n {
                 0 => ConfChangeType::AddNode,
                 1 => ConfChangeType::RemoveNode,
                 2 => ConfChangeType::AddLearnerNode,
                 _ => return None,
             }),
-            (2, Value::Number(id)) => single.node_id = id,
+            (2, Value::Varint(id)) => single.node_id = id,
             _ => return None,
         }
-    }
+        Some(())
+    })?;
     (single.node_id != 0).then_some(single)
-}
-
-/// Reads the fields of one protobuf message: numbered integers or bytes.
-struct Fields<'a> {
-    rest: &'a [u8],
-}
-
-enum Value<'a> {
-    Number(u64),
-    Bytes(&'a [u8]),
-}
-
-impl<'a> Fields<'a> {
-    /// Returns the next field; `Some(None)` at the end, `None` if the bytes are malformed.
-    #[expect(clippy::option_option, reason = "malformed, ended, or a field")]
-    fn next(&mut self) -> Option<Option<(u64, Value<'a>)>> {
-        if self.rest.is_empty() {
-            return Some(None);
-        }
-        let tag = self.varint()?;
-        let value = match tag & 7 {
-            0 => Value::Number(self.varint()?),
-            2 => {
-                let len = usize::try_from(self.varint()?).ok()?;
-                let (bytes, rest) = self.rest.split_at_checked(len)?;
-                self.rest = rest;
-                Value::Bytes(bytes)
-            }
-            _ => return None,
-        };
-        Some(Some((tag >> 3, value)))
-    }
-
-    fn varint(&mut self) -> Option<u64> {
-        let mut value = 0u64;
-        for shift in (0..64).step_by(7) {
-            let (&byte, rest) = self.rest.split_first()?;
-            self.rest = rest;
-            let bits = u64::from(byte & 0x7f);
-            if shift == 63 && bits > 1 {
-                return None;
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Some(value);
-            }
-        }
-        None
-    }
 }
 
 #[cfg(test)]
@@ -502,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn nested_groups_are_refused_at_the_first() {
+    fn deeply_nested_groups_are_refused() {
         assert_eq!(decode_change(&[0x0b; 100_000]), None);
     }
 

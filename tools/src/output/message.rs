@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quoin::etcd::pb::{put_element, put_varint};
 use std::fmt::Write as _;
 
 /// The value of a field.
@@ -155,32 +156,22 @@ fn write_text(text: &str, out: &mut String) {
 }
 
 fn encode(number: u32, value: &Value, out: &mut Vec<u8>) {
-    let bytes = match value {
-        Value::Int(value) => return encode_number(number, *value as u64, out),
-        Value::Uint(value) => return encode_number(number, *value, out),
-        Value::Bool(is_set) => return encode_number(number, u64::from(*is_set), out),
-        Value::Bytes(bytes) => bytes.clone(),
-        Value::Text(text) => text.clone().into_bytes(),
-        Value::Message(message) => message.to_protobuf(),
+    match value {
+        Value::Int(value) => encode_number(number, *value as u64, out),
+        Value::Uint(value) => encode_number(number, *value, out),
+        Value::Bool(is_set) => encode_number(number, u64::from(*is_set), out),
+        Value::Bytes(bytes) => put_element(out, number, bytes),
+        Value::Text(text) => put_element(out, number, text.as_bytes()),
+        Value::Message(message) => put_element(out, number, &message.to_protobuf()),
         // Protobuf has no lists of lists.
-        Value::List(_) | Value::Null => return,
-    };
-    varint(u64::from(number) << 3 | 2, out);
-    varint(bytes.len() as u64, out);
-    out.extend_from_slice(&bytes);
-}
-
-fn encode_number(number: u32, value: u64, out: &mut Vec<u8>) {
-    varint(u64::from(number) << 3, out);
-    varint(value, out);
-}
-
-fn varint(mut value: u64, out: &mut Vec<u8>) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
+        Value::List(_) | Value::Null => {}
     }
-    out.push(value as u8);
+}
+
+/// Appends a number even if it is 0, as the elements of a list require.
+fn encode_number(number: u32, value: u64, out: &mut Vec<u8>) {
+    put_varint(out, u64::from(number) << 3);
+    put_varint(out, value);
 }
 
 #[cfg(test)]
