@@ -1,7 +1,8 @@
 //! Protobuf's wire format: reads the fields of a message in place, and writes them.
 //!
 //! Hand-written, because requests borrow the received bytes and responses are written directly to
-//! the output; generated code would copy both.
+//! the output; generated code would copy both. Where speed does not matter, [`bytes_of`] and its like
+//! are shorter than prost's structs, and [`read_fields`] can refuse unknown fields, which prost skips.
 
 /// An invalid protobuf message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -219,6 +220,45 @@ pub fn read_fields<'m>(
     Some(())
 }
 
+/// Returns the fields of type `bytes` with these numbers; a missing one is empty.
+pub fn bytes_of<const N: usize>(
+    message: &[u8],
+    numbers: [u32; N],
+) -> Result<[&[u8]; N], Malformed> {
+    values_of(message, numbers, Value::bytes)
+}
+
+/// Returns the integers and booleans with these field numbers; a missing one is 0.
+pub fn numbers_of<const N: usize>(
+    message: &[u8],
+    numbers: [u32; N],
+) -> Result<[i64; N], Malformed> {
+    values_of(message, numbers, |value| Some(value.number()? as i64))
+}
+
+fn values_of<'m, T: Copy + Default, const N: usize>(
+    message: &'m [u8],
+    numbers: [u32; N],
+    read: fn(Value<'m>) -> Option<T>,
+) -> Result<[T; N], Malformed> {
+    let (mut found, mut fields) = ([T::default(); N], Fields::of(message));
+    while let Some((number, value)) = fields.field()? {
+        if let Some(at) = numbers.iter().position(|wanted| *wanted == number) {
+            found[at] = read(value).unwrap_or(found[at]);
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the elements of a repeated field of messages.
+pub fn elements_of(message: &[u8], field: u32) -> Result<Vec<&[u8]>, Malformed> {
+    let (mut elements, mut fields) = (Vec::new(), Fields::of(message));
+    while let Some((number, value)) = fields.field()? {
+        elements.extend(value.bytes().filter(|_| number == field));
+    }
+    Ok(elements)
+}
+
 /// Checks that bytes are a valid message, whatever its fields.
 pub fn check(message: &[u8]) -> Result<(), Malformed> {
     let mut fields = Fields::of(message);
@@ -380,6 +420,15 @@ mod tests {
             Ok(())
         );
         assert_eq!(text, "\u{e4}".as_bytes());
+    }
+
+    #[test]
+    fn the_last_value_of_the_right_type_is_picked() {
+        let message = b"\x08\x05\x08\x07\x0a\x01a\x12\x01b\x12\x01c\x10\x09";
+        assert_eq!(numbers_of(message, [1, 3]), Ok([7, 0]));
+        assert_eq!(bytes_of(message, [2, 3]), Ok([&b"c"[..], b""]));
+        assert_eq!(elements_of(message, 2), Ok(vec![&b"b"[..], b"c"]));
+        assert_eq!(numbers_of(&message[..6], [1]), Err(INVALID));
     }
 
     #[test]

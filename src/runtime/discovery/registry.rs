@@ -4,7 +4,7 @@
 use crate::api::AuthError;
 use crate::config::{Config, DiscoveryService, Password};
 use crate::data_dir::ids;
-use crate::etcd::pb::{Fields, Malformed, put_bytes, put_u64};
+use crate::etcd::pb::{Malformed, bytes_of, elements_of, put_bytes, put_u64};
 use crate::tls::{DialSettings, Dialler};
 use crate::transport::grpc::{CallError, Channel};
 use crate::transport::{Connector, with_default_scheme};
@@ -164,10 +164,9 @@ impl Registry {
             response => response?,
         };
         // Without a usable token, the call that follows is refused.
-        let mut fields = Fields::of(&response);
-        let mut fields = std::iter::from_fn(|| fields.field().ok().flatten());
-        let token = fields.find_map(|(number, value)| value.bytes().filter(|_| number == 2));
-        Ok(token.and_then(|token| HeaderValue::from_bytes(token).ok()))
+        let [token] = bytes_of(&response, [2]).unwrap_or_default();
+        let token = HeaderValue::from_bytes(token).ok();
+        Ok(token.filter(|token| !token.is_empty()))
     }
 }
 
@@ -208,21 +207,6 @@ fn range(service: &Registry, first: &str, end: &str) -> Result<Vec<Pair>, String
 }
 
 fn pairs(response: &[u8]) -> Result<Vec<Pair>, Malformed> {
-    let (mut pairs, mut fields) = (Vec::new(), Fields::of(response));
-    while let Some((number, value)) = fields.field()? {
-        if number != 2 {
-            continue;
-        }
-        let (mut key, mut text) = (&b""[..], &b""[..]);
-        let mut pair = Fields::of(value.bytes().unwrap_or_default());
-        while let Some((number, value)) = pair.field()? {
-            match number {
-                1 => value.set_bytes(&mut key),
-                5 => value.set_bytes(&mut text),
-                _ => {}
-            }
-        }
-        pairs.push((key.to_vec(), text.to_vec()));
-    }
-    Ok(pairs)
+    let pair = |pair| bytes_of(pair, [1, 5]).map(|[key, value]| (key.to_vec(), value.to_vec()));
+    elements_of(response, 2)?.into_iter().map(pair).collect()
 }

@@ -20,7 +20,7 @@ use quoin::audit;
 use quoin::etcd::Method;
 use quoin::etcd::json::schema::{self, CallSchema};
 use quoin::etcd::json::{put_json, to_protobuf};
-use quoin::etcd::pb::Fields;
+use quoin::etcd::pb;
 use quoin::transport::grpc::{CallError, Channel};
 use serde_json::{Value, json};
 
@@ -225,13 +225,7 @@ impl Remote {
         message: &'m [u8],
         numbers: [u32; N],
     ) -> Result<[&'m [u8]; N], CommandError> {
-        let (mut found, mut fields) = ([&b""[..]; N], Fields::of(message));
-        while let Some((number, value)) = fields.field().map_err(|why| self.failed(why.0))? {
-            if let Some(at) = numbers.iter().position(|wanted| *wanted == number) {
-                value.set_bytes(&mut found[at]);
-            }
-        }
-        Ok(found)
+        pb::bytes_of(message, numbers).map_err(|why| self.failed(why.0))
     }
 
     /// Whether the address accepts a connection, but does not serve gRPC.

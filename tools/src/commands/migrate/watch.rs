@@ -5,7 +5,7 @@ use super::console::Console;
 use crate::error::{CommandError, exit, exit_code};
 use crate::remote::Remote;
 use crate::remote::fields::no_fields;
-use quoin::etcd::pb::{Fields, Malformed};
+use quoin::etcd::pb::{Malformed, bytes_of, elements_of, numbers_of};
 use quoin_storage::mvcc::{Event, Revision};
 use serde_json::{Value, json};
 use std::fmt::Display;
@@ -68,13 +68,13 @@ impl<T: Send + 'static> Watch<T> {
             let request = json!({"create_request": request});
             let ended = remote.stream("/watch", &request, |response| {
                 let state = weak.upgrade().ok_or_else(|| broken("it is not needed"))?;
-                let flags = Flags::read(response).map_err(broken)?;
-                flags.check()?;
-                if flags.is_created {
+                check_not_canceled(response)?;
+                let [created, fragment] = numbers_of(response, [3, 7]).map_err(broken)?;
+                if created != 0 {
                     let _ = report.send(Ok(()));
                 }
                 whole.extend_from_slice(response);
-                match flags.is_fragment {
+                match fragment != 0 {
                     true => Ok(()),
                     false => sink(&mut lock(&state), &std::mem::take(&mut whole)),
                 }
@@ -112,88 +112,36 @@ fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The fields of a response other than its events.
-#[derive(Default)]
-struct Flags<'m> {
-    is_created: bool,
-    is_canceled: bool,
-    compacted: i64,
-    reason: &'m [u8],
-    is_fragment: bool,
-}
-
-impl<'m> Flags<'m> {
-    fn read(response: &'m [u8]) -> Result<Flags<'m>, Malformed> {
-        let (mut flags, mut fields) = (Flags::default(), Fields::of(response));
-        while let Some((number, value)) = fields.field()? {
-            match number {
-                3 => value.set_bool(&mut flags.is_created),
-                4 => value.set_bool(&mut flags.is_canceled),
-                5 => value.set_i64(&mut flags.compacted),
-                6 => value.set_bytes(&mut flags.reason),
-                7 => value.set_bool(&mut flags.is_fragment),
-                _ => {}
-            }
-        }
-        Ok(flags)
-    }
-
-    fn check(&self) -> Result<(), CommandError> {
-        match (self.is_canceled, self.compacted) {
-            (false, 0) => Ok(()),
-            (true, 0) => Err(broken(String::from_utf8_lossy(self.reason))),
-            _ => Err(broken("a compaction has overtaken it")),
-        }
+fn check_not_canceled(response: &[u8]) -> Result<(), CommandError> {
+    let [canceled, compacted] = numbers_of(response, [4, 5]).map_err(broken)?;
+    let [reason] = bytes_of(response, [6]).map_err(broken)?;
+    match (canceled, compacted) {
+        (0, 0) => Ok(()),
+        (_, 0) => Err(broken(String::from_utf8_lossy(reason))),
+        _ => Err(broken("a compaction has overtaken it")),
     }
 }
 
 /// Returns the events of a response. They get their positions from their order, because a watch of
 /// all keys sees each change of a revision.
 pub fn events(response: &[u8]) -> Result<Vec<Event<'_>>, Malformed> {
-    let (mut events, mut fields) = (Vec::<Event<'_>>::new(), Fields::of(response));
-    while let Some((number, value)) = fields.field()? {
-        if let (11, Some(message)) = (number, value.bytes()) {
-            let mut event = read_event(message)?;
-            let last = events.last().map(|last| last.revision);
-            if let Some(last) = last.filter(|last| last.main == event.revision.main) {
-                event.revision.sub = last.sub.saturating_add(1);
-            }
-            events.push(event);
-        }
+    let mut events = Vec::<Event<'_>>::new();
+    for event in elements_of(response, 11)? {
+        let ([kind], [pair]) = (numbers_of(event, [1])?, bytes_of(event, [2])?);
+        let [key, value] = bytes_of(pair, [1, 5])?;
+        let [create_revision, main, version, lease] = numbers_of(pair, [2, 3, 4, 6])?;
+        let last = events.last().filter(|last| last.revision.main == main);
+        let sub = last.map_or(0, |last| last.revision.sub.saturating_add(1));
+        events.push(Event {
+            revision: Revision { main, sub },
+            tombstone: kind != 0,
+            key,
+            value,
+            create_revision,
+            version,
+            lease,
+            prev: Revision::NONE,
+        });
     }
     Ok(events)
-}
-
-fn read_event(message: &[u8]) -> Result<Event<'_>, Malformed> {
-    let mut event = Event {
-        revision: Revision::NONE,
-        tombstone: false,
-        key: b"",
-        value: b"",
-        create_revision: 0,
-        version: 0,
-        lease: 0,
-        prev: Revision::NONE,
-    };
-    let (mut pair, mut fields) = (&b""[..], Fields::of(message));
-    while let Some((number, value)) = fields.field()? {
-        match number {
-            1 => value.set_bool(&mut event.tombstone),
-            2 => value.set_bytes(&mut pair),
-            _ => {}
-        }
-    }
-    let mut fields = Fields::of(pair);
-    while let Some((number, value)) = fields.field()? {
-        match number {
-            1 => value.set_bytes(&mut event.key),
-            2 => value.set_i64(&mut event.create_revision),
-            3 => value.set_i64(&mut event.revision.main),
-            4 => value.set_i64(&mut event.version),
-            5 => value.set_bytes(&mut event.value),
-            6 => value.set_i64(&mut event.lease),
-            _ => {}
-        }
-    }
-    Ok(event)
 }
