@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use time::UtcDateTime;
 
 /// The severity of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -357,33 +358,15 @@ pub fn format_time(time: SystemTime) -> String {
     text
 }
 
-/// Writes a time in the format of RFC 3339, in UTC. The date is computed by the civil-from-days
-/// algorithm for the proleptic Gregorian calendar.
+/// Writes a time in the format of RFC 3339, in UTC. That format ends with the year 9999.
 fn write_time(text: &mut String, now: Duration) {
-    let seconds = now.as_secs();
-    let days = seconds / 86_400;
-    let of_day = seconds % 86_400;
-    // Days since 0000-03-01, in eras of 400 years.
-    let shifted = days + 719_468;
-    let era = shifted / 146_097;
-    let day_of_era = shifted % 146_097;
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 {
-        month_from_march + 3
-    } else {
-        month_from_march - 9
-    };
-    let year = year_of_era + era * 400 + u64::from(month <= 2);
+    let utc = UtcDateTime::UNIX_EPOCH.saturating_add(now.try_into().unwrap_or(time::Duration::MAX));
+    let (year, month, day) = utc.to_calendar_date();
+    let (hour, minute, second) = utc.as_hms();
     let _ = write!(
         text,
-        "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}.{:06}Z",
-        of_day / 3_600,
-        of_day / 60 % 60,
-        of_day % 60,
+        "{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{:06}Z",
+        u8::from(month),
         now.subsec_micros()
     );
 }
@@ -491,6 +474,7 @@ mod tests {
             (951_782_400, "2000-02-29T00:00:00.000000Z"),
             (1_772_323_199, "2026-02-28T23:59:59.000000Z"),
             (1_772_323_200, "2026-03-01T00:00:00.000000Z"),
+            (u64::MAX, "9999-12-31T23:59:59.000000Z"),
         ] {
             let mut text = String::new();
             write_time(&mut text, Duration::from_secs(seconds));

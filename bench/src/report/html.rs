@@ -322,22 +322,10 @@ fn trim_zeros(value: f64) -> String {
 
 /// Formats seconds since 1970 as year-month-day hour:minute.
 fn date(seconds: u64) -> String {
-    // Days since 1 March of year 0, so that leap days are at the end of a year (Hinnant, "civil").
-    let days = seconds / 86_400 + 719_468;
-    let (era, of_era) = (days / 146_097, days % 146_097);
-    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5 + 1;
-    let (month, carry) = if month < 10 {
-        (month + 3, 0)
-    } else {
-        (month - 9, 1)
-    };
-    let (hour, minute) = (seconds / 3600 % 24, seconds / 60 % 60);
-    format!(
-        "{}-{month:02}-{day:02} {hour:02}:{minute:02}",
-        era * 400 + year + carry
+    let utc = ::time::UtcDateTime::from_unix_timestamp(seconds as i64);
+    utc.map_or_else(
+        |_| seconds.to_string(),
+        |utc| format!("{} {:02}:{:02}", utc.date(), utc.hour(), utc.minute()),
     )
 }
 
