@@ -212,7 +212,8 @@ impl Bolt {
     /// Visits the entries of a tree that is no bucket. `named_at` is the offset of the pointer to it.
     pub fn each_below(
         &self,
-        (root, named_at): (u64, u64),
+        root: u64,
+        named_at: u64,
         visit: Visit<'_, FileError>,
     ) -> Result<(), FileError> {
         Walk::new(self, visit).page(root, named_at, 0)

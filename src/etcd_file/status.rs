@@ -45,7 +45,7 @@ impl EtcdFile {
     pub fn count_keys(&self, keys_in_memory: usize) -> Result<u64, FileError> {
         let mut parts = 1;
         loop {
-            let counts = (0..parts).map(|part| self.count_part((part, parts), keys_in_memory));
+            let counts = (0..parts).map(|part| self.count_part(part, parts, keys_in_memory));
             match counts.sum::<Result<Option<u64>, FileError>>()? {
                 Some(count) => return Ok(count),
                 None => parts *= 2,
@@ -56,7 +56,8 @@ impl EtcdFile {
     /// Counts the keys of one part; `None` if they do not fit into memory.
     fn count_part(
         &self,
-        (part, parts): (u128, u128),
+        part: u128,
+        parts: u128,
         keys_in_memory: usize,
     ) -> Result<Option<u64>, FileError> {
         let (mut keys, mut fits) = (HashSet::new(), true);

@@ -113,11 +113,12 @@ impl SupplementedFile {
                 .map_err(|_| FileError::damaged(named_at, what))?;
             out.write_all(&blocks).map_err(FileError::Io)
         };
-        let records = (self.supplement.records, named_at);
-        self.bolt.each_below(records, &mut |entry: &Entry<'_>| {
-            encoder.add_encoded(entry.value);
-            write(&mut encoder, false)
-        })?;
+        let root = self.supplement.records;
+        self.bolt
+            .each_below(root, named_at, &mut |entry: &Entry<'_>| {
+                encoder.add_encoded(entry.value);
+                write(&mut encoder, false)
+            })?;
         self.bolt.each(schema::KEY, &mut |entry: &Entry<'_>| {
             let event = schema::decode_event(entry.key, entry.value);
             let event = event.map_err(|what| FileError::damaged(entry.at, what))?;

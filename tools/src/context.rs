@@ -127,7 +127,8 @@ impl GlobalFlags {
     pub fn ask_password(
         &self,
         prompt: &str,
-        (endpoints, tls): (&[String], &TlsFlags),
+        endpoints: &[String],
+        tls: &TlsFlags,
     ) -> Result<Option<Secret>, CommandError> {
         let status = |at: &String| self.remote(at, tls)?.call("/auth/status", &no_fields());
         let is_disabled = || {
@@ -156,7 +157,7 @@ impl<'a> Context<'a> {
     /// Finds the servers, and reads the certificates and the password; does not log in yet.
     pub fn new(flags: GlobalFlags, to: &'a mut dyn Write) -> Result<Context<'a>, CommandError> {
         let endpoints = flags.servers.find()?;
-        let ask = || flags.ask_password("Password: ", (&endpoints, &flags.tls));
+        let ask = || flags.ask_password("Password: ", &endpoints, &flags.tls);
         let login = flags.user.login(ask)?;
         let security = flags.tls.security(&endpoints, login.as_deref())?;
         Ok(Context {
@@ -214,7 +215,8 @@ impl<'a> Context<'a> {
     pub fn client_of(
         &self,
         endpoint: &str,
-        (tls, login): (&TlsFlags, Option<&Login>),
+        tls: &TlsFlags,
+        login: Option<&Login>,
     ) -> Result<BlockingClient, CommandError> {
         let (options, security) = (
             self.flags.client_options(),

@@ -144,7 +144,7 @@ impl EtcdWriter {
         ];
         let roots = buckets.map(|(name, bucket)| (name, bucket.finish(pages, out)));
         let records = self.supplement.finish(pages, out);
-        self.pages.finish(&roots, (self.header, records), out)
+        self.pages.finish(&roots, self.header, records, out)
     }
 }
 

@@ -87,7 +87,8 @@ impl Pages {
     pub(super) fn finish(
         mut self,
         buckets: &[(&[u8], u64)],
-        (header, records): (SnapshotHeader, u64),
+        header: SnapshotHeader,
+        records: u64,
         out: &mut Vec<u8>,
     ) -> Head {
         let mut leaf = Leaf::default();

@@ -17,10 +17,11 @@ pub fn call(context: &Context<'_>, path: &str, request: &Value) -> Result<Value,
 /// Changes a user or a role, and prints the response; `done` is its text for people.
 pub fn change(
     context: &mut Context<'_>,
-    (path, request): (&str, Value),
+    path: &str,
+    request: &Value,
     done: impl Into<Vec<u8>>,
 ) -> Result<(), CommandError> {
-    let header = header(&call(context, path, &request)?);
+    let header = header(&call(context, path, request)?);
     let done = done.into();
     context.output.print(&AuthChange { header, done })
 }

@@ -207,8 +207,8 @@ fn endpoint_health(
     context: &Context<'_>,
     endpoint: String,
 ) -> Result<EndpointHealth, CommandError> {
-    let protection = (&context.flags.tls, context.login.as_deref());
-    let (mut took, alarms) = check_quoin(&context.client_of(&endpoint, protection)?);
+    let client = context.client_of(&endpoint, &context.flags.tls, context.login.as_deref())?;
+    let (mut took, alarms) = check_quoin(&client);
     let remote = context.remote(&endpoint)?;
     let alarms = alarms.or_else(|error| match examine(&remote) {
         _ if error.auth_error().is_some() => {

@@ -80,12 +80,22 @@ impl Keys {
 pub fn role(context: &mut Context<'_>, command: &RoleCommand) -> Result<(), CommandError> {
     match command {
         RoleCommand::Add { name } => {
-            let request = ("role/add", json!({"name": name}));
-            change(context, request, format!("Role {name} created"))
+            let request = json!({"name": name});
+            change(
+                context,
+                "role/add",
+                &request,
+                format!("Role {name} created"),
+            )
         }
         RoleCommand::Delete { name } => {
-            let request = ("role/delete", json!({"role": name}));
-            change(context, request, format!("Role {name} deleted"))
+            let request = json!({"role": name});
+            change(
+                context,
+                "role/delete",
+                &request,
+                format!("Role {name} deleted"),
+            )
         }
         RoleCommand::Get { name } => print_role(context, name),
         RoleCommand::List => {
@@ -100,8 +110,13 @@ pub fn role(context: &mut Context<'_>, command: &RoleCommand) -> Result<(), Comm
             let Interval { key, end } = keys.interval()?;
             let [key, end] = [key, end].map(|bytes| STANDARD.encode(bytes));
             let permission = json!({"permType": kind.name(), "key": key, "range_end": end});
-            let request = ("role/grant", json!({"name": name, "perm": permission}));
-            change(context, request, format!("Role {name} updated"))
+            let request = json!({"name": name, "perm": permission});
+            change(
+                context,
+                "role/grant",
+                &request,
+                format!("Role {name} updated"),
+            )
         }
         RoleCommand::RevokePermission { name, keys } => {
             let Interval { key, end } = keys.interval()?;
@@ -113,7 +128,7 @@ pub fn role(context: &mut Context<'_>, command: &RoleCommand) -> Result<(), Comm
             done.extend(format!(" is revoked from role {name}").bytes());
             let [key, end] = [key, end].map(|bytes| STANDARD.encode(bytes));
             let request = json!({"role": name, "key": key, "range_end": end});
-            change(context, ("role/revoke", request), done)
+            change(context, "role/revoke", &request, done)
         }
     }
 }

@@ -102,7 +102,8 @@ fn at_destination(error: CommandError) -> CommandError {
 /// were read.
 fn copy_pairs(
     arguments: &MirrorArgs,
-    (context, interval): (&Context<'_>, &Interval),
+    context: &Context<'_>,
+    interval: &Interval,
     batch: &mut Batch,
     copied: &mut usize,
 ) -> Result<i64, CommandError> {
@@ -130,15 +131,19 @@ pub fn make_mirror(context: &mut Context<'_>, arguments: &MirrorArgs) -> Result<
         insecure_transport: arguments.dest_insecure_transport,
     };
     let client = context.client();
-    let server = (std::slice::from_ref(&arguments.destination), &tls);
-    let ask = || context.flags.ask_password("Destination Password: ", server);
+    let server = std::slice::from_ref(&arguments.destination);
+    let ask = || {
+        context
+            .flags
+            .ask_password("Destination Password: ", server, &tls)
+    };
     let login = arguments.user().login(ask)?;
-    let destination = context.client_of(&arguments.destination, (&tls, login.as_deref()))?;
+    let destination = context.client_of(&arguments.destination, &tls, login.as_deref())?;
     let mut batch = Batch::new(destination, arguments.max_txn_ops);
     let interval = Interval::prefix(arguments.prefix.as_bytes());
     let mut copied = 0;
     let start_revision = match arguments.rev {
-        ..=1 => copy_pairs(arguments, (context, &interval), &mut batch, &mut copied)? + 1,
+        ..=1 => copy_pairs(arguments, context, &interval, &mut batch, &mut copied)? + 1,
         revision => revision,
     };
     let mut stream = client.watch_stream();

@@ -119,8 +119,13 @@ pub fn user(context: &mut Context<'_>, command: &UserCommand) -> Result<(), Comm
     match command {
         UserCommand::Add(arguments) => add(context, arguments),
         UserCommand::Delete { name } => {
-            let request = ("user/delete", json!({"name": name}));
-            change(context, request, format!("User {name} deleted"))
+            let request = json!({"name": name});
+            change(
+                context,
+                "user/delete",
+                &request,
+                format!("User {name} deleted"),
+            )
         }
         UserCommand::Get { name, detail } => get(context, name, *detail),
         UserCommand::List => {
@@ -134,7 +139,7 @@ pub fn user(context: &mut Context<'_>, command: &UserCommand) -> Result<(), Comm
         UserCommand::Passwd { name, input } => {
             let password = input.read(name)?.0;
             let request = json!({"name": name, "password": password});
-            change(context, ("user/changepw", request), "Password updated")?;
+            change(context, "user/changepw", &request, "Password updated")?;
             // Unlike for a new user, quoin and etcd store no hash of an empty password here.
             if password.is_empty() {
                 eprintln!(
@@ -146,18 +151,20 @@ pub fn user(context: &mut Context<'_>, command: &UserCommand) -> Result<(), Comm
             Ok(())
         }
         UserCommand::GrantRole { name, role } => {
-            let request = ("user/grant", json!({"user": name, "role": role}));
+            let request = json!({"user": name, "role": role});
             change(
                 context,
-                request,
+                "user/grant",
+                &request,
                 format!("Role {role} is granted to user {name}"),
             )
         }
         UserCommand::RevokeRole { name, role } => {
-            let request = ("user/revoke", json!({"name": name, "role": role}));
+            let request = json!({"name": name, "role": role});
             change(
                 context,
-                request,
+                "user/revoke",
+                &request,
                 format!("Role {role} is revoked from user {name}"),
             )
         }
@@ -181,7 +188,8 @@ fn add(context: &mut Context<'_>, arguments: &AddArgs) -> Result<(), CommandErro
     let request = json!({"name": name, "password": password.0, "options": options});
     change(
         context,
-        ("user/add", request),
+        "user/add",
+        &request,
         format!("User {name} created"),
     )?;
     if password.0.is_empty() && !no_password {

@@ -26,11 +26,8 @@ pub fn call(
     request: String,
     receive: &mut dyn FnMut(&[u8]) -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
-    let response = send(
-        remote,
-        ("POST", &format!("/v3{}", call.path), token),
-        request,
-    )?;
+    let response = exchange(remote, "POST", &format!("/v3{}", call.path), token, request);
+    let response = response.map_err(|error| remote.unreachable(&error))?;
     let is_error = !response.status().is_success();
     let content_type = response.headers().get(CONTENT_TYPE);
     if !content_type.is_some_and(|it| it.as_bytes().starts_with(b"application/json")) {
@@ -64,7 +61,8 @@ pub fn page(
     token: Option<&HeaderValue>,
     path: &str,
 ) -> Result<String, CommandError> {
-    let response = send(remote, ("GET", path, token), String::new())?;
+    let response = exchange(remote, "GET", path, token, String::new());
+    let response = response.map_err(|error| remote.unreachable(&error))?;
     let is_error = !response.status().is_success();
     let page = io::read_to_string(response.into_body()).map_err(|error| remote.failed(error))?;
     if is_error {
@@ -80,7 +78,7 @@ pub fn page(
 
 /// Returns the status of a page and its first bytes, from a server that may be anything.
 pub fn peek(remote: &Remote, path: &str) -> io::Result<(StatusCode, String)> {
-    let response = exchange(remote, ("GET", path, None), String::new())?;
+    let response = exchange(remote, "GET", path, None, String::new())?;
     let (status, mut start) = (response.status(), Vec::new());
     response.into_body().take(4096).read_to_end(&mut start)?;
     Ok((status, String::from_utf8_lossy(&start).into_owned()))
@@ -98,17 +96,11 @@ fn refusal(message: &Value, is_error: bool) -> Option<String> {
     Some(text(&error["message"]))
 }
 
-fn send(
-    remote: &Remote,
-    target: (&str, &str, Option<&HeaderValue>),
-    body: String,
-) -> Result<Response<Body>, CommandError> {
-    exchange(remote, target, body).map_err(|error| remote.unreachable(&error))
-}
-
 fn exchange(
     remote: &Remote,
-    (method, path, token): (&str, &str, Option<&HeaderValue>),
+    method: &str,
+    path: &str,
+    token: Option<&HeaderValue>,
     body: String,
 ) -> io::Result<Response<Body>> {
     let runtime = Builder::new_current_thread().enable_all().build()?;

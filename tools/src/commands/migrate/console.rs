@@ -21,6 +21,19 @@ pub fn megabytes(bytes: u64) -> String {
     format!("{:.1} MB", bytes as f64 / 1e6)
 }
 
+/// How long a step waits, and the error that it then fails with.
+pub struct Patience {
+    pub limit: Duration,
+    pub error: &'static str,
+}
+
+impl Patience {
+    pub const ENDLESS: Patience = Patience {
+        limit: Duration::MAX,
+        error: "",
+    };
+}
+
 /// Prints the steps, and notices when the user interrupts them.
 pub struct Console<'c, 'o> {
     context: &'c mut Context<'o>,
@@ -61,10 +74,10 @@ impl<'c, 'o> Console<'c, 'o> {
         }
     }
 
-    /// Calls `poll` until it has a result; fails with the text `late` after `limit`.
+    /// Calls `poll` until it has a result, or until `patience` has run out.
     pub fn wait<T>(
         &self,
-        (limit, late): (Duration, &str),
+        patience: Patience,
         mut poll: impl FnMut() -> Result<Option<T>, CommandError>,
     ) -> Result<T, CommandError> {
         let began = Instant::now();
@@ -73,8 +86,8 @@ impl<'c, 'o> Console<'c, 'o> {
             if let Some(result) = poll()? {
                 return Ok(result);
             }
-            if began.elapsed() > limit {
-                return Err(exit(exit_code::INTERRUPTED, late));
+            if began.elapsed() > patience.limit {
+                return Err(exit(exit_code::INTERRUPTED, patience.error));
             }
             thread::sleep(POLL);
         }

@@ -39,9 +39,8 @@ impl StoreCopy {
             console,
             &cluster.source,
             watch::all_keys(0),
-            (spool, |spool, response| {
-                spool.push(response).map_err(spool_error)
-            }),
+            spool,
+            |spool, response| spool.push(response).map_err(spool_error),
         )?;
         download(console, cluster, directory)?;
         let store = convert(console, directory)?;

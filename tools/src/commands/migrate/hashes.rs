@@ -2,7 +2,7 @@
 //! go on. For the later changes, the copy is compared with a second watch.
 
 use super::cluster::Cluster;
-use super::console::{Bar, Console};
+use super::console::{Bar, Console, Patience};
 use super::copy::StoreCopy;
 use super::watch::{self, PATIENCE, Watch};
 use crate::error::{CommandError, failed, refusal};
@@ -12,7 +12,6 @@ use quoin::etcd::hash::{Hasher, change};
 use quoin_storage::mvcc::{self, Revision, View};
 use quoin_storage::tree::{Interval, TreeRead};
 use std::thread;
-use std::time::Duration;
 
 /// The number of changes that are hashed between two looks at the signals.
 const STEP_EVENTS: usize = 16_384;
@@ -28,7 +27,7 @@ pub fn compare_history(
         ..cluster.source.clone()
     };
     let call = thread::spawn(move || source.call("/maintenance/hashkv", &no_fields()));
-    console.wait((Duration::MAX, ""), || Ok(call.is_finished().then_some(())))?;
+    console.wait(Patience::ENDLESS, || Ok(call.is_finished().then_some(())))?;
     let response = call.join().expect("the call does not panic")?;
     let (revision, theirs) = (header(&response).revision, number::<u32>(&response["hash"]));
     let compacted = number(&response["compact_revision"]);
@@ -143,7 +142,8 @@ impl Remainder {
             console,
             cluster.second_source(),
             watch::all_keys(ours.through + 1),
-            (ours.clone(), RunningHash::add_response),
+            ours.clone(),
+            RunningHash::add_response,
         )?;
         Ok(Remainder { ours, theirs })
     }

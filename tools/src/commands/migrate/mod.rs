@@ -142,7 +142,8 @@ fn attempt(
             console,
             cluster,
             &mut copy,
-            (&mut remainder, &mut leases),
+            &mut remainder,
+            &mut leases,
             users,
         )? {
             return Ok(false);
@@ -189,7 +190,8 @@ fn copy_the_rest(
     console: &mut Console<'_, '_>,
     cluster: &Cluster,
     copy: &mut StoreCopy,
-    (remainder, leases): (&mut Remainder, &mut Leases),
+    remainder: &mut Remainder,
+    leases: &mut Leases,
     users: UsersVersion,
 ) -> Result<bool, CommandError> {
     if cluster.users_version()? != users {

@@ -41,7 +41,7 @@ impl Shutdown {
         let mut members = Vec::new();
         for member in &cluster.members {
             let request = json!({"key": ZERO_KEY});
-            let open = || Watch::open(console, &member.remote, request, ((), |(), _| Ok(())));
+            let open = || Watch::open(console, &member.remote, request, (), |(), _| Ok(()));
             let watch = (!member.is_learner).then(open).transpose()?;
             members.push((member.clone(), watch));
         }

@@ -1,7 +1,7 @@
 //! Watches at a member of etcd, each on a thread of its own.
 
 use super::cluster::ZERO_KEY;
-use super::console::Console;
+use super::console::{Console, Patience};
 use crate::error::{CommandError, exit, exit_code};
 use crate::remote::Remote;
 use crate::remote::fields::no_fields;
@@ -17,10 +17,10 @@ use std::time::Duration;
 /// A watch is silent while nothing is written, so it has practically no time limit.
 const SILENCE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// How long a member may take to send what it has already written.
-pub const PATIENCE: (Duration, &str) = (
-    Duration::from_secs(60),
-    "etcd's watch has sent nothing for a minute; run this command again",
-);
+pub const PATIENCE: Patience = Patience {
+    limit: Duration::from_secs(60),
+    error: "etcd's watch has sent nothing for a minute; run this command again",
+};
 
 /// An open watch, whose thread passes the responses to a `T`. When this is dropped, the thread
 /// ends at the next response.
@@ -52,7 +52,8 @@ impl<T: Send + 'static> Watch<T> {
         console: &Console<'_, '_>,
         remote: &Remote,
         request: Value,
-        (state, sink): (T, Sink<T>),
+        state: T,
+        sink: Sink<T>,
     ) -> Result<Watch<T>, CommandError> {
         // This call renews an expired token; a watch would only be canceled.
         remote.call("/auth/user/list", &no_fields())?;

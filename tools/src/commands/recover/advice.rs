@@ -25,7 +25,8 @@ pub fn advise(survivors: Vec<Survivor>, failures: Vec<Silent>) -> Recovery {
         .find(|it| !it.is_empty());
     let members = members.unwrap_or_default();
     let silent = silent(&survivors, members, failures);
-    let (verdict, summary) = qualify(judge(&ranked, members), &ranked, &silent);
+    let (verdict, summary) = judge(&ranked, members);
+    let (verdict, summary) = qualify(verdict, summary, &ranked, &silent);
     let chosen = ranked.first().filter(|_| verdict == Verdict::MajorityLost);
     Recovery {
         verdict,
@@ -90,7 +91,8 @@ fn judge(ranked: &[&Survivor], members: &[Member]) -> (Verdict, String) {
 /// Withdraws a verdict that gives up data if a server runs that could not be asked. Otherwise adds
 /// to a ranking what it does not cover.
 fn qualify(
-    (verdict, mut summary): (Verdict, String),
+    verdict: Verdict,
+    mut summary: String,
     ranked: &[&Survivor],
     silent: &[Silent],
 ) -> (Verdict, String) {
