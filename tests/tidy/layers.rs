@@ -20,7 +20,7 @@ const MAY_USE: &Directions = &[
     ("tls", &["pem", "sync", "transport"]),
     ("client", &["wire", "api", "sync", "transport", "tls"]),
     ("propose", &["wire", "api", "limits"]),
-    ("consensus", &["limits", "rng", "propose"]),
+    ("consensus", &["etcd", "limits", "rng", "propose"]),
     ("auth", &["api", "etcd", "limits", "pem"]),
     ("audit", &["api", "auth", "etcd", "limits"]),
     (
