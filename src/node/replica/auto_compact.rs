@@ -68,7 +68,8 @@ impl AutoCompactor {
         &mut self,
         leads: bool,
         now_ns: u64,
-        (revision, compacted): (i64, i64),
+        revision: i64,
+        compacted: i64,
     ) -> Option<i64> {
         if now_ns < self.next_ns {
             return None;
@@ -117,8 +118,7 @@ mod tests {
         let (mut done, mut compacted) = (Vec::new(), -1);
         for second in 0..=hours * 3600 {
             let now = begin + second * SECOND;
-            let revisions = (second as i64 + 1, compacted);
-            if let Some(revision) = compactor.take_due(true, now, revisions) {
+            if let Some(revision) = compactor.take_due(true, now, second as i64 + 1, compacted) {
                 done.push((second, revision));
                 compacted = revision;
             }
@@ -166,7 +166,7 @@ mod tests {
             let mut compactor = AutoCompactor::new(keep, 0);
             let (mut proposed, mut compacted) = (0, -1);
             for minute in 0..600 {
-                let due = compactor.take_due(true, minute * 60 * SECOND, (50, compacted));
+                let due = compactor.take_due(true, minute * 60 * SECOND, 50, compacted);
                 if let Some(revision) = due {
                     proposed += 1;
                     compacted = if proposed == 3 { revision } else { -1 };
@@ -179,21 +179,18 @@ mod tests {
     #[test]
     fn a_stall_makes_up_for_nothing_and_keeps_enough() {
         let mut compactor = AutoCompactor::new(AutoCompaction::Periodic(HOUR), 0);
-        assert_eq!(compactor.take_due(true, 0, (1, -1)), None);
-        assert_eq!(compactor.take_due(true, 50 * HOUR, (100, -1)), Some(1));
-        assert_eq!(compactor.take_due(true, 50 * HOUR + 1, (200, 1)), None);
+        assert_eq!(compactor.take_due(true, 0, 1, -1), None);
+        assert_eq!(compactor.take_due(true, 50 * HOUR, 100, -1), Some(1));
+        assert_eq!(compactor.take_due(true, 50 * HOUR + 1, 200, 1), None);
     }
 
     #[test]
     fn a_first_note_that_is_late_keeps_enough() {
         let mut compactor = AutoCompactor::new(AutoCompaction::Periodic(24 * HOUR), 0);
         let pause = HOUR / NOTES;
-        assert_eq!(compactor.take_due(true, 100 * HOUR, (500, -1)), None);
-        assert_eq!(
-            compactor.take_due(true, 100 * HOUR + pause, (501, -1)),
-            None
-        );
-        let due = compactor.take_due(true, 124 * HOUR, (900, -1));
+        assert_eq!(compactor.take_due(true, 100 * HOUR, 500, -1), None);
+        assert_eq!(compactor.take_due(true, 100 * HOUR + pause, 501, -1), None);
+        let due = compactor.take_due(true, 124 * HOUR, 900, -1);
         assert_eq!(due, Some(500), "after the retention");
     }
 
@@ -206,9 +203,9 @@ mod tests {
             let mut compactor = AutoCompactor::new(keep, 0);
             for minute in 0..20 * 60 {
                 let (now, revision) = (minute * 60 * SECOND, minute as i64 + 1);
-                assert_eq!(compactor.take_due(false, now, (revision, -1)), None);
+                assert_eq!(compactor.take_due(false, now, revision, -1), None);
             }
-            let due = compactor.take_due(true, 20 * HOUR, (20 * 60 + 1, -1));
+            let due = compactor.take_due(true, 20 * HOUR, 20 * 60 + 1, -1);
             assert_eq!(due, Some(expected), "{keep:?}");
         }
     }

@@ -1,13 +1,11 @@
 //! Accepts the inputs of the replica. The next turn does most of the work.
 
 use super::Replica;
-use super::config::MS;
 use super::reads::barriers::read_ready;
 use crate::consensus::PeerError;
-use crate::limits;
 use crate::node::fatal::Fatal;
 use crate::node::messages::{
-    FrontInput, LogRetention, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput, TransferStage,
+    FrontInput, LogRetention, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput,
 };
 
 impl Replica {
@@ -18,8 +16,9 @@ impl Replica {
         }
         match input {
             ReplicaInput::Propose(batch) => {
-                let state = (self.lacks_space(), self.draining.is_some());
-                self.proposals.accept(batch, state, &mut self.applier);
+                let (lacks_space, is_draining) = (self.lacks_space(), self.drain.has_begun());
+                self.proposals
+                    .accept(batch, lacks_space, is_draining, &mut self.applier);
             }
             ReplicaInput::Withdraw { front, waiters } => {
                 self.proposals.withdraw(front, &waiters, &mut self.applier);
@@ -32,30 +31,28 @@ impl Replica {
             ReplicaInput::LocalReadsEnded { front } => self.local_reads.confirmed(front),
             ReplicaInput::ChangeMembers { waiter, request } => {
                 let deadline_ns = now_ns + self.config.request_limit_ns();
-                let added = self.own_calls.add(waiter, request, deadline_ns);
+                let added = self.members.own_calls.add(waiter, request, deadline_ns);
                 if let (Some((front, waiter)), Err(refusal)) = (waiter, added) {
                     let refused = FrontInput::MembersChanged(waiter, Err(refusal));
                     out.push(ReplicaOutput::Front(front, refused));
                 }
             }
             ReplicaInput::SendingSnapshot(stage) => {
-                self.applier
-                    .readers
-                    .count_transfer(stage == TransferStage::Begun);
-                if stage == TransferStage::Sent {
-                    self.snapshot_catch_up_ns = now_ns + limits::SNAPSHOT_CATCH_UP_MS * MS;
-                }
+                self.applier.readers.count_transfer(stage, now_ns)
             }
-            ReplicaInput::Leases(requests) => self.accept_lease_requests(requests, now_ns, out),
+            ReplicaInput::Leases(requests) => {
+                let (leases, revision) =
+                    (&mut self.leader_tasks.leases, self.applier.meta().revision);
+                leases.accept(requests, &self.config, &self.raft, revision, now_ns, out);
+            }
             ReplicaInput::TransferLeader { to } => self.raft.transfer_leader(to),
             ReplicaInput::Appended { number } => self.raft.persisted(number, &mut self.raft_output),
             ReplicaInput::EntriesRead(entries) => self.raft.entries_read(entries),
             ReplicaInput::LogTruncated { index } => self.raft.log_truncated(index),
-            ReplicaInput::LogFull(full) => self.log_full = full,
+            ReplicaInput::LogFull(full) => self.disks.set_log_full(full),
             ReplicaInput::Checkpointed(done) => {
                 let retention = self.log_retention(now_ns);
-                self.applier
-                    .checkpoint_ended((*done, retention), now_ns, out);
+                self.applier.checkpoint_ended(*done, retention, now_ns, out);
                 self.proposals.checkpoint_ended(&self.applier);
             }
             ReplicaInput::Peer(message) => {
@@ -63,7 +60,9 @@ impl Replica {
                     self.fail(fatal, out);
                 }
             }
-            ReplicaInput::MemberEnded { member } => self.member_ended(member),
+            ReplicaInput::MemberEnded { member } => {
+                self.leadership.member_ended(member, &mut self.raft)
+            }
             ReplicaInput::WatchState { front, on, seen } => {
                 self.applier.readers.set_watch_state(front, on, seen);
             }
@@ -76,11 +75,16 @@ impl Replica {
             }
             ReplicaInput::Tick => {}
             ReplicaInput::PagesLoaded(is_read) => self.applier.loading.end_load(is_read, now_ns),
-            ReplicaInput::Abandon => (self.draining, self.is_abandoned) = (Some(now_ns), true),
-            ReplicaInput::Drain => {
-                self.draining.get_or_insert(now_ns);
-            }
+            ReplicaInput::Abandon => self.drain.abandon(now_ns),
+            ReplicaInput::Drain => self.drain.begin(now_ns),
         }
+    }
+
+    /// Returns whether this member leads and has no space for writes that add data. A follower
+    /// forwards such writes although its disk is full: it has to store all writes of its leader
+    /// anyway.
+    fn lacks_space(&self) -> bool {
+        self.raft.is_leader() && self.disks.is_full(&self.applier)
     }
 
     /// Returns which entries the log keeps for other members.
@@ -91,8 +95,7 @@ impl Replica {
                 false => self.config.log_bytes_kept,
             },
             stored_by_all: self.raft.stored_by_all(),
-            follows_snapshot: self.applier.readers.has_transfers()
-                || now_ns < self.snapshot_catch_up_ns,
+            follows_snapshot: self.applier.readers.is_snapshot_followed(now_ns),
         }
     }
 
@@ -104,14 +107,10 @@ impl Replica {
         if (message.cluster, message.to) != (config.cluster, config.core.member) {
             return Ok(());
         }
-        self.ended.retain(|member| *member != message.from);
+        let (from, is_draining) = (message.from, self.drain.has_begun());
+        self.leadership.heard_from(from);
         match message.body {
-            // Members that stop at the same time would otherwise pass the leadership to each other
-            // again and again. A member that stops accepts it only once. It cannot refuse the first
-            // time, because the leader accepts no writes until the transfer has succeeded or timed
-            // out.
-            PeerBody::Raft(message)
-                if (self.drained || self.led_while_draining) && message.asks_to_lead() => {}
+            PeerBody::Raft(message) if self.drain.refuses_to_lead() && message.asks_to_lead() => {}
             PeerBody::Raft(message) => {
                 let refused = self.raft.step(message).err();
                 // If this member took part in the next election, the others could elect a leader
@@ -121,15 +120,19 @@ impl Replica {
                 }
             }
             PeerBody::Writes(writes) => {
-                let state = (self.lacks_space(), self.draining.is_some());
-                let led_term = self.led_term();
-                self.proposals
-                    .accept_forwarded(writes, led_term, state, &mut self.applier);
+                let (led_term, lacks_space) = (self.led_term(), self.lacks_space());
+                let applier = &mut self.applier;
+                self.proposals.accept_forwarded(
+                    writes,
+                    led_term,
+                    lacks_space,
+                    is_draining,
+                    applier,
+                );
             }
             PeerBody::WritesRefused(refused) => {
-                let state = (message.from, self.draining.is_some());
                 self.proposals
-                    .forwarded_refused(&refused, state, &mut self.applier);
+                    .forwarded_refused(&refused, from, is_draining, &mut self.applier);
             }
             PeerBody::LeaseRequests(run, requests) => {
                 // A member that does not lead ignores the requests; their sender repeats them to
@@ -146,18 +149,20 @@ impl Replica {
                     leases.answered_by_leader(forwarded, revision, now_ns);
                 }
             }
-            PeerBody::LogTruncated(first) => self.leader_log_begins(message.from, first),
+            PeerBody::LogTruncated(first) => {
+                self.leadership.log_begins(from, first, &mut self.raft)
+            }
             PeerBody::MemberCall(term, id, request) => {
-                self.accept_member_call((term, id), request, now_ns)
+                let (raft, messages) = (&self.raft, &mut self.proposals.messages);
+                self.members
+                    .accept(term, id, request, raft, messages, now_ns);
             }
             PeerBody::MemberCallRefused(term, id, refusal) => {
-                self.own_calls.refused(id, term, refusal)
+                self.members.own_calls.refused(id, term, refusal)
             }
             PeerBody::HashRequest(request) => self.corruption_check.requested(request),
             PeerBody::StateHashRequest(request) => self.corruption_check.state_requested(request),
-            PeerBody::HashResponse(response) => {
-                self.corruption_check.answered(message.from, response);
-            }
+            PeerBody::HashResponse(response) => self.corruption_check.answered(from, response),
         }
         Ok(())
     }

@@ -6,13 +6,16 @@ use super::auto_compact::AutoCompactor;
 use super::config::ReplicaConfig;
 use super::internal_commands::InternalCommands;
 use super::leases::expiry_check::{ExpiryCheck, SpaceCheck};
-use super::leases::{Leases, add_commands};
+use super::leases::pending_revocations::PendingRevocations;
+use super::leases::{LEASE_BARRIER, Leases, add_commands};
 use super::space::no_space_alarm::NoSpaceAlarm;
 use crate::api::{AlarmKind, CompactRequest, Request};
 use crate::apply::is_raised;
-use crate::consensus::RaftCore;
+use crate::consensus::{Committed, RaftCore};
 use crate::lease::LeaseProposals;
 use crate::node::fatal::Fatal;
+use crate::propose::reads::ReadBarriers;
+use std::collections::VecDeque;
 
 /// The state of the leader's tasks.
 #[derive(Debug)]
@@ -20,6 +23,7 @@ pub struct LeaderTasks {
     member: u64,
     pub leases: Leases,
     pub expiry_check: ExpiryCheck,
+    revocations: PendingRevocations,
     /// When to try the lease proposals again, after there was no space for them or a check for
     /// space was not finished. If the disk is not full, any earlier turn tries them, too.
     leases_at_ns: u64,
@@ -34,6 +38,7 @@ impl LeaderTasks {
             member: config.core.member,
             leases: Leases::new(config.fronts, config.request_limit_ns()),
             expiry_check: ExpiryCheck::default(),
+            revocations: PendingRevocations::default(),
             leases_at_ns: 0,
             retry_ns: config.checkpoint.retry_ns,
             auto_compactor: AutoCompactor::new(config.auto_compaction, now_ns),
@@ -60,6 +65,39 @@ impl LeaderTasks {
             .map_err(Fatal::Store)
     }
 
+    /// Replies to the renewals that need not wait for the command that is being applied, or for the
+    /// entries that wait for pages. `committed` are the entries that the applier has not received yet.
+    ///
+    /// The deadlines already reflect all applied entries. They are not updated while a command is
+    /// suspended, but the entries of a turn share one transaction, so the turn that suspends a
+    /// command, or begins to wait, applies nothing.
+    pub fn renew_during_long_command(
+        &mut self,
+        reads: &ReadBarriers,
+        applier: &Applier,
+        committed: &VecDeque<Committed>,
+        now_ns: u64,
+    ) {
+        if !applier.machine.is_paused() && !applier.waits_for_pages() {
+            return;
+        }
+        let Some((barrier, index)) = reads.newest_confirmed(LEASE_BARRIER) else {
+            return;
+        };
+        if !self.leases.has_unexamined(barrier) {
+            return;
+        }
+        let unfinished = applier.entries.committed();
+        self.revocations.set_applied(applier.meta().applied_index);
+        self.revocations.search(unfinished.chain(committed));
+        // Entries that this member has not stored yet are missing here, although a majority of the
+        // others may have committed them.
+        if let Some(revoked) = self.revocations.found(index) {
+            let revision = applier.meta().revision;
+            self.leases.renew_held(barrier, revoked, revision, now_ns);
+        }
+    }
+
     /// Raises the alarm for members whose data is wrong, with the next proposal; the id 0 stands
     /// for members that are not known. If that proposal is lost, the next comparison raises the
     /// alarm.
@@ -81,8 +119,7 @@ impl LeaderTasks {
         self.propose_lease_changes(raft, applier, now_ns)?;
         let meta = applier.meta();
         let compactor = &mut self.auto_compactor;
-        let revisions = (meta.revision, meta.compacted);
-        if let Some(revision) = compactor.take_due(leads, now_ns, revisions) {
+        if let Some(revision) = compactor.take_due(leads, now_ns, meta.revision, meta.compacted) {
             self.commands.add(&Request::Compact(CompactRequest {
                 revision,
                 physical: false,

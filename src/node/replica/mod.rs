@@ -6,11 +6,15 @@
 //!
 //! Each part owns its state:
 //!
-//! - [`Replica`]: Raft, read barriers, and the status that it sends to the fronts. The steps of a
-//!   turn are in this file, and its other methods in `inputs`, `leadership`,
-//!   `leases::forwarding`, `members`, `reads::barriers` and `space::disks`.
+//! - [`Replica`]: Raft, and the order of a turn. Its inputs are in `inputs`, and the read barriers in
+//!   `reads::barriers`.
+//! - `Leadership`: which member leads, and whether this one can follow it.
 //! - `Proposals`: the fronts' writes until they are applied.
 //! - `LeaderTasks`: what only the leader does, such as expiring leases.
+//! - `MemberChanges`: the requests to change the members.
+//! - `LocalReads`: the status that the fronts have, with their permission to read without a barrier.
+//! - `Disks`: whether a disk is full or hangs.
+//! - `Drain`: what is left to do before the member stops.
 //! - `CorruptionCheck`: the comparison of this member's data with that of the others.
 //! - `Applier`: the store, which it changes, purges and makes durable, and the responses.
 //!
@@ -24,6 +28,7 @@ mod commit_notice;
 mod config;
 mod corruption;
 mod counts;
+mod drain;
 mod inputs;
 mod internal_commands;
 mod leader_tasks;
@@ -32,6 +37,7 @@ mod leases;
 mod members;
 mod reads;
 mod space;
+mod ticker;
 mod writes;
 
 pub use self::applier::{PurgeCounts, TreeStateMachine};
@@ -41,17 +47,18 @@ pub use self::counts::ReplicaCounts;
 
 use self::applier::Applier;
 use self::commit_notice::CommitNotice;
-use self::config::MS;
 use self::corruption::check::CorruptionCheck;
+use self::drain::Drain;
 use self::leader_tasks::LeaderTasks;
-use self::leases::pending_revocations::PendingRevocations;
-use self::members::calls::{LeaderCalls, OwnCalls};
+use self::leadership::Leadership;
+use self::members::changes::MemberChanges;
 use self::reads::local_reads::LocalReads;
 use self::reads::start_barrier::StartBarrier;
-use self::space::disk_stall::DiskStall;
+use self::space::disks::Disks;
+use self::ticker::Ticker;
 use self::writes::proposals::Proposals;
 use super::fatal::Fatal;
-use super::messages::{PeerBody, RaftStatus, ReplicaOutput};
+use super::messages::{LeaseRequests, PeerBody, RaftStatus, ReplicaOutput};
 use crate::api::Error;
 use crate::audit::{Batch, ChangeRecorder};
 use crate::consensus::confchange::Membership;
@@ -84,41 +91,14 @@ pub struct Replica {
     leader_tasks: LeaderTasks,
     corruption_check: CorruptionCheck,
     reads: ReadBarriers,
-    revocations: PendingRevocations,
     start_barrier: StartBarrier,
     local_reads: LocalReads,
-    own_calls: OwnCalls,
-    leader_calls: LeaderCalls,
-    /// Whether a learner was in sync at the last tick.
-    is_promotion_due: bool,
-    /// The other voters whose processes seem to have ended.
-    ended: Vec<u64>,
-    /// Until when clients are taken to want to write, since this member has refused a write.
-    writers_wait_until_ns: u64,
-    /// Until when the log keeps more entries, for a member that continues from a snapshot.
-    snapshot_catch_up_ns: u64,
-    /// The current term, and the id of its leader; 0 if the leader is unknown.
-    leader: (u64, u64),
-    /// When the current leader became known, or the last one was lost.
-    leader_since_ns: u64,
-    leader_changes: u64,
-    late_heartbeats: u64,
-    /// The first entry of the leader's log, if this member has needed an older one; otherwise 0.
-    leader_log_first: u64,
-    /// The status last sent to the fronts.
-    sent_status: Option<RaftStatus>,
-    last_tick_ns: u64,
-    /// Whether an append waits because the disk is full.
-    log_full: bool,
-    disk_stall: DiskStall,
+    members: MemberChanges,
+    leadership: Leadership,
+    ticker: Ticker,
+    disks: Disks,
     commit_notice: CommitNotice,
-    /// When the drain began; see `ReplicaInput::Drain`.
-    draining: Option<u64>,
-    /// Whether this member has led during the drain.
-    led_while_draining: bool,
-    /// Whether the drain waits for nothing.
-    is_abandoned: bool,
-    drained: bool,
+    drain: Drain,
     failed: bool,
 }
 
@@ -157,29 +137,14 @@ impl Replica {
             leader_tasks: LeaderTasks::new(&config, now_ns),
             corruption_check: CorruptionCheck::new(&config, now_ns),
             reads: ReadBarriers::new(config.run, limits::READ_BARRIERS, config.read_retry_ns),
-            revocations: PendingRevocations::default(),
             start_barrier: StartBarrier::Due,
             local_reads: LocalReads::new(config.fronts),
-            own_calls: OwnCalls::new(config.run),
-            leader_calls: LeaderCalls::default(),
-            is_promotion_due: false,
-            ended: Vec::new(),
-            writers_wait_until_ns: 0,
-            snapshot_catch_up_ns: 0,
-            leader: (0, 0),
-            leader_since_ns: now_ns,
-            leader_changes: 0,
-            late_heartbeats: 0,
-            leader_log_first: 0,
-            sent_status: None,
-            last_tick_ns: now_ns,
-            log_full: false,
-            disk_stall: DiskStall::default(),
+            members: MemberChanges::new(&config),
+            leadership: Leadership::new(&config, now_ns),
+            ticker: Ticker::new(config.tick_ns, now_ns),
+            disks: Disks::default(),
             commit_notice: CommitNotice::default(),
-            draining: None,
-            led_while_draining: false,
-            is_abandoned: false,
-            drained: false,
+            drain: Drain::default(),
             failed: false,
             config,
         })
@@ -223,7 +188,7 @@ impl Replica {
         self.check_leadership(now_ns, out);
         self.refuse_if_cut_off(now_ns, out);
         self.propose(now_ns)?;
-        self.propose_membership();
+        self.local_reads.propose(&mut self.raft);
         self.collect_raft_output(out);
         self.check_leadership(now_ns, out);
         Ok(())
@@ -240,15 +205,14 @@ impl Replica {
         if self.applier.apply(now_ns)? {
             self.raft.applied(self.applier.meta().applied_index);
         }
-        let may_purge = self.draining.is_none();
+        let (may_purge, log_full) = (!self.drain.has_begun(), self.disks.is_log_full());
         self.applier
-            .purge((may_purge, self.log_full), &self.raft, now_ns)?;
+            .purge(may_purge, log_full, &self.raft, now_ns)?;
         let is_reserve_needed = self.leader_tasks.expiry_check.needs_reserve(now_ns);
         self.proposals
             .return_reserve(is_reserve_needed, &self.raft, &mut self.applier);
         self.check_for_corruption(now_ns)?;
-        self.review_disk_space();
-        self.review_disk_stall(now_ns);
+        self.review_disks(now_ns);
         self.run_leader_tasks(now_ns)?;
         self.change_members(now_ns, out)?;
         // Propose the batches that had to wait until other entries were applied.
@@ -256,49 +220,40 @@ impl Replica {
 
         // Notify the fronts. The transaction with the writes is published by now.
         self.send_status(now_ns, out);
-        let can_raise_alarm = self.leads() && !self.log_full && self.draining.is_none();
+        let can_raise_alarm = self.leads() && !log_full && !self.drain.has_begun();
         self.proposals
             .send_refusals(can_raise_alarm, &mut self.applier);
         self.applier.send_responses(out);
         self.applier.notify_fronts(now_ns, out);
         self.serve_reads(now_ns, out);
         self.report_ready(now_ns, out)?;
-        self.send_lease_responses(now_ns, out);
+        let (leases, applied) = (
+            &mut self.leader_tasks.leases,
+            self.applier.meta().applied_index,
+        );
+        leases.send_responses(&self.config, applied, now_ns, out);
         self.commit_notice.send(&mut self.raft, now_ns);
         // Raft messages that applying and reading have caused are sent in this turn, too.
         self.collect_raft_output(out);
 
         let is_last = self.is_last_checkpoint();
-        self.applier
-            .checkpoint((self.log_full, is_last), now_ns, out);
+        self.applier.checkpoint(log_full, is_last, now_ns, out);
         self.drain(now_ns, out);
         Ok(())
     }
 
     fn tick(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        let tick = self.config.tick_ns;
-        let passed_ns = now_ns.saturating_sub(self.last_tick_ns);
-        if passed_ns < tick {
+        if !self.ticker.tick(&mut self.raft, now_ns) {
             return;
         }
-        // With each tick, a leader sends a heartbeat to every other member.
-        let sends_heartbeats = self.led_term().is_some() && !self.raft.is_alone();
-        self.late_heartbeats += u64::from(sends_heartbeats && passed_ns > 2 * tick);
-        // After a stall only one missed tick is made up for; the others are dropped. Otherwise this
-        // member would take others for dead because its own loop stood still.
-        self.last_tick_ns = (self.last_tick_ns + tick).max(now_ns.saturating_sub(tick));
-        self.raft.tick();
-        let mut learners = self.raft.membership().roles.learners.iter();
-        self.is_promotion_due = learners.any(|learner| self.raft.is_in_sync(*learner));
+        self.members.tick(&self.raft);
         let unanswered = &mut self.leader_tasks.leases.unanswered;
         let overdue = unanswered.overdue(&self.config, now_ns);
         if self.led_term().is_none() {
             // Messages to the leader, or its answers, may have been lost.
             self.proposals
                 .expire_forwarded(&self.config, now_ns, &mut self.applier);
-            for requests in overdue {
-                self.send_to_leader(requests, now_ns, out);
-            }
+            self.repeat_lease_requests(overdue, now_ns, out);
         }
         let first = self.raft.first_index();
         let behind = self.raft.members_behind_log();
@@ -306,10 +261,71 @@ impl Replica {
         self.proposals.messages.extend(messages);
     }
 
-    fn propose(&mut self, now_ns: u64) -> Result<(), Fatal> {
-        let state = (self.log_full, now_ns);
+    /// Handles a change of the leader. Reads and lease requests are sent to the next one. Proposed
+    /// writes continue to wait: the log of the next leader decides whether they are repeated.
+    fn check_leadership(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        if !self.leadership.check(&self.raft, now_ns) {
+            return;
+        }
+        self.proposals.leader_changed(&mut self.applier);
+        self.reads.leader_changed();
+        self.local_reads.leader_changed();
+        self.members.leader_changed(self.raft.term());
+        // This member may have led for a moment since the last check, and held lease requests.
+        self.leader_tasks.leases.clear();
+        let unanswered = self.leader_tasks.leases.unanswered.all();
+        self.repeat_lease_requests(unanswered, now_ns, out);
+    }
+
+    fn repeat_lease_requests(
+        &mut self,
+        all: Vec<LeaseRequests>,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) {
+        let (leases, revision) = (&mut self.leader_tasks.leases, self.applier.meta().revision);
+        for requests in all {
+            leases.send_to_leader(requests, &self.config, &self.raft, revision, now_ns, out);
+        }
+    }
+
+    /// Refuses the requests that need the leader if this member cannot catch up with it, or if
+    /// there has been none for too long, so that clients go on to another member. A member that is
+    /// about to stop does not wait for a leader.
+    fn refuse_if_cut_off(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        let limit = limits::LEADERLESS_ELECTION_TIMEOUTS;
+        let may_wait = !self.drain.has_begun() && !self.leadership.has_lasted(limit, now_ns);
+        let is_leaderless = self.raft.leader() == 0 && !may_wait;
+        if !is_leaderless && !self.leadership.cannot_follow(&self.raft, &self.disks) {
+            return;
+        }
+        let refused = self.proposals.refused();
         self.proposals
-            .propose(state, &mut self.raft, &mut self.applier)
+            .refuse_queued(Error::NoLeader, &mut self.applier);
+        if self.proposals.refused() > refused {
+            self.leadership.writes_refused(now_ns);
+        }
+        self.members.own_calls.refuse_unsent();
+        // The fronts must know the leader before their read barriers fail: without a leader, they
+        // accept that a backup contains old data.
+        self.send_status(now_ns, out);
+        self.fail_reads(out);
+        // If only the disk of this member hangs, the leader can still renew leases for its clients.
+        // A full disk stays full until an operator acts, so clients have to use another member.
+        let needs_snapshot = self.leadership.needs_snapshot(&self.raft);
+        if !is_leaderless && !needs_snapshot && !self.disks.is_full(&self.applier) {
+            return;
+        }
+        let leases = &mut self.leader_tasks.leases;
+        for requests in leases.unanswered.all() {
+            leases.refuse(requests);
+        }
+    }
+
+    fn propose(&mut self, now_ns: u64) -> Result<(), Fatal> {
+        let log_full = self.disks.is_log_full();
+        self.proposals
+            .propose(log_full, &mut self.raft, &mut self.applier, now_ns)
     }
 
     /// Collects the outputs of Raft, and passes on those for other threads and members.
@@ -341,10 +357,10 @@ impl Replica {
         let count = (self.applier.accepts(committed, in_parts))
             .min(self.corruption_check.accepts(committed, applied))
             .min(self.applicable());
-        let repeated_since_ns = match self.draining {
+        let repeated_since_ns = match self.drain.has_begun() {
             // A member that is about to stop does not repeat lost writes.
-            Some(_) => u64::MAX,
-            None => now_ns.saturating_sub(self.election_timeouts_ns(1)),
+            true => u64::MAX,
+            false => now_ns.saturating_sub(self.config.election_ns()),
         };
         for _ in 0..count {
             let entry = self
@@ -360,7 +376,10 @@ impl Replica {
                 CommittedData::Batch(batch) => {
                     front = (self.proposals).committed(batch, &mut self.applier);
                 }
-                CommittedData::Change(data) => change = Some(self.commit_change(entry.index, data)),
+                CommittedData::Change(data) => {
+                    let (raft, local_reads) = (&mut self.raft, &mut self.local_reads);
+                    change = Some(self.members.commit(entry.index, data, raft, local_reads));
+                }
             }
             if front.is_none() {
                 self.commit_notice.expect();
@@ -382,9 +401,20 @@ impl Replica {
             .unwrap_or(committed.len())
     }
 
+    /// Returns the term in which this member leads; `None` if it does not lead.
+    pub fn led_term(&self) -> Option<u64> {
+        self.raft.is_leader().then(|| self.raft.term())
+    }
+
+    /// Returns whether this member leads and has applied all entries of its predecessors, because
+    /// it has applied one of its own term.
+    fn leads(&self) -> bool {
+        self.raft.is_leader() && self.applier.meta().applied_term == self.raft.term()
+    }
+
     /// Returns whether the leader may propose commands of its own.
     fn may_propose(&self) -> bool {
-        !self.log_full && self.draining.is_none() && !self.raft.is_log_behind()
+        !self.disks.is_log_full() && !self.drain.has_begun() && !self.raft.is_log_behind()
     }
 
     fn run_leader_tasks(&mut self, now_ns: u64) -> Result<(), Fatal> {
@@ -409,43 +439,83 @@ impl Replica {
         let (leads, messages) = (self.leads(), &mut self.proposals.messages);
         let corrupt =
             self.corruption_check
-                .turn((leads, &self.raft), &mut self.applier, messages, now_ns)?;
+                .turn(leads, &self.raft, &mut self.applier, messages, now_ns)?;
         if leads {
             self.leader_tasks.report_corrupt(corrupt);
         }
         Ok(())
     }
 
-    /// Ends the drain when everything accepted is applied, or when its time is up. A sole voter
-    /// first makes its state durable, and a leader among several voters hands over its leadership.
-    fn drain(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        let Some(since) = self.draining else {
-            return;
-        };
-        self.led_while_draining |= self.raft.is_leader();
-        // Wait at most this long for the quorum to commit the accepted writes.
-        let limit_ns = limits::STOP_DEADLINE_MS / 2 * MS;
-        let out_of_time = self.is_abandoned || now_ns.saturating_sub(since) >= limit_ns;
-        if out_of_time && !self.proposals.is_empty() {
-            self.proposals
-                .drop_proposed(|_| true, Error::Stopped, &mut self.applier);
-            self.applier.send_responses(out);
+    /// Records whether the disks are full or hang. A leader whose disk hangs hands over its leadership.
+    fn review_disks(&mut self, now_ns: u64) {
+        let (raft, applier, disks) = (&mut self.raft, &self.applier, &mut self.disks);
+        disks.review_space(raft, applier, &mut self.proposals.no_space_alarm);
+        let hangs = disks.review_stall(&self.config, raft, applier, &self.proposals, now_ns);
+        // The disks of the other members may hang, too. Without this pause, the members would hand
+        // over as fast as the network allows. Each new leader adds an entry to the log, which
+        // cannot be truncated before a checkpoint has ended.
+        if hangs && self.leadership.has_lasted(1, now_ns) {
+            raft.hand_over();
         }
-        if self.drained || !self.proposals.is_empty() {
-            return;
-        }
-        let settled = match self.raft.is_sole_voter() {
-            true => {
-                !self.has_entries_to_apply()
-                    && self.raft.is_durable()
-                    && self.applier.is_durable(out_of_time)
+    }
+
+    /// Takes the next step with all requests to change the members.
+    fn change_members(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) -> Result<(), Fatal> {
+        let applied = self.applier.meta().applied_index;
+        if !self.applier.machine.is_paused() {
+            let may_decide = self.leads()
+                && self.raft.accepts_proposals()
+                && self.may_propose()
+                && !self.local_reads.are_suspended(applied);
+            let is_new = !self.leadership.has_lasted(1, now_ns);
+            let (config, raft, applier) = (&self.config, &mut self.raft, &mut self.applier);
+            let (members, messages) = (&mut self.members, &mut self.proposals.messages);
+            members.send(config, raft, applier, messages, now_ns)?;
+            if may_decide
+                && let Some(change) =
+                    members.decide(is_new, config, raft, applier, messages, now_ns)?
+            {
+                self.local_reads.request(change);
             }
-            // The other members continue, and this member's log keeps what no checkpoint contains.
-            false => (out_of_time || !self.raft.hand_over()) && self.applier.is_durable(true),
+        }
+        self.members.own_calls.answer(applied, now_ns, out);
+        Ok(())
+    }
+
+    /// Sends the status of Raft to the fronts if it has changed.
+    fn send_status(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        let (raft, leadership) = (&self.raft, &self.leadership);
+        // After the leader has been found, a member that starts has a little time to catch up.
+        let is_starting = !self.start_barrier.has_passed() && leadership.has_lasted(1, now_ns);
+        let status = RaftStatus {
+            term: raft.term(),
+            leader: raft.leader(),
+            local_reads: self.can_serve_local_reads(),
+            needs_snapshot: leadership.needs_snapshot(raft),
+            is_behind: is_starting && raft.other_leader().is_some()
+                || leadership.cannot_follow(raft, &self.disks)
+                || leadership.seems_cut_off(raft, now_ns),
         };
+        self.local_reads.send_status(status, out);
+    }
+
+    /// Returns whether the published root contains every acknowledged write, and will continue to
+    /// do so until all fronts have confirmed that they no longer read locally.
+    fn can_serve_local_reads(&self) -> bool {
+        let applied = self.applier.meta().applied_index;
+        self.raft.is_alone() && self.leads() && !self.local_reads.are_suspended(applied)
+    }
+
+    /// Ends the drain when everything accepted is applied, or when its time is up.
+    fn drain(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        let (drain, raft, applier) = (&mut self.drain, &mut self.raft, &mut self.applier);
+        if !drain.finish_writes(raft, &mut self.proposals, applier, now_ns, out) {
+            return;
+        }
+        let is_all_applied = self.raft_output.committed.is_empty() && applier.entries.is_empty();
+        let has_ended = drain.try_end(is_all_applied, raft, applier, now_ns);
         self.collect_raft_output(out);
-        if settled {
-            self.drained = true;
+        if has_ended {
             self.fail_reads(out);
             out.push(ReplicaOutput::Drained);
         }
@@ -453,21 +523,17 @@ impl Replica {
 
     /// Returns whether the next checkpoint is the last one before a sole voter stops.
     fn is_last_checkpoint(&self) -> bool {
-        self.draining.is_some() && self.proposals.is_empty() && self.raft.is_sole_voter()
-    }
-
-    /// Returns whether there are committed entries that are not yet applied.
-    fn has_entries_to_apply(&self) -> bool {
-        !self.raft_output.committed.is_empty() || !self.applier.entries.is_empty()
+        self.drain.has_begun() && self.proposals.is_empty() && self.raft.is_sole_voter()
     }
 
     fn next_turn(&self, now_ns: u64) -> NextTurn {
-        let purge_ns = match self.draining.is_none() {
-            true => self.applier.next_purge_ns(self.log_full, &self.raft),
-            false => u64::MAX,
+        let log_full = self.disks.is_log_full();
+        let purge_ns = match self.drain.has_begun() {
+            true => u64::MAX,
+            false => self.applier.next_purge_ns(log_full, &self.raft),
         };
         let is_last = self.is_last_checkpoint();
-        let tick_ns = self.last_tick_ns + self.config.tick_ns;
+        let tick_ns = self.ticker.next_ns();
         let mut at_ns = (tick_ns.min(purge_ns)).min(self.applier.next_checkpoint_ns(is_last));
         if self.may_propose() && !self.applier.needs_last_space(&self.raft) {
             at_ns = at_ns.min(self.leader_tasks.next_ns());
@@ -478,10 +544,10 @@ impl Replica {
             || !self.applier.entries.is_empty()
             || purge_ns <= now_ns
             || self.leader_tasks.expiry_check.is_counting(now_ns)
-            || (self.proposals).can_be_checked(self.log_full, &self.raft, &self.applier);
+            || (self.proposals).can_be_checked(log_full, &self.raft, &self.applier);
         NextTurn {
             now: has_work && !self.applier.must_wait() && !self.applier.waits_for_pages()
-                || self.can_propose_membership(),
+                || self.local_reads.can_propose(&self.raft),
             at_ns: at_ns.max(now_ns),
             notice_ns: self.commit_notice.due_ns(),
         }
@@ -525,20 +591,21 @@ impl Replica {
             commit_index: self.raft.commit_index(),
             leader: self.raft.leader(),
             log_end: self.raft.last_entry(),
-            snapshot_min: self.leader_log_first.max(self.raft.first_index()) - 1,
-            needs_snapshot: self.needs_snapshot(),
+            snapshot_min: self.leadership.snapshot_min(&self.raft),
+            needs_snapshot: self.leadership.needs_snapshot(&self.raft),
             renewals,
             leases: leases as u64,
             pending: self.proposals.commands() as u64,
             refused: self.proposals.refused(),
-            leader_changes: self.leader_changes,
-            late_heartbeats: self.late_heartbeats,
+            leader_changes: self.leadership.changes(),
+            late_heartbeats: self.ticker.late_heartbeats(),
             slow_reads: self.reads.slow,
             failed_reads: self.reads.failed,
             corruption_checks: self.corruption_check.passes(),
             unflushed_bytes: machine.store().unflushed_bytes(),
-            disk_full: self.is_disk_full(),
-            waits_for_checkpoint: self.waits_for_checkpoint(),
+            disk_full: self.disks.is_full(&self.applier),
+            waits_for_checkpoint: self.applier.must_wait()
+                || self.proposals.need_checkpoint(&self.raft),
             purge: self.applier.purge.counts(),
         }
     }

@@ -13,7 +13,7 @@
 
 use crate::auth::AuthState;
 use crate::limits;
-use crate::node::messages::{FrontId, FrontInput, ReplicaOutput};
+use crate::node::messages::{FrontId, FrontInput, ReplicaOutput, TransferStage};
 use quoin_storage::mvcc::Horizon;
 
 /// The readers of all fronts; see the module.
@@ -44,6 +44,8 @@ pub struct FrontReaders {
     reads_until: Option<u64>,
     /// The number of snapshots that are being sent to other members.
     transfers: usize,
+    /// Until when the log keeps more entries, for a member that continues from a snapshot.
+    catch_up_ns: u64,
 }
 
 impl FrontReaders {
@@ -60,6 +62,7 @@ impl FrontReaders {
             reads: vec![None; usize::from(fronts)],
             reads_until: None,
             transfers: 0,
+            catch_up_ns: 0,
         }
     }
 
@@ -123,16 +126,19 @@ impl FrontReaders {
     }
 
     /// Records that a snapshot for another member has begun or ended.
-    pub fn count_transfer(&mut self, has_begun: bool) {
-        self.transfers = match has_begun {
-            true => self.transfers + 1,
-            false => self.transfers.saturating_sub(1),
+    pub fn count_transfer(&mut self, stage: TransferStage, now_ns: u64) {
+        self.transfers = match stage {
+            TransferStage::Begun => self.transfers + 1,
+            TransferStage::Sent | TransferStage::Failed => self.transfers.saturating_sub(1),
         };
+        if stage == TransferStage::Sent {
+            self.catch_up_ns = now_ns + limits::SNAPSHOT_CATCH_UP_MS * 1_000_000;
+        }
     }
 
-    /// Returns whether a snapshot is being sent to another member.
-    pub fn has_transfers(&self) -> bool {
-        self.transfers > 0
+    /// Returns whether another member receives a snapshot, or still catches up after one.
+    pub fn is_snapshot_followed(&self, now_ns: u64) -> bool {
+        self.transfers > 0 || now_ns < self.catch_up_ns
     }
 
     /// Records the oldest revision that a front's long responses read.
@@ -152,7 +158,7 @@ impl FrontReaders {
             (self.watches_until, self.reads_until) = (None, None);
             return 0;
         }
-        if self.has_transfers() {
+        if self.transfers > 0 {
             return u64::MAX;
         }
         let held_ns = self.snapshot_wait_end(horizon, now_ns);

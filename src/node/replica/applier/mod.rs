@@ -208,7 +208,8 @@ impl Applier {
     /// `log_full` says that the log waits for a truncation.
     pub fn purge(
         &mut self,
-        (is_allowed, log_full): (bool, bool),
+        is_allowed: bool,
+        log_full: bool,
         raft: &RaftCore,
         now_ns: u64,
     ) -> Result<(), Fatal> {
@@ -291,7 +292,8 @@ impl Applier {
     /// `is_last` that nothing more will be applied.
     pub fn checkpoint(
         &mut self,
-        (log_full, is_last): (bool, bool),
+        log_full: bool,
+        is_last: bool,
         now_ns: u64,
         out: &mut Vec<ReplicaOutput>,
     ) {
@@ -370,7 +372,8 @@ impl Applier {
     /// contains. Other members may still need some of them; `retention` says which ones to keep.
     pub fn checkpoint_ended(
         &mut self,
-        (done, retention): (CheckpointDone, LogRetention),
+        done: CheckpointDone,
+        retention: LogRetention,
         now_ns: u64,
         out: &mut Vec<ReplicaOutput>,
     ) {

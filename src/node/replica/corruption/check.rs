@@ -188,7 +188,8 @@ impl CorruptionCheck {
     /// most members, or [`UNKNOWN`]; `leads` says whether this member leads.
     pub fn turn(
         &mut self,
-        (leads, raft): (bool, &RaftCore),
+        leads: bool,
+        raft: &RaftCore,
         applier: &mut Applier,
         messages: &mut Vec<(u64, PeerBody)>,
         now_ns: u64,
@@ -201,7 +202,7 @@ impl CorruptionCheck {
             return Ok(Vec::new());
         }
         self.answer(applier, messages, now_ns)?;
-        self.begin((leads, raft), applier, now_ns)?;
+        self.begin(leads, raft, applier, now_ns)?;
         self.ask(applier, messages, now_ns)?;
         let differing = self.compare(now_ns);
         match self.at_start {
@@ -214,7 +215,8 @@ impl CorruptionCheck {
     /// Begins to compare all data if that is due.
     fn begin(
         &mut self,
-        (leads, raft): (bool, &RaftCore),
+        leads: bool,
+        raft: &RaftCore,
         applier: &mut Applier,
         now_ns: u64,
     ) -> Result<(), Fatal> {

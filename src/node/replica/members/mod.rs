@@ -1,4 +1,4 @@
 //! Changes of the members: the requests that wait, and the steps that the replica takes for them.
 
-pub mod calls;
-mod changes;
+mod calls;
+pub mod changes;

@@ -5,6 +5,7 @@ use crate::node::fatal::Fatal;
 use crate::node::messages::{FrontId, FrontInput, ReplicaOutput};
 use crate::node::replica::Replica;
 use crate::node::replica::leases::LEASE_BARRIER;
+use crate::node::replica::members::changes::roster;
 
 impl Replica {
     pub(in crate::node::replica) fn serve_reads(
@@ -17,7 +18,7 @@ impl Replica {
         // member can serve reads before it has applied that entry. So requests wait until then.
         let has_leader = self.raft.leader() != 0;
         let is_term_applied = has_leader && self.applier.meta().applied_term == self.raft.term();
-        if is_term_applied && !self.cannot_follow() {
+        if is_term_applied && !self.leadership.cannot_follow(&self.raft, &self.disks) {
             self.start_barrier.request(&mut self.reads);
         }
         if self.reads.is_empty() {
@@ -36,7 +37,9 @@ impl Replica {
                 START_BARRIER => is_ready = true,
                 _ => out.push(read_ready(front, token, true)),
             });
-        self.renew_during_long_command(now_ns);
+        let committed = &self.raft_output.committed;
+        self.leader_tasks
+            .renew_during_long_command(&self.reads, &self.applier, committed, now_ns);
         if is_ready {
             self.start_barrier = StartBarrier::Passed(now_ns);
             // The fronts must know this before the first clients connect.
@@ -55,8 +58,9 @@ impl Replica {
             return Ok(());
         };
         if self.raft.is_sole_voter()
-            || now_ns >= since_ns + self.election_timeouts_ns(1)
-            || !self.applier.machine.is_paused() && self.roster()?.is_published()
+            || now_ns >= since_ns + self.config.election_ns()
+            || !self.applier.machine.is_paused()
+                && roster(&self.config, &mut self.applier)?.is_published()
         {
             self.start_barrier = StartBarrier::Reported;
             out.push(ReplicaOutput::Ready);
@@ -71,35 +75,6 @@ impl Replica {
             START_BARRIER => *start = StartBarrier::Due,
             _ => out.push(read_ready(front, token, false)),
         });
-    }
-
-    /// Replies to the renewals that need not wait for the command that is being applied, or for the
-    /// entries that wait for pages.
-    ///
-    /// The deadlines already reflect all applied entries. They are not updated while a command is
-    /// suspended, but the entries of a turn share one transaction, so the turn that suspends a
-    /// command, or begins to wait, applies nothing.
-    fn renew_during_long_command(&mut self, now_ns: u64) {
-        if !self.applier.machine.is_paused() && !self.applier.waits_for_pages() {
-            return;
-        }
-        let leases = &mut self.leader_tasks.leases;
-        let Some((barrier, index)) = self.reads.newest_confirmed(LEASE_BARRIER) else {
-            return;
-        };
-        if !leases.has_unexamined(barrier) {
-            return;
-        }
-        let unfinished = self.applier.entries.committed();
-        (self.revocations).set_applied(self.applier.meta().applied_index);
-        self.revocations
-            .search(unfinished.chain(&self.raft_output.committed));
-        // Entries that this member has not stored yet are missing here, although a majority of the
-        // others may have committed them.
-        if let Some(revoked) = self.revocations.found(index) {
-            let revision = self.applier.meta().revision;
-            leases.renew_held(barrier, revoked, revision, now_ns);
-        }
     }
 }
 

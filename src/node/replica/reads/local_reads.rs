@@ -5,11 +5,14 @@
 //! the replica proposes a change of the membership, it withdraws the permission and waits until
 //! every front has confirmed that. It gives the permission again only after the change is applied.
 
-use crate::node::messages::{FrontId, MembershipRequest};
+use crate::consensus::RaftCore;
+use crate::node::messages::{FrontId, FrontInput, MembershipRequest, RaftStatus, ReplicaOutput};
 
 /// Withdraws the permission for local reads before the membership changes; see the module.
 #[derive(Debug)]
 pub struct LocalReads {
+    /// The status last sent to the fronts, which contains the permission.
+    sent: Option<RaftStatus>,
     /// For each front, the number of statuses without local reads that it has not confirmed.
     unconfirmed: Vec<u32>,
     /// The change that waits for the confirmations.
@@ -21,6 +24,7 @@ pub struct LocalReads {
 impl LocalReads {
     pub fn new(fronts: u16) -> LocalReads {
         LocalReads {
+            sent: None,
             unconfirmed: vec![0; usize::from(fronts)],
             waiting: None,
             changed_at: 0,
@@ -39,26 +43,43 @@ impl LocalReads {
         self.waiting.is_some() || applied < self.changed_at
     }
 
-    /// Records that a status without local reads was sent to every front.
-    pub fn withdrawn(&mut self) {
-        self.unconfirmed.iter_mut().for_each(|count| *count += 1);
+    /// Sends the status of Raft to every front if it has changed.
+    pub fn send_status(&mut self, status: RaftStatus, out: &mut Vec<ReplicaOutput>) {
+        if self.sent.replace(status) == Some(status) {
+            return;
+        }
+        for (unconfirmed, front) in self.unconfirmed.iter_mut().zip(0..) {
+            *unconfirmed += u32::from(!status.local_reads);
+            let input = FrontInput::RaftStatus(status);
+            out.push(ReplicaOutput::Front(FrontId(front), input));
+        }
     }
 
-    /// Records that a front has confirmed such a status.
+    /// Records that a front has confirmed a status without local reads.
     pub fn confirmed(&mut self, front: FrontId) {
         if let Some(count) = self.unconfirmed.get_mut(usize::from(front.0)) {
             *count = count.saturating_sub(1);
         }
     }
 
-    /// Returns whether a change waits, and no front reads locally any more.
-    pub fn is_ready(&self) -> bool {
-        self.waiting.is_some() && self.unconfirmed.iter().all(|count| *count == 0)
+    /// Returns whether a change waits, and can be proposed now.
+    pub fn can_propose(&self, raft: &RaftCore) -> bool {
+        // The fronts are notified in the turn of the decision, and confirm later that they no longer
+        // read locally.
+        self.sent.is_some_and(|sent| !sent.local_reads)
+            && self.waiting.is_some()
+            && self.unconfirmed.iter().all(|count| *count == 0)
+            && raft.accepts_proposals()
     }
 
-    /// Returns the change that waits.
-    pub fn take_waiting(&mut self) -> Option<MembershipRequest> {
-        self.waiting.take()
+    /// Proposes the change that waits, once no front reads locally any more.
+    pub fn propose(&mut self, raft: &mut RaftCore) {
+        if self.can_propose(raft)
+            && let Some(MembershipRequest { context, changes }) = self.waiting.take()
+            && raft.propose_change(&context, &changes).is_ok()
+        {
+            self.suspend_until(raft.last_index());
+        }
     }
 
     /// Forgets the changes of an earlier term. The next leader may replace their entries, and local

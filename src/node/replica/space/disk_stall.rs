@@ -27,12 +27,7 @@ impl DiskStall {
     /// Updates the state. `is_waiting` says whether entries wait for the disk. At most `counted_ns`
     /// of the time since the last update count: if more has passed, this process was paused, and the
     /// disk may work.
-    pub fn review(
-        &mut self,
-        is_waiting: bool,
-        progress: Progress,
-        (counted_ns, now_ns): (u64, u64),
-    ) {
+    pub fn review(&mut self, is_waiting: bool, progress: Progress, counted_ns: u64, now_ns: u64) {
         let before_ns = std::mem::replace(&mut self.reviewed_ns, now_ns);
         let passed_ns = now_ns.saturating_sub(before_ns).min(counted_ns);
         let unchanged = self.stalled.filter(|(last, _)| *last == progress);
@@ -56,7 +51,7 @@ mod tests {
     fn a_stall_lasts_until_there_is_progress_or_nothing_waits() {
         let mut stall = DiskStall::default();
         let mut review = |is_waiting, progress, now_ns| {
-            stall.review(is_waiting, progress, (100, now_ns));
+            stall.review(is_waiting, progress, 100, now_ns);
             stall.has_lasted(30)
         };
         assert!(!review(false, Applied(7), 90), "nothing waits");
@@ -73,7 +68,7 @@ mod tests {
     fn a_pause_of_the_process_is_no_stall_of_the_disk() {
         let mut stall = DiskStall::default();
         for now_ns in [100, 110, 9_000] {
-            stall.review(true, Applied(7), (20, now_ns));
+            stall.review(true, Applied(7), 20, now_ns);
         }
         assert!(!stall.has_lasted(31) && stall.has_lasted(30));
     }

@@ -1,29 +1,65 @@
 //! Whether the disks of this member are full or hang, and what the replica does about it.
 
-use super::disk_stall::Progress;
+use super::disk_stall::{DiskStall, Progress};
+use super::no_space_alarm::NoSpaceAlarm;
 use crate::api::AlarmKind;
 use crate::apply::is_raised;
-use crate::node::replica::Replica;
+use crate::consensus::RaftCore;
+use crate::node::replica::applier::Applier;
+use crate::node::replica::config::ReplicaConfig;
+use crate::node::replica::writes::proposals::Proposals;
 
-impl Replica {
-    /// Records whether this member's disk is full, and decides from the state of all disks whether
-    /// to raise the alarm *no space*.
-    pub(in crate::node::replica) fn review_disk_space(&mut self) {
-        self.raft.set_disk_full(self.is_disk_full());
-        let is_raised = is_raised(self.applier.meta(), AlarmKind::NoSpace);
-        (self.proposals.no_space_alarm).review(&self.raft, is_raised);
+/// The state of the disks with the log and the store.
+#[derive(Debug, Default)]
+pub struct Disks {
+    /// Whether an append waits because the disk is full.
+    log_full: bool,
+    stall: DiskStall,
+}
+
+impl Disks {
+    pub fn set_log_full(&mut self, log_full: bool) {
+        self.log_full = log_full;
     }
 
-    /// Records whether entries wait for this member's disk. If they, or writes that are not in the
-    /// log yet, wait for a checkpoint or for pages, and the disk with the store hangs, a leader hands over its
-    /// leadership. The log may be on another disk, which `RaftCore::tick` checks.
-    pub(in crate::node::replica) fn review_disk_stall(&mut self, now_ns: u64) {
-        let (applied, machine) = (self.applier.meta().applied_index, &self.applier.machine);
-        let has_entries = applied < self.raft.commit_index() || !self.raft.is_durable();
-        let has_writes = self.proposals.need_checkpoint(&self.raft);
+    pub fn is_log_full(&self) -> bool {
+        self.log_full
+    }
+
+    /// Returns whether the log or the tree has no space for more data.
+    pub fn is_full(&self, applier: &Applier) -> bool {
+        self.log_full || applier.is_full()
+    }
+
+    /// Returns whether entries have waited for a disk, without any progress, for at least `limit_ns`.
+    pub fn has_stalled(&self, limit_ns: u64) -> bool {
+        self.stall.has_lasted(limit_ns)
+    }
+
+    /// Records whether this member's disk is full, and decides from the state of all disks whether
+    /// to raise the alarm *no space*.
+    pub fn review_space(&self, raft: &mut RaftCore, applier: &Applier, alarm: &mut NoSpaceAlarm) {
+        raft.set_disk_full(self.is_full(applier));
+        alarm.review(raft, is_raised(applier.meta(), AlarmKind::NoSpace));
+    }
+
+    /// Records whether entries wait for this member's disk. Returns whether they, or writes that are
+    /// not in the log yet, wait for a checkpoint or for pages, and the disk with the store hangs. The
+    /// log may be on another disk, which `RaftCore::tick` checks.
+    pub fn review_stall(
+        &mut self,
+        config: &ReplicaConfig,
+        raft: &RaftCore,
+        applier: &Applier,
+        proposals: &Proposals,
+        now_ns: u64,
+    ) -> bool {
+        let (applied, machine) = (applier.meta().applied_index, &applier.machine);
+        let has_entries = applied < raft.commit_index() || !raft.is_durable();
+        let has_writes = proposals.need_checkpoint(raft);
         // On a full disk, writes of checkpoints are no progress: the checkpoints fail, and are
         // repeated.
-        let needs_checkpoint = self.waits_for_checkpoint() && !self.is_disk_full();
+        let needs_checkpoint = (applier.must_wait() || has_writes) && !self.is_full(applier);
         let (is_waiting, progress) = match needs_checkpoint {
             true => (
                 has_entries || has_writes,
@@ -35,33 +71,8 @@ impl Replica {
                 Progress::Applied(applied),
             ),
         };
-        let times_ns = (self.config.tick_ns, now_ns);
-        self.disk_stall.review(is_waiting, progress, times_ns);
-        let limit_ns = self.election_timeouts_ns(1);
-        // The disks of the other members may hang, too. Without this pause, the members would hand
-        // over as fast as the network allows. Each new leader adds an entry to the log, which
-        // cannot be truncated before a checkpoint has ended.
-        let has_led_long = now_ns >= self.leader_since_ns + limit_ns;
-        let needs_disk = needs_checkpoint || self.applier.waits_for_pages();
-        if needs_disk && has_led_long && self.disk_stall.has_lasted(limit_ns) {
-            self.raft.hand_over();
-        }
-    }
-
-    /// Returns whether writes cannot be applied, or cannot enter the log, before a checkpoint ends.
-    pub(in crate::node::replica) fn waits_for_checkpoint(&self) -> bool {
-        self.applier.must_wait() || self.proposals.need_checkpoint(&self.raft)
-    }
-
-    /// Returns whether the log or the tree has no space for more data.
-    pub(in crate::node::replica) fn is_disk_full(&self) -> bool {
-        self.log_full || self.applier.is_full()
-    }
-
-    /// Returns whether this member leads and has no space for writes that add data. A follower
-    /// forwards such writes although its disk is full: it has to store all writes of its leader
-    /// anyway.
-    pub(in crate::node::replica) fn lacks_space(&self) -> bool {
-        self.led_term().is_some() && self.is_disk_full()
+        self.stall
+            .review(is_waiting, progress, config.tick_ns, now_ns);
+        (needs_checkpoint || applier.waits_for_pages()) && self.has_stalled(config.election_ns())
     }
 }

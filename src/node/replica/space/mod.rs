@@ -1,6 +1,6 @@
 //! Disk space: how much a write needs, and what the replica does if a disk is full or hangs.
 
-pub mod disk_stall;
+mod disk_stall;
 pub mod disks;
 pub mod estimator;
 pub mod no_space_alarm;

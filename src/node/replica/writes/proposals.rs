@@ -112,7 +112,8 @@ impl Proposals {
     pub fn accept(
         &mut self,
         batch: EncodedBatch,
-        (lacks_space, is_draining): (bool, bool),
+        lacks_space: bool,
+        is_draining: bool,
         applier: &mut Applier,
     ) {
         assert_eq!(batch.id.run, self.run, "a front names another run");
@@ -211,7 +212,8 @@ impl Proposals {
         &mut self,
         writes: ForwardedWrites,
         led_term: Option<u64>,
-        (lacks_space, is_draining): (bool, bool),
+        lacks_space: bool,
+        is_draining: bool,
         applier: &mut Applier,
     ) {
         match self.forwarded.accept(&writes, led_term) {
@@ -239,7 +241,8 @@ impl Proposals {
     pub fn forwarded_refused(
         &mut self,
         refused: &RefusedWrites,
-        (from, is_draining): (u64, bool),
+        from: u64,
+        is_draining: bool,
         applier: &mut Applier,
     ) {
         let must_wait = match refused.error {
@@ -267,9 +270,10 @@ impl Proposals {
     /// Proposes the waiting batches for which there is space, or forwards them to the leader.
     pub fn propose(
         &mut self,
-        (log_full, now_ns): (bool, u64),
+        log_full: bool,
         raft: &mut RaftCore,
         applier: &mut Applier,
+        now_ns: u64,
     ) -> Result<(), Fatal> {
         // Writes of earlier terms that turn out to be lost are repeated first.
         if self.in_flight.queued().is_empty() || self.in_flight.has_older(raft.term()) {
