@@ -57,7 +57,7 @@ fn large_changes_of_txn<'r>(txn: &TxnRequest<'r>, found: &mut Vec<LargeChange<'r
                 found.push(LargeChange::DeleteInterval(delete.key, delete.range_end));
             }
             RequestOp::Txn(txn) => large_changes_of_txn(txn, found),
-            _ => {}
+            RequestOp::Range(_) | RequestOp::Put(_) | RequestOp::DeleteRange(_) => {}
         }
     }
 }

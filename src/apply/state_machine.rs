@@ -578,10 +578,28 @@ fn prefetch<W>(tree: &impl TreeRead, commands: &[Command<'_, W>]) {
 fn may_fail<W>(entries: &[Entry<'_, W>], id: CommandId) -> bool {
     let entry = entries.iter().find(|entry| entry.index == id.index);
     let command = entry.and_then(|entry| entry.commands.get(id.at));
-    // If the table of leases is damaged, the server cannot tell which keys have to expire. If the
-    // members change, another one may apply the command, too.
-    command.is_some_and(|it| !matches!(it.action.request(), Some(Request::LeaseCheckpoint(_))))
-        && entries.iter().all(|entry| entry.conf_state.is_none())
+    let is_dispensable = |command: &Command<'_, W>| match &command.action {
+        Action::Auth(_) => true,
+        Action::Store(request, _) => match request {
+            // If the table of leases is damaged, the server cannot tell which keys have to expire.
+            Request::LeaseCheckpoint(_) => false,
+            Request::Range(_)
+            | Request::Put(_)
+            | Request::DeleteRange(_)
+            | Request::Txn(_)
+            | Request::Compact(_)
+            | Request::LeaseGrant(_)
+            | Request::LeaseRevoke(_)
+            | Request::LeaseKeepAlive(_)
+            | Request::LeaseTimeToLive(_)
+            | Request::Leases
+            | Request::LeaseExpire(_)
+            | Request::Alarm(_)
+            | Request::PublishMember(_) => true,
+        },
+    };
+    // If the members change, another one may apply the command, too.
+    command.is_some_and(is_dispensable) && entries.iter().all(|entry| entry.conf_state.is_none())
 }
 
 fn waits_for_purge(request: &Request<'_>, outcome: &Outcome) -> bool {

@@ -88,7 +88,15 @@ impl ChangeRecorder {
             | Request::Txn(_)
             | Request::LeaseRevoke(_)
             | Request::LeaseExpire(_) => {}
-            _ => return Ok(()),
+            Request::Range(_)
+            | Request::Compact(_)
+            | Request::LeaseGrant(_)
+            | Request::LeaseKeepAlive(_)
+            | Request::LeaseTimeToLive(_)
+            | Request::Leases
+            | Request::LeaseCheckpoint(_)
+            | Request::Alarm(_)
+            | Request::PublishMember(_) => return Ok(()),
         }
         // The revision of a command that is suspended lies beyond the horizon.
         let horizon = Horizon {
@@ -138,7 +146,19 @@ impl ChangeRecorder {
                 event.fields.id("member", alarm.member_id);
                 self.event(event);
             }
-            _ => {}
+            Request::Range(_)
+            | Request::Put(_)
+            | Request::DeleteRange(_)
+            | Request::Txn(_)
+            | Request::LeaseGrant(_)
+            | Request::LeaseRevoke(_)
+            | Request::LeaseKeepAlive(_)
+            | Request::LeaseTimeToLive(_)
+            | Request::Leases
+            | Request::LeaseExpire(_)
+            | Request::LeaseCheckpoint(_)
+            | Request::Alarm(_)
+            | Request::PublishMember(_) => {}
         }
         Ok(())
     }

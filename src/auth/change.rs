@@ -92,13 +92,20 @@ impl Change {
     /// Returns whether the change can make the store noticeably larger. The others are needed to lock
     /// somebody out or to log in, so a full disk does not stop them.
     pub fn adds_data(&self) -> bool {
-        matches!(
-            self,
+        match self {
             Change::AddUser { .. }
-                | Change::GrantRole { .. }
-                | Change::AddRole { .. }
-                | Change::Grant { .. }
-        )
+            | Change::GrantRole { .. }
+            | Change::AddRole { .. }
+            | Change::Grant { .. } => true,
+            Change::Enable
+            | Change::Disable
+            | Change::DeleteUser { .. }
+            | Change::SetPassword { .. }
+            | Change::RevokeRole { .. }
+            | Change::DeleteRole { .. }
+            | Change::Revoke { .. }
+            | Change::SetTokenKey(_) => false,
+        }
     }
 
     /// Returns the body of the command.
@@ -116,7 +123,14 @@ impl Change {
             Change::Grant { permission, .. } | Change::Revoke { permission, .. } => {
                 permission.put(5, &mut out);
             }
-            _ => {}
+            Change::Enable
+            | Change::Disable
+            | Change::AddUser { hash: None, .. }
+            | Change::DeleteUser { .. }
+            | Change::GrantRole { .. }
+            | Change::RevokeRole { .. }
+            | Change::AddRole { .. }
+            | Change::DeleteRole { .. } => {}
         }
         out
     }

@@ -140,7 +140,7 @@ impl ReadLimit {
                 self.check_count(view, interval)?;
                 self.scan(view, interval, (0, false), &mut |_| Ok((1, true)))
             }
-            _ => Ok(()),
+            (None, _) | (_, TxnBound::Nothing) => Ok(()),
         }
     }
 

@@ -59,7 +59,21 @@ fn revoked_leases(batch: &[u8]) -> Vec<i64> {
     // A command that cannot be decoded is reported when it is applied.
     let decoded = Batch::decode(batch).ok();
     let commands = decoded.iter().flat_map(Batch::commands);
-    let revocations = commands.filter(|command| command.kind == CommandKind::LeaseRevoke);
+    let revocations = commands.filter(|command| match command.kind {
+        CommandKind::LeaseRevoke => true,
+        CommandKind::Put
+        | CommandKind::DeleteRange
+        | CommandKind::Txn
+        | CommandKind::UnboundedTxn
+        | CommandKind::DeletingTxn
+        | CommandKind::Compact
+        | CommandKind::LeaseGrant
+        | CommandKind::LeaseExpire
+        | CommandKind::LeaseCheckpoint
+        | CommandKind::Alarm
+        | CommandKind::PublishMember
+        | CommandKind::Auth => false,
+    });
     let leases = revocations.filter_map(|command| match command.request() {
         Ok(Request::LeaseRevoke(revoke)) => Some(revoke.id),
         _ => None,
