@@ -14,9 +14,11 @@ use quoin_storage::tree::TreeRead;
 /// Returns why a command that is about to begin is refused, if it is. No alarm changes this.
 #[inline]
 pub(super) fn refusal(
-    (tree, meta): (&impl TreeRead, &Meta),
+    tree: &impl TreeRead,
+    meta: &Meta,
     rights: &mut RightsCache,
-    (action, origin): (&Action<'_>, &Origin<'_>),
+    action: &Action<'_>,
+    origin: &Origin<'_>,
 ) -> Result<Option<AuthError>, Failure> {
     let state = AuthState::decode(&meta.extra)?;
     let stamp = match origin {

@@ -10,7 +10,8 @@ use quoin_storage::tree::TreeRead;
 #[inline]
 pub(super) fn record<W>(
     recorder: &mut ChangeRecorder,
-    (tree, meta): (&impl TreeRead, &Meta),
+    tree: &impl TreeRead,
+    meta: &Meta,
     command: &Command<'_, W>,
     outcome: Option<&Outcome>,
 ) -> Result<(), Error> {
@@ -38,7 +39,7 @@ pub(super) fn record<W>(
         }
         (Action::Store(request, _), outcome) => {
             // A command may have changed keys although it has failed, if only its response is too large.
-            recorder.keys((tree, meta), author, request)?;
+            recorder.keys(tree, meta, author, request)?;
             if matches!(outcome, Some(Outcome::Done { .. })) {
                 recorder.succeeded(tree, author, request)?;
             }

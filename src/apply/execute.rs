@@ -30,7 +30,8 @@ use quoin_storage::tree::TreeWrite;
 pub fn execute<T: TreeWrite>(
     tree: &mut T,
     meta: &mut Meta,
-    (request, bound): (&Request<'_>, TxnBound),
+    request: &Request<'_>,
+    bound: TxnBound,
     budget: &mut usize,
     unfinished: &mut Option<CommandProgress>,
     steps: &mut u64,
@@ -55,9 +56,9 @@ pub fn execute<T: TreeWrite>(
         }
     };
     let reads = ReadLimit::replicated(bound);
-    let before = (meta.revision, meta.compacted);
-    let done = run(tree, meta, (request, reads), &mut progress, steps);
-    check_revisions(request, before, meta);
+    let (revision, compacted) = (meta.revision, meta.compacted);
+    let done = run(tree, meta, request, reads, &mut progress, steps);
+    check_revisions(request, revision, compacted, meta);
     let revision = meta.revision;
     Ok(Some(match done {
         Ok(CommandStatus::Paused) => {
@@ -82,7 +83,7 @@ pub fn execute<T: TreeWrite>(
 
 /// Checks how a command has moved the store from its earlier revision and compacted revision.
 #[inline]
-fn check_revisions(request: &Request<'_>, (revision, compacted): (i64, i64), meta: &Meta) {
+fn check_revisions(request: &Request<'_>, revision: i64, compacted: i64, meta: &Meta) {
     let most = match request {
         // Each lease ends in a revision of its own.
         Request::LeaseExpire(expire) => expire.leases.len() as i64,
@@ -108,7 +109,8 @@ fn check_revisions(request: &Request<'_>, (revision, compacted): (i64, i64), met
 fn run<T: TreeWrite>(
     tree: &mut T,
     meta: &mut Meta,
-    (request, reads): (&Request<'_>, ReadLimit),
+    request: &Request<'_>,
+    reads: ReadLimit,
     progress: &mut CommandProgress,
     steps: &mut u64,
 ) -> Result<CommandStatus, Failure> {

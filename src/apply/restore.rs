@@ -109,7 +109,7 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
             }
             Some(SnapshotRecord::Auth { name, value }) => {
                 bytes += name.len() + value.len();
-                restore_user_or_role((tree, summary), name, value)?
+                restore_user_or_role(tree, summary, name, value)?
             }
             Some(SnapshotRecord::Event(mut event)) => {
                 if purpose == RestorePurpose::Check {
@@ -135,11 +135,12 @@ pub fn restore_batch<T: TreeWrite, R: Read>(
 
 /// Stores a user or a role, or returns what is wrong with it.
 fn restore_user_or_role(
-    (tree, summary): (&mut impl TreeWrite, AuthState),
+    tree: &mut impl TreeWrite,
+    summary: AuthState,
     name: &[u8],
     value: &[u8],
 ) -> Result<Option<String>, mvcc::Error> {
-    match check_record((&*tree, summary), name, value) {
+    match check_record(&*tree, summary, name, value) {
         Ok(()) => state::put(tree, StateKind::AUTH, name, value).map(|()| None),
         Err(mvcc::Error::Corrupt { key, what, .. }) => Ok(Some(format!(
             "the record \"{}\": {what}",

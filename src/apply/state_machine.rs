@@ -357,14 +357,9 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
                 }
                 let is_new = !self.damage.is_repeated(open.command());
                 let recorder = self.audit.as_mut().filter(|_| is_new);
-                let turn = (
-                    budget.budget_for(command.waiter),
-                    &mut open.unfinished,
-                    &mut *steps,
-                );
-                let store = (&mut txn, &mut open.meta);
+                let (rights, budget) = (&mut self.rights, budget.budget_for(command.waiter));
                 let Some(outcome) =
-                    run_command(store, command, (&mut self.rights, recorder), turn)?
+                    run_command(&mut txn, open, command, rights, recorder, budget, steps)?
                 else {
                     txn.suspend();
                     return Ok(false);
@@ -518,18 +513,22 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
 /// Checks a command, begins or continues it as [`execute`] does, and records it for the audit log.
 #[inline]
 fn run_command<W>(
-    (tree, meta): (&mut impl StoreTxn, &mut Meta),
+    tree: &mut impl StoreTxn,
+    open: &mut OpenTxn<W>,
     command: &Command<'_, W>,
-    (rights, mut recorder): (&mut RightsCache, Option<&mut ChangeRecorder>),
-    (budget, unfinished, steps): (&mut usize, &mut Option<CommandProgress>, &mut u64),
+    rights: &mut RightsCache,
+    mut recorder: Option<&mut ChangeRecorder>,
+    budget: &mut usize,
+    steps: &mut u64,
 ) -> Result<Option<Outcome>, Failure> {
+    let (meta, unfinished) = (&mut open.meta, &mut open.unfinished);
     let (action, mut refusal) = (&command.action, None);
     // A command that was suspended has been checked.
     if unfinished.is_none() {
         if let Some(recorder) = &mut recorder {
-            recorder.begin((tree, meta), action.request())?;
+            recorder.begin(tree, meta, action.request())?;
         }
-        refusal = access::refusal((tree, meta), rights, (action, &command.origin))?;
+        refusal = access::refusal(tree, meta, rights, action, &command.origin)?;
     }
     let revision = meta.revision;
     let outcome = match (action, refusal) {
@@ -537,11 +536,11 @@ fn run_command<W>(
         (_, Some(error)) => Some(Outcome::Denied { revision, error }),
         (Action::Auth(change), None) => Some(change_users(tree, meta, change)?),
         (Action::Store(request, bound), None) => {
-            execute(tree, meta, (request, *bound), budget, unfinished, steps)?
+            execute(tree, meta, request, *bound, budget, unfinished, steps)?
         }
     };
     if let Some(recorder) = recorder {
-        audit::record(recorder, (tree, meta), command, outcome.as_ref())?;
+        audit::record(recorder, tree, meta, command, outcome.as_ref())?;
     }
     Ok(outcome)
 }

@@ -16,7 +16,8 @@ const FROM_THE_FUTURE: &str = "a user or role that is newer than the store's sum
 
 /// Checks one entry of the state tree. `tree` needs to contain only the entries before it.
 pub(super) fn check_record(
-    (tree, summary): (&impl TreeRead, AuthState),
+    tree: &impl TreeRead,
+    summary: AuthState,
     key: &[u8],
     value: &[u8],
 ) -> Result<(), Error> {
@@ -67,7 +68,7 @@ fn decode<R: Record>(key: &[u8], value: &[u8]) -> Option<R> {
 pub(super) fn check_users(tree: &impl TreeRead, summary: AuthState) -> Result<(), Error> {
     let (mut bytes, mut checked) = (0, Ok(()));
     state::scan(tree, StateKind::AUTH, b"", &mut |key, value| {
-        checked = check_record((tree, summary), key, value);
+        checked = check_record(tree, summary, key, value);
         bytes += records::cost(key, value);
         checked.is_ok()
     })?;

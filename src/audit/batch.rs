@@ -162,7 +162,8 @@ impl Batch {
     #[inline]
     pub(super) fn push_key(
         &mut self,
-        (call, author): (&'static str, &Author<'_>),
+        call: &'static str,
+        author: &Author<'_>,
         key: &[u8],
         change: KeyChange,
     ) {

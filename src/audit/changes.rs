@@ -52,7 +52,8 @@ impl ChangeRecorder {
     #[inline]
     pub fn begin(
         &mut self,
-        (tree, meta): (&impl TreeRead, &Meta),
+        tree: &impl TreeRead,
+        meta: &Meta,
         request: Option<&Request<'_>>,
     ) -> Result<(), Error> {
         self.enter(meta.applied_index + 1);
@@ -70,16 +71,17 @@ impl ChangeRecorder {
     #[inline]
     pub fn keys(
         &mut self,
-        (tree, meta): (&impl TreeRead, &Meta),
+        tree: &impl TreeRead,
+        meta: &Meta,
         author: &Author<'_>,
         request: &Request<'_>,
     ) -> Result<(), Error> {
-        let (call, first) = ((request_name(request), author), self.first_revision);
+        let (call, first) = (request_name(request), self.first_revision);
         match request {
             // This saves the most frequent command a search in the history.
             Request::Put(put) if !put.ignore_lease => {
                 if meta.revision == first {
-                    self.key(call, put.key, (first, put.lease, false));
+                    self.key(call, author, put.key, first, put.lease, false);
                 }
                 return Ok(());
             }
@@ -110,7 +112,7 @@ impl ChangeRecorder {
                 Request::LeaseExpire(_) => self.expiring[(main - first) as usize],
                 _ => event.lease,
             };
-            self.key(call, event.key, (main, lease, event.tombstone));
+            self.key(call, author, event.key, main, lease, event.tombstone);
             self.next_event = Revision { main, sub: sub + 1 };
             Ok(true)
         })
@@ -239,24 +241,24 @@ impl ChangeRecorder {
     #[inline]
     fn key(
         &mut self,
-        call: (&'static str, &Author<'_>),
+        call: &'static str,
+        author: &Author<'_>,
         key: &[u8],
-        (revision, lease, is_delete): (i64, i64, bool),
+        revision: i64,
+        lease: i64,
+        is_delete: bool,
     ) {
         let has_prefix = |prefix: &String| key.starts_with(prefix.as_bytes());
         if let Some(position) = self.count()
             && (self.prefixes.is_empty() || self.prefixes.iter().any(has_prefix))
         {
-            self.batch.push_key(
-                call,
-                key,
-                KeyChange {
-                    position,
-                    revision,
-                    lease,
-                    is_delete,
-                },
-            );
+            let change = KeyChange {
+                position,
+                revision,
+                lease,
+                is_delete,
+            };
+            self.batch.push_key(call, author, key, change);
         }
     }
 

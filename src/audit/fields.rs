@@ -126,7 +126,8 @@ impl JsonFields {
 
     /// Adds a key, or a name of any length.
     pub fn bytes(&mut self, name: &str, bytes: &[u8]) -> &mut Self {
-        self.shortened(name, shorten(bytes))
+        let (kept, long) = shorten(bytes);
+        self.shortened(name, kept, long)
     }
 
     /// Adds a key or an interval, as a range request names it.
@@ -143,7 +144,8 @@ impl JsonFields {
     pub(super) fn shortened(
         &mut self,
         name: &str,
-        (kept, long): (&[u8], Option<LongKey>),
+        kept: &[u8],
+        long: Option<LongKey>,
     ) -> &mut Self {
         let Some(LongKey { length, crc }) = long else {
             return self.whole(name, kept);

@@ -27,7 +27,7 @@ impl LineFormatter {
 
     /// Returns the line of an event. Records without a time of their own get `now_ms`.
     pub fn event(&mut self, event: &Event, now_ms: u64) -> &str {
-        self.begin((event.unix_ms, now_ms), event.kind);
+        self.begin(event.unix_ms, now_ms, event.kind);
         self.line.0.push_str(&event.fields.0);
         self.end(event.position)
     }
@@ -55,13 +55,11 @@ impl LineFormatter {
                     Author { user, ..*author }.describe(call, &mut self.author);
                 }
                 Record::Key(change, length, long) => {
-                    self.begin(
-                        (unix_ms, now_ms),
-                        if change.is_delete { "delete" } else { "put" },
-                    );
+                    let kind = if change.is_delete { "delete" } else { "put" };
+                    self.begin(unix_ms, now_ms, kind);
                     self.line.0.push_str(&self.author.0);
                     self.line
-                        .shortened("key", (next(*length), *long))
+                        .shortened("key", next(*length), *long)
                         .lease(change.lease);
                     self.line.number("revision", change.revision.unsigned_abs());
                     write(self.end(Some(change.position)), Some(change.position));
@@ -71,7 +69,7 @@ impl LineFormatter {
     }
 
     #[inline]
-    fn begin(&mut self, (own_ms, now_ms): (u64, u64), kind: &str) {
+    fn begin(&mut self, own_ms: u64, now_ms: u64, kind: &str) {
         let unix_ms = if own_ms == 0 { now_ms } else { own_ms };
         self.time.take_if(|(last_ms, _)| *last_ms != unix_ms);
         let (_, start) = self.time.get_or_insert_with(|| {

@@ -57,7 +57,7 @@ impl RaftMessage {
 
     /// Decodes a message that `from` has sent to `to`; `None` if the bytes are malformed. Nothing
     /// else is checked here; [`message_check`](super::message_check) does that.
-    pub fn decode((from, to): (u64, u64), bytes: Bytes) -> Option<RaftMessage> {
+    pub fn decode(from: u64, to: u64, bytes: Bytes) -> Option<RaftMessage> {
         let mut fields = Fields { rest: bytes };
         let (number, reject) = (fields.byte()?, fields.byte()?);
         let mut message = Message::default();
@@ -177,7 +177,7 @@ mod tests {
     }
 
     fn decode(bytes: &[u8]) -> Option<RaftMessage> {
-        RaftMessage::decode((1, 2), bytes.to_vec().into())
+        RaftMessage::decode(1, 2, bytes.to_vec().into())
     }
 
     #[test]

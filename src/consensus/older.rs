@@ -63,7 +63,8 @@ impl OlderEntries {
     /// the raft crate asks again later.
     pub fn entries(
         &self,
-        (low, high): (u64, u64),
+        low: u64,
+        high: u64,
         max_bytes: u64,
         context: &GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
@@ -145,8 +146,8 @@ mod tests {
         EntryId { index, term }
     }
 
-    fn indexes(older: &OlderEntries, range: (u64, u64)) -> raft::Result<Vec<u64>> {
-        let entries = older.entries(range, u64::MAX, &GetEntriesContext::empty(true))?;
+    fn indexes(older: &OlderEntries, low: u64, high: u64) -> raft::Result<Vec<u64>> {
+        let entries = older.entries(low, high, u64::MAX, &GetEntriesContext::empty(true))?;
         Ok(entries.into_iter().map(|entry| entry.index).collect())
     }
 
@@ -168,10 +169,10 @@ mod tests {
     fn missing_entries_are_read_once_and_kept_while_they_are_needed() {
         let mut older = OlderEntries::new(Terms::new(id(4, 1)));
         let later: raft::Result<Vec<u64>> = Err(StorageError::LogTemporarilyUnavailable.into());
-        assert_eq!(indexes(&older, (4, 9)), Err(StorageError::Compacted.into()));
-        assert_eq!(indexes(&older, (6, 9)), later);
+        assert_eq!(indexes(&older, 4, 9), Err(StorageError::Compacted.into()));
+        assert_eq!(indexes(&older, 6, 9), later);
         assert_eq!(older.take_wanted(), Some(6));
-        assert_eq!(indexes(&older, (6, 9)), later);
+        assert_eq!(indexes(&older, 6, 9), later);
         assert_eq!(older.take_wanted(), None, "it is being read");
         let entry = |index| Entry {
             index,
@@ -179,28 +180,28 @@ mod tests {
             ..Entry::default()
         };
         older.provide((6..=7).map(entry).collect());
-        assert_eq!(indexes(&older, (6, 9)), Ok(vec![6, 7]));
-        assert_eq!(indexes(&older, (7, 8)), Ok(vec![7]));
-        assert_eq!(indexes(&older, (5, 9)), later);
-        assert_eq!(indexes(&older, (8, 9)), later);
+        assert_eq!(indexes(&older, 6, 9), Ok(vec![6, 7]));
+        assert_eq!(indexes(&older, 7, 8), Ok(vec![7]));
+        assert_eq!(indexes(&older, 5, 9), later);
+        assert_eq!(indexes(&older, 8, 9), later);
         assert_eq!(older.take_wanted(), Some(8));
         (0..=IDLE_TICKS_MAX).for_each(|_| older.tick());
-        assert_eq!(indexes(&older, (6, 9)), later);
+        assert_eq!(indexes(&older, 6, 9), later);
     }
 
     #[test]
     fn a_failed_read_is_repeated_only_after_a_while() {
         let mut older = OlderEntries::new(Terms::new(id(4, 1)));
         let later: raft::Result<Vec<u64>> = Err(StorageError::LogTemporarilyUnavailable.into());
-        assert_eq!(indexes(&older, (6, 9)), later);
+        assert_eq!(indexes(&older, 6, 9), later);
         assert_eq!(older.take_wanted(), Some(6));
         older.read_failed();
         for _ in 0..=IDLE_TICKS_MAX {
-            assert_eq!(indexes(&older, (6, 9)), later);
+            assert_eq!(indexes(&older, 6, 9), later);
             assert_eq!(older.take_wanted(), None);
             older.tick();
         }
-        assert_eq!(indexes(&older, (6, 9)), later);
+        assert_eq!(indexes(&older, 6, 9), later);
         assert_eq!(older.take_wanted(), Some(6));
     }
 
@@ -217,9 +218,9 @@ mod tests {
         older.provide(read.to_vec());
         older.dropped(id(5, 1));
         older.dropped(id(6, 2));
-        assert_eq!(indexes(&older, (5, 7)), Ok(vec![5]));
+        assert_eq!(indexes(&older, 5, 7), Ok(vec![5]));
         let later = Err(StorageError::LogTemporarilyUnavailable.into());
-        assert_eq!(indexes(&older, (6, 7)), later);
+        assert_eq!(indexes(&older, 6, 7), later);
         assert_eq!(older.take_wanted(), Some(6), "it is read again");
     }
 }

@@ -148,8 +148,8 @@ impl Storage for LogTail {
     ) -> raft::Result<Vec<Entry>> {
         let max = max_size.into().unwrap_or(u64::MAX);
         if low <= self.base.index {
-            let range = (low, high.min(self.base.index + 1));
-            return self.older.entries(range, max, &context);
+            let high = high.min(self.base.index + 1);
+            return self.older.entries(low, high, max, &context);
         }
         if high > self.last() + 1 {
             return Err(StorageError::Unavailable.into());

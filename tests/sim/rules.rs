@@ -364,10 +364,9 @@ fn raft_message(kind: u8, from: u64, term: u64) -> ReplicaInput {
     received(from, bytes)
 }
 
-/// Returns the message with which a leader commits an empty entry of its term. `before` is the
-/// index and the term of the previous entry.
-fn commit_entry(from: u64, term: u64, before: (u64, u64)) -> ReplicaInput {
-    let (index, log_term) = before;
+/// Returns the message with which a leader commits an empty entry of its term. `index` and
+/// `log_term` are those of the previous entry.
+fn commit_entry(from: u64, term: u64, index: u64, log_term: u64) -> ReplicaInput {
     let mut bytes = vec![APPEND, 0];
     for number in [term, log_term, index, index + 1, 0, 0, 0] {
         bytes.extend_from_slice(&number.to_le_bytes());
@@ -383,7 +382,7 @@ fn commit_entry(from: u64, term: u64, before: (u64, u64)) -> ReplicaInput {
 
 /// Returns a Raft message that another member has sent to the first one.
 fn received(from: u64, bytes: Vec<u8>) -> ReplicaInput {
-    let message = RaftMessage::decode((from, 1), bytes.into());
+    let message = RaftMessage::decode(from, 1, bytes.into());
     peer_message(from, PeerBody::Raft(message.expect("a complete message")))
 }
 
@@ -498,7 +497,7 @@ fn a_put_can_be_repeated_if_the_leader_lacks_space_for_a_delete_in_its_batch() {
 #[test]
 fn a_member_that_has_led_for_a_moment_requests_no_barriers_for_leases() {
     let mut node = start_member();
-    node.send(commit_entry(2, 2, (1, 1)));
+    node.send(commit_entry(2, 2, 1, 1));
     // A member requests one read barrier after its start. This happens here, so that the test
     // counts only barriers for leases.
     settle(&mut node, 0);
@@ -516,7 +515,7 @@ fn a_member_that_has_led_for_a_moment_requests_no_barriers_for_leases() {
     };
     node.replica
         .step(0, ReplicaInput::Leases(renewal), &mut out);
-    node.replica.step(0, commit_entry(3, 4, (2, 2)), &mut out);
+    node.replica.step(0, commit_entry(3, 4, 2, 2), &mut out);
     out.extend(settle(&mut node, 0));
     let meta = node.replica.state_machine().meta();
     assert_eq!(meta.applied_term, 4, "it may send read requests now");

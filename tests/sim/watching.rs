@@ -43,7 +43,7 @@ struct Writer {
 }
 
 /// Returns the settings of a front in this run of a member.
-pub fn front_config(front: FrontId, (member_id, boot): (u64, u64), seed: u64) -> FrontConfig {
+pub fn front_config(front: FrontId, member_id: u64, boot: u64, seed: u64) -> FrontConfig {
     FrontConfig {
         front,
         cluster_id: 77,
@@ -146,7 +146,7 @@ impl WatchSimulation {
         };
         self.fronts.clear();
         for front in 0..FRONTS {
-            let config = front_config(FrontId(front), (1, self.boot), self.rng.next_u64());
+            let config = front_config(FrontId(front), 1, self.boot, self.rng.next_u64());
             let reader = node.another_reader();
             self.fronts.push(Front::new(config, reader, self.now_ns));
         }

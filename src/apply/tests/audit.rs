@@ -76,11 +76,11 @@ fn differences(log: &Log) -> Vec<Changed> {
                     }
                 }
             }
-            let command = (request, TxnBound::ReadsAndDeletes);
             execute(
                 &mut tree,
                 &mut meta,
-                command,
+                request,
+                TxnBound::ReadsAndDeletes,
                 &mut { usize::MAX },
                 &mut None,
                 &mut { u64::MAX },

@@ -101,7 +101,7 @@ impl ReadLimit {
                 self.check_count(view, interval)?;
             }
             let descending = by_key && request.sort_order == SortOrder::Descend;
-            self.scan(view, interval, (revision, descending), &mut |item| {
+            self.scan(view, interval, revision, descending, &mut |item| {
                 let mut steps = if is_old { HISTORY_STEPS } else { 1 };
                 if passes(request, &item.latest) {
                     passed += 1;
@@ -138,7 +138,7 @@ impl ReadLimit {
             }
             (Some(interval), TxnBound::ReadsAndDeletes) => {
                 self.check_count(view, interval)?;
-                self.scan(view, interval, (0, false), &mut |_| Ok((1, true)))
+                self.scan(view, interval, 0, false, &mut |_| Ok((1, true)))
             }
             (None, _) | (_, TxnBound::Nothing) => Ok(()),
         }
@@ -154,7 +154,7 @@ impl ReadLimit {
         let Some(interval) = interval(compare.key, compare.range_end) else {
             return Ok(());
         };
-        self.scan(view, interval, (0, false), &mut |item| {
+        self.scan(view, interval, 0, false, &mut |item| {
             let steps = match compare.target {
                 CompareTarget::Value(operand) => {
                     1 + value_steps(operand.len().min(item.latest.value_len as usize) as u64)
@@ -183,7 +183,8 @@ impl ReadLimit {
         &mut self,
         view: &View<'_, T>,
         interval: Interval<'_>,
-        (revision, descending): (i64, bool),
+        revision: i64,
+        descending: bool,
         visit: &mut Visit<'_>,
     ) -> Result<(), Failure> {
         let ReadLimit { left, entries, .. } = self;

@@ -110,9 +110,9 @@ impl Keys {
             KeyKind::P256 | KeyKind::P384 => DecodingKey::from_ec_der,
             KeyKind::Ed25519 => DecodingKey::from_ed_der,
         };
-        let private = private.map(|file| read_file(method, (file, "private"), private_key));
+        let private = private.map(|file| read_file(method, file, "private", private_key));
         let (signing, derived) = private.transpose().map_err(KeyError::Private)?.unzip();
-        let public = public.map(|file| read_file(method, (file, "public"), public_key));
+        let public = public.map(|file| read_file(method, file, "public", public_key));
         let public = match (derived, public.transpose().map_err(KeyError::Public)?) {
             (Some(derived), Some(given)) if derived != given => return Err(KeyError::Mismatch),
             (derived, given) => derived.or(given).ok_or(KeyError::Missing)?,
@@ -134,7 +134,8 @@ impl Keys {
 /// Returns the first PEM block that `decode` accepts. As in etcd, the label of a block does not matter.
 fn read_file<K>(
     method: SignMethod,
-    (file, half): (&[u8], &str),
+    file: &[u8],
+    half: &str,
     decode: fn(KeyKind, &[u8]) -> Option<K>,
 ) -> Result<K, String> {
     let found = pem::blocks(file);

@@ -200,7 +200,7 @@ impl LeaderView<'_> {
         if new.is_learner || voters.len() == 1 {
             return Ok(());
         }
-        self.check_majority(&voters, (voters.len() + 1, voters.len()))
+        self.check_majority(&voters, voters.len() + 1, voters.len())
     }
 
     fn check_removal(&self, id: u64) -> Result<(), MemberRefusal> {
@@ -217,7 +217,7 @@ impl LeaderView<'_> {
         if !(self.is_active)(id) {
             return Ok(());
         }
-        self.check_majority(&others, (others.len(), others.len()))
+        self.check_majority(&others, others.len(), others.len())
     }
 
     /// Checks that those of these `voters` that have started are a majority of `started_of`, and
@@ -225,7 +225,8 @@ impl LeaderView<'_> {
     fn check_majority(
         &self,
         voters: &[&Member],
-        (started_of, active_of): (usize, usize),
+        started_of: usize,
+        active_of: usize,
     ) -> Result<(), MemberRefusal> {
         let is_active = |voter: &&&Member| (self.is_active)(voter.id);
         let started = voters

@@ -161,7 +161,7 @@ impl Header {
             }
             member_frame::MEMBER_CALL => member_frame::decode_call(from, &body),
             member_frame::MEMBER_CALL_REFUSED => member_frame::decode_refusal(to, &body),
-            RAFT => RaftMessage::decode((from, to), body).map(PeerBody::Raft),
+            RAFT => RaftMessage::decode(from, to, body).map(PeerBody::Raft),
             WRITES => decode_writes(from, &body),
             WRITES_REFUSED => decode_refused(to, &body),
             LEASE_REQUESTS => lease_frame::decode_requests(from, &body),
@@ -184,7 +184,9 @@ impl Header {
 /// Appends a frame to `out`; `write` adds its body and returns its kind, or `None` if there is
 /// nothing to send.
 fn frame(
-    (cluster, from, to): (ClusterId, u64, u64),
+    cluster: ClusterId,
+    from: u64,
+    to: u64,
     out: &mut Vec<u8>,
     write: impl FnOnce(&mut Vec<u8>) -> Option<u8>,
 ) {
@@ -208,7 +210,7 @@ fn frame(
 impl Hello {
     /// Appends the frame to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        frame((self.cluster, self.from, self.to), out, |out| {
+        frame(self.cluster, self.from, self.to, out, |out| {
             let start = out.len() - HEADER_BYTES;
             out[start + SUPPORTED_VERSION_AT] = self.supported_version;
             out[start + CLUSTER_VERSION_AT] = self.cluster_version;
@@ -220,8 +222,9 @@ impl Hello {
 
     /// Appends a frame that the sender of this hello sends after it.
     pub fn encode_opening(&self, opening: &Opening, out: &mut Vec<u8>) {
-        let ids = (self.cluster, self.from, self.to);
-        frame(ids, out, |out| Some(opening.encode_body(out)));
+        frame(self.cluster, self.from, self.to, out, |out| {
+            Some(opening.encode_body(out))
+        });
     }
 }
 
@@ -229,7 +232,7 @@ impl PeerMessage {
     /// Appends the message to `out` as a frame; appends nothing if the message is not meant for
     /// other members.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        frame((self.cluster, self.from, self.to), out, |out| {
+        frame(self.cluster, self.from, self.to, out, |out| {
             Some(match &self.body {
                 PeerBody::Raft(message) => return message.encode(out).then_some(RAFT),
                 PeerBody::Writes(writes) => {

@@ -47,7 +47,7 @@ struct Site {
 impl Site {
     fn new(member: &Member) -> Option<Site> {
         let (process, now_ns) = (member.front(), member.clock_ns);
-        let mut config = front_config(FrontId(1), process, process.1);
+        let mut config = front_config(FrontId(1), process.0, process.1, process.1);
         config.auth.bcrypt_cost = 4;
         config.auth.secret.0[..8].copy_from_slice(&process.0.to_le_bytes());
         // The clocks of the members differ by many minutes.
@@ -133,7 +133,7 @@ impl RightsClients {
         };
         site.turn(member, inputs);
         for (stream, result) in site.take_responses(member.clock_ns) {
-            self.receive(&mut site, (stream, result), now_ns);
+            self.receive(&mut site, stream, result, now_ns);
         }
         if self
             .admin
@@ -226,7 +226,8 @@ impl RightsClients {
     fn receive(
         &mut self,
         site: &mut Site,
-        (stream, result): (u64, Result<Vec<u8>, Status>),
+        stream: u64,
+        result: Result<Vec<u8>, Status>,
         now_ns: u64,
     ) {
         let Some(&(call, begun_ns)) = site.calls.get(&stream) else {

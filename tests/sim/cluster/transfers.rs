@@ -48,7 +48,7 @@ impl Transfers {
     pub fn step(&mut self, members: &mut [Member], network: &Network, now_ns: u64, rng: &mut Rng) {
         let [from, to] = [(); 2].map(|()| rng.below(members.len() as u64) as usize);
         if rng.one_in(4) && from != to && network.connects(members[from].id, members[to].id) {
-            self.begin(members, (from, to), now_ns);
+            self.begin(members, from, to, now_ns);
         }
         for mut transfer in std::mem::take(&mut self.running) {
             let find = |process| members.iter().position(|member| member.front() == process);
@@ -78,7 +78,7 @@ impl Transfers {
         }
     }
 
-    fn begin(&mut self, members: &mut [Member], (from, to): (usize, usize), now_ns: u64) {
+    fn begin(&mut self, members: &mut [Member], from: usize, to: usize, now_ns: u64) {
         let (sender, receiver) = (&members[from], &members[to]);
         let is_busy = self
             .running

@@ -67,7 +67,7 @@ impl Watches {
         self.history.read_events(&snapshot, horizon);
         drop(snapshot);
         let (_, front) = slot.get_or_insert_with(|| {
-            let config = front_config(FRONT, process, process.1);
+            let config = front_config(FRONT, process.0, process.1, process.1);
             (process, Front::new(config, node.another_reader(), now_ns))
         });
         for input in inputs {

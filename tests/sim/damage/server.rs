@@ -68,7 +68,7 @@ impl Server {
         (settings.steps_per_turn, settings.tree.extent_bytes) = (10, 16 << 10);
         settings.checkpoint.interval_ns = 100 * MS;
         let node = Node::start(&disk, &settings, boot, now_ns)?;
-        let config = front_config(FrontId(0), (1, boot), boot);
+        let config = front_config(FrontId(0), 1, boot, boot);
         let mut front = Front::new(config, node.another_reader(), now_ns);
         let mut server = Server {
             disk,

@@ -43,7 +43,7 @@ pub fn count_fitting<'b>(
                 let (txn, meta, mut left) = (&mut txn, &mut meta, steps_max);
                 let outcome = match &action {
                     Action::Store(request, bound) => {
-                        execute(txn, meta, (request, *bound), &mut 0, &mut None, &mut left)
+                        execute(txn, meta, request, *bound, &mut 0, &mut None, &mut left)
                     }
                     Action::Auth(change) => change_users(txn, meta, change).map(Some),
                 };
