@@ -1,11 +1,12 @@
 //! Generates docs/reference/quoinctl.md from the definitions of the commands, and compares it with the page.
 
+#[path = "../../tests/support/reference_page.rs"]
+mod reference_page;
+
 use crate::cli::Cli;
 use clap::{Arg, Command, CommandFactory};
-use std::fs;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/quoinctl.md");
-const REGENERATE: &str = "QUOIN_WRITE_REFERENCE=1 cargo test --workspace --bin quoinctl reference";
 
 /// Returns the visible commands below `parent`, each with its whole name.
 fn subcommands<'c>(parent: &'c Command, name: &str) -> Vec<(String, &'c Command)> {
@@ -75,13 +76,11 @@ fn add_sections(page: &mut String, parent: &Command, parent_name: &str) {
     }
 }
 
-fn reference() -> String {
+#[test]
+fn the_page_is_up_to_date() {
     let mut root = Cli::command();
     root.build();
-    let mut page = format!(
-        "# quoinctl\n\n<!-- Generated from the definitions in tools/src by: {REGENERATE} -->\n\n"
-    );
-    page += &description(&root);
+    let mut page = description(&root);
     page += "| command | purpose |\n|---|---|\n";
     for (name, command) in subcommands(&root, "quoinctl") {
         let (short_name, anchor) = (command.get_name(), name.replace(' ', "-"));
@@ -91,19 +90,5 @@ fn reference() -> String {
     page += "\n## Options of all commands\n\n";
     page += &argument_table(&root, None);
     add_sections(&mut page, &root, "quoinctl");
-    format!("{}\n", page.trim_end())
-}
-
-#[test]
-fn the_page_is_up_to_date() {
-    let reference = reference();
-    if std::env::var_os("QUOIN_WRITE_REFERENCE").is_some() {
-        fs::write(PAGE, &reference).expect("the page can be written");
-    }
-    let page = fs::read_to_string(PAGE).unwrap_or_default();
-    assert!(
-        page == reference,
-        "docs/reference/quoinctl.md differs from the definitions of the commands; regenerate it with: \
-         {REGENERATE}"
-    );
+    reference_page::check(PAGE, "quoinctl", "tools/src", &page);
 }
