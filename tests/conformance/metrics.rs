@@ -1,5 +1,5 @@
 //! Tests `/metrics`: a strict parser of Prometheus' text format must accept it, its metrics must be
-//! those that docs/reference/etcd/metrics.md lists, and its counters must match what was done.
+//! those that docs/reference lists, and its counters must match what was done.
 
 use super::http1::{Stream, ask};
 use super::programs::program;
@@ -187,7 +187,10 @@ fn only_the_durations_of_calls_need_extensive_metrics() {
 fn the_page_on_compatibility_lists_every_metric_as_it_is() {
     let server = start_with(&["--metrics=extensive"]);
     let mut families = scrape(server.address);
+    let reference = include_str!("../../docs/reference/metrics.md");
     for (name, family) in &families {
+        let row = format!("| `{name}` | {} |", family.kind);
+        assert!(reference.contains(&row), "the reference lacks {row}");
         let kind = match name.strip_prefix("quoin_") {
             None => continue,
             Some(name) if name.ends_with("_total") => "counter",
@@ -197,7 +200,9 @@ fn the_page_on_compatibility_lists_every_metric_as_it_is() {
         assert_eq!(family.kind, kind, "{name}");
     }
     let page = include_str!("../../docs/reference/etcd/metrics.md");
-    let (_, table) = page.split_once("| metrics | | |").expect("the table");
+    let (_, table) = page
+        .split_once("| metrics | here | remark |")
+        .expect("the table");
     let (table, _) = table.split_once("\n\n").expect("its end");
     let mut of_etcd: BTreeMap<&str, &str> = include_str!("etcd-3.7.3-metrics.txt")
         .lines()
@@ -208,12 +213,12 @@ fn the_page_on_compatibility_lists_every_metric_as_it_is() {
     for row in table.lines().skip(2) {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
         let (grade, remark) = (cells[2], cells[3]);
-        let is_served = ["same", "better", "own"].contains(&grade);
+        let is_served = ["same", "better"].contains(&grade);
         assert!(
             is_served || ["not yet", "not needed"].contains(&grade),
             "{row}"
         );
-        assert!(is_served || !remark.is_empty(), "no reason: {row}");
+        assert!(!remark.is_empty(), "no remark: {row}");
         for name in cells[1].split('`').skip(1).step_by(2) {
             if name.starts_with("--") {
                 continue;
@@ -223,13 +228,9 @@ fn the_page_on_compatibility_lists_every_metric_as_it_is() {
                 None => family == name,
             };
             let served = families.keys().any(|family| fits(family));
-            let is_expected = is_served
-                && !["only in clusters", "only with TLS"]
-                    .iter()
-                    .any(|only| remark.contains(only));
+            let is_expected = is_served && !remark.contains("only in clusters");
             assert_eq!(served, is_expected, "{name}: {row}");
-            let known = of_etcd.keys().any(|family| fits(family));
-            assert_eq!(known, grade != "own", "{name}: {row}");
+            assert!(of_etcd.keys().any(|family| fits(family)), "{name}: {row}");
             for (family, kind) in of_etcd.iter().filter(|(family, _)| fits(family)) {
                 if let Some(found) = families.get(*family) {
                     let is_counter = remark.contains("a counter, not a gauge");
@@ -241,9 +242,9 @@ fn the_page_on_compatibility_lists_every_metric_as_it_is() {
             families.retain(|family, _| !fits(family));
         }
     }
-    let left: Vec<_> = families.keys().collect();
-    assert!(left.is_empty(), "not listed: {left:?}");
-    assert!(of_etcd.is_empty(), "etcd's, and not listed: {of_etcd:?}");
+    families.retain(|name, _| !name.starts_with("quoin_"));
+    let unlisted = families.iter().map(|(name, it)| (&**name, &*it.kind));
+    assert_eq!(BTreeMap::from_iter(unlisted), of_etcd, "without a row");
 }
 
 /// Returns the names of metrics in a text: words that begin with the name of a subsystem.
