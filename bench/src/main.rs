@@ -1,51 +1,29 @@
 //! quoin-bench, the load tool. It drives quoin, etcd and Redis, measures the limits of this
 //! machine, and compares the servers.
 
-mod values;
-
-mod options;
-
-mod keys;
-
-mod workload;
-
-mod watching;
-
-mod kubernetes;
-
-mod grpc_messages;
-
-mod misbehaving;
-
-mod pacer;
-
-mod record;
-
-mod expiry;
-
-mod os;
-
-mod socket;
-
-mod login;
-
-mod dialer;
-
-mod driver;
-
-mod run;
-
-mod report;
-
-mod floor;
-
-mod compare;
-
-mod spread;
-
-mod storage;
-
 mod cli;
+mod compare;
+mod dialer;
+mod driver;
+mod expiry;
+mod floor;
+mod grpc_messages;
+mod keys;
+mod kubernetes;
+mod login;
+mod misbehaving;
+mod options;
+mod os;
+mod pacer;
+mod record;
+mod report;
+mod run;
+mod socket;
+mod spread;
+mod storage;
+mod values;
+mod watching;
+mod workload;
 
 use std::process::ExitCode;
 

@@ -1,7 +1,5 @@
 //! Work in the background of a measurement.
 
-#![forbid(unsafe_code)]
-
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Runs `background` in a thread while `body` runs; returns the results of both. `background` must

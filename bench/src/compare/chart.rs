@@ -1,7 +1,5 @@
 //! Draws the JSON of a comparison as SVG: one bar for each row, on a logarithmic axis of ratios.
 
-#![forbid(unsafe_code)]
-
 use std::fmt::Write as _;
 use std::fs;
 use std::path::PathBuf;

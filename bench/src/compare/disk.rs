@@ -6,8 +6,6 @@
 //! durable batch. The counters are those of the whole device, so they include whatever else writes
 //! to it.
 
-#![forbid(unsafe_code)]
-
 use rustix::fs::{Advice, fadvise};
 use std::fs;
 use std::io::{self, Write};

@@ -1,8 +1,6 @@
 //! A bare echo server on epoll. Its processor time per request is nearly all the kernel's TCP, which
 //! no server can avoid.
 
-#![forbid(unsafe_code)]
-
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;

@@ -1,8 +1,6 @@
 //! Runs the measurements of some rows over several rounds. In each round the sides take turns, and
 //! a different one begins.
 
-#![forbid(unsafe_code)]
-
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};

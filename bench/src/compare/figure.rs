@@ -1,7 +1,5 @@
 //! The figures that a measurement returns, with their units.
 
-#![forbid(unsafe_code)]
-
 use std::collections::BTreeMap;
 
 use crate::report::{digits, format_count, time};

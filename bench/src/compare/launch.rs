@@ -1,7 +1,5 @@
 //! How a compared server is started: its program, its addresses and its command line.
 
-#![forbid(unsafe_code)]
-
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,5 @@
 //! The loads of the comparison: which server is driven, with which requests, over which data.
 
-#![forbid(unsafe_code)]
-
 use crate::options::Target;
 
 /// A measured system.

@@ -11,44 +11,25 @@
 #![forbid(unsafe_code)]
 
 mod background;
-
 pub mod chart;
-
 mod disk;
-
 mod echo;
-
 mod engine;
-
 mod experiments;
-
 mod figure;
-
 mod launch;
-
 mod load;
-
 mod page_cache;
-
 // The tests that start servers include this file, too.
 mod ports;
-
 mod programs;
-
 mod release;
-
 mod result;
-
 mod rows;
-
 mod samples;
-
 mod servers;
-
 mod setup;
-
 mod threads;
-
 mod tools;
 
 use std::fs;

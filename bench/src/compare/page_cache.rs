@@ -1,7 +1,5 @@
 //! Moves the data of a server into the page cache and out of it, and checks the result.
 
-#![forbid(unsafe_code)]
-
 use std::fs::{self, File};
 use std::io;
 use std::ops::Range;

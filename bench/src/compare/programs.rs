@@ -1,7 +1,5 @@
 //! Finds the programs of the compared servers and their load tools.
 
-#![forbid(unsafe_code)]
-
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 

@@ -1,8 +1,6 @@
 //! The rows of a comparison with another quoin, usually an earlier release: the same measurements
 //! and figures, with that program as the peer of each.
 
-#![forbid(unsafe_code)]
-
 use std::collections::BTreeSet;
 
 use super::load::{Side, Tool};

@@ -1,7 +1,5 @@
 //! Compares the samples, and prints the result.
 
-#![forbid(unsafe_code)]
-
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 

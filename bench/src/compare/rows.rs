@@ -4,8 +4,6 @@
 //! the usual ones. Everything else is an experiment in `experiments/`, whose figures become rows
 //! here.
 
-#![forbid(unsafe_code)]
-
 use super::experiments::{
     Experiment, backup::BACKUP, checkpoint::CHECKPOINT, cold, command_line::COMMAND_LINE,
     compaction::COMPACTION, compaction::COMPACTION_LARGE, conversion::CONVERSION,

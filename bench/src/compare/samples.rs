@@ -1,7 +1,5 @@
 //! Collects the samples of a comparison, and the reasons why sides could not be measured.
 
-#![forbid(unsafe_code)]
-
 use std::collections::BTreeMap;
 
 use super::figure::Sample;

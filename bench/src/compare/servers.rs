@@ -1,8 +1,6 @@
 //! Starts, observes and stops the compared servers. A server starts with an empty directory or with
 //! saved data.
 
-#![forbid(unsafe_code)]
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -1,7 +1,5 @@
 //! The settings of a comparison, and the servers that it starts.
 
-#![forbid(unsafe_code)]
-
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

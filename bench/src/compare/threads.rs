@@ -1,7 +1,5 @@
 //! The processor time of a server's threads, from the scheduler's own counters.
 
-#![forbid(unsafe_code)]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;

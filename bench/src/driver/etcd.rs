@@ -3,8 +3,6 @@
 //! In an open loop, the intended times are accurate to a millisecond, because of the client
 //! library's timers.
 
-#![forbid(unsafe_code)]
-
 use std::cell::{RefCell, RefMut};
 use std::net::SocketAddr;
 use std::rc::Rc;

@@ -3,18 +3,15 @@
 //! `stream` drives any byte protocol over plain sockets; `quoin` and `redis` are such protocols.
 //! `etcd` uses its client library.
 
-mod stream;
-
-mod worker;
-
-mod renewal;
-
-mod quoin;
-
-mod redis;
+#![forbid(unsafe_code)]
 
 #[cfg(feature = "etcd")]
 pub mod etcd;
+mod quoin;
+mod redis;
+mod renewal;
+mod stream;
+mod worker;
 
 use std::sync::Arc;
 

@@ -1,7 +1,5 @@
 //! quoin's native protocol.
 
-#![forbid(unsafe_code)]
-
 use quoin::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, LeaseGrantRequest,
     LeaseKeepAliveRequest, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,

@@ -1,7 +1,5 @@
 //! Redis over RESP: `SET` and `GET`, pipelined.
 
-#![forbid(unsafe_code)]
-
 use std::collections::VecDeque;
 use std::io::Write;
 

@@ -1,7 +1,5 @@
 //! Repeats the requests of a native connection that are refused for an old token.
 
-#![forbid(unsafe_code)]
-
 use std::time::Instant;
 
 use quoin::api::AuthError;

@@ -4,8 +4,6 @@
 //! the responses to the recorder, encodes the next requests of each connection into one buffer, and
 //! writes that buffer with one call.
 
-#![forbid(unsafe_code)]
-
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;

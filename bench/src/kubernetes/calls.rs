@@ -1,7 +1,5 @@
 //! The calls of the load.
 
-#![forbid(unsafe_code)]
-
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 

@@ -1,7 +1,5 @@
 //! The kinds of calls, each with a schedule, a limit on concurrent calls, and records of its own.
 
-#![forbid(unsafe_code)]
-
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;

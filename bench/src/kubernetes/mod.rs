@@ -12,22 +12,16 @@
 
 #[cfg(feature = "etcd")]
 mod calls;
-
 #[cfg(feature = "etcd")]
 mod lanes;
-
 #[cfg(feature = "etcd")]
 mod objects;
-
 #[cfg_attr(not(feature = "etcd"), expect(dead_code))]
 mod options;
-
 #[cfg(feature = "etcd")]
 mod pending;
-
 #[cfg(feature = "etcd")]
 mod run;
-
 #[cfg(not(feature = "etcd"))]
 mod without_grpc;
 

@@ -1,7 +1,5 @@
 //! The objects of a simulated Kubernetes cluster: their keys, sizes and last known revisions.
 
-#![forbid(unsafe_code)]
-
 use crate::keys::Rng;
 use crate::workload::TIMESTAMP_BYTES;
 

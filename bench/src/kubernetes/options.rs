@@ -1,7 +1,5 @@
 //! The options of the Kubernetes load.
 
-#![forbid(unsafe_code)]
-
 use std::net::SocketAddr;
 use std::time::Duration;
 

@@ -1,7 +1,5 @@
 //! Checks that every change reaches the watch of its resource.
 
-#![forbid(unsafe_code)]
-
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 

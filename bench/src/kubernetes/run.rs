@@ -1,8 +1,6 @@
 //! Runs the load: creates the objects, opens the watches, then makes all kinds of calls side by
 //! side on one thread.
 
-#![forbid(unsafe_code)]
-
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::{Duration, Instant, SystemTime};

@@ -1,7 +1,5 @@
 //! Refuses the load in a build without gRPC.
 
-#![forbid(unsafe_code)]
-
 use std::convert::Infallible;
 
 use super::KubernetesPlan;

@@ -7,25 +7,15 @@
 #![forbid(unsafe_code)]
 
 pub mod calls;
-
 pub mod crowds;
-
 pub mod floods;
-
 pub mod frames;
-
 pub mod grpc;
-
 pub mod neighbour;
-
 pub mod progress;
-
 pub mod requests;
-
 pub mod sockets;
-
 pub mod unread;
-
 pub mod watches;
 
 use std::any::Any;

@@ -1,7 +1,5 @@
 //! Line charts as inline SVG.
 
-#![forbid(unsafe_code)]
-
 use std::fmt::Write as _;
 
 /// A line of a chart.

@@ -1,7 +1,5 @@
 //! The result as JSON, for other programs.
 
-#![forbid(unsafe_code)]
-
 use serde_json::{Map, Value, json};
 
 use super::{KIND_PERCENTILES, Outcome, micros, percentile_name};

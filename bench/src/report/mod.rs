@@ -2,13 +2,10 @@
 
 #![forbid(unsafe_code)]
 
-pub mod table;
-
-pub mod json;
-
-pub mod html;
-
 pub mod chart;
+pub mod html;
+pub mod json;
+pub mod table;
 
 use std::time::SystemTime;
 

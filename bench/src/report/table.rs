@@ -1,7 +1,5 @@
 //! The result as a table for the terminal.
 
-#![forbid(unsafe_code)]
-
 use std::fmt::Write as _;
 
 use super::{KIND_PERCENTILES, Outcome, digits, format_count, percentile_name, time};

@@ -1,17 +1,12 @@
 //! Measures the storage engine alone: quoin's revisions on its tree compared with LMDB, in one
 //! process and without a sync at commit; and the disk space that steady overwriting uses.
 
+mod engine;
 #[cfg(feature = "lmdb")]
 mod lmdb;
-
-mod engine;
-
 mod loaded;
-
 mod options;
-
 mod overwrite;
-
 mod store;
 
 use crate::spread::spread;

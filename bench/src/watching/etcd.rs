@@ -1,7 +1,5 @@
 //! Watches of etcd through its client library, with one connection and one stream per task.
 
-#![forbid(unsafe_code)]
-
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;

@@ -4,8 +4,6 @@
 //! The store numbers the versions of a key, so an event itself reveals a gap before it. Events that
 //! never arrived are found at the end, when the store is asked for the current versions.
 
-#![forbid(unsafe_code)]
-
 use crate::record::{Failure, Recorder};
 use crate::workload;
 

@@ -8,17 +8,12 @@
 
 #![forbid(unsafe_code)]
 
-mod event_checker;
-
-mod native;
-
 #[cfg(feature = "etcd")]
 mod etcd;
-
+mod event_checker;
+mod native;
 mod options;
-
 mod store;
-
 mod watcher;
 
 use std::sync::Arc;

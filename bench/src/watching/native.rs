@@ -1,7 +1,5 @@
 //! Watches over quoin's native protocol, with one thread, and one stream on each connection.
 
-#![forbid(unsafe_code)]
-
 use std::io::{self, Read};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;

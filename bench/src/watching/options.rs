@@ -1,8 +1,6 @@
 //! The options of a watch run: what to watch and what to write, parsed from the command line and
 //! checked.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use super::event_checker::Layout;

@@ -1,7 +1,5 @@
 //! Reads the versions of keys, and the leases, from the store.
 
-#![forbid(unsafe_code)]
-
 use quoin::api::{RangeRequest, Request, Response, SortOrder, SortTarget};
 use quoin::client::BlockingClient;
 

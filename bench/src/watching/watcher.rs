@@ -1,7 +1,5 @@
 //! The part that the watchers of all protocols share: what they return, and when they stop.
 
-#![forbid(unsafe_code)]
-
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;

@@ -1,7 +1,5 @@
 //! The time that `snapshot save` takes with quoinctl, and with etcdctl from the same server.
 
-#![forbid(unsafe_code)]
-
 use std::fs;
 use std::path::Path;
 use std::process::Command;

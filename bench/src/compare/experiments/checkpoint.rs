@@ -1,7 +1,5 @@
 //! Puts and synced writes while checkpoints run, compared with those between checkpoints.
 
-#![forbid(unsafe_code)]
-
 use std::fs;
 use std::io::{Read, Seek, SeekFrom};
 use std::path::Path;

@@ -1,8 +1,6 @@
 //! Data that is not in memory: many clients read random keys, while a neighbour reads one key that
 //! is in memory. The same load on the warm store is the undisturbed measurement.
 
-#![forbid(unsafe_code)]
-
 use std::net::SocketAddr;
 use std::time::Duration;
 

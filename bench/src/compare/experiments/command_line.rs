@@ -1,7 +1,5 @@
 //! The time that a `put` on the command line takes, including the start of the program.
 
-#![forbid(unsafe_code)]
-
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;

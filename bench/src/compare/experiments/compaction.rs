@@ -1,8 +1,6 @@
 //! Compaction: puts at a steady rate while old revisions are removed, compared with the same puts
 //! before the compaction.
 
-#![forbid(unsafe_code)]
-
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 

@@ -1,8 +1,6 @@
 //! The start of quoin on a data directory of etcd, against etcd's own way from a snapshot to a
 //! serving member: `etcdutl snapshot restore` and etcd's start.
 
-#![forbid(unsafe_code)]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -2,8 +2,6 @@
 //! those of the two views that cost most, as if both were open: src/dashboard/page/load.js and
 //! changes.js.
 
-#![forbid(unsafe_code)]
-
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,7 +1,5 @@
 //! Puts on a quoin that uses epoll, compared with one that uses io_uring, and with etcd.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use super::pair::Pair;

@@ -1,7 +1,5 @@
 //! Many leases, each with a key, that expire within a second while puts continue.
 
-#![forbid(unsafe_code)]
-
 use super::Experiment;
 use crate::compare::figure::{Figure, Figures, Sample};
 use crate::compare::launch::Mode;

@@ -1,7 +1,5 @@
 //! The time without writes after the leader of three members is killed under load.
 
-#![forbid(unsafe_code)]
-
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 

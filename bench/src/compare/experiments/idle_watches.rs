@@ -1,7 +1,5 @@
 //! Many idle watches: their memory, and their effect on the rate of puts.
 
-#![forbid(unsafe_code)]
-
 use super::Experiment;
 use super::pair::Pair;
 use crate::compare::figure::{Figure, Figures, Sample};

@@ -1,7 +1,5 @@
 //! The load of a Kubernetes cluster, at 70 % of the highest rate that etcd sustains.
 
-#![forbid(unsafe_code)]
-
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};

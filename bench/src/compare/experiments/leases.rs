@@ -1,7 +1,5 @@
 //! The memory of many live leases.
 
-#![forbid(unsafe_code)]
-
 use super::Experiment;
 use crate::compare::figure::{Figure, Figures, Sample};
 use crate::compare::launch::Mode;

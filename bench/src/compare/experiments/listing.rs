@@ -2,8 +2,6 @@
 //! both servers. What counts is how fast it receives everything, and how much the server's memory
 //! grows meanwhile.
 
-#![forbid(unsafe_code)]
-
 use super::{Experiment, Round};
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::load::{Call, DataSet, Side};

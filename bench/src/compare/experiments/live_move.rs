@@ -1,7 +1,5 @@
 //! The pause of `quoinctl migrate` with a large store, compared with that with a small one.
 
-#![forbid(unsafe_code)]
-
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::Ordering;

@@ -1,55 +1,30 @@
 //! The experiments: measurements that a load alone cannot express, such as a restart or a
 //! compaction under load.
 
-#![forbid(unsafe_code)]
-
 pub mod backup;
-
 pub mod checkpoint;
-
 pub mod cold;
-
 pub mod command_line;
-
 pub mod compaction;
-
 pub mod conversion;
-
 pub mod dashboard;
 pub mod epoll;
-
 pub mod expiry;
-
 pub mod failover;
-
 pub mod idle_watches;
-
 pub mod kubernetes;
-
 pub mod leases;
-
 pub mod listing;
-
 pub mod live_move;
-
 pub mod neighbour;
-
 pub mod new_member;
-
 pub mod pair;
-
 pub mod processor;
-
 pub mod restart;
-
 pub mod scraped;
-
 pub mod stalled_watches;
-
 pub mod storage;
-
 pub mod tls;
-
 pub mod users;
 
 use super::figure::Sample;

@@ -5,8 +5,6 @@
 //! or open hundreds of thousands of calls. etcd does not limit these, so quoin is compared with
 //! itself before the client begins.
 
-#![forbid(unsafe_code)]
-
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 

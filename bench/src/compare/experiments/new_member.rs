@@ -1,8 +1,6 @@
 //! A loaded server gains a second member while clients write: the time until that member votes, and
 //! the latency of the puts meanwhile.
 
-#![forbid(unsafe_code)]
-
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

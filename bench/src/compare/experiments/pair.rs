@@ -2,8 +2,6 @@
 //! of puts without it. The speed of the machine varies over time by more than the difference to be
 //! measured. So the servers alternate about every second, and grow equally.
 
-#![forbid(unsafe_code)]
-
 use std::net::SocketAddr;
 
 use crate::compare::launch::Mode;

@@ -1,8 +1,6 @@
 //! Processor time per request. Unlike a rate, it does not depend on the cores that the load tool
 //! leaves to the server.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use super::{Experiment, Round};

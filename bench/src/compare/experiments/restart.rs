@@ -1,8 +1,6 @@
 //! Restart and memory with many keys: a server is killed under load, and the time is measured until
 //! it serves again.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use super::{Experiment, Round};

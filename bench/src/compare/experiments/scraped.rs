@@ -1,7 +1,5 @@
 //! Puts while a client reads `/metrics` all the time, and puts without one.
 
-#![forbid(unsafe_code)]
-
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 

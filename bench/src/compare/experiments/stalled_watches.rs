@@ -1,8 +1,6 @@
 //! Watches that read nothing while many events are written: how much the server's memory grows, and
 //! whether puts get slower. Then the watches continue, and must receive every event.
 
-#![forbid(unsafe_code)]
-
 use std::fs;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

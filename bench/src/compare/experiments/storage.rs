@@ -1,7 +1,5 @@
 //! The storage engine alone, compared with LMDB, and the disk space that it uses.
 
-#![forbid(unsafe_code)]
-
 use super::{Experiment, Round};
 use crate::compare::figure::{Figure, Figures, Sample};
 use crate::compare::load::Side;

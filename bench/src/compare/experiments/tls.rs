@@ -1,7 +1,5 @@
 //! The cost of TLS. All connections that are measured have certificates at both ends.
 
-#![forbid(unsafe_code)]
-
 use std::net::SocketAddr;
 use std::time::Duration;
 

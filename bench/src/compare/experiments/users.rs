@@ -1,7 +1,5 @@
 //! The cost of users, of logins and of the audit log.
 
-#![forbid(unsafe_code)]
-
 use std::net::SocketAddr;
 
 use super::neighbour::percentile;

@@ -1,8 +1,6 @@
 //! etcd's own load tool. It cannot measure the latency of watches under load, because its
 //! `watch-latency` writes one key at a time.
 
-#![forbid(unsafe_code)]
-
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

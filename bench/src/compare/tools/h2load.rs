@@ -1,8 +1,6 @@
 //! h2load, a load tool for HTTP/2. It does not implement gRPC, but sends the same prepared message
 //! repeatedly.
 
-#![forbid(unsafe_code)]
-
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,7 +1,5 @@
 //! The part that all load tools share: how they are called, and what they return.
 
-#![forbid(unsafe_code)]
-
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -1,17 +1,10 @@
 //! The load tools: those of the other servers, and our own, behind one interface.
 
-#![forbid(unsafe_code)]
-
-pub mod load_tool;
-
-pub mod ours;
-
 pub mod benchmark;
-
-pub mod prepared;
-
 pub mod h2load;
-
+pub mod load_tool;
+pub mod ours;
+pub mod prepared;
 pub mod redis;
 
 use crate::compare::load::{Call, Load, Side, Tool};

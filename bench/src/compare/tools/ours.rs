@@ -1,7 +1,5 @@
 //! Our own load tool, in this process.
 
-#![forbid(unsafe_code)]
-
 use std::net::SocketAddr;
 
 use super::load_tool::{LoadTool, RunLength, ToolResult};

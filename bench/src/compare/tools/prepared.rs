@@ -1,7 +1,5 @@
 //! Prepared gRPC messages, for load tools that only repeat the same bytes.
 
-#![forbid(unsafe_code)]
-
 use crate::compare::load::Call;
 use crate::grpc_messages::{field, framed, get, put};
 

@@ -1,7 +1,5 @@
 //! Redis' own load tool.
 
-#![forbid(unsafe_code)]
-
 use std::path::Path;
 use std::process::Command;
 
