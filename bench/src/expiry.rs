@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::driver::{Limits, Worker};
-use crate::options::{Leases, Options, ServerArgs};
+use crate::options::{Options, ServerArgs};
 use crate::record::{Recorder, StatsCollector, Totals, before_and_during};
 use crate::report::{Outcome, time};
 use crate::run::{self, nanos};
@@ -72,10 +72,6 @@ const SECOND: u64 = 1_000_000_000;
 impl ExpiryPlan {
     /// Returns the default plan for a number of leases.
     pub fn new(plain: Options, leases: u64) -> ExpiryPlan {
-        ExpiryPlan::with(plain, leases, (50, 32), Duration::from_secs(15))
-    }
-
-    fn with(plain: Options, leases: u64, shape: (usize, usize), lead: Duration) -> ExpiryPlan {
         let puts = Options {
             connections: 64,
             keys: 100_000,
@@ -84,25 +80,29 @@ impl ExpiryPlan {
             ..plain.clone()
         };
         let writes = Options {
-            in_flight: shape.1,
+            connections: 50,
+            in_flight: 32,
+            keys: leases,
+            range_keys: leases,
             ..plain
         };
-        let keys = (shape.0, leases, leases);
         ExpiryPlan {
-            entries: watching::WatchPlan::new(WatchLoad::Registry, writes, (1, 1), keys),
+            entries: WatchLoad::Registry.plan(writes, 1, 1),
             puts,
-            lead,
+            lead: Duration::from_secs(15),
         }
     }
 
     /// Returns the plan for the command line.
     pub fn from_args(args: &ExpiryArgs) -> Result<ExpiryPlan, String> {
-        let plain = Options::of_server(&args.server)?;
-        let (shape, lead) = ((args.connections, args.in_flight), args.lead);
+        let mut plan = ExpiryPlan::new(Options::of_server(&args.server)?, args.leases);
+        let lead = args.lead;
         if lead < QUIET_PERIOD + Duration::from_secs(2) || lead > Duration::from_secs(3600) {
             return Err("--lead: must lie between 7 seconds and an hour".into());
         }
-        let mut plan = ExpiryPlan::with(plain, args.leases, shape, lead);
+        plan.lead = lead;
+        plan.entries.writes.connections = args.connections;
+        plan.entries.writes.in_flight = args.in_flight;
         plan.puts.connections = args.writers;
         Ok(plan)
     }
@@ -120,32 +120,27 @@ pub fn run(plan: &ExpiryPlan) -> Result<(Outcome, PutLatencies), String> {
     let origin = Instant::now();
     let last = nanos(plan.lead);
     let due = last - SECOND;
-    let writes = Options {
-        leases: Leases {
-            until: Some(last),
-            ..entries.writes.leases
-        },
-        ..entries.writes.clone()
-    };
+    let mut writes = entries.writes.clone();
+    writes.leases.until = Some(last);
     crate::os::raise_open_file_limit();
-    let mut workers = [run::connect(&writes)?, run::connect(&plan.puts)?];
+    let (mut writers, mut putters) = (run::connect(&writes)?, run::connect(&plan.puts)?);
     let mut watcher = watching::open(entries)?;
     let expired = StatsCollector::new(SECOND / 10);
     let recorder = Recorder::new(expired.clone(), due, u64::MAX);
     let event_checker = EventChecker::new(entries.layout(), 1, 0, recorder).due(due);
     let until = StopCondition::new(origin, nanos(writes.timeout));
     let began = SystemTime::now();
-    let (mut event_checker, puts) = std::thread::scope(|scope| {
-        let listener = scope.spawn(|| watcher.run(event_checker, &until));
-        let puts = run_loads(plan, &writes, &mut workers, origin);
-        until.end((puts.is_ok()).then(|| vec![KeyVersion::default(); count as usize]));
-        let watch_result = listener.join().map_err(|_| "the watcher panicked")?;
-        let puts = puts?;
-        Ok::<_, String>((watch_result?, puts))
-    })?;
+    let puts = StatsCollector::new(SECOND);
+    let (event_checker, missing) =
+        watching::check_while(watcher.as_mut(), event_checker, &until, || {
+            for phase in [Phase::Leases, Phase::Keys] {
+                let describe = |failure: &str, _| format!("granting leases: {failure}");
+                run::prepare(&writes, &mut writers, phase, origin, describe)?;
+            }
+            put_until_expired(plan, &mut putters, &puts, origin)?;
+            Ok(vec![KeyVersion::default(); count as usize])
+        })?;
     let revisions = event_checker.deletes();
-    let missing = event_checker.missing(&vec![KeyVersion::default(); count as usize]);
-    event_checker.end(until.now(), missing);
     if missing == 0 && revisions != count {
         return Err(format!(
             "{count} leases expired in {revisions} revisions instead of one for each"
@@ -167,25 +162,13 @@ pub fn run(plan: &ExpiryPlan) -> Result<(Outcome, PutLatencies), String> {
     Ok((outcome, put_latencies))
 }
 
-/// Grants the leases and writes their keys; then, after a pause, puts other keys until all leases
-/// must have expired. Returns the results of the puts.
-fn run_loads(
+/// Pauses, and then puts other keys until all leases must have expired.
+fn put_until_expired(
     plan: &ExpiryPlan,
-    writes: &Options,
-    [writers, put_workers]: &mut [Vec<Box<dyn Worker>>; 2],
+    workers: &mut [Box<dyn Worker>],
+    puts: &Arc<StatsCollector>,
     origin: Instant,
-) -> Result<Arc<StatsCollector>, String> {
-    let unmeasured = StatsCollector::new(SECOND);
-    let all = Limits {
-        total: Some(writes.keys),
-        ..Limits::default()
-    };
-    for phase in [Phase::Leases, Phase::Keys] {
-        run::phase(writes, writers, phase, all, &unmeasured, origin)?;
-    }
-    if let Some((failure, _)) = unmeasured.totals().errors.iter().next() {
-        return Err(format!("granting leases: {failure}"));
-    }
+) -> Result<(), String> {
     let quiet_start = plan.lead - QUIET_PERIOD - Duration::from_nanos(SECOND);
     if origin.elapsed() > quiet_start {
         return Err("granting the leases took too long; give a longer --lead".into());
@@ -196,10 +179,7 @@ fn run_loads(
         end: Some(nanos(plan.lead) - SECOND + nanos(AFTER)),
         total: None,
     };
-    let puts = StatsCollector::new(SECOND);
-    let load = Phase::Load;
-    run::phase(&plan.puts, put_workers, load, limits, &puts, origin)?;
-    Ok(puts)
+    run::phase(&plan.puts, workers, Phase::Load, limits, puts, origin).map(drop)
 }
 
 /// Returns when the last lease expired, given the deletes of all keys. The latency of each counts

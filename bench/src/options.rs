@@ -375,6 +375,12 @@ impl Options {
         })
     }
 
+    /// Returns the endpoints as a report names them.
+    pub fn describe_endpoints(&self) -> String {
+        let names = self.endpoints.iter().map(|at| self.dialer.describe(*at));
+        names.collect::<Vec<_>>().join(",")
+    }
+
     /// Returns the options of `workload`, and checks that they fit together.
     pub fn from_args(workload: Workload, args: &LoadArgs) -> Result<Options, String> {
         let ratio = args.rw_ratio.unwrap_or(1.0);

@@ -251,6 +251,14 @@ impl Recorder {
         }
     }
 
+    /// Records how the request with the start time `start` has ended at `now`.
+    pub fn record(&mut self, start: u64, now: u64, outcome: Result<(), Failure>) {
+        match outcome {
+            Ok(()) => self.record_success(start, now),
+            Err(failure) => self.record_failure(now, failure),
+        }
+    }
+
     /// Records a successful response at `now` to the request with the start time `start`.
     pub fn record_success(&mut self, start: u64, now: u64) {
         self.record_successes(start, now, 1);

@@ -43,12 +43,8 @@ pub fn run(options: &Options) -> Result<Outcome, String> {
         Stop::After(_) => finish.min(limits.end.unwrap_or(u64::MAX)),
         Stop::Total(_) => totals.last,
     };
-    Ok(Outcome::new(
-        options,
-        &mut totals,
-        until.saturating_sub(limits.warmup_end),
-        started,
-    ))
+    let measured = until.saturating_sub(limits.warmup_end);
+    Ok(Outcome::new(options, &mut totals, measured, started))
 }
 
 /// Connects all workers.
@@ -77,36 +73,43 @@ pub fn preload(options: &Options, workers: &mut [Box<dyn Worker>]) -> Result<(),
     if !options.preload {
         return Ok(());
     }
+    let mut run = |phase, activity: &str| {
+        prepare(options, workers, phase, Instant::now(), |failure, count| {
+            format!("{activity}: {count} of the requests failed: {failure}")
+        })
+    };
     if options.workload.leases() {
-        let grants = (Phase::Leases, options.leases.count);
-        prepare(options, workers, grants, "granting leases")?;
+        run(Phase::Leases, "granting leases")?;
     }
     if options.workload != Workload::KeepAlive {
-        let keys = (Phase::Keys, options.keys);
-        prepare(options, workers, keys, "loading the keys")?;
+        run(Phase::Keys, "loading the keys")?;
     }
     Ok(())
 }
 
-fn prepare(
+/// Grants every lease, or writes every key once, without measuring. If requests fail, `describe`
+/// receives one of the failures and the number of all, and returns the error.
+pub fn prepare(
     options: &Options,
     workers: &mut [Box<dyn Worker>],
-    (what, total): (Phase, u64),
-    activity: &str,
+    what: Phase,
+    origin: Instant,
+    describe: impl FnOnce(&str, u64) -> String,
 ) -> Result<(), String> {
     let collector = StatsCollector::new(1_000_000_000);
+    let total = match what {
+        Phase::Leases => options.leases.count,
+        Phase::Keys | Phase::Load => options.keys,
+    };
     let limits = Limits {
         total: Some(total),
         ..Limits::default()
     };
-    phase(options, workers, what, limits, &collector, Instant::now())?;
+    phase(options, workers, what, limits, &collector, origin)?;
     let totals = collector.totals();
-    match totals.errors.iter().next() {
+    match totals.errors.keys().next() {
         None => Ok(()),
-        Some((failure, _)) => Err(format!(
-            "{activity}: {} of the requests failed: {failure}",
-            totals.failed()
-        )),
+        Some(failure) => Err(describe(failure, totals.failed())),
     }
 }
 
@@ -141,9 +144,7 @@ pub fn phase(
         }
         progress.end();
         for handle in handles {
-            handle
-                .join()
-                .map_err(|_| "a worker thread panicked".to_string())??;
+            handle.join().map_err(|_| "a worker thread panicked")??;
         }
         Ok(nanos(origin.elapsed()))
     })

@@ -18,7 +18,7 @@ use tokio::sync::Mutex;
 use tokio::task::LocalSet;
 use tonic::transport::Endpoint;
 
-use super::worker::{Task, Worker, share};
+use super::worker::{Task, Worker, servers};
 use crate::dialer::Dialer;
 use crate::options::Options;
 use crate::pacer::Pacer;
@@ -43,14 +43,9 @@ pub struct Etcd {
 impl Etcd {
     /// Opens the connections of worker `worker`.
     pub fn connect(options: &Options, worker: usize) -> Result<Etcd, String> {
-        let count = share(options.connections as u64, worker, options.threads) as usize;
         let runtime = runtime()?;
-        let mut clients = Vec::with_capacity(count);
-        for number in 0..count {
-            let index = number * options.threads + worker;
-            let server = options.endpoints[index % options.endpoints.len()];
-            clients.push(open(&runtime, &options.dialer, server)?);
-        }
+        let clients = servers(options, worker).map(|at| open(&runtime, &options.dialer, at));
+        let clients = clients.collect::<Result<_, String>>()?;
         Ok(Etcd { runtime, clients })
     }
 }
@@ -144,10 +139,7 @@ impl Shared {
         self.in_flight -= starts.len() as u64;
         self.last_response = now;
         for start in starts {
-            match &outcome {
-                Ok(()) => self.task.recorder.record_success(*start, now),
-                Err(failure) => self.task.recorder.record_failure(now, failure.clone()),
-            }
+            self.task.recorder.record(*start, now, outcome.clone());
         }
     }
 }
@@ -192,13 +184,7 @@ impl Worker for Etcd {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         });
-        let mut shared = shared.borrow_mut();
-        let task = &mut shared.task;
-        let now = task.now();
-        for due in task.pacer.unsent(now) {
-            task.recorder.unsent(due, now);
-        }
-        task.recorder.flush(now);
+        shared.borrow_mut().task.finish();
         Ok(())
     }
 }
@@ -291,9 +277,8 @@ async fn load_keys(mut kv: KvClient, shared: &RefCell<Shared>) {
             return;
         }
         let outcome = kv.txn(Txn::new().and_then(puts)).await;
-        shared
-            .borrow_mut()
-            .record_outcome(&starts, outcome.map(|_| ()).map_err(failure));
+        let outcome = outcome.map(drop).map_err(failure);
+        shared.borrow_mut().record_outcome(&starts, outcome);
     }
 }
 

@@ -40,38 +40,18 @@ impl Default for NativeCodec {
 
 impl NativeCodec {
     fn encode_op(&mut self, id: u32, op: &Op<'_>, out: &mut Vec<u8>) -> Result<(), String> {
-        // Id 0 stands for the whole connection.
-        let id = u64::from(id) + 1;
-        match op {
-            Op::Put { key, value, lease } => {
-                let put = PutRequest {
-                    lease: *lease,
-                    ..PutRequest::new(key, value)
-                };
-                wire::encode_request(&Request::Put(put), id, out)
-            }
-            Op::Delete { key } => {
-                let delete = DeleteRangeRequest::new(key, b"");
-                wire::encode_request(&Request::DeleteRange(delete), id, out)
-            }
-            Op::Grant { id: lease, ttl } => {
-                let grant = LeaseGrantRequest {
-                    ttl: *ttl,
-                    id: *lease,
-                };
-                wire::encode_request(&Request::LeaseGrant(grant), id, out)
-            }
-            Op::KeepAlive { id: lease } => {
-                let keep = LeaseKeepAliveRequest { id: *lease };
-                wire::encode_request(&Request::LeaseKeepAlive(keep), id, out)
-            }
-            Op::Get { key, serializable } => {
-                let range = RangeRequest {
-                    serializable: *serializable,
-                    ..RangeRequest::new(key, b"")
-                };
-                wire::encode_request(&Request::Range(range), id, out)
-            }
+        let request = match *op {
+            Op::Put { key, value, lease } => Request::Put(PutRequest {
+                lease,
+                ..PutRequest::new(key, value)
+            }),
+            Op::Delete { key } => Request::DeleteRange(DeleteRangeRequest::new(key, b"")),
+            Op::Grant { id, ttl } => Request::LeaseGrant(LeaseGrantRequest { ttl, id }),
+            Op::KeepAlive { id } => Request::LeaseKeepAlive(LeaseKeepAliveRequest { id }),
+            Op::Get { key, serializable } => Request::Range(RangeRequest {
+                serializable,
+                ..RangeRequest::new(key, b"")
+            }),
             Op::Range {
                 key,
                 end,
@@ -79,32 +59,30 @@ impl NativeCodec {
                 may_be_empty,
                 serializable,
             } => {
-                self.may_be_empty = *may_be_empty;
-                let range = RangeRequest {
-                    limit: i64::try_from(*limit).unwrap_or(i64::MAX),
-                    serializable: *serializable,
+                self.may_be_empty = may_be_empty;
+                Request::Range(RangeRequest {
+                    limit: i64::try_from(limit).unwrap_or(i64::MAX),
+                    serializable,
                     ..RangeRequest::new(key, end)
-                };
-                wire::encode_request(&Request::Range(range), id, out)
+                })
             }
-            Op::Txn { key, value } => {
-                let txn = TxnRequest {
-                    compare: vec![Compare {
-                        key,
-                        range_end: b"",
-                        result: CompareResult::Greater,
-                        target: CompareTarget::Version(-1),
-                    }],
-                    success: vec![
-                        RequestOp::Put(PutRequest::new(key, value)),
-                        RequestOp::Range(RangeRequest::new(key, b"")),
-                    ],
-                    failure: Vec::new(),
-                };
-                wire::encode_request(&Request::Txn(txn), id, out)
-            }
-        }
-        .map_err(|error| format!("the request cannot be encoded: {error}"))
+            Op::Txn { key, value } => Request::Txn(TxnRequest {
+                compare: vec![Compare {
+                    key,
+                    range_end: b"",
+                    result: CompareResult::Greater,
+                    target: CompareTarget::Version(-1),
+                }],
+                success: vec![
+                    RequestOp::Put(PutRequest::new(key, value)),
+                    RequestOp::Range(RangeRequest::new(key, b"")),
+                ],
+                failure: Vec::new(),
+            }),
+        };
+        // Id 0 stands for the whole connection.
+        wire::encode_request(&request, u64::from(id) + 1, out)
+            .map_err(|error| format!("the request cannot be encoded: {error}"))
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quoin::transport::BlockingStream;
 
-use super::worker::{Task, Worker, share};
+use super::worker::{Task, Worker, servers};
 use crate::dialer::Dialer;
 use crate::options::Options;
 use crate::os::{Poll, reduce_timer_slack};
@@ -98,13 +98,10 @@ pub struct SocketWorker<C> {
 impl<C: Codec> SocketWorker<C> {
     /// Opens the connections of worker `worker`.
     pub fn connect(options: &Options, worker: usize) -> Result<SocketWorker<C>, String> {
-        let count = share(options.connections as u64, worker, options.threads) as usize;
         let limit = options.timeout.min(Duration::from_secs(5));
         let poll = Poll::new()?;
-        let mut connections = Vec::with_capacity(count);
-        for number in 0..count {
-            let index = number * options.threads + worker;
-            let server = options.endpoints[index % options.endpoints.len()];
+        let mut connections = Vec::new();
+        for (number, server) in servers(options, worker).enumerate() {
             let connection = Connection::<C>::open(&options.dialer, server, limit)?;
             let most = connection.codec.in_flight_max();
             if options.in_flight > most {
@@ -268,10 +265,9 @@ impl<C: Codec> Worker for SocketWorker<C> {
         for number in 0..phase_run.connections.len() {
             phase_run.enqueue(number);
         }
-        let result = phase_run.run(&mut self.poll);
-        let now = phase_run.task.now();
-        phase_run.task.recorder.flush(now);
-        result
+        phase_run.run(&mut self.poll)?;
+        phase_run.task.finish();
+        Ok(())
     }
 }
 
@@ -287,11 +283,8 @@ impl<C: Codec> PhaseRun<'_, C> {
             if self.timed_out(now) {
                 break;
             }
-            let due = self
-                .task
-                .pacer
-                .next_due(now)
-                .filter(|_| !self.ready.is_empty());
+            let due = self.task.pacer.next_due(now);
+            let due = due.filter(|_| !self.ready.is_empty());
             let wait = due.map_or(MAX_SLEEP, |due| {
                 Duration::from_nanos(due.saturating_sub(now))
             });
@@ -300,10 +293,6 @@ impl<C: Codec> PhaseRun<'_, C> {
             for &number in woken {
                 self.receive(number, now);
             }
-        }
-        let now = self.task.now();
-        for due in self.task.pacer.unsent(now) {
-            self.task.recorder.unsent(due, now);
         }
         Ok(())
     }
@@ -382,11 +371,8 @@ impl<C: Codec> PhaseRun<'_, C> {
         for number in dirty.drain(..) {
             self.connections[number].dirty = false;
             if let Err(error) = self.connections[number].socket.flush() {
-                self.fail_connection(
-                    number,
-                    now,
-                    format!("connection lost: {}", error.kind()).into(),
-                );
+                let why = format!("connection lost: {}", error.kind());
+                self.fail_connection(number, now, why.into());
             }
         }
         self.dirty = dirty;
@@ -407,10 +393,7 @@ impl<C: Codec> PhaseRun<'_, C> {
             .and_then(|()| {
                 connection.receive(&mut |start, outcome| {
                     answered += 1;
-                    match outcome {
-                        Ok(()) => recorder.record_success(start, now),
-                        Err(failure) => recorder.record_failure(now, failure),
-                    }
+                    recorder.record(start, now, outcome);
                 })
             });
         if connection.codec.has_refused() {

@@ -1,5 +1,6 @@
 //! The part that all drivers share: a worker gets a task for each phase of a run.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -28,12 +29,27 @@ impl Task {
     pub fn now(&self) -> u64 {
         u64::try_from(self.origin.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
+
+    /// Completes the records. Requests that were due but not sent count as waiting.
+    pub fn finish(&mut self) {
+        let now = self.now();
+        for due in self.pacer.unsent(now) {
+            self.recorder.unsent(due, now);
+        }
+        self.recorder.flush(now);
+    }
 }
 
 /// A connected worker that can run phases.
 pub trait Worker: Send {
     /// Sends the task's requests until its schedule ends and all responses have arrived.
     fn run(&mut self, task: Task) -> Result<(), String>;
+}
+
+/// Returns the server of each connection of worker `worker`.
+pub fn servers(options: &Options, worker: usize) -> impl Iterator<Item = SocketAddr> {
+    let all = options.endpoints.iter().cycle().take(options.connections);
+    all.skip(worker).step_by(options.threads).copied()
 }
 
 /// Returns the part of `total` that belongs to worker `worker` of `workers`.

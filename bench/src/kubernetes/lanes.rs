@@ -111,16 +111,12 @@ impl Lane {
         let rate = kind.rate(plan);
         let collector = StatsCollector::new(INTERVAL_NS);
         let last_start = if rate > 0.0 { end } else { 0 };
+        let pacer = Pacer::new(Some(rate.max(1e-9)), warmup_end, Some(last_start), None);
         Lane {
             kind,
             origin,
             timeout: plan.options.timeout,
-            pacer: RefCell::new(Pacer::new(
-                Some(rate.max(1e-9)),
-                warmup_end,
-                Some(last_start),
-                None,
-            )),
+            pacer: RefCell::new(pacer),
             recorder: RefCell::new(Recorder::new(collector.clone(), warmup_end, end)),
             collector,
             calls: calls.clone(),
@@ -157,17 +153,10 @@ impl Lane {
     /// Records the end of a call, or of a delivery.
     pub fn record(&self, start: u64, outcome: Result<(), Failure>) {
         let now = self.now();
-        let is_for_calls = self.kind != Kind::WatchEvent || outcome.is_err();
-        for recorder in is_for_calls
-            .then_some(&*self.calls)
-            .into_iter()
-            .chain([&self.recorder])
-        {
-            match &outcome {
-                Ok(()) => recorder.borrow_mut().record_success(start, now),
-                Err(failure) => recorder.borrow_mut().record_failure(now, failure.clone()),
-            }
+        if self.kind != Kind::WatchEvent || outcome.is_err() {
+            self.calls.borrow_mut().record(start, now, outcome.clone());
         }
+        self.recorder.borrow_mut().record(start, now, outcome);
     }
 
     /// Completes the interval that has ended; must be called at least once per interval.

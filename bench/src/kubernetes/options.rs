@@ -105,15 +105,9 @@ impl KubernetesPlan {
 
     /// Returns the settings that the reports show.
     pub fn settings(&self) -> Vec<(&'static str, String)> {
-        let options = &self.options;
-        let endpoints: Vec<String> = options
-            .endpoints
-            .iter()
-            .map(|at| options.dialer.describe(*at))
-            .collect();
         vec![
             ("workload", "kubernetes".into()),
-            ("target", endpoints.join(",")),
+            ("target", self.options.describe_endpoints()),
             ("connections", self.connections.to_string()),
             ("loop", format!("open, {} changes/s", self.rate)),
             ("objects", self.objects.to_string()),

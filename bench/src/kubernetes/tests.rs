@@ -12,6 +12,7 @@ use http::{HeaderMap, HeaderValue, Request, Response};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{KubernetesPlan, run};
+use crate::grpc_messages::{field, framed, number};
 use crate::report::Outcome;
 
 /// Something that the server does wrong once.
@@ -77,10 +78,7 @@ fn serve(fault: Option<Fault>) -> SocketAddr {
         watch: None,
     }));
     std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .unwrap();
+        let runtime = crate::driver::etcd::runtime().unwrap();
         runtime.block_on(async {
             let listener = TcpListener::from_std(listener).unwrap();
             while let Ok((socket, _)) = listener.accept().await {
@@ -153,26 +151,8 @@ async fn read_all(mut body: RecvStream) -> Result<(), h2::Error> {
     Ok(())
 }
 
-/// Encodes a number field of a protobuf message.
-fn number(field: u8, mut value: u64) -> Vec<u8> {
-    let mut bytes = vec![field << 3];
-    while value >= 0x80 {
-        bytes.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    bytes.push(value as u8);
-    bytes
-}
-
-/// Encodes a field with a message or a text of at most 127 bytes.
-fn field(field: u8, content: &[u8]) -> Vec<u8> {
-    [&[field << 3 | 2, content.len() as u8][..], content].concat()
-}
-
-/// Adds gRPC's prefix to a message.
 fn frame(message: &[u8]) -> Bytes {
-    let prefix = [0, 0, 0, 0, message.len() as u8];
-    [&prefix[..], message].concat().into()
+    framed(message).into()
 }
 
 fn plan(fault: Option<Fault>) -> KubernetesPlan {

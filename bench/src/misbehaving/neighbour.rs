@@ -85,13 +85,13 @@ async fn use_server(
     let reads = AtomicUsize::new(0);
     let lists = async {
         match list {
-            Some(list) => repeat(server, (RANGE, list), ended, &reads).await,
+            Some(list) => repeat(server, RANGE, list, ended, &reads).await,
             None => Ok(Vec::new()),
         }
     };
     let (puts, gets, lists, ()) = tokio::try_join!(
-        repeat(server, (PUT, put(KEY, b"v")), ended, puts),
-        repeat(server, (RANGE, get(KEY)), ended, &reads),
+        repeat(server, PUT, put(KEY, b"v"), ended, puts),
+        repeat(server, RANGE, get(KEY), ended, &reads),
         lists,
         reconnect(server, ended),
     )?;
@@ -101,7 +101,8 @@ async fn use_server(
 /// Makes calls one after the other until the end, and counts them in `served`.
 async fn repeat(
     server: Access<'_>,
-    (path, message): (&str, Vec<u8>),
+    path: &str,
+    message: Vec<u8>,
     ended: &AtomicBool,
     served: &AtomicUsize,
 ) -> Result<Vec<Duration>> {

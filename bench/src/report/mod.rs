@@ -160,15 +160,10 @@ impl Outcome {
 }
 
 fn settings(options: &Options) -> Vec<(&'static str, String)> {
-    let endpoints: Vec<String> = options
-        .endpoints
-        .iter()
-        .map(|at| options.dialer.describe(*at))
-        .collect();
     let mut list = vec![
         ("workload", options.workload.name().to_string()),
         ("target", options.target.name().to_string()),
-        ("endpoints", endpoints.join(",")),
+        ("endpoints", options.describe_endpoints()),
         ("connections", options.connections.to_string()),
         ("in flight", options.in_flight.to_string()),
         (

@@ -73,17 +73,8 @@ pub fn run(plan: &WatchPlan) -> Result<Outcome, String> {
     let began = SystemTime::now();
     let origin = Instant::now();
     let until = StopCondition::new(origin, nanos(writes.timeout));
-    let last_event = std::thread::scope(|scope| {
-        let listener = scope.spawn(|| watcher.run(event_checker, &until));
-        let final_versions = write_all(plan, &mut writers, limits, &written, origin);
-        // The watchers have to stop even if the writes have failed.
-        until.end(final_versions.clone().ok());
-        let listened = listener.join().map_err(|_| "the watchers panicked")?;
-        let final_versions = final_versions?;
-        let mut event_checker = listened?;
-        let missing = event_checker.missing(&final_versions);
-        event_checker.end(until.now(), missing);
-        Ok::<u64, String>(event_checker.last_event())
+    let (event_checker, _) = check_while(watcher.as_mut(), event_checker, &until, || {
+        write_all(plan, &mut writers, limits, &written, origin)
     })?;
     let mut totals = events.totals();
     let written = written.totals();
@@ -93,7 +84,7 @@ pub fn run(plan: &WatchPlan) -> Result<Outcome, String> {
     let end = match writes.stop {
         Stop::After(_) => limits.end.unwrap_or(totals.last).min(totals.last),
         // After the last event, the watchers still waited for the final versions.
-        Stop::Total(_) => last_event,
+        Stop::Total(_) => event_checker.last_event(),
     };
     let measured = end.saturating_sub(limits.warmup_end);
     let mut outcome = Outcome::new(writes, &mut totals, measured, began);
@@ -101,16 +92,36 @@ pub fn run(plan: &WatchPlan) -> Result<Outcome, String> {
     Ok(outcome)
 }
 
+/// Receives and checks events while `write` runs, which returns the final versions of all keys.
+/// Returns the completed checker, and the number of keys whose last events never arrived.
+pub fn check_while(
+    watcher: &mut dyn Watcher,
+    event_checker: EventChecker,
+    until: &StopCondition,
+    write: impl FnOnce() -> Result<Vec<KeyVersion>, String>,
+) -> Result<(EventChecker, u64), String> {
+    std::thread::scope(|scope| {
+        let listener = scope.spawn(|| watcher.run(event_checker, until));
+        let final_versions = write();
+        // The watchers have to stop even if the writes have failed.
+        until.end(final_versions.clone().ok());
+        let listened = listener.join().map_err(|_| "the watchers panicked")?;
+        let final_versions = final_versions?;
+        let mut event_checker = listened?;
+        let missing = event_checker.missing(&final_versions);
+        event_checker.end(until.now(), missing);
+        Ok((event_checker, missing))
+    })
+}
+
 /// Adds the settings of the watches and the figures of the requests.
 fn describe(plan: &WatchPlan, written: &Totals, outcome: &mut Outcome) {
     outcome.item_name = "deliveries";
     outcome.settings[0].1 = options::name(&plan.writes).to_string();
-    outcome
-        .settings
-        .push(("watching connections", plan.connections.to_string()));
-    outcome
-        .settings
-        .push(("watches on each", plan.watches.to_string()));
+    outcome.settings.extend([
+        ("watching connections", plan.connections.to_string()),
+        ("watches on each", plan.watches.to_string()),
+    ]);
     outcome.extra_figures.push((
         "requests",
         format!(
@@ -161,17 +172,11 @@ fn write_all(
             quiet: true,
             ..writes.clone()
         };
-        let all = Limits {
-            total: Some(writes.keys),
-            ..Limits::default()
-        };
-        let unmeasured = StatsCollector::new(1_000_000_000);
-        run::phase(&quiet, writers, Phase::Keys, all, &unmeasured, origin)?;
-        if let Some((failure, _)) = unmeasured.totals().errors.iter().next() {
-            return Err(format!(
+        run::prepare(&quiet, writers, Phase::Keys, origin, |failure, _| {
+            format!(
                 "the last entries could not be written: {failure} (if leases have expired, give a longer --ttl)"
-            ));
-        }
+            )
+        })?;
     }
     store::key_versions(writes, &plan.layout())
 }

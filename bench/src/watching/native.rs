@@ -53,15 +53,14 @@ impl NativeWatcher {
         let mut connections = Vec::with_capacity(plan.connections);
         for number in 0..plan.connections {
             let server = plan.writes.endpoints[number % plan.writes.endpoints.len()];
-            let socket = plan
-                .writes
-                .dialer
+            let dialer = &plan.writes.dialer;
+            let socket = dialer
                 .open(server, Duration::from_secs(5))
                 .map_err(|error| format!("cannot reach quoin at {server}: {error}"))?;
             let first = number as u64 * plan.watches;
-            let account = plan.writes.dialer.account.as_ref();
+            let account = dialer.account.as_ref();
             let connection =
-                Connection::begin(socket, (server, account), &layout, first, plan.watches)?;
+                Connection::begin(socket, server, account, &layout, first, plan.watches)?;
             poll.add(connection.socket(), number)?;
             connections.push(connection);
         }
@@ -159,7 +158,8 @@ impl Connection {
     /// which has the number `first`.
     pub fn begin(
         stream: BlockingStream,
-        (server, account): (SocketAddr, Option<&Arc<Account>>),
+        server: SocketAddr,
+        account: Option<&Arc<Account>>,
         layout: &Layout,
         first: u64,
         watches: u64,

@@ -150,15 +150,16 @@ impl WatchPlan {
             );
         }
         let writes = Options {
+            connections: args.writers.unwrap_or(1),
             in_flight: args.in_flight.unwrap_or(1),
             rate: args.rate,
+            keys: args.keys.unwrap_or(1),
             value_size: args.value_size,
             stop: Stop::Total(args.total.unwrap_or(1000)),
             ..Options::of_server(&args.server)?
         };
-        let watches = (args.connections.unwrap_or(100), args.watches);
-        let keys = (args.writers.unwrap_or(1), args.keys.unwrap_or(1), 1);
-        Ok(WatchPlan::new(WatchLoad::FanOut, writes, watches, keys))
+        let connections = args.connections.unwrap_or(100);
+        Ok(WatchLoad::FanOut.plan(writes, connections, args.watches))
     }
 
     /// Returns the plan of `watch-latency`.
@@ -166,60 +167,54 @@ impl WatchPlan {
         if args.total.is_some() {
             return Err("--total belongs to 'watch'; 'watch-latency' has --duration".into());
         }
+        let connections = args.connections.unwrap_or(10);
         let writes = Options {
+            connections: args.writers.unwrap_or(10),
             in_flight: args.in_flight.unwrap_or(32),
+            keys: args.keys.unwrap_or(connections as u64 * args.watches),
             rate: args.rate.or(Some(10_000.0)),
             value_size: args.value_size,
             stop: Stop::After(args.duration.unwrap_or(Duration::from_secs(10))),
             warmup: args.warmup.unwrap_or(Duration::from_secs(1)),
             ..Options::of_server(&args.server)?
         };
-        let connections = args.connections.unwrap_or(10);
-        let keys = args.keys.unwrap_or(connections as u64 * args.watches);
-        let (watches, keys) = (
-            (connections, args.watches),
-            (args.writers.unwrap_or(10), keys, 1),
-        );
-        Ok(WatchPlan::new(WatchLoad::Latency, writes, watches, keys))
+        Ok(WatchLoad::Latency.plan(writes, connections, args.watches))
     }
 
     /// Returns the plan of `registry`.
     pub fn registry(args: &RegistryArgs) -> Result<WatchPlan, String> {
         let writes = Options {
+            connections: args.writers,
             in_flight: args.in_flight,
+            keys: args.services * args.instances,
+            range_keys: args.instances,
             rate: args.rate,
             value_size: args.value_size,
             stop: Stop::After(args.duration),
             warmup: args.warmup,
             ..Options::of_server(&args.server)?
         };
-        let watches = (args.connections, args.watches);
-        let keys = (args.writers, args.services * args.instances, args.instances);
-        let mut plan = WatchPlan::new(WatchLoad::Registry, writes, watches, keys);
+        let mut plan = WatchLoad::Registry.plan(writes, args.connections, args.watches);
         plan.writes.leases.ttl = args.ttl;
         Ok(plan)
     }
+}
 
-    /// Creates a plan: `connections` with `watches` watches each, and `writers` connections that
-    /// write `keys` keys. Each watch covers `keys_per_watch` keys.
-    pub fn new(
-        kind: WatchLoad,
-        writes: Options,
-        (connections, watches): (usize, u64),
-        (writers, keys, keys_per_watch): (usize, u64, u64),
-    ) -> WatchPlan {
-        let workload = match kind {
-            WatchLoad::Registry => Workload::Registry,
-            _ => Workload::Put,
+impl WatchLoad {
+    /// Returns a plan with `watches` watches on each of `connections` connections. A watch of a
+    /// registry covers `writes.range_keys` keys; any other watch covers one.
+    pub fn plan(self, writes: Options, connections: usize, watches: u64) -> WatchPlan {
+        let (workload, range_keys) = match self {
+            WatchLoad::Registry => (Workload::Registry, writes.range_keys),
+            WatchLoad::FanOut | WatchLoad::Latency => (Workload::Put, 1),
         };
+        let keys = writes.keys;
         let leases = Leases::new(if workload.leases() { keys } else { 0 }, 600);
         let prefix = format!("w{:x}/", leases.first);
         let key_size = (prefix.len() + min_key_size(keys)).max(24);
         let writes = Options {
             workload,
-            connections: writers,
-            keys,
-            range_keys: keys_per_watch,
+            range_keys,
             key_size,
             prefix,
             timestamped: true,
@@ -231,7 +226,7 @@ impl WatchPlan {
             writes,
             connections,
             watches,
-            single_key: kind == WatchLoad::FanOut,
+            single_key: self == WatchLoad::FanOut,
         }
     }
 }

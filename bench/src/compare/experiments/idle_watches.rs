@@ -6,7 +6,7 @@ use crate::compare::figure::{Figure, Figures, Sample};
 use crate::compare::setup::Setup;
 use crate::options::{Options, Target};
 use crate::report::format_count;
-use crate::watching::{WatchLoad, WatchPlan};
+use crate::watching::WatchLoad;
 
 pub const IDLE_WATCHES: Experiment = Experiment::alone("idle-watches", round);
 
@@ -22,10 +22,9 @@ fn round(setup: &Setup) -> Result<Sample, String> {
     let watches = setup.sizes.many / CONNECTIONS as u64;
     let total = CONNECTIONS as u64 * watches;
     let plan = |watches: u64| {
-        let keys = CONNECTIONS as u64 * watches;
-        let writes = Options::plain(Target::Quoin, server.address());
-        let each = (CONNECTIONS, watches);
-        WatchPlan::new(WatchLoad::FanOut, writes, each, (1, keys, 1))
+        let mut writes = Options::plain(Target::Quoin, server.address());
+        writes.keys = CONNECTIONS as u64 * watches;
+        WatchLoad::FanOut.plan(writes, CONNECTIONS, watches)
     };
     // First one watch on each connection. The memory for these is subtracted below.
     let few = crate::watching::open(&plan(1))?;

@@ -158,7 +158,7 @@ impl StalledWatches {
             let socket = connect_with_small_buffer(narrow)
                 .map_err(|error| format!("cannot reach quoin at {server}: {error}"))?;
             let mut connection =
-                Connection::begin(socket.into(), (server, None), &layout, number as u64, 1)?;
+                Connection::begin(socket.into(), server, None, &layout, number as u64, 1)?;
             let mut received = Received::default();
             let limit = Instant::now() + Duration::from_secs(10);
             while connection.created == 0 {

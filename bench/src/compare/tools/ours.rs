@@ -7,7 +7,7 @@ use crate::compare::figure::{Figure, Figures};
 use crate::compare::load::{Call, DataSet, Load};
 use crate::options::{Leases, Options, Stop, Target, Workload};
 use crate::report::{Outcome, micros};
-use crate::watching::{WatchLoad, WatchPlan};
+use crate::watching::WatchLoad;
 
 /// The leases that are renewed.
 const LEASES: u64 = 10_000;
@@ -110,9 +110,9 @@ fn fan_out(target: Target, load: Load, writes_in_flight: usize) -> LoadTool {
         in_flight: writes_in_flight,
         run: Box::new(move |address, length: RunLength| {
             let mut writes = puts(target, address, load.data, (1, writes_in_flight));
+            writes.keys = 1;
             writes.stop = Stop::Total((length.requests(20 * watches) / watches).max(1));
-            let each = (load.connections, load.each as u64);
-            run_watches(WatchPlan::new(WatchLoad::FanOut, writes, each, (1, 1, 1)))
+            run_watches(WatchLoad::FanOut, writes, load)
         }),
     }
 }
@@ -124,18 +124,17 @@ fn watch_latency(target: Target, load: Load) -> LoadTool {
         name: "quoin-bench".into(),
         in_flight: WRITERS * 32,
         run: Box::new(move |address, length| {
-            let mut writes = puts(target, address, load.data, (1, 32));
+            let mut writes = puts(target, address, load.data, (WRITERS, 32));
             writes.rate = load.rate.map(|rate| rate as f64);
             writes.stop = Stop::After(length.time);
-            let keys = (load.connections * load.each) as u64;
-            let each = (load.connections, load.each as u64);
-            let writers = (WRITERS, keys, 1);
-            run_watches(WatchPlan::new(WatchLoad::Latency, writes, each, writers))
+            writes.keys = (load.connections * load.each) as u64;
+            run_watches(WatchLoad::Latency, writes, load)
         }),
     }
 }
 
 /// Runs a load with watches; any lost, repeated or misplaced event is an error.
-fn run_watches(plan: WatchPlan) -> Result<ToolResult, String> {
+fn run_watches(kind: WatchLoad, writes: Options, load: Load) -> Result<ToolResult, String> {
+    let plan = kind.plan(writes, load.connections, load.each as u64);
     result(&crate::watching::run(&plan)?)
 }
