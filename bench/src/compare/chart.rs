@@ -173,34 +173,34 @@ fn render(bars: &[&Bar]) -> String {
          <style>\n{STYLE}\n</style>\n\
          <rect class=\"back\" width=\"100%\" height=\"100%\" rx=\"6\"/>\n"
     );
-    text(&mut svg, "title", (16.0, 26.0), TITLE);
+    text(&mut svg, "title", 16.0, 26.0, TITLE);
     let legend =
         "A bar is the median of the rounds, a thin line their range. The axis is logarithmic.";
-    text(&mut svg, "dim", (16.0, 46.0), legend);
+    text(&mut svg, "dim", 16.0, 46.0, legend);
     let head = TOP - 8.0;
-    text(&mut svg, "dim", (16.0, head), "row");
-    text(&mut svg, "dim", (184.0, head), "peer");
-    text(&mut svg, "dim end", (AXIS.1 + 60.0, head), "ratio");
-    text(&mut svg, "dim end", (COLUMNS.0, head), "quoin");
-    text(&mut svg, "dim end", (COLUMNS.1, head), "peer");
+    text(&mut svg, "dim", 16.0, head, "row");
+    text(&mut svg, "dim", 184.0, head, "peer");
+    text(&mut svg, "dim end", AXIS.1 + 60.0, head, "ratio");
+    text(&mut svg, "dim end", COLUMNS.0, head, "quoin");
+    text(&mut svg, "dim end", COLUMNS.1, head, "peer");
     for (x, mark) in axis.marks() {
-        line(&mut svg, "grid", (x, TOP), (x, bottom));
-        text(&mut svg, "dim middle", (x, head), &mark);
+        line(&mut svg, "grid", x, TOP, x, bottom);
+        text(&mut svg, "dim middle", x, head, &mark);
     }
     for (at, bar) in bars.iter().enumerate() {
         draw_row(&mut svg, bar, &axis, TOP + ROW * (at as f64 + 0.5));
     }
-    line(&mut svg, "ink", (axis.x(1.0), TOP), (axis.x(1.0), bottom));
+    line(&mut svg, "ink", axis.x(1.0), TOP, axis.x(1.0), bottom);
     svg + "</svg>\n"
 }
 
 /// Draws a row whose middle is at `y`.
 fn draw_row(svg: &mut String, bar: &Bar, axis: &Axis, y: f64) {
     let base = y + 4.5;
-    text(svg, "name", (16.0, base), &bar.row);
-    text(svg, "dim", (184.0, base), &bar.peer);
+    text(svg, "name", 16.0, base, &bar.row);
+    text(svg, "dim", 184.0, base, &bar.peer);
     let Some(it) = &bar.measured else {
-        return text(svg, "dim end", (AXIS.1 + 60.0, base), "failed");
+        return text(svg, "dim end", AXIS.1 + 60.0, base, "failed");
     };
     let (one, end) = (axis.x(1.0), axis.x(it.ratio));
     let class = if it.ratio < 1.0 { "worse" } else { "better" };
@@ -209,23 +209,23 @@ fn draw_row(svg: &mut String, bar: &Bar, axis: &Axis, y: f64) {
         svg,
         r#"<rect class="{class}" x="{left}" y="{top}" width="{width}" height="16"/>"#
     );
-    line(svg, "ink", (axis.x(it.range.0), y), (axis.x(it.range.1), y));
+    line(svg, "ink", axis.x(it.range.0), y, axis.x(it.range.1), y);
     let decimals = match it.ratio {
         ..2.0 => 2,
         ..100.0 => 1,
         _ => 0,
     };
     let ratio = format!("{:.decimals$}×", it.ratio);
-    text(svg, "ratio end", (AXIS.1 + 60.0, base), &ratio);
+    text(svg, "ratio end", AXIS.1 + 60.0, base, &ratio);
     let value = |value: f64| match bar.figure {
         Figure::Memory if value < 1e5 => Figure::MemoryEach.text(value),
         figure => figure.text(value),
     };
-    text(svg, "end", (COLUMNS.0, base), &value(it.ours));
-    text(svg, "end", (COLUMNS.1, base), &value(it.theirs));
+    text(svg, "end", COLUMNS.0, base, &value(it.ours));
+    text(svg, "end", COLUMNS.1, base, &value(it.theirs));
 }
 
-fn text(svg: &mut String, class: &str, (x, y): (f64, f64), content: &str) {
+fn text(svg: &mut String, class: &str, x: f64, y: f64, content: &str) {
     let content = content.replace('&', "&amp;").replace('<', "&lt;");
     let _ = writeln!(
         svg,
@@ -233,7 +233,7 @@ fn text(svg: &mut String, class: &str, (x, y): (f64, f64), content: &str) {
     );
 }
 
-fn line(svg: &mut String, class: &str, (x1, y1): (f64, f64), (x2, y2): (f64, f64)) {
+fn line(svg: &mut String, class: &str, x1: f64, y1: f64, x2: f64, y2: f64) {
     let _ = writeln!(svg, r#"<path class="{class}" d="M{x1} {y1}L{x2} {y2}"/>"#);
 }
 

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use super::background::while_running;
 use super::experiments::{Experiment, Round};
-use super::figure::{Figure, Figures, Sample};
+use super::figure::{Figure, Sample};
 use super::load::{DataSet, Load, Side};
 use super::rows::{Measurement, Row};
 use super::samples::Samples;
 use super::servers::{SavedData, Server};
 use super::setup::Setup;
-use super::tools::{self, load_tool::LoadTool, load_tool::RunLength};
+use super::tools::{self, load_tool::LoadTool};
 use crate::report::micros;
 
 /// Measures what the rows compare.
@@ -129,9 +129,8 @@ impl Engine<'_> {
             true => server.followers.first().ok_or("there is no follower")?,
             false => server,
         };
-        let run = |time, rate| (tool.run)(server_of_load.address(), RunLength { time, rate });
-        let warm_up = run(Duration::from_millis(500), None)?;
         let time = load.seconds.map_or(self.setup.span, Duration::from_secs);
+        let length = tool.warm_up(server_of_load.address(), time)?;
         let read = || {
             if self.counts_checkpoints(load) {
                 server.wait_for_checkpoints()?;
@@ -142,7 +141,7 @@ impl Engine<'_> {
         let before = read()?;
         let ((found, threads), ()) = while_running(
             |ended| compact_regularly(server, load.compact_every, ended),
-            || server.time_threads(|| run(time, Some(warm_up.rate()))),
+            || server.time_threads(|| (tool.run)(server_of_load.address(), length)),
         )?;
         let written = read()?
             .zip(before)
@@ -193,15 +192,12 @@ impl Engine<'_> {
             _ => 1 << 20,
         };
         let found = crate::floor::synced_write(&self.setup.data, block, self.setup.span)?;
-        Ok(Sample {
-            figures: Figures::from([
-                (Figure::Rate, found.rate),
-                (Figure::P99, micros(found.latencies.value_at_quantile(0.99))),
-                (Figure::ByteRate, found.rate * block as f64),
-            ]),
-            load: format!("serial synced writes of {} KiB", block >> 10),
-            ..Sample::default()
-        })
+        let p99 = found.latencies.value_at_quantile(0.99);
+        let load = format!("serial synced writes of {} KiB", block >> 10);
+        Ok(Sample::of(load)
+            .with(Figure::Rate, found.rate)
+            .with(Figure::P99, micros(p99))
+            .with(Figure::ByteRate, found.rate * block as f64))
     }
 
     /// Records quoin's largest memory since the last call as that of a measurement.
@@ -345,10 +341,7 @@ mod tests {
     fn a_single_measurement_is_one_round_and_its_memory_counts() {
         let once = Experiment::once("once", |setup| {
             setup.peak_memory.store(400_000_000, Ordering::Relaxed);
-            Ok(Sample {
-                figures: Figures::from([(Figure::Rate, 2.0)]),
-                ..Sample::default()
-            })
+            Ok(Sample::default().with(Figure::Rate, 2.0))
         });
         let row = Row {
             name: "once",
@@ -384,10 +377,7 @@ mod tests {
             assert_eq!(is_release, setup.data.ends_with("release"));
             let (rate, memory) = if is_release { (4.0, 1 << 40) } else { (3.0, 1) };
             setup.peak_memory.fetch_max(memory, Ordering::Relaxed);
-            Ok(Sample {
-                figures: Figures::from([(Figure::Rate, rate)]),
-                ..Sample::default()
-            })
+            Ok(Sample::default().with(Figure::Rate, rate))
         });
         let row = Row {
             name: "own",

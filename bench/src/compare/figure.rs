@@ -105,6 +105,32 @@ pub struct Sample {
 }
 
 impl Sample {
+    /// Returns a sample without figures; `load` describes what was measured.
+    pub fn of(load: impl Into<String>) -> Sample {
+        Sample {
+            load: load.into(),
+            ..Sample::default()
+        }
+    }
+
+    /// Adds a figure.
+    pub fn with(mut self, figure: Figure, value: f64) -> Sample {
+        self.figures.insert(figure, value);
+        self
+    }
+
+    /// Adds several figures.
+    pub fn with_all(mut self, figures: impl IntoIterator<Item = (Figure, f64)>) -> Sample {
+        self.figures.extend(figures);
+        self
+    }
+
+    /// Adds a figure, and its value without the disturbance.
+    pub fn compared(mut self, figure: Figure, value: f64, undisturbed: f64) -> Sample {
+        self.undisturbed.insert(figure, undisturbed);
+        self.with(figure, value)
+    }
+
     /// Returns the faster of two samples, which two load tools have measured on the same server.
     pub fn best(self, other: Sample) -> Sample {
         let rate = |sample: &Sample| sample.figures.get(&Figure::Rate).copied();

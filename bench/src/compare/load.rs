@@ -74,12 +74,17 @@ pub struct DataSet {
 
 impl DataSet {
     /// The data of most rows.
-    pub const SMALL: DataSet = DataSet {
-        keys: 100_000,
-        value_size: 256,
-        versions: 1,
-        members: 1,
-    };
+    pub const SMALL: DataSet = DataSet::new(100_000, 256);
+
+    /// Returns keys that are written once to a single server.
+    pub const fn new(keys: u64, value_size: usize) -> DataSet {
+        DataSet {
+            keys,
+            value_size,
+            versions: 1,
+            members: 1,
+        }
+    }
 }
 
 /// The requests of a load. Those that change the store come last, so that the others are measured
@@ -202,20 +207,13 @@ impl Load {
             members,
         } = self.data;
         if members > 1 {
-            name += &format!(
-                " on {} of {members} members",
-                if self.on_follower {
-                    "a follower"
-                } else {
-                    "the leader"
-                }
-            );
+            let member = match self.on_follower {
+                true => "a follower",
+                false => "the leader",
+            };
+            name += &format!(" on {member} of {members} members");
         }
-        if (DataSet {
-            members: 1,
-            ..self.data
-        }) != DataSet::SMALL
-        {
+        if versions != 1 || DataSet::new(keys, value_size) != DataSet::SMALL {
             name += &format!(" with {keys} keys of {value_size} B written {versions} times");
         }
         name

@@ -71,31 +71,8 @@ pub struct CompareArgs {
     /// Measures this quoin [default: the one in --programs, or beside this program]
     #[arg(long, value_name = "PROGRAM")]
     quoin: Option<PathBuf>,
-    /// Keys of the rows 'cold-evicted' and 'cold-cluster'
-    #[arg(long, value_name = "N", default_value = "1m")]
-    #[arg(value_parser = number::<u64>(10_000, 1 << 40))]
-    cold_keys: u64,
-    /// Keys of the rows 'cold-start' and 'cold-get'
-    #[arg(long, value_name = "N", default_value = "6m")]
-    #[arg(value_parser = number::<u64>(10_000, 1 << 40))]
-    cold_start_keys: u64,
-    /// Keys of the row 'restart'
-    #[arg(long, value_name = "N", default_value = "5m")]
-    #[arg(value_parser = number::<u64>(1000, 1 << 40))]
-    restart_keys: u64,
-    /// Number of watches of the row 'idle-watches' and of leases of the row 'leases'
-    #[arg(long, value_name = "N", default_value = "1m")]
-    #[arg(value_parser = number::<u64>(1000, 1 << 24))]
-    many: u64,
-    /// Row 'stalled-watches': events written; rows 'users-put' and 'audit-put': puts; row 'users-get': a third
-    /// of the gets
-    #[arg(long, value_name = "N", default_value = "2m")]
-    #[arg(value_parser = number::<u64>(1000, 1 << 40))]
-    stalled_events: u64,
-    /// Row 'expiry': leases that expire together
-    #[arg(long, value_name = "N", default_value = "100k")]
-    #[arg(value_parser = number::<u64>(100, 1 << 24))]
-    expiring: u64,
+    #[command(flatten)]
+    sizes: Sizes,
     /// Row 'kubernetes': changes of objects per second [default: 70 % of what etcd sustains, which
     /// takes 7 minutes to find; with --release, 2000]
     #[arg(long, value_name = "N", value_parser = fraction(1.0, 1e6))]
@@ -204,14 +181,7 @@ fn setup(args: &CompareArgs) -> Result<Setup, String> {
         rounds: args.rounds,
         span: Duration::from_secs(args.seconds),
         client_counts: args.clients.clone(),
-        sizes: Sizes {
-            restart_keys: args.restart_keys,
-            cold_keys: args.cold_keys,
-            cold_start_keys: args.cold_start_keys,
-            many: args.many,
-            stalled_events: args.stalled_events,
-            expiring: args.expiring,
-        },
+        sizes: args.sizes.clone(),
         kubernetes_rate: match args.kubernetes_rate {
             Some(rate) => OnceLock::from(rate),
             None if args.release.is_some() => OnceLock::from(release::KUBERNETES_RATE),

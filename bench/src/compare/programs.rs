@@ -63,12 +63,13 @@ impl Programs {
     }
 
     /// Returns the program of a server.
-    pub fn server(&self, target: Target) -> Option<&Path> {
-        match target {
+    pub fn server(&self, target: Target) -> Result<&Path, String> {
+        let program = match target {
             Target::Quoin => self.quoin.as_deref(),
             Target::Etcd => self.etcd.as_deref(),
             Target::Redis => self.redis.as_deref(),
-        }
+        };
+        program.ok_or_else(|| format!("{} is missing", target.name()))
     }
 }
 

@@ -136,10 +136,8 @@ const fn put_values(value_size: usize, versions: u64) -> Measurement {
     let keys = if value_size > 4096 { 10_000 } else { 100_000 };
     Measurement::Load(Load {
         data: DataSet {
-            keys,
-            value_size,
             versions,
-            ..DataSet::SMALL
+            ..DataSet::new(keys, value_size)
         },
         ..Load::new(Call::Put, Tool::Any, 50, 8)
     })
@@ -153,10 +151,8 @@ const fn steady_puts(seconds: u64, versions: u64) -> Measurement {
         seconds: Some(seconds),
         compact_every: Some(20),
         data: DataSet {
-            keys: 100_000,
-            value_size: 800,
             versions,
-            ..DataSet::SMALL
+            ..DataSet::new(100_000, 800)
         },
         ..Load::new(Call::Put, Tool::Any, 50, 8)
     })

@@ -15,9 +15,11 @@ use super::background::while_running;
 use super::disk;
 use super::figure::ThreadTimes;
 use super::launch::Launch;
+use super::load::DataSet;
 use super::page_cache::MappedFiles;
 use super::threads::Threads;
 use super::tools::load_tool::ToolResult;
+use super::tools::ours;
 use crate::dialer::Dialer;
 use crate::options::{Options, Stop, Target};
 
@@ -52,17 +54,9 @@ impl Server {
         }
         let mut leader = 0;
         if members.len() > 1 {
-            let leads = |member: &Server| -> Result<bool, String> {
-                let status = member.http_request("POST /v3/maintenance/status", "{}")?;
-                let status: Value =
-                    serde_json::from_str(&status).map_err(|error| error.to_string())?;
-                Ok(status["leader"] == status["header"]["member_id"])
-            };
-            let leads: Result<Vec<bool>, String> = members.iter().map(leads).collect();
-            leader = leads?
-                .iter()
-                .position(|leads| *leads)
-                .ok_or("no member leads")?;
+            let statuses: Result<Vec<Value>, String> = members.iter().map(Server::status).collect();
+            let leads = |status: &Value| status["leader"] == status["header"]["member_id"];
+            leader = statuses?.iter().position(leads).ok_or("no member leads")?;
         }
         let mut server = members.swap_remove(leader);
         server.followers = members;
@@ -168,14 +162,49 @@ impl Server {
         }
     }
 
+    /// Makes a call of the JSON gateway; `method` is the path after "/v3/".
+    pub fn call(&self, method: &str, request: &Value) -> Result<Value, String> {
+        let response = self.http_request(&format!("POST /v3/{method}"), &request.to_string())?;
+        serde_json::from_str(&response).map_err(|error| error.to_string())
+    }
+
+    /// Returns the member's status.
+    pub fn status(&self) -> Result<Value, String> {
+        self.call("maintenance/status", &json!({}))
+    }
+
+    /// Makes a linearizable read of one key.
+    pub fn read(&self) -> Result<Value, String> {
+        self.call("kv/range", &json!({"key": "AA=="}))
+    }
+
+    /// Repeats a request until it succeeds; fails at the deadline, or when this server has ended.
+    pub fn retry(
+        &mut self,
+        pause: Duration,
+        deadline: Instant,
+        request: impl Fn(&Server) -> Result<Value, String>,
+    ) -> Result<(), String> {
+        while let Err(error) = request(self) {
+            if matches!(self.child.try_wait(), Ok(Some(_))) || Instant::now() > deadline {
+                return Err(format!("{error}; {}", self.log_tail()));
+            }
+            std::thread::sleep(pause);
+        }
+        Ok(())
+    }
+
+    /// Returns a load of puts on this server; see [`ours::puts`].
+    pub fn puts(&self, data: DataSet, connections: usize, in_flight: usize) -> Options {
+        ours::puts(self.target(), self.address(), data, connections, in_flight)
+    }
+
     /// Compacts at the newest revision.
     pub fn compact(&self) -> Result<(), String> {
-        let newest = self.http_request("POST /v3/kv/range", &json!({"key": "AA=="}).to_string())?;
-        let newest: Value = serde_json::from_str(&newest).map_err(|error| error.to_string())?;
+        let newest = self.read()?;
         let revision = newest["header"]["revision"].as_str();
         let revision = revision.ok_or("the response to a read has no revision")?;
-        let request = json!({ "revision": revision }).to_string();
-        self.http_request("POST /v3/kv/compaction", &request)?;
+        self.call("kv/compaction", &json!({ "revision": revision }))?;
         Ok(())
     }
 
@@ -210,11 +239,6 @@ impl Server {
     /// Returns how to start a member that is added to this server.
     pub fn next_member(&self) -> Launch {
         self.launch.next_member()
-    }
-
-    /// Whether the process has ended.
-    pub fn has_ended(&mut self) -> bool {
-        matches!(self.child.try_wait(), Ok(Some(_)))
     }
 
     pub fn target(&self) -> Target {
@@ -259,7 +283,7 @@ impl Server {
     }
 
     /// Returns the last lines of the server's output.
-    pub fn log_tail(&self) -> String {
+    fn log_tail(&self) -> String {
         let text = fs::read_to_string(self.log()).unwrap_or_default();
         let lines: Vec<&str> = text.lines().rev().take(5).collect();
         lines.into_iter().rev().collect::<Vec<_>>().join("\n")
@@ -362,9 +386,7 @@ impl SavedData {
     pub fn start(&self) -> Result<Server, String> {
         let members = || std::iter::once(self).chain(&self.followers);
         members().try_for_each(SavedData::copy)?;
-        let spawn = |member: &SavedData| Server::spawn(member.launch.clone());
-        let members: Result<Vec<Server>, String> = members().map(spawn).collect();
-        let server = Server::join(members?)?;
+        let server = Server::start(members().map(|it| it.launch.clone()).collect())?;
         server.settle()?;
         Ok(server)
     }

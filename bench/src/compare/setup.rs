@@ -16,6 +16,7 @@ use super::servers::{SavedData, Server, remove};
 use super::tools::load_tool::output;
 use super::tools::ours;
 use crate::options::Target;
+use crate::values::number;
 
 /// The settings of a comparison.
 #[derive(Clone)]
@@ -40,19 +41,32 @@ pub struct Setup {
 }
 
 /// The sizes of experiments that a flag can change.
-#[derive(Clone)]
+#[derive(Debug, Clone, clap::Args)]
 pub struct Sizes {
-    /// The keys of a restarted server.
-    pub restart_keys: u64,
-    /// The keys of a store whose pages are evicted.
+    /// Keys of the rows 'cold-evicted' and 'cold-cluster'
+    #[arg(long, value_name = "N", default_value = "1m")]
+    #[arg(value_parser = number::<u64>(10_000, 1 << 40))]
     pub cold_keys: u64,
-    /// The keys of a server that starts with none of them in memory.
+    /// Keys of the rows 'cold-start' and 'cold-get'
+    #[arg(long, value_name = "N", default_value = "6m")]
+    #[arg(value_parser = number::<u64>(10_000, 1 << 40))]
     pub cold_start_keys: u64,
-    /// The number of idle watches or of leases.
+    /// Keys of the row 'restart'
+    #[arg(long, value_name = "N", default_value = "5m")]
+    #[arg(value_parser = number::<u64>(1000, 1 << 40))]
+    pub restart_keys: u64,
+    /// Number of watches of the row 'idle-watches' and of leases of the row 'leases'
+    #[arg(long, value_name = "N", default_value = "1m")]
+    #[arg(value_parser = number::<u64>(1000, 1 << 24))]
     pub many: u64,
-    /// The number of events written while watches are stalled.
+    /// Row 'stalled-watches': events written; rows 'users-put' and 'audit-put': puts; row 'users-get': a third
+    /// of the gets
+    #[arg(long, value_name = "N", default_value = "2m")]
+    #[arg(value_parser = number::<u64>(1000, 1 << 40))]
     pub stalled_events: u64,
-    /// The number of leases that expire together.
+    /// Row 'expiry': leases that expire together
+    #[arg(long, value_name = "N", default_value = "100k")]
+    #[arg(value_parser = number::<u64>(100, 1 << 24))]
     pub expiring: u64,
 }
 
@@ -95,25 +109,15 @@ impl Setup {
         self.start_in(&self.data, target, mode, 1)
     }
 
-    /// Starts a server and writes a data set.
+    /// Starts a server, or a cluster, and writes a data set; returns the leader.
     pub fn start_with(&self, target: Target, mode: Mode, data: DataSet) -> Result<Server, String> {
-        let server = self.start(target, mode)?;
+        let server = self.start_cluster(target, mode, data.members)?;
         ours::write_data_set(target, server.address(), data)?;
         Ok(server)
     }
 
     /// Starts a cluster of `size` members on empty directories; returns its leader.
-    pub fn start_cluster(&self, target: Target, size: usize) -> Result<Server, String> {
-        self.start_cluster_in(target, Mode::Usual, size)
-    }
-
-    /// Like [`Setup::start_cluster`], with a variant of the server.
-    pub fn start_cluster_in(
-        &self,
-        target: Target,
-        mode: Mode,
-        size: usize,
-    ) -> Result<Server, String> {
+    pub fn start_cluster(&self, target: Target, mode: Mode, size: usize) -> Result<Server, String> {
         self.start_in(&self.data, target, mode, size)
     }
 
@@ -137,7 +141,7 @@ impl Setup {
         size: usize,
         write: impl FnOnce(SocketAddr) -> Result<T, String>,
     ) -> Result<(SavedData, T), String> {
-        let server = self.start_cluster(target, size)?;
+        let server = self.start_cluster(target, Mode::Usual, size)?;
         let written = write(server.address())?;
         server.settle()?;
         Ok((server.keep()?, written))
@@ -150,10 +154,8 @@ impl Setup {
         mode: Mode,
         size: usize,
     ) -> Result<Server, String> {
-        let name = target.name();
-        let program = self.programs.server(target);
-        let program = program.ok_or_else(|| format!("{name} is missing"))?;
-        let folder = data.join(name);
+        let program = self.programs.server(target)?;
+        let folder = data.join(target.name());
         remove(&folder)?;
         if mode == Mode::Tls {
             let quoinctl = self.programs.quoinctl.as_ref();

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Instant;
 
 use super::{Experiment, Round};
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::{DataSet, Side};
 use crate::compare::servers::Server;
@@ -17,11 +17,7 @@ use crate::options::Target;
 pub const BACKUP: Experiment = Experiment::prepared("snapshot-save", prepare);
 
 /// A gibibyte of values.
-const DATA: DataSet = DataSet {
-    keys: 1 << 20,
-    value_size: 1 << 10,
-    ..DataSet::SMALL
-};
+const DATA: DataSet = DataSet::new(1 << 20, 1 << 10);
 
 fn prepare(setup: &Setup, _: Side) -> Result<Round<'_>, String> {
     let programs = &setup.programs;
@@ -32,12 +28,9 @@ fn prepare(setup: &Setup, _: Side) -> Result<Round<'_>, String> {
     let server = setup.start_with(Target::Quoin, mode, DATA)?;
     server.wait_for_checkpoints()?;
     Ok(Box::new(move || {
-        Ok(Sample {
-            figures: Figures::from([(Figure::Seconds, save(quoinctl, &server)?)]),
-            undisturbed: Figures::from([(Figure::Seconds, save(etcdctl, &server)?)]),
-            load: "'snapshot save' of 1 GiB with each program, from the same server".into(),
-            ..Sample::default()
-        })
+        let (ours, theirs) = (save(quoinctl, &server)?, save(etcdctl, &server)?);
+        let load = "'snapshot save' of 1 GiB with each program, from the same server";
+        Ok(Sample::of(load).compared(Figure::Seconds, ours, theirs))
     }))
 }
 

@@ -8,11 +8,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::Experiment;
 use crate::compare::background::while_running;
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;
 use crate::compare::setup::Setup;
-use crate::compare::tools::ours;
 use crate::floor::SyncedFile;
 use crate::options::{Stop, Target};
 use crate::report::micros;
@@ -22,7 +21,7 @@ pub const CHECKPOINT: Experiment = Experiment::alone("checkpoint", round);
 fn round(setup: &Setup) -> Result<Sample, String> {
     // The debug messages report checkpoints.
     let server = setup.start_with(Target::Quoin, Mode::DebugLog, DataSet::SMALL)?;
-    let mut options = ours::puts(Target::Quoin, server.address(), DataSet::SMALL, (64, 1));
+    let mut options = server.puts(DataSet::SMALL, 64, 1);
     // Checkpoints are seconds apart, so a shorter load might contain none.
     options.stop = Stop::After(setup.span.max(Duration::from_secs(20)));
     options.trace = true;
@@ -41,12 +40,10 @@ fn round(setup: &Setup) -> Result<Sample, String> {
     });
     let puts = during_and_between(puts, &windows)?;
     let syncs = during_and_between(syncs.into_iter(), &windows)?;
-    Ok(Sample {
-        figures: Figures::from([(Figure::P99, puts.0), (Figure::SyncP99, syncs.0)]),
-        undisturbed: Figures::from([(Figure::P99, puts.1), (Figure::SyncP99, syncs.1)]),
-        load: "puts 64x1, and a synced write of 4 KiB every 5 ms".into(),
-        ..Sample::default()
-    })
+    let load = "puts 64x1, and a synced write of 4 KiB every 5 ms";
+    Ok(Sample::of(load)
+        .compared(Figure::P99, puts.0, puts.1)
+        .compared(Figure::SyncP99, syncs.0, syncs.1))
 }
 
 /// A period of time.

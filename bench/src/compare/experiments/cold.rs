@@ -1,14 +1,12 @@
 //! Data that is not in memory: many clients read random keys, while a neighbour reads one key that
 //! is in memory. The same load on the warm store is the undisturbed measurement.
 
-use std::net::SocketAddr;
 use std::time::Duration;
-
-use serde_json::Value;
 
 use super::{Experiment, Round};
 use crate::compare::background::while_running;
 use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::launch::Mode;
 use crate::compare::load::{DataSet, Side};
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
@@ -18,25 +16,19 @@ use crate::options::{Leases, Options, Stop, Target, Workload};
 use crate::report::format_count;
 
 /// The pages of a running server are evicted. Both sides are driven over gRPC.
-pub const EVICTED: Experiment = Experiment {
-    group: "cold",
-    ..Experiment::prepared("cold-evicted", prepare_evicted)
-};
+pub const EVICTED: Experiment =
+    Experiment::prepared("cold-evicted", prepare_evicted).in_group("cold");
 
 /// A server with a larger store starts with none of it in memory.
-pub const START: Experiment = Experiment {
-    group: "cold",
-    ..Experiment::prepared("cold-start", prepare_start)
-};
+pub const START: Experiment = Experiment::prepared("cold-start", prepare_start).in_group("cold");
 
 /// The pages of three members are evicted; clients also write, and renew leases.
-pub const CLUSTER: Experiment = Experiment {
-    group: "cold",
-    ..Experiment::prepared("cold-cluster", prepare_cluster)
-};
+pub const CLUSTER: Experiment =
+    Experiment::prepared("cold-cluster", prepare_cluster).in_group("cold");
 
 /// The connections that read random keys, and the requests in flight on each.
-const READERS: (usize, usize) = (50, 8);
+const READERS: usize = 50;
+const READS_EACH: usize = 8;
 /// The neighbour's gets per second.
 const NEIGHBOUR_RATE: f64 = 200.0;
 /// Enough that slow responses do not hold back its next requests.
@@ -107,13 +99,10 @@ impl Store {
     fn write(setup: &Setup, side: Side, keys: u64, members: usize) -> Result<Store, String> {
         let target = side.target().ok_or("no server to read from")?;
         let data = DataSet {
-            keys,
-            value_size: 1024,
-            versions: 1,
             members,
+            ..DataSet::new(keys, 1024)
         };
-        let leader = setup.start_cluster(target, members)?;
-        ours::write_data_set(target, leader.address(), data)?;
+        let leader = setup.start_with(target, Mode::Usual, data)?;
         // Pages that are only in the server's own memory cannot be evicted.
         leader.wait_for_checkpoints()?;
         Ok(Store { leader, data })
@@ -137,7 +126,8 @@ impl Store {
                 distribution: Distribution::Sequential,
                 serializable: true,
                 stop: Stop::Total(self.data.keys),
-                ..self.gets(member.target(), member.address(), (16, 32))
+                workload: Workload::Get,
+                ..member.puts(self.data, 16, 32)
             })?;
         }
         Ok(())
@@ -164,10 +154,12 @@ impl Store {
         self.leader.kill_and_resume().map(drop)
     }
 
-    fn gets(&self, protocol: Target, server: SocketAddr, shape: (usize, usize)) -> Options {
+    /// Returns gets of random keys from the leader.
+    fn gets(&self, protocol: Target, connections: usize, in_flight: usize) -> Options {
         Options {
+            target: protocol,
             workload: Workload::Get,
-            ..ours::puts(protocol, server, self.data, shape)
+            ..self.leader.puts(self.data, connections, in_flight)
         }
     }
 
@@ -182,17 +174,16 @@ impl Store {
 
     /// Returns the rate of the random gets, and the latencies of the neighbour.
     fn read(&self, protocol: Target, time: Duration) -> Result<Figures, String> {
-        let address = self.leader.address();
         let mut neighbour = Options {
             keys: 1,
             stop: Stop::Total(1),
-            ..self.gets(protocol, address, (1, NEIGHBOUR_IN_FLIGHT))
+            ..self.gets(protocol, 1, NEIGHBOUR_IN_FLIGHT)
         };
         // This brings the neighbour's key into memory.
         ours::run(&neighbour)?;
         neighbour.rate = Some(NEIGHBOUR_RATE);
         neighbour.stop = Stop::After(time);
-        let readers = self.on_all_members(self.gets(protocol, address, READERS), time);
+        let readers = self.on_all_members(self.gets(protocol, READERS, READS_EACH), time);
         let (mut neighbour, readers) =
             while_running(|_| ours::run(&readers), || ours::run(&neighbour))?;
         neighbour.figures.insert(Figure::Rate, readers.rate());
@@ -202,8 +193,8 @@ impl Store {
     /// Like [`Store::read`], while random keys are written and leases are renewed. Fails if the
     /// cluster holds an election, or if a lease expires.
     fn read_write_and_renew(&self, time: Duration) -> Result<Figures, String> {
-        let (protocol, address) = (self.leader.target(), self.leader.address());
-        let mut puts = ours::puts(protocol, address, self.data, (6, 32));
+        let protocol = self.leader.target();
+        let mut puts = self.leader.puts(self.data, 6, 32);
         puts.rate = Some(PUT_RATE);
         let puts = self.on_all_members(puts, time);
         let each_lease = Options {
@@ -211,7 +202,7 @@ impl Store {
             distribution: Distribution::Sequential,
             leases: Leases::new(LEASES, TTL as i64),
             stop: Stop::Total(LEASES),
-            ..ours::puts(protocol, address, self.data, (3, 32))
+            ..self.leader.puts(self.data, 3, 32)
         };
         let mut renewals = self.on_all_members(each_lease.clone(), time);
         renewals.preload = true;
@@ -238,20 +229,19 @@ impl Store {
     /// Returns the highest Raft term of all members.
     fn term(&self) -> Result<u64, String> {
         self.members().try_fold(0, |highest: u64, member| {
-            let text = member.http_request("POST /v3/maintenance/status", "{}")?;
-            let status: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+            let status = member.status()?;
             let term = status["raftTerm"].as_str().and_then(|it| it.parse().ok());
             Ok(highest.max(term.ok_or("a member's status has no raftTerm")?))
         })
     }
 
     fn sample(&self, cold: Figures, warm: Figures, how: &str) -> Sample {
-        let (keys, (connections, each)) = (format_count(self.data.keys as f64), READERS);
+        let keys = format_count(self.data.keys as f64);
         Sample {
             figures: cold,
             undisturbed: warm,
             load: format!(
-                "a neighbour's gets beside random gets {connections}x{each} of {keys} keys of \
+                "a neighbour's gets beside random gets {READERS}x{READS_EACH} of {keys} keys of \
                  1 KiB, {how}"
             ),
             ..Sample::default()

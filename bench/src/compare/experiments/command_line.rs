@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use super::{Experiment, Round};
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::Side;
 use crate::compare::servers::Server;
@@ -31,11 +31,8 @@ fn prepare(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
         let median = spread(times.into_iter())
             .ok_or("no put was measured")?
             .median;
-        Ok(Sample {
-            figures: Figures::from([(Figure::P50, median)]),
-            load: format!("{PUTS} times '{name} put'"),
-            ..Sample::default()
-        })
+        let load = format!("{PUTS} times '{name} put'");
+        Ok(Sample::of(load).with(Figure::P50, median))
     }))
 }
 

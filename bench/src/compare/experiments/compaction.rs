@@ -6,11 +6,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::{Experiment, Round};
 use crate::compare::background::while_running;
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::load::{DataSet, Side};
 use crate::compare::servers::{SavedData, Server};
 use crate::compare::setup::Setup;
-use crate::compare::tools::ours;
 use crate::options::{Stop, Target};
 use crate::record::before_and_during;
 use crate::report::micros;
@@ -38,10 +37,8 @@ const AFTER: Duration = Duration::from_secs(5);
 
 fn prepare(setup: &Setup, side: Side, keys: u64, versions: u64) -> Result<Round<'_>, String> {
     let data = DataSet {
-        keys,
-        value_size: 800,
         versions,
-        ..DataSet::SMALL
+        ..DataSet::new(keys, 800)
     };
     let saved = setup.save(side.target().ok_or("no server to compact")?, data)?;
     Ok(Box::new(move || compact_under_load(&saved, data)))
@@ -51,7 +48,7 @@ fn prepare(setup: &Setup, side: Side, keys: u64, versions: u64) -> Result<Round<
 fn compact_under_load(saved: &SavedData, data: DataSet) -> Result<Sample, String> {
     let server = saved.start()?;
     let purge_limit = PURGE_LIMIT.mul_f64((data.keys * data.versions) as f64 / 1e6);
-    let mut options = ours::puts(server.target(), server.address(), data, (CONNECTIONS, 32));
+    let mut options = server.puts(data, CONNECTIONS, 32);
     options.rate = Some(RATE);
     options.trace = true;
     options.stop = Stop::After(BEFORE + purge_limit);
@@ -74,20 +71,12 @@ fn compact_under_load(saved: &SavedData, data: DataSet) -> Result<Sample, String
     let at = at.duration_since(outcome.began).map_or(0, nanos);
     let until = at + nanos(purged_after.max(AFTER));
     let (before, after) = before_and_during(&outcome.trace, at, until);
-    let figures = |latencies: &hdrhistogram::Histogram<u64>| {
-        Figures::from([
-            (Figure::P99, micros(latencies.value_at_quantile(0.99))),
-            (Figure::Max, micros(latencies.max())),
-        ])
-    };
-    Ok(Sample {
-        figures: figures(&after),
-        undisturbed: figures(&before),
-        load: "puts of 800 B, 1000 a second, from the compaction until the pages in use are at \
-               most twice what is retained"
-            .into(),
-        ..Sample::default()
-    })
+    let [p99, usual_p99] = [&after, &before].map(|it| micros(it.value_at_quantile(0.99)));
+    let load = "puts of 800 B, 1000 a second, from the compaction until the pages in use are at \
+            most twice what is retained";
+    Ok(Sample::of(load)
+        .compared(Figure::P99, p99, usual_p99)
+        .compared(Figure::Max, micros(after.max()), micros(before.max())))
 }
 
 /// Compacts after [`BEFORE`]. Returns the time of the compaction, and how long it took until the

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{Experiment, Round};
 use crate::compare::disk;
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::{Launch, Mode};
 use crate::compare::load::{DataSet, Side};
 use crate::compare::servers::{Server, remove};
@@ -48,10 +48,8 @@ struct Cost {
 fn prepare(setup: &Setup, _: Side) -> Result<Round<'_>, String> {
     let snapshot = Snapshot::save(setup, 1)?;
     Ok(Box::new(move || {
-        let (quoin, etcd) = (
-            snapshot.serve(Target::Quoin)?,
-            snapshot.serve(Target::Etcd)?,
-        );
+        let quoin = snapshot.serve(Target::Quoin)?;
+        let etcd = snapshot.serve(Target::Etcd)?;
         let peer_seconds = etcd.restore_seconds + etcd.start_seconds;
         Ok(sample(&quoin, peer_seconds, 1))
     }))
@@ -64,40 +62,27 @@ fn measure_large(setup: &Setup) -> Result<Sample, String> {
 }
 
 fn sample(quoin: &Cost, peer_seconds: f64, gibibytes: u64) -> Sample {
-    Sample {
-        figures: Figures::from([
-            (Figure::Seconds, quoin.start_seconds),
-            (Figure::Memory, quoin.memory),
-        ]),
-        undisturbed: Figures::from([(Figure::Seconds, peer_seconds)]),
-        load: format!("a start on etcd's data directory with {gibibytes} GiB of values"),
-        ..Sample::default()
-    }
+    let load = format!("a start on etcd's data directory with {gibibytes} GiB of values");
+    Sample::of(load)
+        .compared(Figure::Seconds, quoin.start_seconds, peer_seconds)
+        .with(Figure::Memory, quoin.memory)
 }
 
 /// Returns the number of keys and the revision.
 fn count(server: &Server) -> Result<Value, String> {
     let all = json!({"key": "AA==", "range_end": "AA==", "count_only": true});
-    let response = server.http_request("POST /v3/kv/range", &all.to_string())?;
-    let response: Value = serde_json::from_str(&response).map_err(|error| error.to_string())?;
+    let response = server.call("kv/range", &all)?;
     Ok(json!([response["count"], response["header"]["revision"]]))
 }
 
 fn etcdctl(setup: &Setup) -> Result<&Path, &'static str> {
-    setup
-        .programs
-        .etcdctl
-        .as_deref()
-        .ok_or("etcdctl is missing")
+    let program = setup.programs.etcdctl.as_deref();
+    program.ok_or("etcdctl is missing")
 }
 
 impl Snapshot<'_> {
     fn save(setup: &Setup, gibibytes: u64) -> Result<Snapshot<'_>, String> {
-        let data = DataSet {
-            keys: gibibytes << 20,
-            value_size: 1 << 10,
-            ..DataSet::SMALL
-        };
+        let data = DataSet::new(gibibytes << 20, 1 << 10);
         let etcd = setup.start_with(Target::Etcd, Mode::Usual, data)?;
         let snapshot = Snapshot {
             setup,
@@ -129,19 +114,12 @@ impl Snapshot<'_> {
         let restore_seconds = began.elapsed().as_secs_f64();
         disk::wait_until_steady(&self.folder)?;
 
-        let program = self.setup.programs.server(target);
-        let program = program.ok_or_else(|| format!("{} is missing", target.name()))?;
+        let program = self.setup.programs.server(target)?;
         let memory = Arc::new(AtomicU64::new(0));
         let launch = Launch::members(target, program, &folder, Mode::Usual, 1, &memory).remove(0);
         let began = Instant::now();
         let mut server = Server::spawn(launch)?;
-        let read = || json!({"key": "AA=="}).to_string();
-        while let Err(error) = server.http_request("POST /v3/kv/range", &read()) {
-            if server.has_ended() || began.elapsed() > START_LIMIT {
-                return Err(format!("{error}; {}", server.log_tail()));
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        server.retry(Duration::from_millis(10), began + START_LIMIT, Server::read)?;
         let cost = Cost {
             restore_seconds,
             start_seconds: began.elapsed().as_secs_f64(),

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::Experiment;
 use super::pair::Pair;
 use crate::compare::background::while_running;
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::Sample;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
 
@@ -29,21 +29,16 @@ const ALL_KEYS: &str = r#""key":"AA==","range_end":"AA==""#;
 
 fn round(setup: &Setup) -> Result<Sample, String> {
     let pair = Pair::start(setup)?;
-    let (rates, events) = while_running(
+    let load = "puts 50x32 with the requests of the dashboard's load and keys, and as many on a \
+            server without them, in turns";
+    let (sample, events) = while_running(
         |ended| show(&pair.disturbed, ended),
-        || pair.put_in_turns(WRITES),
+        || pair.put_in_turns(WRITES, load),
     )?;
     if events == 0 {
         return Err("the page's watch has received no event".into());
     }
-    Ok(Sample {
-        figures: Figures::from([(Figure::Rate, rates.0)]),
-        undisturbed: Figures::from([(Figure::Rate, rates.1)]),
-        load: "puts 50x32 with the requests of the dashboard's load and keys, and as many on a \
-               server without them, in turns"
-            .into(),
-        ..Sample::default()
-    })
+    Ok(sample)
 }
 
 /// Makes the requests until the end; returns the number of events that the watches have received.

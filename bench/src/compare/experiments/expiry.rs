@@ -1,7 +1,7 @@
 //! Many leases, each with a key, that expire within a second while puts continue.
 
 use super::Experiment;
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::setup::Setup;
 use crate::expiry::{self, ExpiryPlan};
@@ -17,17 +17,12 @@ fn round(setup: &Setup) -> Result<Sample, String> {
     if outcome.failed() > 0 {
         return Err(format!("{:?}", outcome.errors));
     }
-    Ok(Sample {
-        figures: Figures::from([
-            (Figure::Seconds, outcome.percentile(100.0) as f64 / 1e9),
-            (Figure::P99, micros(puts.during)),
-        ]),
-        undisturbed: Figures::from([(Figure::P99, micros(puts.before))]),
-        load: format!(
-            "from when the first of {} leases is due until all of their keys are gone; beside it \
-             puts 64x1",
-            format_count(setup.sizes.expiring as f64)
-        ),
-        ..Sample::default()
-    })
+    let load = format!(
+        "from when the first of {} leases is due until all of their keys are gone; beside it \
+         puts 64x1",
+        format_count(setup.sizes.expiring as f64)
+    );
+    Ok(Sample::of(load)
+        .with(Figure::Seconds, outcome.percentile(100.0) as f64 / 1e9)
+        .compared(Figure::P99, micros(puts.during), micros(puts.before)))
 }

@@ -5,19 +5,19 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 
-use super::{Experiment, Round};
+use super::Experiment;
 use crate::compare::background::while_running;
-use crate::compare::figure::{Figure, Figures, Sample};
-use crate::compare::load::{DataSet, Side};
+use crate::compare::figure::{Figure, Sample};
+use crate::compare::launch::Mode;
+use crate::compare::load::DataSet;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
-use crate::compare::tools::ours;
 use crate::grpc_messages::{PUT, put};
 use crate::misbehaving::{self, grpc};
-use crate::options::Stop;
+use crate::options::{Stop, Target};
 use crate::spread::spread;
 
-pub const FAILOVER: Experiment = Experiment::prepared("failover", prepare);
+pub const FAILOVER: Experiment = Experiment::on_servers("failover", round);
 
 /// The number of leaders that are killed in a round. Elections begin after a random time, so a single
 /// one means little.
@@ -29,30 +29,26 @@ const BEFORE: Duration = Duration::from_secs(1);
 /// The interval at which puts are sent to the other members.
 const INTERVAL: Duration = Duration::from_millis(10);
 
-fn prepare(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
-    let target = side.target().ok_or("only a cluster has a leader")?;
-    Ok(Box::new(move || {
-        let mut leader = setup.start_cluster(target, 3)?;
-        let mut outages = Vec::new();
-        for _ in 0..KILLS {
-            outages.push(kill_under_load(&mut leader)?.as_secs_f64() * 1e6);
-            leader = leader.rejoin()?;
-        }
-        let outages = spread(outages.into_iter()).ok_or("no leader was killed")?;
-        Ok(Sample {
-            figures: Figures::from([(Figure::P50, outages.median), (Figure::Max, outages.max)]),
-            load: format!(
-                "both: from SIGKILL until another member acknowledges a put over gRPC, {KILLS} times"
-            ),
-            ..Sample::default()
-        })
-    }))
+fn round(setup: &Setup, target: Target) -> Result<Sample, String> {
+    let mut leader = setup.start_cluster(target, Mode::Usual, 3)?;
+    let mut outages = Vec::new();
+    for _ in 0..KILLS {
+        outages.push(kill_under_load(&mut leader)?.as_secs_f64() * 1e6);
+        leader = leader.rejoin()?;
+    }
+    let outages = spread(outages.into_iter()).ok_or("no leader was killed")?;
+    let load = format!(
+        "both: from SIGKILL until another member acknowledges a put over gRPC, {KILLS} times"
+    );
+    Ok(Sample::of(load)
+        .with(Figure::P50, outages.median)
+        .with(Figure::Max, outages.max))
 }
 
 /// Returns the time from the leader's death until a new write is acknowledged.
 fn kill_under_load(leader: &mut Server) -> Result<Duration, String> {
     // With writes in flight, the logs of the followers may differ, and then only one can be elected.
-    let mut load = ours::puts(leader.target(), leader.address(), DataSet::SMALL, (8, 1));
+    let mut load = leader.puts(DataSet::SMALL, 8, 1);
     load.rate = Some(1000.0);
     load.stop = Stop::After(BEFORE + BEFORE / 2);
     let others: Vec<SocketAddr> = leader.followers.iter().map(Server::address).collect();

@@ -2,7 +2,7 @@
 
 use super::Experiment;
 use super::pair::Pair;
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::setup::Setup;
 use crate::options::{Options, Target};
 use crate::report::format_count;
@@ -34,16 +34,12 @@ fn round(setup: &Setup) -> Result<Sample, String> {
     // Closes the connections of `few`, whose memory was subtracted. Those of `many` stay open.
     drop(few);
     let each = most.saturating_sub(least) as f64 / total as f64;
-    let rates = pair.put_in_turns(WRITES)?;
+    let load = format!(
+        "RssAnon of {} watches of a key each, beyond their {CONNECTIONS} connections; puts \
+         50x32 of other keys, and as many on a server without watches, in turns",
+        format_count(total as f64)
+    );
+    let sample = pair.put_in_turns(WRITES, &load)?;
     drop(many);
-    Ok(Sample {
-        figures: Figures::from([(Figure::MemoryEach, each), (Figure::Rate, rates.0)]),
-        undisturbed: Figures::from([(Figure::Rate, rates.1)]),
-        load: format!(
-            "RssAnon of {} watches of a key each, beyond their {CONNECTIONS} connections; puts \
-             50x32 of other keys, and as many on a server without watches, in turns",
-            format_count(total as f64)
-        ),
-        ..Sample::default()
-    })
+    Ok(sample.with(Figure::MemoryEach, each))
 }

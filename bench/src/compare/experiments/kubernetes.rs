@@ -55,11 +55,8 @@ fn prepare(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
             let [_, p99, ..] = kind.latencies;
             (Figure::P99Of(kind.name), micros(p99))
         });
-        Ok(Sample {
-            figures: kinds.collect(),
-            load: format!("both: {rate:.0} changes/s of 30 000 objects"),
-            ..Sample::default()
-        })
+        let load = format!("both: {rate:.0} changes/s of 30 000 objects");
+        Ok(Sample::of(load).with_all(kinds))
     }))
 }
 

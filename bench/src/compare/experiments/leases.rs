@@ -1,7 +1,7 @@
 //! The memory of many live leases.
 
 use super::Experiment;
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;
 use crate::compare::setup::Setup;
@@ -19,7 +19,7 @@ fn round(setup: &Setup) -> Result<Sample, String> {
             leases: Leases::new(count, 86_400),
             preload: true,
             stop: Stop::Total(1),
-            ..ours::puts(Target::Quoin, server.address(), DataSet::SMALL, (50, 32))
+            ..server.puts(DataSet::SMALL, 50, 32)
         })
     };
     let many = setup.sizes.many;
@@ -29,9 +29,6 @@ fn round(setup: &Setup) -> Result<Sample, String> {
     grant(many)?;
     let after = server.settled_memory()?;
     let each = after.saturating_sub(before) as f64 / many as f64;
-    Ok(Sample {
-        figures: Figures::from([(Figure::MemoryEach, each)]),
-        load: format!("RssAnon of {} live leases", format_count(many as f64)),
-        ..Sample::default()
-    })
+    let load = format!("RssAnon of {} live leases", format_count(many as f64));
+    Ok(Sample::of(load).with(Figure::MemoryEach, each))
 }

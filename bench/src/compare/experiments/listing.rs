@@ -9,26 +9,18 @@ use crate::compare::setup::Setup;
 use crate::compare::tools::h2load;
 
 /// The experiment with one response.
-pub const LISTING_UNARY: Experiment = Experiment {
-    group: "listing",
-    ..Experiment::prepared("listing-unary", |setup, side| {
-        prepare(setup, side, Call::List)
-    })
-};
+pub const LISTING_UNARY: Experiment = Experiment::prepared("listing-unary", |setup, side| {
+    prepare(setup, side, Call::List)
+})
+.in_group("listing");
 
 /// The experiment with a stream.
-pub const LISTING_STREAM: Experiment = Experiment {
-    group: "listing",
-    ..Experiment::prepared("listing-stream", |setup, side| {
-        prepare(setup, side, Call::ListStream)
-    })
-};
+pub const LISTING_STREAM: Experiment = Experiment::prepared("listing-stream", |setup, side| {
+    prepare(setup, side, Call::ListStream)
+})
+.in_group("listing");
 
-const DATA: DataSet = DataSet {
-    keys: 100_000,
-    value_size: 1024,
-    ..DataSet::SMALL
-};
+const DATA: DataSet = DataSet::new(100_000, 1024);
 
 fn prepare(setup: &Setup, side: Side, call: Call) -> Result<Round<'_>, String> {
     let program = setup.programs.h2load.as_ref();
@@ -41,21 +33,18 @@ fn prepare(setup: &Setup, side: Side, call: Call) -> Result<Round<'_>, String> {
             // Eight lists, one after the other. With windows of 1 GiB, the server never waits for
             // the client.
             let flags = ["-c", "1", "-m", "1", "-w", "30", "-W", "30", "-n", "8"];
-            h2load::run(program, &setup.data, server.address(), (call, DATA), &flags)
+            h2load::run(program, &setup.data, server.address(), call, DATA, &flags)
         })?;
         // At least one page, because the ratio needs a number other than 0.
         let grown = peak.saturating_sub(before).max(4096);
-        let mut figures = found.figures;
-        figures.insert(Figure::Memory, grown as f64);
-        Ok(Sample {
-            figures,
-            load: format!(
-                "both: h2load, {} of {} keys of {} B; growth of RssAnon from a fresh start",
-                call.name(),
-                DATA.keys,
-                DATA.value_size
-            ),
-            ..Sample::default()
-        })
+        let load = format!(
+            "both: h2load, {} of {} keys of {} B; growth of RssAnon from a fresh start",
+            call.name(),
+            DATA.keys,
+            DATA.value_size
+        );
+        Ok(Sample::of(load)
+            .with_all(found.figures)
+            .with(Figure::Memory, grown as f64))
     }))
 }

@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 
 use super::Experiment;
 use crate::compare::background::while_running;
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;
 use crate::compare::servers::{Server, remove};
 use crate::compare::setup::Setup;
-use crate::compare::tools::ours;
 use crate::options::{Stop, Target};
 
 pub const LIVE_MOVE: Experiment = Experiment::alone("live-move", round);
@@ -21,27 +20,16 @@ pub const LIVE_MOVE: Experiment = Experiment::alone("live-move", round);
 const RATE: f64 = 1000.0;
 
 fn round(setup: &Setup) -> Result<Sample, String> {
-    let pause = |keys| {
-        let data = DataSet {
-            keys,
-            value_size: 4 << 10,
-            ..DataSet::SMALL
-        };
-        measure(setup, data).map(|seconds| Figures::from([(Figure::Seconds, seconds)]))
-    };
-    Ok(Sample {
-        figures: pause(1 << 18)?,
-        undisturbed: pause(2500)?,
-        load: "from stopping etcd's writes to 'stop etcd now', with 1 GiB and 1000 puts/s".into(),
-        ..Sample::default()
-    })
+    let pause = |keys| measure(setup, DataSet::new(keys, 4 << 10));
+    let load = "from stopping etcd's writes to 'stop etcd now', with 1 GiB and 1000 puts/s";
+    Ok(Sample::of(load).compared(Figure::Seconds, pause(1 << 18)?, pause(2500)?))
 }
 
 /// Returns the seconds of the pause in the move of an etcd with this data.
 fn measure(setup: &Setup, data: DataSet) -> Result<f64, String> {
     let etcd = setup.start_with(Target::Etcd, Mode::Usual, data)?;
     etcd.settle()?;
-    let mut puts = ours::puts(Target::Etcd, etcd.address(), data, (8, 8));
+    let mut puts = etcd.puts(data, 8, 8);
     puts.rate = Some(RATE);
     puts.stop = Stop::After(Duration::from_secs(1));
     let (pause, ()) = while_running(

@@ -30,6 +30,7 @@ pub mod users;
 use super::figure::Sample;
 use super::load::Side;
 use super::setup::Setup;
+use crate::options::Target;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Experiment {
@@ -46,8 +47,12 @@ pub struct Experiment {
 enum Method {
     Once(fn(&Setup) -> Result<Sample, String>),
     Alone(fn(&Setup) -> Result<Sample, String>),
+    OnServers(OnServer),
     Prepared(Prepare),
 }
+
+/// Measures one round on a server of its own.
+type OnServer = fn(&Setup, Target) -> Result<Sample, String>;
 
 /// Prepares an experiment on one side, for example by writing its data.
 type Prepare = for<'a> fn(&'a Setup, Side) -> Result<Round<'a>, String>;
@@ -74,9 +79,19 @@ impl Experiment {
         Experiment::new(name, Method::Alone(round))
     }
 
+    /// Returns an experiment that measures the server of each side, anew in each round.
+    pub const fn on_servers(name: &'static str, round: OnServer) -> Experiment {
+        Experiment::new(name, Method::OnServers(round))
+    }
+
     /// Returns an experiment that is prepared on each side before its first round.
     pub const fn prepared(name: &'static str, prepare: Prepare) -> Experiment {
         Experiment::new(name, Method::Prepared(prepare))
+    }
+
+    /// Lets the name `group` select the experiment, together with others.
+    pub const fn in_group(self, group: &'static str) -> Experiment {
+        Experiment { group, ..self }
     }
 
     /// Marks the experiment as one that starts no server.
@@ -104,6 +119,10 @@ impl Experiment {
                 Ok(Box::new(move || Ok(sample.take().unwrap_or_default())))
             }
             Method::Alone(round) => Ok(Box::new(move || round(setup))),
+            Method::OnServers(round) => {
+                let target = side.target().ok_or("this side has no server")?;
+                Ok(Box::new(move || round(setup, target)))
+            }
             Method::Prepared(prepare) => prepare(setup, side),
         }
     }

@@ -9,9 +9,8 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use super::{Experiment, Prepare, Round};
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
-use crate::compare::load::Side;
 use crate::compare::setup::Setup;
 use crate::misbehaving::floods::{self, Flood};
 use crate::misbehaving::neighbour::{Times, beside};
@@ -23,23 +22,20 @@ use crate::spread::spread;
 pub const GROUP: &str = "neighbour";
 
 /// Floods of frames on one connection.
-pub const HTTP2: Experiment = experiment("neighbour-http2", |setup, side| {
-    Ok(Box::new(move || {
-        beside_floods(setup, side, floods::http2())
-    }))
-});
+pub const HTTP2: Experiment = Experiment::on_servers("neighbour-http2", |setup, target| {
+    beside_floods(setup, target, floods::http2())
+})
+.in_group(GROUP);
 
 /// Endless and pipelined requests on one connection.
-pub const HTTP1: Experiment = experiment("neighbour-http1", |setup, side| {
-    Ok(Box::new(move || {
-        beside_floods(setup, side, floods::http1())
-    }))
-});
+pub const HTTP1: Experiment = Experiment::on_servers("neighbour-http1", |setup, target| {
+    beside_floods(setup, target, floods::http1())
+})
+.in_group(GROUP);
 
 /// Large reads on the connection of a watch.
-pub const PROGRESS: Experiment = experiment("neighbour-progress", |setup, side| {
-    Ok(Box::new(move || watch_progress(setup, side)))
-});
+pub const PROGRESS: Experiment =
+    Experiment::on_servers("neighbour-progress", watch_progress).in_group(GROUP);
 
 /// Clients that fill the server's buffers.
 pub const CROWDS: Experiment = experiment("neighbour-crowds", |setup, _| {
@@ -84,15 +80,11 @@ pub const LIST_P99: Figure = Figure::P99Of("list");
 const ALONE: Duration = Duration::from_secs(1);
 
 const fn experiment(name: &'static str, prepare: Prepare) -> Experiment {
-    Experiment {
-        group: GROUP,
-        ..Experiment::prepared(name, prepare)
-    }
+    Experiment::prepared(name, prepare).in_group(GROUP)
 }
 
 /// Returns the longest get beside any of the floods.
-fn beside_floods(setup: &Setup, side: Side, floods: Vec<Flood>) -> Result<Sample, String> {
-    let target = side.target().ok_or("no server to flood")?;
+fn beside_floods(setup: &Setup, target: Target, floods: Vec<Flood>) -> Result<Sample, String> {
     let mut delays = Vec::new();
     for flood in floods {
         let (name, server) = (flood.name, setup.start(target, Mode::Usual)?);
@@ -133,16 +125,11 @@ fn rounds(
             usual_lists.extend(found.alone.lists);
         }
         let usual = spread(usual.into_iter()).ok_or("there is no client")?;
-        let mut sample = worst(&delays, figure);
+        let mut sample = worst(&delays, figure).with(Figure::Seconds, restart.as_secs_f64());
         sample.undisturbed.insert(figure, usual.median);
-        sample
-            .figures
-            .insert(Figure::Seconds, restart.as_secs_f64());
         if list.is_some() {
-            sample.figures.insert(LIST_P99, percentile(&lists, 99));
-            sample
-                .undisturbed
-                .insert(LIST_P99, percentile(&usual_lists, 99));
+            let (p99, usual_p99) = (percentile(&lists, 99), percentile(&usual_lists, 99));
+            sample = sample.compared(LIST_P99, p99, usual_p99);
         }
         Ok(sample)
     }))
@@ -175,22 +162,18 @@ fn measure(
     })
 }
 
-fn watch_progress(setup: &Setup, side: Side) -> Result<Sample, String> {
-    let server = setup.start(side.target().ok_or("no server to watch")?, Mode::Usual)?;
+fn watch_progress(setup: &Setup, target: Target) -> Result<Sample, String> {
+    let server = setup.start(target, Mode::Usual)?;
     let found = grpc::run(progress::beside_large_reads(server.address()));
     let (times, bytes) = found.map_err(|error| error.to_string())?;
     eprintln!("    the other streams have read {} MB", bytes / 1_000_000);
-    Ok(Sample {
-        figures: Figures::from([
-            (Figure::P50, percentile(&times, 50)),
-            (Figure::Max, percentile(&times, 100)),
-        ]),
-        load: format!(
-            "both: {} requests for a watch's progress, beside four reads of 5 MB on its connection",
-            progress::REQUESTS
-        ),
-        ..Sample::default()
-    })
+    let load = format!(
+        "both: {} requests for a watch's progress, beside four reads of 5 MB on its connection",
+        progress::REQUESTS
+    );
+    Ok(Sample::of(load)
+        .with(Figure::P50, percentile(&times, 50))
+        .with(Figure::Max, percentile(&times, 100)))
 }
 
 /// Returns the neighbour's delay in microseconds: the 99th percentile of its puts or gets, whichever
@@ -213,10 +196,8 @@ pub fn percentile(times: &[Duration], percent: usize) -> f64 {
 /// Returns a sample with the largest delay, which names the client that caused it.
 fn worst(delays: &[(&str, f64)], figure: Figure) -> Sample {
     let worst = delays.iter().max_by(|a, b| a.1.total_cmp(&b.1));
-    worst.map_or_else(Sample::default, |(name, delay)| Sample {
-        figures: Figures::from([(figure, *delay)]),
-        load: format!("worst: {name}"),
-        ..Sample::default()
+    worst.map_or_else(Sample::default, |(name, delay)| {
+        Sample::of(format!("worst: {name}")).with(figure, *delay)
     })
 }
 
@@ -230,6 +211,7 @@ fn print_times(client: &str, times: &Times) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::compare::figure::Figures;
 
     fn millis(times: impl IntoIterator<Item = u64>) -> Vec<Duration> {
         times.into_iter().map(Duration::from_millis).collect()

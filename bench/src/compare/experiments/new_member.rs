@@ -6,24 +6,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::task::JoinSet;
 
+use super::Experiment;
 use super::neighbour::percentile;
-use super::{Experiment, Round};
 use crate::compare::background::while_running;
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::{Launch, Mode};
-use crate::compare::load::{DataSet, Side};
+use crate::compare::load::DataSet;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
 use crate::grpc_messages::{PUT, put};
 use crate::misbehaving::{self, grpc};
 use crate::options::Target;
 
-/// The experiment with 1 GiB of values.
-pub const NEW_MEMBER: Experiment = Experiment::prepared("new-member", prepare);
+/// The experiment with 1 GiB of values. Each round writes the data anew: after a start on a copy,
+/// etcd would have read all of it into the page cache, and quoin none.
+pub const NEW_MEMBER: Experiment =
+    Experiment::on_servers("new-member", |setup, target| measure(setup, target, 1));
 
 /// The experiment with 10 GiB of values, compared with quoin's own figures for 1 GiB.
 pub const NEW_MEMBER_LARGE: Experiment = Experiment::once("new-member-large", |setup| {
@@ -57,20 +59,9 @@ struct Put {
     error: Option<String>,
 }
 
-fn prepare(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
-    let target = side.target().ok_or("no server to add a member to")?;
-    // Each round writes the data anew. After a start on a copy, etcd would have read all of it into
-    // the page cache, and quoin none.
-    Ok(Box::new(move || measure(setup, target, 1)))
-}
-
 /// Loads a server with `gib` GiB of values, and adds a member under load.
 fn measure(setup: &Setup, target: Target, gib: u32) -> Result<Sample, String> {
-    let data = DataSet {
-        keys: u64::from(gib) << 20,
-        value_size: VALUE_SIZE,
-        ..DataSet::SMALL
-    };
+    let data = DataSet::new(u64::from(gib) << 20, VALUE_SIZE);
     let first = setup.start_with(target, Mode::Growing, data)?;
     first.settle()?;
     let launch = first.next_member();
@@ -92,21 +83,17 @@ fn measure(setup: &Setup, target: Target, gib: u32) -> Result<Sample, String> {
     }
     let meanwhile = |put: &&Put| put.due + put.latency >= began && put.due <= began + took;
     let latencies: Vec<_> = puts.iter().filter(meanwhile).map(|it| it.latency).collect();
-    Ok(Sample {
-        figures: Figures::from([
-            (Figure::Seconds, took.as_secs_f64()),
-            (Figure::P99, percentile(&latencies, 99)),
-        ]),
-        load: match target {
-            Target::Quoin => format!(
-                "RssAnon old/new member {}/{} MB",
-                first_memory / 1_000_000,
-                second_memory / 1_000_000
-            ),
-            _ => format!("{gib} GiB, 1000 puts a second"),
-        },
-        ..Sample::default()
-    })
+    let load = match target {
+        Target::Quoin => format!(
+            "RssAnon old/new member {}/{} MB",
+            first_memory / 1_000_000,
+            second_memory / 1_000_000
+        ),
+        _ => format!("{gib} GiB, 1000 puts a second"),
+    };
+    Ok(Sample::of(load)
+        .with(Figure::Seconds, took.as_secs_f64())
+        .with(Figure::P99, percentile(&latencies, 99)))
 }
 
 /// Adds a learner, starts it, and promotes it. Returns it, when its process started, and the time
@@ -117,35 +104,16 @@ fn add_member(
     limit: Duration,
 ) -> Result<(Server, Instant, Duration), String> {
     let request = json!({"peerURLs": [launch.own_peer_url()], "isLearner": true});
-    let added = first.http_request("POST /v3/cluster/member/add", &request.to_string())?;
-    let added: Value = serde_json::from_str(&added).map_err(|error| error.to_string())?;
-    let promotion = json!({"ID": added["member"]["ID"]}).to_string();
-    let read = json!({"key": "AA=="}).to_string();
+    let added = first.call("cluster/member/add", &request)?;
+    let promotion = json!({"ID": added["member"]["ID"]});
+    let promote = |_: &Server| first.call("cluster/member/promote", &promotion);
     let began = Instant::now();
     let mut second = Server::spawn(launch.clone())?;
-    repeat(&mut second, began + limit, |_| {
-        first.http_request("POST /v3/cluster/member/promote", &promotion)
-    })?;
-    repeat(&mut second, began + limit, |second| {
-        second.http_request("POST /v3/kv/range", &read)
-    })?;
+    second
+        .retry(RETRY_PAUSE, began + limit, promote)
+        .and_then(|()| second.retry(RETRY_PAUSE, began + limit, Server::read))
+        .map_err(|why| format!("the new member has not joined: {why}"))?;
     Ok((second, began, began.elapsed()))
-}
-
-/// Repeats a request until it succeeds; fails at the deadline, or when the new member has ended.
-fn repeat(
-    second: &mut Server,
-    deadline: Instant,
-    request: impl Fn(&Server) -> Result<String, String>,
-) -> Result<(), String> {
-    while let Err(error) = request(second) {
-        if second.has_ended() || Instant::now() > deadline {
-            let log = second.log_tail();
-            return Err(format!("the new member has not joined: {error}; {log}"));
-        }
-        thread::sleep(RETRY_PAUSE);
-    }
-    Ok(())
 }
 
 /// Sends puts over gRPC in an open loop until the end, whose time is not known in advance.

@@ -2,14 +2,12 @@
 //! of puts without it. The speed of the machine varies over time by more than the difference to be
 //! measured. So the servers alternate about every second, and grow equally.
 
-use std::net::SocketAddr;
-
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
 use crate::compare::tools::ours;
-use crate::dialer::Dialer;
 use crate::login::User;
 use crate::options::{Options, Stop, Target, Workload};
 
@@ -42,25 +40,29 @@ impl Pair {
         };
         for server in [&pair.disturbed, &pair.undisturbed] {
             ours::write_data_set(Target::Quoin, server.address(), DataSet::SMALL)?;
-            load(
-                &server.dialer()?,
-                Workload::Put,
-                setup.sizes.stalled_events / 4,
-            )?;
+            let puts = requests(server, Workload::Put)?;
+            rate(&puts, setup.sizes.stalled_events / 4)?;
         }
         Ok(pair)
     }
 
-    /// Returns the puts per second on each server, with 50 x 32 in flight and `total` puts on each.
-    pub fn put_in_turns(&self, total: u64) -> Result<(f64, f64), String> {
-        self.load_in_turns(Workload::Put, total)
+    /// Returns the puts per second on each server, with `total` puts on each. `load` describes the
+    /// sample.
+    pub fn put_in_turns(&self, total: u64, load: &str) -> Result<Sample, String> {
+        self.load_in_turns(Workload::Put, total, load)
     }
 
     /// Like [`Pair::put_in_turns`], for any requests.
-    pub fn load_in_turns(&self, workload: Workload, total: u64) -> Result<(f64, f64), String> {
-        let (mut disturbed, undisturbed) = (self.disturbed.dialer()?, self.undisturbed.dialer()?);
+    pub fn load_in_turns(
+        &self,
+        workload: Workload,
+        total: u64,
+        load: &str,
+    ) -> Result<Sample, String> {
+        let mut disturbed = requests(&self.disturbed, workload)?;
+        let undisturbed = requests(&self.undisturbed, workload)?;
         if let Some(user) = &self.user {
-            disturbed.0.set_user(user.clone());
+            disturbed.dialer.set_user(user.clone());
         }
         let part = total / PARTS;
         let mut seconds = (0.0, 0.0);
@@ -69,24 +71,27 @@ impl Pair {
                 0 => total - part * (PARTS - 1),
                 _ => part,
             };
-            seconds.0 += part as f64 / load(&disturbed, workload, part)?;
-            seconds.1 += part as f64 / load(&undisturbed, workload, part)?;
+            seconds.0 += part as f64 / rate(&disturbed, part)?;
+            seconds.1 += part as f64 / rate(&undisturbed, part)?;
         }
-        Ok((total as f64 / seconds.0, total as f64 / seconds.1))
+        let total = total as f64;
+        Ok(Sample::of(load).compared(Figure::Rate, total / seconds.0, total / seconds.1))
     }
 }
 
-/// Returns the requests per second, with 50 x 32 in flight and `total` requests.
-fn load(
-    (dialer, address): &(Dialer, SocketAddr),
-    workload: Workload,
-    total: u64,
-) -> Result<f64, String> {
-    let options = Options {
+/// Returns a load with 50 x 32 requests in flight, over TLS if the server has it.
+fn requests(server: &Server, workload: Workload) -> Result<Options, String> {
+    let (dialer, address) = server.dialer()?;
+    Ok(Options {
         workload,
-        dialer: dialer.clone(),
-        stop: Stop::Total(total),
-        ..ours::puts(Target::Quoin, *address, DataSet::SMALL, (50, 32))
-    };
+        dialer,
+        ..ours::puts(Target::Quoin, address, DataSet::SMALL, 50, 32)
+    })
+}
+
+/// Sends `total` requests; returns the requests per second.
+fn rate(requests: &Options, total: u64) -> Result<f64, String> {
+    let mut options = requests.clone();
+    options.stop = Stop::Total(total);
     ours::run(&options).map(|found| found.rate())
 }

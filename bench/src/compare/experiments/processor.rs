@@ -1,39 +1,30 @@
 //! Processor time per request. Unlike a rate, it does not depend on the cores that the load tool
 //! leaves to the server.
 
-use std::time::Duration;
-
 use super::{Experiment, Round};
 use crate::compare::echo;
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::{Call, Load, Side, Tool};
 use crate::compare::setup::Setup;
 use crate::compare::threads;
-use crate::compare::tools::{self, load_tool::RunLength};
+use crate::compare::tools;
 use crate::options::Target;
 
 /// Native puts on a server whose front and replica have a thread each, as on a large machine.
-pub const PUT: Experiment = Experiment {
-    group: "cpu",
-    ..Experiment::prepared("put-cpu", |setup, _| prepare_puts(setup, Tool::Any))
-};
+pub const PUT: Experiment =
+    Experiment::alone("put-cpu", |setup| puts(setup, Tool::Any)).in_group("cpu");
 
 /// The same puts over gRPC.
-pub const GRPC_PUT: Experiment = Experiment {
-    group: "cpu",
-    ..Experiment::prepared("h2load-cpu", |setup, _| prepare_puts(setup, Tool::H2load))
-};
+pub const GRPC_PUT: Experiment =
+    Experiment::alone("h2load-cpu", |setup| puts(setup, Tool::H2load)).in_group("cpu");
 
 /// Gets without pipelining, whose cost is mostly that of the sockets.
-pub const GET: Experiment = Experiment {
-    group: "cpu",
-    ..Experiment::prepared("get-cpu", prepare_gets)
-};
+pub const GET: Experiment = Experiment::prepared("get-cpu", prepare_gets).in_group("cpu");
 
-fn prepare_puts(setup: &Setup, tool: Tool) -> Result<Round<'_>, String> {
+fn puts(setup: &Setup, tool: Tool) -> Result<Sample, String> {
     let load = Load::new(Call::Put, tool, 50, 32);
-    Ok(Box::new(move || measure(setup, &["--fronts", "1"], load)))
+    measure(setup, &["--fronts", "1"], load)
 }
 
 fn prepare_gets(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
@@ -41,11 +32,7 @@ fn prepare_gets(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
     Ok(Box::new(move || match side {
         Side::Echo => {
             let each = echo::processor_time(load.connections, setup.span)?;
-            Ok(Sample {
-                figures: Figures::from([(Figure::ProcessorTime, each)]),
-                load: "a bare echo server on epoll".into(),
-                ..Sample::default()
-            })
+            Ok(Sample::of("a bare echo server on epoll").with(Figure::ProcessorTime, each))
         }
         // One worker serves all connections on every machine, as the echo server's thread does.
         Side::Epoll => measure(setup, &["--fronts", "0", "--io-backend", "epoll"], load),
@@ -59,9 +46,8 @@ fn measure(setup: &Setup, flags: &'static [&'static str], load: Load) -> Result<
     let tool = tool.ok_or("no load tool can send this load")?;
     let server = setup.start_with(Target::Quoin, Mode::Flags(flags), load.data)?;
     server.settle()?;
-    let run = |time, rate| (tool.run)(server.address(), RunLength { time, rate });
-    let warm_up = run(Duration::from_millis(500), None)?;
-    let (found, times) = server.time_threads(|| run(setup.span, Some(warm_up.rate())))?;
+    let length = tool.warm_up(server.address(), setup.span)?;
+    let (found, times) = server.time_threads(|| (tool.run)(server.address(), length))?;
     let mut figures = found.figures;
     figures.extend(threads::figures(&times));
     Ok(Sample {

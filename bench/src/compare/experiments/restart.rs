@@ -9,7 +9,6 @@ use crate::compare::launch::Mode;
 use crate::compare::load::{DataSet, Side};
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
-use crate::compare::tools::ours;
 use crate::options::{Stop, Target};
 use crate::report::format_count;
 
@@ -33,17 +32,14 @@ fn prepare(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
             figures.insert(Figure::Seconds, took.as_secs_f64());
         }
         let keys = format_count(data.keys as f64);
-        Ok(Sample {
-            figures,
-            load: format!("RssAnon with {keys} keys; then killed under load"),
-            ..Sample::default()
-        })
+        let load = format!("RssAnon with {keys} keys; then killed under load");
+        Ok(Sample::of(load).with_all(figures))
     }))
 }
 
 /// Returns the time from the restart of the server until it accepted a write.
 fn kill_under_load(server: &mut Server, data: DataSet) -> Result<Duration, String> {
-    let mut load = ours::puts(server.target(), server.address(), data, (50, 32));
+    let mut load = server.puts(data, 50, 32);
     load.stop = Stop::After(Duration::from_secs(60));
     let under_load = std::thread::spawn(move || crate::run::run(&load));
     std::thread::sleep(Duration::from_secs(2));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::Experiment;
 use super::pair::Pair;
 use crate::compare::background::while_running;
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::Sample;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
 use crate::report::time;
@@ -22,9 +22,14 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 fn round(setup: &Setup) -> Result<Sample, String> {
     let pair = Pair::start(setup)?;
-    let (rates, scrapes) = while_running(
+    let load = format!(
+        "puts 50x32 while /metrics is read every {} ms, and as many on a server whose \
+         metrics are not read, in turns",
+        PAUSE.as_millis()
+    );
+    let (sample, scrapes) = while_running(
         |ended| scrape(&pair.disturbed, ended),
-        || pair.put_in_turns(WRITES),
+        || pair.put_in_turns(WRITES, &load),
     )?;
     let median = scrapes.get(scrapes.len() / 2).copied().unwrap_or_default();
     let slowest = scrapes.last().copied().unwrap_or_default();
@@ -34,16 +39,7 @@ fn round(setup: &Setup) -> Result<Sample, String> {
         time(median),
         time(slowest)
     );
-    Ok(Sample {
-        figures: Figures::from([(Figure::Rate, rates.0)]),
-        undisturbed: Figures::from([(Figure::Rate, rates.1)]),
-        load: format!(
-            "puts 50x32 while /metrics is read every {} ms, and as many on a server whose \
-             metrics are not read, in turns",
-            PAUSE.as_millis()
-        ),
-        ..Sample::default()
-    })
+    Ok(sample)
 }
 
 /// Reads the metrics until the end; returns the duration of each read in nanoseconds, sorted.

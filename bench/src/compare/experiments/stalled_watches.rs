@@ -11,7 +11,7 @@ use quoin::wire::Reply;
 
 use super::Experiment;
 use super::pair::Pair;
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::load::DataSet;
 use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
@@ -33,7 +33,13 @@ fn round(setup: &Setup) -> Result<Sample, String> {
     let server = &pair.disturbed;
     let mut watches = StalledWatches::open(server.address(), WATCHES)?;
     let (memory, sockets) = memory_with_sockets(server)?;
-    let rates = pair.put_in_turns(events)?;
+    let load = format!(
+        "growth of RssAnon and of all TCP buffers by {WATCHES} watches, each on a connection, \
+         beyond {} KiB of each; {} puts 50x32, and as many on a server without watches, in turns",
+        smallest_buffers() >> 10,
+        format_count(events as f64)
+    );
+    let sample = pair.put_in_turns(events, &load)?;
     drop(pair.undisturbed);
     let (memory_after, sockets_after) = memory_with_sockets(server)?;
     eprintln!(
@@ -47,21 +53,8 @@ fn round(setup: &Setup) -> Result<Sample, String> {
     // Some watches receive all events. A compaction ends the others before they have caught up.
     eprintln!("{}", watches.resume(server.address(), events)?);
     let beyond = grown.saturating_sub(WATCHES as u64 * smallest_buffers());
-    Ok(Sample {
-        // The ratio needs a number other than 0.
-        figures: Figures::from([
-            (Figure::Memory, beyond.max(1) as f64),
-            (Figure::Rate, rates.0),
-        ]),
-        undisturbed: Figures::from([(Figure::Rate, rates.1)]),
-        load: format!(
-            "growth of RssAnon and of all TCP buffers by {WATCHES} watches, each on a connection, \
-             beyond {} KiB of each; {} puts 50x32, and as many on a server without watches, in turns",
-            smallest_buffers() >> 10,
-            format_count(events as f64)
-        ),
-        ..Sample::default()
-    })
+    // The ratio needs a number other than 0.
+    Ok(sample.with(Figure::Memory, beyond.max(1) as f64))
 }
 
 /// Returns the anonymous memory of a server, and the bytes in the buffers of all TCP sockets of

@@ -1,7 +1,7 @@
 //! The storage engine alone, compared with LMDB, and the disk space that it uses.
 
 use super::{Experiment, Round};
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::load::Side;
 use crate::compare::setup::Setup;
 use crate::report::format_count;
@@ -23,13 +23,8 @@ pub const OVERWRITE: Experiment = Experiment::once("overwrite", |setup| {
     let mut options = Options::with_keys(100_000, &setup.data);
     options.rounds = setup.rounds;
     let (most, live) = measure_space(&options).map_err(text)?;
-    let space = |bytes: u64| Figures::from([(Figure::DiskSpace, bytes as f64)]);
-    Ok(Sample {
-        figures: space(most),
-        undisturbed: space(live),
-        load: "the most blocks of the tree file; compacted down to the live keys".into(),
-        ..Sample::default()
-    })
+    let load = "the most blocks of the tree file; compacted down to the live keys";
+    Ok(Sample::of(load).compared(Figure::DiskSpace, most as f64, live as f64))
 })
 .in_process();
 
@@ -42,14 +37,13 @@ fn prepare(setup: &Setup, side: Side, keys: u64) -> Result<Round<'_>, String> {
     let mut store = LoadedStore::open(name, &options).map_err(text)?;
     Ok(Box::new(move || {
         let found = store.measure().map_err(text)?;
-        Ok(Sample {
-            figures: Figures::from([(Figure::Rate, found.puts), (Figure::GetRate, found.gets)]),
-            load: format!(
-                "{} keys, 1000 puts a commit, no sync; gets of random keys of the newest state",
-                format_count(keys as f64)
-            ),
-            ..Sample::default()
-        })
+        let load = format!(
+            "{} keys, 1000 puts a commit, no sync; gets of random keys of the newest state",
+            format_count(keys as f64)
+        );
+        Ok(Sample::of(load)
+            .with(Figure::Rate, found.puts)
+            .with(Figure::GetRate, found.gets))
     }))
 }
 

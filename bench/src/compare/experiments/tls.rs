@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 
+use super::Experiment;
 use super::neighbour::percentile;
 use super::pair::Pair;
-use super::{Experiment, Round};
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
-use crate::compare::load::{DataSet, Side};
+use crate::compare::load::DataSet;
 use crate::compare::setup::Setup;
 use crate::compare::tools::ours;
 use crate::dialer::Dialer;
@@ -20,22 +20,15 @@ use crate::misbehaving::{self, grpc};
 use crate::options::{Options, Stop, Target};
 
 /// Puts over the native protocol, with TLS and without.
-pub const TLS_PUT: Experiment = Experiment {
-    group: "tls",
-    ..Experiment::alone("tls-put", compare_with_plain)
-};
+pub const TLS_PUT: Experiment = Experiment::alone("tls-put", compare_with_plain).in_group("tls");
 
 /// Puts over gRPC to a cluster whose members have TLS between them, too.
-pub const TLS_CLUSTER: Experiment = Experiment {
-    group: "tls",
-    ..Experiment::prepared("tls-cluster-put", prepare_cluster)
-};
+pub const TLS_CLUSTER: Experiment =
+    Experiment::on_servers("tls-cluster-put", put_on_cluster).in_group("tls");
 
 /// The puts of a neighbour while many clients connect at once.
-pub const TLS_CONNECTIONS: Experiment = Experiment {
-    group: "tls",
-    ..Experiment::prepared("tls-connections", prepare_connections)
-};
+pub const TLS_CONNECTIONS: Experiment =
+    Experiment::on_servers("tls-connections", put_beside_connections).in_group("tls");
 
 /// The number of puts on each server of [`TLS_PUT`].
 const WRITES: u64 = 2_000_000;
@@ -46,53 +39,39 @@ const CROWD: usize = 500;
 const CROWDS: usize = 10;
 
 fn compare_with_plain(setup: &Setup) -> Result<Sample, String> {
-    let rates = Pair::start_in(setup, Mode::Tls)?.put_in_turns(WRITES)?;
-    Ok(Sample {
-        figures: Figures::from([(Figure::Rate, rates.0)]),
-        undisturbed: Figures::from([(Figure::Rate, rates.1)]),
-        load: "puts 50x32 with TLS, and as many on another server without, in turns".into(),
-        ..Sample::default()
-    })
+    let load = "puts 50x32 with TLS, and as many on another server without, in turns";
+    Pair::start_in(setup, Mode::Tls)?.put_in_turns(WRITES, load)
 }
 
-fn prepare_cluster(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
-    let target = side.target().ok_or("no server to write to")?;
-    Ok(Box::new(move || {
-        let server = setup.start_cluster_in(target, Mode::Tls, 3)?;
-        ours::write_data_set(target, server.address(), DataSet::SMALL)?;
-        server.settle()?;
-        let (dialer, address) = server.dialer()?;
-        let options = Options {
-            dialer,
-            warmup: Duration::from_secs(1),
-            stop: Stop::After(setup.span),
-            ..ours::puts(Target::Etcd, address, DataSet::SMALL, (100, 10))
-        };
-        Ok(Sample {
-            figures: ours::run(&options)?.figures,
-            load: "quoin-bench over gRPC, 100 connections, 1000 clients".into(),
-            ..Sample::default()
-        })
-    }))
+fn put_on_cluster(setup: &Setup, target: Target) -> Result<Sample, String> {
+    let data = DataSet {
+        members: 3,
+        ..DataSet::SMALL
+    };
+    let server = setup.start_with(target, Mode::Tls, data)?;
+    server.settle()?;
+    let (dialer, address) = server.dialer()?;
+    let options = Options {
+        dialer,
+        warmup: Duration::from_secs(1),
+        stop: Stop::After(setup.span),
+        ..ours::puts(Target::Etcd, address, data, 100, 10)
+    };
+    let load = "quoin-bench over gRPC, 100 connections, 1000 clients";
+    Ok(Sample::of(load).with_all(ours::run(&options)?.figures))
 }
 
-fn prepare_connections(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
-    let target = side.target().ok_or("no server to connect to")?;
+fn put_beside_connections(setup: &Setup, target: Target) -> Result<Sample, String> {
     crate::os::raise_open_file_limit();
-    Ok(Box::new(move || {
-        let server = setup.start(target, Mode::Tls)?;
-        server.settle()?;
-        let (dialer, address) = server.dialer()?;
-        let times = beside(server.address(), None, |_| {
-            (0..CROWDS).try_for_each(|_| grpc::run(connect_at_once(&dialer, address)))
-        });
-        let times = times.map_err(|error| error.to_string())?;
-        Ok(Sample {
-            figures: Figures::from([(Figure::P99, percentile(&times.puts, 99))]),
-            load: format!("both: {CROWDS} times {CROWD} new connections at once"),
-            ..Sample::default()
-        })
-    }))
+    let server = setup.start(target, Mode::Tls)?;
+    server.settle()?;
+    let (dialer, address) = server.dialer()?;
+    let times = beside(server.address(), None, |_| {
+        (0..CROWDS).try_for_each(|_| grpc::run(connect_at_once(&dialer, address)))
+    });
+    let times = times.map_err(|error| error.to_string())?;
+    let load = format!("both: {CROWDS} times {CROWD} new connections at once");
+    Ok(Sample::of(load).with(Figure::P99, percentile(&times.puts, 99)))
 }
 
 /// Opens the connections, and waits until the server has answered on each.

@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 
+use super::Experiment;
 use super::neighbour::percentile;
 use super::pair::Pair;
-use super::{Experiment, Round};
-use crate::compare::figure::{Figure, Figures, Sample};
+use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
-use crate::compare::load::{DataSet, Side};
+use crate::compare::load::DataSet;
 use crate::compare::setup::Setup;
 use crate::grpc_messages::{self, field, framed, number};
 use crate::keys::write_key;
@@ -17,28 +17,22 @@ use crate::misbehaving::{self, grpc};
 use crate::options::{Options, Target, Workload};
 
 /// Puts of a user with many permissions, and puts on a server without users.
-pub const PUT: Experiment = Experiment {
-    group: "users",
-    ..Experiment::alone("users-put", |setup| compare_with_open(setup, Workload::Put))
-};
+pub const PUT: Experiment =
+    Experiment::alone("users-put", |setup| compare_with_open(setup, Workload::Put))
+        .in_group("users");
 
 /// Like [`PUT`], for gets.
-pub const GET: Experiment = Experiment {
-    group: "users",
-    ..Experiment::alone("users-get", |setup| compare_with_open(setup, Workload::Get))
-};
+pub const GET: Experiment =
+    Experiment::alone("users-get", |setup| compare_with_open(setup, Workload::Get))
+        .in_group("users");
 
 /// Puts with an audit log, and without.
-pub const AUDIT: Experiment = Experiment {
-    group: "users",
-    ..Experiment::alone("audit-put", compare_with_unaudited)
-};
+pub const AUDIT: Experiment =
+    Experiment::alone("audit-put", compare_with_unaudited).in_group("users");
 
 /// The puts of a neighbour while many clients log in at once.
-pub const LOGINS: Experiment = Experiment {
-    group: "users",
-    ..Experiment::prepared("logins", prepare_logins)
-};
+pub const LOGINS: Experiment =
+    Experiment::on_servers("logins", put_beside_logins).in_group("users");
 
 /// The users on the server, and the ranges of the one that is measured.
 const USERS: u64 = 1000;
@@ -72,12 +66,13 @@ fn compare_with_open(setup: &Setup, workload: Workload) -> Result<Sample, String
          without users, in turns",
         workload.name()
     );
-    Ok(sample(pair.load_in_turns(workload, total)?, load))
+    pair.load_in_turns(workload, total, &load)
 }
 
 fn compare_with_unaudited(setup: &Setup) -> Result<Sample, String> {
     let pair = Pair::start_in(setup, Mode::Flags(&["--audit-log", AUDIT_LOG]))?;
-    let rates = pair.put_in_turns(setup.sizes.stalled_events)?;
+    let load = "puts 50x32 with an audit log, and as many on another server without, in turns";
+    let sample = pair.put_in_turns(setup.sizes.stalled_events, load)?;
     let log = pair.disturbed.folder().join(AUDIT_LOG);
     let text =
         std::fs::read_to_string(&log).map_err(|error| format!("{}: {error}", log.display()))?;
@@ -85,39 +80,23 @@ fn compare_with_unaudited(setup: &Setup) -> Result<Sample, String> {
     if !text.is_empty() && !text.contains("0000000000") {
         return Err(format!("{} records no put", log.display()));
     }
-    let load = "puts 50x32 with an audit log, and as many on another server without, in turns";
-    Ok(sample(rates, load.into()))
+    Ok(sample)
 }
 
-fn sample((rate, undisturbed): (f64, f64), load: String) -> Sample {
-    Sample {
-        figures: Figures::from([(Figure::Rate, rate)]),
-        undisturbed: Figures::from([(Figure::Rate, undisturbed)]),
-        load,
-        ..Sample::default()
-    }
-}
-
-fn prepare_logins(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
-    let target = side.target().ok_or("no server to log in at")?;
-    Ok(Box::new(move || {
-        let server = setup.start(target, Mode::Usual)?;
-        let address = server.address();
-        let measure = || {
-            enable(address, vec![(vec![0], vec![0])])?;
-            let token = log_in(address)?;
-            server.settle()?;
-            beside_with_token(address, Some(&token), None, |_| {
-                grpc::run(log_in_at_once(address))
-            })
-        };
-        let times = measure().map_err(|error| error.to_string())?;
-        Ok(Sample {
-            figures: Figures::from([(Figure::P99, percentile(&times.puts, 99))]),
-            load: format!("both: {CROWD} logins at once over gRPC, at the default cost of bcrypt"),
-            ..Sample::default()
+fn put_beside_logins(setup: &Setup, target: Target) -> Result<Sample, String> {
+    let server = setup.start(target, Mode::Usual)?;
+    let address = server.address();
+    let measure = || {
+        enable(address, vec![(vec![0], vec![0])])?;
+        let token = log_in(address)?;
+        server.settle()?;
+        beside_with_token(address, Some(&token), None, |_| {
+            grpc::run(log_in_at_once(address))
         })
-    }))
+    };
+    let times = measure().map_err(|error| error.to_string())?;
+    let load = format!("both: {CROWD} logins at once over gRPC, at the default cost of bcrypt");
+    Ok(Sample::of(load).with(Figure::P99, percentile(&times.puts, 99)))
 }
 
 /// Returns intervals that cover the keys of the data set. There are gaps between them, so that the server
@@ -140,12 +119,8 @@ fn call_all(
     calls: impl IntoIterator<Item = Vec<Vec<u8>>>,
 ) -> misbehaving::Result<()> {
     let messages = calls.into_iter().map(|fields| framed(&fields.concat()));
-    grpc::call_all(
-        server,
-        &format!("/etcdserverpb.Auth/{method}"),
-        100,
-        messages,
-    )
+    let path = format!("/etcdserverpb.Auth/{method}");
+    grpc::call_all(server, &path, 100, messages)
 }
 
 fn text(number: u8, text: &str) -> Vec<u8> {
@@ -166,16 +141,10 @@ fn add_users(server: SocketAddr, names: &[String]) -> misbehaving::Result<()> {
         _ => vec![text(1, name), field(3, &number(1, 1))],
     };
     call_all(server, "UserAdd", names.iter().map(user))?;
-    call_all(
-        server,
-        "RoleAdd",
-        names.iter().map(|name| vec![text(1, name)]),
-    )?;
-    call_all(
-        server,
-        "UserGrantRole",
-        names.iter().map(|name| vec![text(1, name), text(2, name)]),
-    )
+    let role = |name: &String| vec![text(1, name)];
+    call_all(server, "RoleAdd", names.iter().map(role))?;
+    let own_role = |name: &String| vec![text(1, name), text(2, name)];
+    call_all(server, "UserGrantRole", names.iter().map(own_role))
 }
 
 /// Adds all users but `root` and [`APP`], each with a prefix of its own.
@@ -195,11 +164,8 @@ fn add_other_users(server: SocketAddr) -> misbehaving::Result<()> {
 /// Adds `root`, and [`APP`] with these intervals, and enables authentication.
 fn enable(server: SocketAddr, ranges: Vec<(Vec<u8>, Vec<u8>)>) -> misbehaving::Result<()> {
     add_users(server, &["root".into(), APP.into()])?;
-    call_all(
-        server,
-        "RoleGrantPermission",
-        ranges.iter().map(|(key, end)| grant(APP, key, end)),
-    )?;
+    let grants = ranges.iter().map(|(key, end)| grant(APP, key, end));
+    call_all(server, "RoleGrantPermission", grants)?;
     call_all(server, "AuthEnable", [Vec::new()])?;
     match grpc::call_once(server, grpc_messages::RANGE, grpc_messages::get(b"key"))?.ok() {
         Ok(_) => Err("the server serves a client without a user".into()),
@@ -219,11 +185,8 @@ fn log_in(server: SocketAddr) -> misbehaving::Result<String> {
     let token = response
         .get(6)
         .and_then(|header| response.get(7 + usize::from(*header) + 2..));
-    Ok(String::from_utf8(
-        token
-            .ok_or("the response to a login has no token")?
-            .to_vec(),
-    )?)
+    let token = token.ok_or("the response to a login has no token")?;
+    Ok(String::from_utf8(token.to_vec())?)
 }
 
 /// Sends a login on each of many connections, and waits for all tokens.

@@ -14,7 +14,7 @@ pub fn tool(program: &Path, load: Load) -> Option<LoadTool> {
     match load.call {
         Call::FanOut => Some(fan_out(program.to_path_buf(), load)),
         Call::Put | Call::Get | Call::KeepAlive => {
-            Some(with_clients(program, load, (load.connections, clients)))
+            Some(with_clients(program, load, load.connections, clients))
         }
         Call::Watch | Call::List | Call::ListStream => None,
     }
@@ -27,14 +27,14 @@ pub fn best_tools(program: &Path, load: Load, client_counts: &[usize]) -> Vec<Lo
         // The tool has one request in flight per client, so try different numbers of clients.
         Call::Put if load.each > 1 => client_counts
             .iter()
-            .map(|&count| with_clients(program, load, (count, count)))
+            .map(|&count| with_clients(program, load, count, count))
             .collect(),
-        Call::KeepAlive => vec![with_clients(program, load, (load.connections, 400))],
+        Call::KeepAlive => vec![with_clients(program, load, load.connections, 400)],
         _ => tool(program, load).into_iter().collect(),
     }
 }
 
-fn with_clients(program: &Path, load: Load, (connections, clients): (usize, usize)) -> LoadTool {
+fn with_clients(program: &Path, load: Load, connections: usize, clients: usize) -> LoadTool {
     let program = program.to_path_buf();
     // More connections would only slow etcd down: its documentation uses 100 for 1000 clients.
     let connections = connections.min(100);

@@ -20,7 +20,7 @@ pub fn tool(program: &Path, load: Load, folder: &Path) -> LoadTool {
             let seconds = length.time.as_secs().max(1).to_string();
             let (connections, each) = (load.connections.to_string(), load.each.to_string());
             let flags = ["-c", &connections, "-m", &each, "-D", &seconds];
-            run(&program, &folder, address, (load.call, load.data), &flags)
+            run(&program, &folder, address, load.call, load.data, &flags)
         }),
     }
 }
@@ -30,7 +30,8 @@ pub fn run(
     program: &Path,
     folder: &Path,
     address: SocketAddr,
-    (call, data): (Call, DataSet),
+    call: Call,
+    data: DataSet,
     flags: &[&str],
 ) -> Result<ToolResult, String> {
     let body = folder.join("h2load.grpc");
@@ -45,7 +46,7 @@ pub fn run(
         let text = output(&mut command)?;
         parse(&text).ok_or_else(|| unreadable_output(program, &text))
     };
-    send_and_check(send, (call, data), flags)
+    send_and_check(send, call, data, flags)
 }
 
 /// Sends requests, and checks the size of the responses: h2load counts a refused call, whose
@@ -53,7 +54,8 @@ pub fn run(
 /// and the total size of the responses.
 fn send_and_check(
     send: impl Fn(&[&str]) -> Result<(ToolResult, u64), String>,
-    (call, data): (Call, DataSet),
+    call: Call,
+    data: DataSet,
     flags: &[&str],
 ) -> Result<ToolResult, String> {
     let mut least = least_response(call, data);
@@ -145,7 +147,7 @@ mod tests {
                 let result = ToolResult::new(1.0, None, requests);
                 Ok((result, (requests - refused) * 33))
             };
-            send_and_check(send, (Call::Put, DataSet::SMALL), &["-D", "1"])
+            send_and_check(send, Call::Put, DataSet::SMALL, &["-D", "1"])
         };
         assert!(put(0).is_ok());
         assert!(put(1).is_err());

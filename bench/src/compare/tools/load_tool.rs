@@ -17,6 +17,18 @@ pub struct LoadTool {
     pub run: Box<dyn Fn(SocketAddr, RunLength) -> Result<ToolResult, String>>,
 }
 
+impl LoadTool {
+    /// Warms up a server; returns the length of a run that then lasts for `time`.
+    pub fn warm_up(&self, server: SocketAddr, time: Duration) -> Result<RunLength, String> {
+        let short = RunLength {
+            time: Duration::from_millis(500),
+            rate: None,
+        };
+        let rate = Some((self.run)(server, short)?.rate());
+        Ok(RunLength { time, rate })
+    }
+}
+
 /// How long a load tool runs. If a tool accepts only a number of requests,
 /// [`RunLength::requests`] computes it from the expected rate.
 #[derive(Debug, Clone, Copy)]

@@ -18,7 +18,8 @@ pub fn puts(
     target: Target,
     server: SocketAddr,
     data: DataSet,
-    (connections, in_flight): (usize, usize),
+    connections: usize,
+    in_flight: usize,
 ) -> Options {
     Options {
         connections,
@@ -36,7 +37,7 @@ pub fn write_data_set(target: Target, server: SocketAddr, data: DataSet) -> Resu
         stop: Stop::Total(1),
         // Show the progress of large data sets, which take minutes.
         quiet: data.keys * data.versions <= 1_000_000,
-        ..puts(target, server, data, (16, 32))
+        ..puts(target, server, data, 16, 32)
     };
     for _ in 0..data.versions {
         run(&options)?;
@@ -82,16 +83,15 @@ pub fn tools(target: Target, load: Load) -> Vec<LoadTool> {
 }
 
 fn plain(target: Target, load: Load, workload: Workload) -> LoadTool {
-    let shape = (load.connections, load.each);
     LoadTool {
-        name: format!("quoin-bench {}x{}", shape.0, shape.1),
-        in_flight: shape.0 * shape.1,
+        name: format!("quoin-bench {}x{}", load.connections, load.each),
+        in_flight: load.connections * load.each,
         run: Box::new(move |address, length| {
             let mut options = Options {
                 workload,
                 rate: load.rate.map(|rate| rate as f64),
                 stop: Stop::After(length.time),
-                ..puts(target, address, load.data, shape)
+                ..puts(target, address, load.data, load.connections, load.each)
             };
             if workload.leases() {
                 options.preload = true;
@@ -109,7 +109,7 @@ fn fan_out(target: Target, load: Load, writes_in_flight: usize) -> LoadTool {
         name: format!("quoin-bench, {writes_in_flight} writes in flight"),
         in_flight: writes_in_flight,
         run: Box::new(move |address, length: RunLength| {
-            let mut writes = puts(target, address, load.data, (1, writes_in_flight));
+            let mut writes = puts(target, address, load.data, 1, writes_in_flight);
             writes.keys = 1;
             writes.stop = Stop::Total((length.requests(20 * watches) / watches).max(1));
             run_watches(WatchLoad::FanOut, writes, load)
@@ -124,7 +124,7 @@ fn watch_latency(target: Target, load: Load) -> LoadTool {
         name: "quoin-bench".into(),
         in_flight: WRITERS * 32,
         run: Box::new(move |address, length| {
-            let mut writes = puts(target, address, load.data, (WRITERS, 32));
+            let mut writes = puts(target, address, load.data, WRITERS, 32);
             writes.rate = load.rate.map(|rate| rate as f64);
             writes.stop = Stop::After(length.time);
             writes.keys = (load.connections * load.each) as u64;
