@@ -1,9 +1,10 @@
 //! Passes logins, refusals and the calls that manage the cluster on to the audit log, if there is one.
 
-use super::access::check::Refusal;
+use super::access::check::{Clearance, Refusal};
 use super::access::identity::Caller;
 use super::connections::clients::{Client, Shared};
 use super::requests::operation::Operation;
+use super::turn::TurnContext;
 use crate::api::AuthError;
 use crate::audit::{Author, Call, ClientRecorder, JsonFields, request_name};
 use crate::auth::calls::{AuthCall, Query};
@@ -12,32 +13,21 @@ use crate::etcd::election::ElectionRequest;
 use core::net::SocketAddr;
 use std::rc::Rc;
 
-/// A caller, and the address of its connection.
-type Origin<'a> = (Option<&'a Rc<Caller>>, Option<SocketAddr>);
-
 impl Shared {
     fn record(
         &mut self,
-        (user, address): (impl FnOnce() -> Option<String>, Option<SocketAddr>),
+        user: impl FnOnce() -> Option<String>,
+        address: Option<SocketAddr>,
         record: impl FnOnce(&mut ClientRecorder, (&Author<'_>, u64)),
     ) {
         if let Some(recorder) = &mut self.audit {
-            let (unix_ms, user) = (
-                self.access.unix_ms(self.now_ns),
-                &user().unwrap_or_default(),
-            );
-            record(
-                recorder,
-                (
-                    &Author {
-                        unix_ms,
-                        user,
-                        address,
-                        is_automatic: false,
-                    },
-                    self.now_ns,
-                ),
-            );
+            let author = Author {
+                unix_ms: self.access.unix_ms(self.now_ns),
+                user: &user().unwrap_or_default(),
+                address,
+                is_automatic: false,
+            };
+            record(recorder, (&author, self.now_ns));
         }
     }
 
@@ -45,30 +35,40 @@ impl Shared {
     #[cold]
     pub fn audit_refusal(
         &mut self,
-        (caller, address): Origin<'_>,
+        caller: Option<&Rc<Caller>>,
+        address: Option<SocketAddr>,
         call: Call<'_>,
         refusal: &Refusal,
     ) {
         if let Refusal::Denied(error) = *refusal {
-            self.record((|| caller?.user(), address), |recorder, by| {
-                recorder.refusal(by, call, error)
-            });
+            self.record(
+                || caller?.user(),
+                address,
+                |recorder, by| recorder.refusal(by, call, error),
+            );
         }
     }
 }
 
 impl Client<'_> {
-    /// Answers a request that has failed a later check of permissions, and records that.
-    #[cold]
-    pub fn deny_call(
+    /// Checks the permissions of a request that has waited. A refusal is recorded and sent, and the
+    /// result is then `None`.
+    #[inline]
+    pub fn check_or_deny(
         &mut self,
-        (number, caller): (u64, Option<&Rc<Caller>>),
+        number: u64,
+        caller: Option<&Rc<Caller>>,
         call: Call<'_>,
-        refusal: Refusal,
-    ) {
-        self.shared
-            .audit_refusal((caller, self.connection.identity.address), call, &refusal);
+        turn: &mut TurnContext<'_>,
+    ) -> Option<Clearance> {
+        let refusal = match self.shared.check_again(caller, call.1, turn) {
+            Ok(clearance) => return Some(clearance),
+            Err(refusal) => refusal,
+        };
+        let address = self.connection.identity.address;
+        self.shared.audit_refusal(caller, address, call, &refusal);
         self.deny(number, refusal);
+        None
     }
 
     /// Records a login with a password. `user` must be `None` unless that user exists: people type their
@@ -80,8 +80,8 @@ impl Client<'_> {
             Some(Refusal::Denied(AuthError::NotEnabled) | Refusal::Damaged(_)) => return,
             Some(Refusal::Denied(error)) => Some(*error),
         };
-        let who = (|| user.map(str::to_owned), self.connection.identity.address);
-        self.shared.record(who, |recorder, by| {
+        let (user, address) = (|| user.map(str::to_owned), self.connection.identity.address);
+        self.shared.record(user, address, |recorder, by| {
             recorder.login(by, "Authenticate", error)
         });
     }
@@ -99,30 +99,30 @@ impl Client<'_> {
             return;
         }
         let address = self.connection.identity.address;
-        let who = (|| caller?.user(), address);
+        let user = || caller?.user();
         match (operation, refusal) {
             (Operation::UseToken, None) => {
                 // Without authentication, no token is verified.
                 if caller.is_some_and(|caller| caller.user().is_some()) {
-                    self.shared.record(who, |recorder, by| {
+                    self.shared.record(user, address, |recorder, by| {
                         recorder.login(by, name(operation), None)
                     });
                 }
             }
             (Operation::UseToken, Some(Refusal::Denied(error))) => {
-                self.shared.record(who, |recorder, by| {
+                self.shared.record(user, address, |recorder, by| {
                     recorder.login(by, name(operation), Some(*error))
                 });
             }
             (_, Some(refusal)) => {
                 let call = Call(name(operation), operation.class());
-                self.shared.audit_refusal((caller, address), call, refusal);
+                self.shared.audit_refusal(caller, address, call, refusal);
             }
             (
                 Operation::ChangeMembers(_) | Operation::MoveLeader(_) | Operation::Snapshot { .. },
                 None,
             ) => {
-                self.shared.record(who, |recorder, by| {
+                self.shared.record(user, address, |recorder, by| {
                     recorder.request(by, name(operation), |fields| describe(operation, fields));
                 });
             }

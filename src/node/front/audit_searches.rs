@@ -21,16 +21,16 @@ impl AuditSearches {
     /// Serves a call that has been permitted.
     pub fn add(
         &mut self,
-        (client, pending): (&mut Client<'_>, &mut Pending),
-        (info, query): (&RequestInfo<'_>, &Query),
+        client: &mut Client<'_>,
+        pending: &mut Pending,
+        info: &RequestInfo<'_>,
+        query: &Query,
     ) -> Result<(), api::Error> {
         if client.shared.audit.is_none() {
             let text =
                 "quoin: this member has no audit log; ask one that was started with --audit-log";
-            client.close_call(
-                info.number,
-                Some(Status::new(Code::FailedPrecondition, text)),
-            );
+            let status = Status::new(Code::FailedPrecondition, text);
+            client.close_call(info.number, Some(status));
             return Ok(());
         }
         if self.waiting.len() >= limits::AUDIT_SEARCHES_WAITING {
@@ -55,7 +55,8 @@ impl AuditSearches {
     /// Answers the call for which the helper thread has worked.
     pub fn end(
         &mut self,
-        (clients, pending): (&mut Clients, &mut Pending),
+        clients: &mut Clients,
+        pending: &mut Pending,
         found: Result<Page, String>,
     ) {
         let waiter = self.running.take().expect("a result follows a search");

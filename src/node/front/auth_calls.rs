@@ -6,7 +6,6 @@ use super::access::passwords::{self, PasswordCall, Passwords, Purpose, Step};
 use super::connections::client_table::client_network;
 use super::connections::clients::{Client, Clients};
 use super::connections::respond;
-use super::ids::ConnectionId;
 use super::requests::pending::{Pending, RequestInfo, Waiter};
 use super::turn::TurnContext;
 use crate::api::{self, AuthError};
@@ -44,9 +43,12 @@ impl AuthCalls {
     /// Serves a call that has been admitted. `may_change` says whether all members support users.
     pub fn serve(
         &mut self,
-        (client, pending): (&mut Client<'_>, &mut Pending),
-        (info, call): (&RequestInfo<'_>, &AuthCall<'_>),
-        (may_change, turn): (bool, &mut TurnContext<'_>),
+        client: &mut Client<'_>,
+        pending: &mut Pending,
+        info: &RequestInfo<'_>,
+        call: &AuthCall<'_>,
+        may_change: bool,
+        turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         let refusal = match call {
             AuthCall::Query(query) => match answer(client, info.number, *query, turn) {
@@ -54,8 +56,7 @@ impl AuthCalls {
                 Err(refusal) => refusal,
             },
             AuthCall::Login { user, password } => {
-                let login = (*user, *password);
-                return self.log_in((client, pending), (info, login), turn);
+                return self.log_in(client, pending, info, user, password, turn);
             }
             AuthCall::Invalid(error) => (*error).into(),
             // There is nothing to disable, and older members would not understand the command.
@@ -69,7 +70,7 @@ impl AuthCalls {
                 AuthError::PasswordTooLong.into()
             }
             AuthCall::Change(change, password) => {
-                return self.change((client, pending), info, (change, *password));
+                return self.change(client, pending, info, change, *password);
             }
         };
         client.deny(info.number, refusal);
@@ -78,9 +79,11 @@ impl AuthCalls {
 
     fn change(
         &mut self,
-        (client, pending): (&mut Client<'_>, &mut Pending),
+        client: &mut Client<'_>,
+        pending: &mut Pending,
         info: &RequestInfo<'_>,
-        (change, password): (&Change, Option<&[u8]>),
+        change: &Change,
+        password: Option<&[u8]>,
     ) -> Result<(), api::Error> {
         // The change is never much longer than its request.
         if info.bytes > limits::REQUEST_BYTES_DEFAULT {
@@ -90,18 +93,21 @@ impl AuthCalls {
         info.stamp.inspect(|of| of.encode(&mut stamp));
         if let Some(password) = password {
             let purpose = Purpose::Change(change.clone(), stamp);
-            return self.queue((client, pending), info, (password, purpose));
+            return self.queue(client, pending, info, password, purpose);
         }
         let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
         let waiter = pending.add(client, Waiter::new(client, info), deadline_ns)?;
-        pending.propose_change((waiter, &stamp), change);
+        pending.propose_change(waiter, &stamp, change);
         Ok(())
     }
 
     fn log_in(
         &mut self,
-        (client, pending): (&mut Client<'_>, &mut Pending),
-        (info, (user, password)): (&RequestInfo<'_>, (&str, &[u8])),
+        client: &mut Client<'_>,
+        pending: &mut Pending,
+        info: &RequestInfo<'_>,
+        user: &str,
+        password: &[u8],
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         if client.connection.calls.is_none() {
@@ -116,26 +122,25 @@ impl AuthCalls {
         let error = match hash.map_err(|error| client.shared.report_damage(error))? {
             Ok(_) if is_short => {
                 let purpose = Purpose::Login(user.to_owned());
-                self.queue((client, pending), info, (password, purpose))?;
+                self.queue(client, pending, info, password, purpose)?;
                 client.connection.identity.is_paused = client.connection.calls.is_none();
                 return Ok(());
             }
             Ok(_) => AuthError::LoginFailed,
             Err(error) => error,
         };
-        end_login(
-            client,
-            (info.number, is_known.then_some(user)),
-            Err(error.into()),
-        );
+        let user = is_known.then_some(user);
+        end_login(client, info.number, user, Err(error.into()));
         Ok(())
     }
 
     fn queue(
         &mut self,
-        (client, pending): (&mut Client<'_>, &mut Pending),
+        client: &mut Client<'_>,
+        pending: &mut Pending,
         info: &RequestInfo<'_>,
-        (password, purpose): (&[u8], Purpose),
+        password: &[u8],
+        purpose: Purpose,
     ) -> Result<(), api::Error> {
         if !self.passwords.has_room(address(client), &purpose) {
             let is_login = matches!(purpose, Purpose::Login(_));
@@ -159,8 +164,7 @@ impl AuthCalls {
 
     /// Drops a call that its client has given up, unless it has had its turn.
     pub fn cancel(&mut self, client: &mut Client<'_>, pending: &mut Pending, number: u64) {
-        let call: (ConnectionId, u64) = (client.id, number);
-        if let Some(waiter) = self.passwords.cancel(address(client), call)
+        if let Some(waiter) = self.passwords.cancel(address(client), client.id, number)
             && let Some(waiter) = pending.take(waiter, &mut client.shared.budgets)
         {
             client.finish_request(waiter.bytes);
@@ -176,7 +180,8 @@ impl AuthCalls {
     /// need none.
     pub fn begin_job(
         &mut self,
-        (clients, pending): (&mut Clients, &mut Pending),
+        clients: &mut Clients,
+        pending: &mut Pending,
         reader: &Reader,
     ) -> Option<PasswordJob> {
         // Each round ends a call, or the loop.
@@ -185,14 +190,12 @@ impl AuthCalls {
                 pending.complete(clients, call.waiter);
                 continue;
             }
-            let (turn, now_ns) = (
-                &mut TurnContext::new(reader, clients.shared.now_ns),
-                clients.shared.now_ns,
-            );
+            let now_ns = clients.shared.now_ns;
+            let turn = &mut TurnContext::new(reader, now_ns);
             let unix_ms = clients.shared.access.unix_ms(now_ns);
             let step = turn
                 .root()
-                .and_then(|root| Ok((self.passwords.step(&call, root, unix_ms)?, root.1)));
+                .and_then(|root| Ok((self.passwords.step(&call, root, unix_ms)?, root.auth)));
             let refusal = match step {
                 Ok((Step::Work(job), _)) => {
                     (self.passwords.current, self.passwords.is_running) = (Some(call), true);
@@ -209,10 +212,8 @@ impl AuthCalls {
                             ..Stamp::default()
                         }
                         .encode(&mut stamp);
-                        pending.propose_change(
-                            (WaiterId::NONE, &stamp),
-                            &self.passwords.new_key(state),
-                        );
+                        let change = self.passwords.new_key(state);
+                        pending.propose_change(WaiterId::NONE, &stamp, &change);
                     }
                     self.passwords.current = Some(call);
                     return None;
@@ -220,25 +221,31 @@ impl AuthCalls {
                 Ok((Step::Refused(error), _)) => error.into(),
                 Err(error) => error.into(),
             };
-            finish((clients, pending), call, Err(refusal));
+            finish(clients, pending, call, Err(refusal));
         }
         None
     }
 
     /// Continues the call for which the password thread has worked.
-    pub fn end_job(&mut self, parts: (&mut Clients, &mut Pending), result: PasswordResult) {
+    pub fn end_job(
+        &mut self,
+        clients: &mut Clients,
+        pending: &mut Pending,
+        result: PasswordResult,
+    ) {
         assert!(
             std::mem::take(&mut self.passwords.is_running),
             "a result follows a job"
         );
         let call = self.passwords.current.take().expect("a job has a call");
-        finish(parts, call, result.0.map_err(Refusal::from));
+        finish(clients, pending, call, result.0.map_err(Refusal::from));
     }
 }
 
 /// Answers a login with its token, or proposes a change with its hash.
 fn finish(
-    (clients, pending): (&mut Clients, &mut Pending),
+    clients: &mut Clients,
+    pending: &mut Pending,
     call: PasswordCall,
     result: Result<String, Refusal>,
 ) {
@@ -251,7 +258,7 @@ fn finish(
             {
                 *hash = new.into_bytes();
             }
-            return pending.propose_change((call.waiter, &stamp), &change);
+            return pending.propose_change(call.waiter, &stamp, &change);
         }
         (Purpose::Change(..), result) => (None, result),
         (Purpose::Login(user), result) => (Some(user), result),
@@ -260,7 +267,7 @@ fn finish(
         return;
     };
     match (user, result) {
-        (Some(user), result) => end_login(&mut client, (waiter.request, Some(&user)), result),
+        (Some(user), result) => end_login(&mut client, waiter.request, Some(&user), result),
         (None, Err(refusal)) => client.deny(waiter.request, refusal),
         (None, Ok(_)) => unreachable!("a change that waits is proposed"),
     }
@@ -269,7 +276,8 @@ fn finish(
 /// Answers a login with a password.
 fn end_login(
     client: &mut Client<'_>,
-    (number, user): (u64, Option<&str>),
+    number: u64,
+    user: Option<&str>,
     token: Result<String, Refusal>,
 ) {
     client.audit_login(user, token.as_ref().err());
@@ -304,7 +312,8 @@ fn answer(
     turn: &mut TurnContext<'_>,
 ) -> Result<(), Refusal> {
     let header = client.shared.header_at(turn.view()?.horizon().revision);
-    let response = query.answer(turn.root()?, &header)??;
+    let root = turn.root()?;
+    let response = query.answer((root.tree, root.auth), &header)??;
     turn.cost += response.len() / 256;
     if response.len() > client.response_budget() {
         client.refuse(number, api::Error::TooManyRequests);

@@ -14,7 +14,6 @@ use super::requests::reads::Reads;
 use super::turn::TurnContext;
 use crate::api::{self, Request};
 use crate::audit::Call;
-use crate::auth::Class;
 use crate::limits;
 use crate::node::loading::{PageWait, probes};
 use crate::propose::waiters::WaiterId;
@@ -152,26 +151,21 @@ impl DeferredReads {
     pub fn serve(
         &mut self,
         client: &mut Client<'_>,
-        (reads, pending): (&mut Reads, &mut Pending),
-        (mut call, request): (ReadCall, &Request<'_>),
+        reads: &mut Reads,
+        pending: &mut Pending,
+        mut call: ReadCall,
+        request: &Request<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
+        let (number, caller) = (call.number, call.caller.as_ref());
         if !std::mem::take(&mut call.is_checked)
-            && let Err(refusal) =
-                (client.shared).check_again(call.caller.as_ref(), Class::of(request), turn)
+            && (client.check_or_deny(number, caller, Call::of(request), turn)).is_none()
         {
-            client.deny_call(
-                (call.number, call.caller.as_ref()),
-                Call::of(request),
-                refusal,
-            );
             return Ok(());
         }
-        let (loading, at) = (
-            &mut client.shared.loading,
-            (turn.reader, client.shared.now_ns),
-        );
+        let (loading, now_ns) = (&mut client.shared.loading, client.shared.now_ns);
         if self.cold_bytes < limits::COLD_READ_BYTES {
+            let at = (turn.reader, now_ns);
             let is_cold =
                 loading.must_wait(&mut call.wait, at, |view| probes::request(view, request));
             turn.charge_entries(loading.visits());
@@ -184,8 +178,8 @@ impl DeferredReads {
         }
         let before = client.connection.output.len();
         let served = match request {
-            Request::Range(range) => reads.range(client, (call.number, call.streamed), range, turn),
-            Request::Txn(txn) => reads.txn(client, call.number, txn, turn),
+            Request::Range(range) => reads.range(client, number, call.streamed, range, turn),
+            Request::Txn(txn) => reads.txn(client, number, txn, turn),
             _ => Err(api::Error::Unimplemented),
         };
         match served {
@@ -225,7 +219,8 @@ impl DeferredReads {
     pub fn serve_loaded(
         &mut self,
         clients: &mut Clients,
-        (reads, pending): (&mut Reads, &mut Pending),
+        reads: &mut Reads,
+        pending: &mut Pending,
         reader: &Reader,
     ) {
         let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
@@ -235,7 +230,7 @@ impl DeferredReads {
         {
             self.cold_bytes -= read.bytes();
             turn.cost += 1;
-            self.resume(clients, (reads, pending), (read, Ok(())), turn);
+            self.resume(clients, reads, pending, read, Ok(()), turn);
         }
     }
 
@@ -243,8 +238,10 @@ impl DeferredReads {
     fn resume(
         &mut self,
         clients: &mut Clients,
-        (reads, pending): (&mut Reads, &mut Pending),
-        (read, verdict): (DeferredRead, Result<(), api::Error>),
+        reads: &mut Reads,
+        pending: &mut Pending,
+        read: DeferredRead,
+        verdict: Result<(), api::Error>,
         turn: &mut TurnContext<'_>,
     ) {
         let Some((_, mut client)) = pending.complete(clients, read.waiter) else {
@@ -255,7 +252,7 @@ impl DeferredReads {
             let served = verdict.and_then(|()| {
                 let request = wire::decode_request(read.kind, &read.body);
                 let request = request.map_err(|_| api::Error::RequestTooLarge)?;
-                self.serve(client, (reads, pending), (read.call, &request), turn)
+                self.serve(client, reads, pending, read.call, &request, turn)
             });
             client.finish(number, served);
         });
@@ -266,7 +263,8 @@ impl DeferredReads {
     pub fn retry(
         &mut self,
         clients: &mut Clients,
-        (reads, pending): (&mut Reads, &mut Pending),
+        reads: &mut Reads,
+        pending: &mut Pending,
         reader: &Reader,
         is_stopping: bool,
     ) {
@@ -298,7 +296,7 @@ impl DeferredReads {
                 (true, true) => Err(api::Error::Stopped),
                 (true, false) => Err(api::Error::TooManyRequests),
             };
-            self.resume(clients, (reads, pending), (read, verdict), turn);
+            self.resume(clients, reads, pending, read, verdict, turn);
         }
         self.free_when_blocked = is_blocked.then(|| clients.shared.budgets.free_output_bytes());
     }

@@ -5,6 +5,7 @@ use super::access::identity::{Caller, Credentials, Freshness};
 use super::connections::call_response::CallResponses;
 use super::connections::clients::Client;
 use super::connections::connection::{HttpVersion, Phase, SocketAction};
+use super::requests::pending::RequestInfo;
 use super::router::Router;
 use super::turn::TurnContext;
 use crate::etcd::Method;
@@ -203,7 +204,7 @@ impl FrontConnection<'_> {
     pub fn call_as(
         &mut self,
         credentials: Credentials<'_>,
-        call: (u64, Method, &[u8]),
+        (stream, method, message): (u64, Method, &[u8]),
         now_ns: u64,
     ) -> usize {
         let client = &mut self.client;
@@ -212,8 +213,8 @@ impl FrontConnection<'_> {
         if !client.close_if_over_budget() {
             let caller =
                 (client.shared.access).caller(&mut client.connection.identity, credentials);
-            let caller = (caller.as_ref(), Freshness::Unknown);
-            self.router.serve_call(client, call, caller, &mut turn);
+            let info = RequestInfo::new(stream, message.len(), caller.as_ref());
+            (self.router).serve_call(client, info, method, message, Freshness::Unknown, &mut turn);
         }
         turn.cost
     }

@@ -37,7 +37,8 @@ impl Router {
     pub fn serve_frame(
         &mut self,
         client: &mut Client<'_>,
-        (frame, freshness): (&Frame<'_>, Freshness),
+        frame: &Frame<'_>,
+        freshness: Freshness,
         turn: &mut TurnContext<'_>,
     ) -> Served {
         turn.cost += 1 + frame.body.len() / 4096;
@@ -51,7 +52,7 @@ impl Router {
             stamp: None,
         };
         let served = match Operation::from_frame(frame) {
-            Ok(operation) => self.serve(client, (info, freshness), &operation, turn),
+            Ok(operation) => self.serve(client, info, freshness, &operation, turn),
             Err(malformed) => {
                 client.refuse_undecodable(frame.id, malformed);
                 Served::Yes
@@ -65,7 +66,9 @@ impl Router {
     pub fn serve_login(
         &mut self,
         client: &mut Client<'_>,
-        (number, login, freshness): (u64, Login<'_>, Freshness),
+        number: u64,
+        login: Login<'_>,
+        freshness: Freshness,
         turn: &mut TurnContext<'_>,
     ) -> Served {
         let (operation, credentials) = match login {
@@ -77,7 +80,7 @@ impl Router {
         };
         let caller = (client.shared.access).caller(&mut client.connection.identity, credentials);
         let info = RequestInfo::new(number, 0, caller.as_ref());
-        self.serve(client, (info, freshness), &operation, turn)
+        self.serve(client, info, freshness, &operation, turn)
     }
 
     /// Lets the next `bytes` of a native connection's frames wait for a barrier.
@@ -98,28 +101,27 @@ impl Router {
         }
     }
 
-    /// Serves a message of a call of etcd's API.
+    /// Serves a message of a call of etcd's API. The runtime enforces the time limits of calls.
     pub fn serve_call(
         &mut self,
         client: &mut Client<'_>,
-        (stream, method, message): (u64, Method, &[u8]),
-        (caller, freshness): (Option<&Rc<Caller>>, Freshness),
+        info: RequestInfo<'_>,
+        method: Method,
+        message: &[u8],
+        freshness: Freshness,
         turn: &mut TurnContext<'_>,
     ) {
         turn.cost += 1 + message.len() / 4096;
-        // The runtime enforces the time limits of calls.
-        let info = RequestInfo::new(stream, message.len(), caller);
         let operation = match Operation::from_call(method, message) {
             Ok(Some(operation)) => operation,
             Ok(None) => return,
-            Err(status) => return client.close_call(stream, Some(status)),
+            Err(status) => return client.close_call(info.number, Some(status)),
         };
         let earlier = client.connection.identity.held_watch;
         let would_overtake = method == Method::Watch
             && freshness == Freshness::Unknown
             && earlier.is_some_and(|earlier| self.pending.is_waiting(earlier));
-        if !would_overtake && self.serve(client, (info, freshness), &operation, turn) == Served::Yes
-        {
+        if !would_overtake && self.serve(client, info, freshness, &operation, turn) == Served::Yes {
             return;
         }
         let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
@@ -137,7 +139,7 @@ impl Router {
                     message.to_vec(),
                 ));
             }
-            Err(error) => client.refuse(stream, error),
+            Err(error) => client.refuse(info.number, error),
         }
     }
 
@@ -146,21 +148,18 @@ impl Router {
     fn serve(
         &mut self,
         client: &mut Client<'_>,
-        (info, mut freshness): (RequestInfo<'_>, Freshness),
+        info: RequestInfo<'_>,
+        mut freshness: Freshness,
         operation: &Operation<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Served {
         if self.pending.local_reads {
             freshness = Freshness::Current;
         }
-        let Some(mut admitted) = self.admit(
-            (operation, info.caller),
-            (freshness, client.shared.now_ns),
-            turn,
-        ) else {
+        let (access, now_ns) = (&mut client.shared.access, client.shared.now_ns);
+        let Some(mut admitted) = self.admit(operation, info.caller, freshness, now_ns, turn) else {
             return Served::AfterBarrier;
         };
-        let (access, now_ns) = (&mut client.shared.access, client.shared.now_ns);
         let checked = match class_for(operation, info.caller) {
             _ if admitted.is_err() => Ok(Clearance::default()),
             // These work even if the store is damaged.
@@ -168,7 +167,7 @@ impl Router {
             class => turn
                 .root()
                 .map_err(Refusal::from)
-                .and_then(|root| access.check(root, (info.caller, Moment::Arrival(now_ns)), class)),
+                .and_then(|root| access.check(root, info.caller, Moment::Arrival(now_ns), class)),
         };
         let clearance = match checked {
             Ok(clearance) => clearance,
@@ -189,12 +188,12 @@ impl Router {
                 // A signature may have been verified in vain.
                 turn.cost += 16;
                 client.audit_verdict(info.caller, operation, Some(&refusal));
-                deny(client, (info.number, operation), refusal);
+                deny(client, info.number, operation, refusal);
                 return Served::Yes;
             }
         };
         let address = client.connection.identity.address;
-        let stamp = access.stamp((&clearance, info.caller), address, now_ns);
+        let stamp = access.stamp(&clearance, info.caller, address, now_ns);
         // A token that nobody has verified must not count if authentication is enabled later.
         let caller = (info.caller).filter(|of| clearance.rights.is_some() || !of.has_token());
         let info = RequestInfo {
@@ -202,9 +201,9 @@ impl Router {
             caller,
             ..info
         };
-        if client.shared.prefix_counter.is_on() {
-            let call = (client.id, info.number);
-            (client.shared.prefix_counter).begin(call, operation, info.bytes, now_ns);
+        let counter = &mut client.shared.prefix_counter;
+        if counter.is_on() {
+            counter.begin(client.id, info.number, operation, info.bytes, now_ns);
         }
         if admitted.is_ok() {
             client.audit_verdict(info.caller, operation, None);
@@ -220,8 +219,10 @@ impl Router {
     #[inline]
     fn admit(
         &mut self,
-        (operation, caller): (&Operation<'_>, Option<&Rc<Caller>>),
-        (freshness, now_ns): (Freshness, u64),
+        operation: &Operation<'_>,
+        caller: Option<&Rc<Caller>>,
+        freshness: Freshness,
+        now_ns: u64,
         turn: &mut TurnContext<'_>,
     ) -> Option<Result<(), api::Error>> {
         let admitted = self.admission.admit(operation);
@@ -261,7 +262,7 @@ impl Router {
         let is_applied = |index: &mut u64| {
             let meta = turn
                 .root()
-                .and_then(|(tree, _)| Meta::decode(tree.user_data()));
+                .and_then(|root| Meta::decode(root.tree.user_data()));
             meta.is_ok_and(|meta| meta.applied_index >= *index)
         };
         self.admission.unapplied_change.take_if(is_applied);
@@ -298,7 +299,7 @@ fn class_for<'o>(operation: &'o Operation<'_>, caller: Option<&Rc<Caller>>) -> C
 
 /// Refuses a request for its user. The stream of a watch stays open.
 #[cold]
-fn deny(client: &mut Client<'_>, (number, operation): (u64, &Operation<'_>), refusal: Refusal) {
+fn deny(client: &mut Client<'_>, number: u64, operation: &Operation<'_>, refusal: Refusal) {
     if let (Operation::Lock(_), Refusal::Denied(error)) = (operation, &refusal) {
         return client.close_call(number, Some(election_denial(*error)));
     }
@@ -307,9 +308,7 @@ fn deny(client: &mut Client<'_>, (number, operation): (u64, &Operation<'_>), ref
         return client.deny(number, refusal);
     };
     client.shared.access.counts.add_refusal(*error);
-    let (header, reason) = (
-        client.shared.header,
-        respond::watch_denial(client.connection, *error),
-    );
-    client.write(|connection| respond::watch_created(connection, &header, (number, -1), &reason));
+    let header = client.shared.header;
+    let reason = respond::watch_denial(client.connection, *error);
+    client.write(|connection| respond::watch_created(connection, &header, number, -1, &reason));
 }

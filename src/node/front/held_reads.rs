@@ -4,7 +4,7 @@ use super::access::identity::Freshness;
 use super::connections::clients::{Client, Clients};
 use super::deferred_reads::ReadCall;
 use super::locks::workflow::LockEvent;
-use super::requests::pending::{HeldKind, HeldRead, Waiter};
+use super::requests::pending::{HeldKind, HeldRead, RequestInfo, Waiter};
 use super::router::Router;
 use super::turn::TurnContext;
 use crate::api;
@@ -37,7 +37,7 @@ impl Router {
                     self.locks.workflows.push_event(lock_workflow, event);
                 }
             } else if let Some(mut client) = waiter.finish(clients) {
-                self.serve_held(&mut client, (&held, &waiter, ok), turn);
+                self.serve_held(&mut client, &held, &waiter, ok, turn);
             }
         }
     }
@@ -45,39 +45,33 @@ impl Router {
     fn serve_held(
         &mut self,
         client: &mut Client<'_>,
-        (held, waiter, ok): (&HeldRead, &Waiter, bool),
+        held: &HeldRead,
+        waiter: &Waiter,
+        ok: bool,
         turn: &mut TurnContext<'_>,
     ) {
         let (number, caller) = (waiter.request, waiter.caller.as_ref());
         let freshness = Freshness::after_barrier(ok);
         match held.kind {
             HeldKind::Call(method) => {
-                self.serve_call(
-                    client,
-                    (number, method, &held.body),
-                    (caller, freshness),
-                    turn,
-                );
+                let info = RequestInfo::new(number, held.body.len(), caller);
+                self.serve_call(client, info, method, &held.body, freshness, turn);
             }
             HeldKind::Frames(bytes) => client.connection.identity.covered = (bytes, freshness),
             HeldKind::Snapshot(format) => {
-                match client.shared.check_again(caller, Class::Root, turn) {
-                    Ok(_) => {
-                        let begun = self.begin_snapshot(client, (number, format), ok);
-                        client.finish(number, begun);
-                    }
-                    Err(refusal) => {
-                        client.deny_call((number, caller), Call("Snapshot", Class::Root), refusal)
-                    }
+                let call = Call("Snapshot", Class::Root);
+                if client.check_or_deny(number, caller, call, turn).is_some() {
+                    let begun = self.begin_snapshot(client, number, format, ok);
+                    client.finish(number, begun);
                 }
             }
             HeldKind::Members if !ok => client.refuse(number, api::Error::NoLeader),
-            HeldKind::Members => match client.shared.check_again(caller, Class::User, turn) {
-                Ok(_) => self.list_members(client, number, turn),
-                Err(refusal) => {
-                    client.deny_call((number, caller), Call("MemberList", Class::User), refusal)
+            HeldKind::Members => {
+                let call = Call("MemberList", Class::User);
+                if client.check_or_deny(number, caller, call, turn).is_some() {
+                    self.list_members(client, number, turn);
                 }
-            },
+            }
             HeldKind::Keys(kind) => client.count_answer(number, |client| {
                 let served = match wire::decode_request(kind, &held.body) {
                     Ok(request) if ok => {

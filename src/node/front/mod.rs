@@ -189,11 +189,7 @@ impl Front {
                 clients.for_each(|client| router.member.close_if_behind(client));
             }
             FrontInput::MembersChanged(waiter, result) => {
-                (router.member).answer_change(
-                    (waiter, result),
-                    (clients, &mut router.pending),
-                    reader,
-                );
+                (router.member).answer_change(waiter, result, clients, &mut router.pending, reader);
             }
             FrontInput::Published => router.watches.root_published(now_ns),
             FrontInput::PurgeHeld => router.reads.streams.start_snapshots(clients),
@@ -211,11 +207,11 @@ impl Front {
             }
             FrontInput::Time { unix_ms } => clients.shared.access.set_time(unix_ms, now_ns),
             FrontInput::Password(result) => {
-                (router.auth).end_job((clients, &mut router.pending), result)
+                (router.auth).end_job(clients, &mut router.pending, result)
             }
-            FrontInput::AuditPage(found) => router
-                .audit_searches
-                .end((clients, &mut router.pending), *found),
+            FrontInput::AuditPage(found) => {
+                (router.audit_searches).end(clients, &mut router.pending, *found);
+            }
             FrontInput::Tick => self.tick(),
             FrontInput::Stop => self.stop(),
         }
@@ -269,7 +265,7 @@ impl Front {
     /// each turn, before [`Front::end_turn`].
     pub fn begin_password(&mut self) -> Option<PasswordJob> {
         let router = &mut self.router;
-        (router.auth).begin_job((&mut self.clients, &mut router.pending), &self.reader)
+        (router.auth).begin_job(&mut self.clients, &mut router.pending, &self.reader)
     }
 
     /// Returns whether [`Front::begin_password`] needs another turn. [`Front::end_turn`] causes that

@@ -215,15 +215,13 @@ impl FrontConnection<'_> {
                     break;
                 }
                 Ok(Decoded::Frame { frame, consumed }) => {
-                    (self.serve_frame((&frame, consumed), &mut turn), consumed)
+                    (self.serve_frame(&frame, consumed, &mut turn), consumed)
                 }
                 Ok(Decoded::NeedMore { .. }) => break,
                 Ok(Decoded::Unsupported { id, consumed, what }) => {
                     turn.cost += 1 + consumed / 4096;
-                    (
-                        self.serve_unsupported((id, what), &bytes[used..][..consumed], &mut turn),
-                        consumed,
-                    )
+                    let frame = &bytes[used..][..consumed];
+                    (self.serve_unsupported(id, what, frame, &mut turn), consumed)
                 }
                 Err(malformed) => {
                     self.router.refuse_malformed(&mut self.client, malformed);
@@ -246,7 +244,8 @@ impl FrontConnection<'_> {
     #[inline]
     fn serve_frame(
         &mut self,
-        (frame, bytes): (&wire::Frame<'_>, usize),
+        frame: &wire::Frame<'_>,
+        bytes: usize,
         turn: &mut TurnContext<'_>,
     ) -> Served {
         let connection = &mut *self.client.connection;
@@ -258,8 +257,8 @@ impl FrontConnection<'_> {
             self.router.hold_late_request(&mut self.client, frame);
             return Served::Yes;
         }
-        let frame = (frame, connection.identity.freshness(bytes));
-        self.router.serve_frame(&mut self.client, frame, turn)
+        let freshness = connection.identity.freshness(bytes);
+        (self.router).serve_frame(&mut self.client, frame, freshness, turn)
     }
 
     /// Answers a frame that the frame decoder refuses because of `what`, which includes the frames that
@@ -267,7 +266,8 @@ impl FrontConnection<'_> {
     #[cold]
     fn serve_unsupported(
         &mut self,
-        (id, what): (u64, Malformed),
+        id: u64,
+        what: Malformed,
         frame: &[u8],
         turn: &mut TurnContext<'_>,
     ) -> Served {
@@ -289,9 +289,7 @@ impl FrontConnection<'_> {
             }
             (_, Ok(login)) if may_log_in => {
                 let freshness = client.connection.identity.freshness(frame.len());
-                return self
-                    .router
-                    .serve_login(client, (id, login, freshness), turn);
+                return self.router.serve_login(client, id, login, freshness, turn);
             }
             (Err(malformed), _) if !unknown(malformed) => client.refuse_undecodable(id, malformed),
             (_, Err(malformed)) if may_log_in && !unknown(malformed) => {

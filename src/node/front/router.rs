@@ -131,9 +131,7 @@ impl Router {
         let number = info.number;
         match operation {
             Operation::Store(call) => return self.access_store(client, info, call, turn),
-            Operation::Watch(request) => {
-                return self.watches.serve(client, (info, request), turn);
-            }
+            Operation::Watch(request) => return self.watches.serve(client, info, request, turn),
             Operation::Snapshot { has_user_agent } => {
                 return self.request_snapshot(client, info, *has_user_agent);
             }
@@ -147,30 +145,25 @@ impl Router {
             }
             Operation::ListMembers(_) => self.list_members(client, number, turn),
             Operation::ChangeMembers(request) => {
-                return (self.member_changes).add(client, &mut self.pending, (info, request));
+                return (self.member_changes).add(client, &mut self.pending, info, request);
             }
             Operation::Hash { revision, all } => {
-                let which = (*revision, *all);
-                return self.reads.streams.begin_hash(client, number, which, turn);
+                return (self.reads.streams).begin_hash(client, number, *revision, *all, turn);
             }
             Operation::Lock(request) => self.locks.add(client, info, request),
             Operation::Auth(call) => {
-                let context = (self.member.supports_users(turn.reader), turn);
-                return self
-                    .auth
-                    .serve((client, &mut self.pending), (info, call), context);
+                let may_change = self.member.supports_users(turn.reader);
+                return (self.auth).serve(client, &mut self.pending, info, call, may_change, turn);
             }
             Operation::SearchAudit(query) => {
-                return self
-                    .audit_searches
-                    .add((client, &mut self.pending), (info, query));
+                return (self.audit_searches).add(client, &mut self.pending, info, query);
             }
             Operation::UseToken => {
                 let header = client.shared.header;
                 client.write(|to| wire::encode_login_reply(&header, "", number, &mut to.output));
             }
             Operation::ServerInfo(kind) => {
-                (self.member).send_server_info(client, (number, *kind), turn);
+                self.member.send_server_info(client, number, *kind, turn)
             }
             Operation::Cancel => {
                 // If the response has not begun, the request waits for the replica.
@@ -180,7 +173,7 @@ impl Router {
                 self.pending.cancel(client.id, Some(number));
             }
             Operation::MoveLeader(target) => {
-                (self.leader_transfers).add(client, (number, *target), (&self.member, turn.reader));
+                (self.leader_transfers).add(client, number, *target, &self.member, turn.reader);
             }
             // The health stays the same while the server runs, so no other message follows.
             Operation::WatchHealth(health) => client.write(|connection| {
@@ -188,7 +181,7 @@ impl Router {
                 respond::finish_unsolicited(connection, number);
             }),
             Operation::Member(method, message) => {
-                (self.member).answer(client, (number, *method, *message), turn.reader);
+                (self.member).answer(client, number, *method, message, turn.reader);
             }
         }
         Ok(())
@@ -234,10 +227,10 @@ impl Router {
                     body: None,
                     ..*info
                 };
-                (self.writes).propose(client, pending, (&info, &request), turn)
+                (self.writes).propose(client, pending, &info, &request, turn)
             }
             Request::LeaseKeepAlive(_) | Request::LeaseTimeToLive(_) | Request::Leases => {
-                self.leases.queue(client, pending, (info, request))
+                self.leases.queue(client, pending, info, request)
             }
             Request::Put(_)
             | Request::DeleteRange(_)
@@ -248,7 +241,7 @@ impl Router {
             | Request::LeaseCheckpoint(_)
             | Request::Alarm(_)
             | Request::PublishMember(_) => {
-                (self.writes).propose(client, pending, (info, request), turn)
+                (self.writes).propose(client, pending, info, request, turn)
             }
         }
     }
@@ -262,8 +255,8 @@ impl Router {
         request: &Request<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
-        let parts = (&mut self.reads, &mut self.pending);
-        self.deferred.serve(client, parts, (call, request), turn)
+        let (reads, pending) = (&mut self.reads, &mut self.pending);
+        (self.deferred).serve(client, reads, pending, call, request, turn)
     }
 
     /// Lets a read wait for the next barrier.
@@ -307,7 +300,7 @@ impl Router {
         stream: u64,
         turn: &TurnContext<'_>,
     ) {
-        (self.member).answer(client, (stream, Method::MemberList, &[]), turn.reader);
+        (self.member).answer(client, stream, Method::MemberList, &[], turn.reader);
     }
 
     /// Begins a snapshot, now or after a barrier.
@@ -319,7 +312,7 @@ impl Router {
     ) -> Result<(), api::Error> {
         let format = self.member.snapshot_format(has_user_agent);
         match self.pending.local_reads {
-            true => self.begin_snapshot(client, (info.number, format), true),
+            true => self.begin_snapshot(client, info.number, format, true),
             // There is no time limit, because this member may first have to catch up with the others.
             false => self.hold(client, info, HeldKind::Snapshot(format), u64::MAX),
         }
@@ -331,7 +324,8 @@ impl Router {
     pub(super) fn begin_snapshot(
         &mut self,
         client: &mut Client<'_>,
-        (request, format): (u64, SnapshotFormat),
+        request: u64,
+        format: SnapshotFormat,
         is_current: bool,
     ) -> Result<(), api::Error> {
         match self.member.check_backup() {
@@ -431,10 +425,8 @@ impl Router {
             }
             Outcome::Denied { error, .. } => {
                 // If the token has ended meanwhile, say that: more clients log in again after this error.
-                let (caller, turn) = (
-                    waiter.caller.as_ref(),
-                    &mut TurnContext::new(reader, client.shared.now_ns),
-                );
+                let caller = waiter.caller.as_ref();
+                let turn = &mut TurnContext::new(reader, client.shared.now_ns);
                 let error = match client.shared.check_again(caller, Class::User, turn) {
                     Err(Refusal::Denied(ended)) if error == api::AuthError::OldRevision => ended,
                     _ => error,
@@ -446,9 +438,9 @@ impl Router {
 
     /// Serves the deferred reads that need not wait any longer.
     pub fn serve_deferred_reads(&mut self, clients: &mut Clients, reader: &Reader) {
-        (self.deferred).serve_loaded(clients, (&mut self.reads, &mut self.pending), reader);
-        let parts = (&mut self.reads, &mut self.pending);
-        (self.deferred).retry(clients, parts, reader, self.admission.stopping);
+        let (reads, pending) = (&mut self.reads, &mut self.pending);
+        self.deferred.serve_loaded(clients, reads, pending, reader);
+        (self.deferred).retry(clients, reads, pending, reader, self.admission.stopping);
     }
 
     /// Answers the reads that clients have cancelled while they waited for a barrier.

@@ -6,6 +6,13 @@ use crate::limits;
 use quoin_storage::mvcc::{self, Horizon, View};
 use quoin_storage::tree::{Reader, Snapshot};
 
+/// A pinned root, with its summary of the auth store.
+#[derive(Clone, Copy)]
+pub struct PinnedRoot<'t> {
+    pub tree: &'t Snapshot<'t>,
+    pub auth: AuthState,
+}
+
 /// The work for one connection in one turn.
 pub struct TurnContext<'r> {
     pub reader: &'r Reader,
@@ -34,11 +41,11 @@ impl<'r> TurnContext<'r> {
         Ok(View::new(snapshot, *horizon))
     }
 
-    /// Returns the same root, and its summary of the auth store.
+    /// Returns the same root, for checks of permissions.
     #[inline]
-    pub fn root(&mut self) -> Result<(&Snapshot<'r>, AuthState), mvcc::Error> {
-        let (snapshot, _, users) = self.pin()?;
-        Ok((snapshot, *users))
+    pub fn root(&mut self) -> Result<PinnedRoot<'_>, mvcc::Error> {
+        let &(ref tree, _, auth) = self.pin()?;
+        Ok(PinnedRoot { tree, auth })
     }
 
     #[inline]

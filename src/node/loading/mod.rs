@@ -64,7 +64,7 @@ impl Loading {
         probe: impl Fn(&View<'_, Probe<'_>>),
     ) -> bool {
         self.visits = 0;
-        let must_wait = self.is_due(now_ns) && self.probe(wait, (reader, now_ns), &probe);
+        let must_wait = self.is_due(now_ns) && self.probe(wait, reader, now_ns, &probe);
         if !must_wait {
             *wait = PageWait::default();
         }
@@ -79,7 +79,8 @@ impl Loading {
     fn probe(
         &mut self,
         wait: &mut PageWait,
-        (reader, now_ns): (&Reader, u64),
+        reader: &Reader,
+        now_ns: u64,
         look_up: &dyn Fn(&View<'_, Probe<'_>>),
     ) -> bool {
         // If pages are evicted as fast as they are read, blocking is the only way to make progress.

@@ -25,13 +25,13 @@ pub fn request(view: &ProbeView<'_, '_>, request: &Request<'_>) {
     match request {
         Request::Range(request) => range(view, request),
         Request::Put(put) => {
-            keys(view, (put.key, b""), put.prev_kv || put.ignore_value);
+            keys(view, put.key, b"", put.prev_kv || put.ignore_value);
             if put.lease != 0 {
                 let _ = lease::get(view.tree(), put.lease);
                 let _ = lease::keys(view.tree(), put.lease, put.key, &mut |_| false);
             }
         }
-        Request::DeleteRange(delete) => keys(view, (delete.key, delete.range_end), delete.prev_kv),
+        Request::DeleteRange(delete) => keys(view, delete.key, delete.range_end, delete.prev_kv),
         Request::Txn(request) => txn(view, request),
         Request::LeaseRevoke(revoke) => keys_of_lease(view, revoke.id),
         Request::LeaseExpire(expire) => {
@@ -52,21 +52,21 @@ pub fn request(view: &ProbeView<'_, '_>, request: &Request<'_>) {
 fn txn(view: &ProbeView<'_, '_>, request: &TxnRequest<'_>) {
     for compare in &request.compare {
         let has_value = matches!(compare.target, CompareTarget::Value(_));
-        keys(view, (compare.key, compare.range_end), has_value);
+        keys(view, compare.key, compare.range_end, has_value);
     }
     for op in request.success.iter().chain(&request.failure) {
         match op {
             RequestOp::Range(request) => range(view, request),
-            RequestOp::Put(put) => keys(view, (put.key, b""), put.prev_kv || put.ignore_value),
+            RequestOp::Put(put) => keys(view, put.key, b"", put.prev_kv || put.ignore_value),
             RequestOp::DeleteRange(delete) => {
-                keys(view, (delete.key, delete.range_end), delete.prev_kv);
+                keys(view, delete.key, delete.range_end, delete.prev_kv);
             }
             RequestOp::Txn(nested) => txn(view, nested),
         }
     }
 }
 
-fn keys(view: &ProbeView<'_, '_>, (key, range_end): (&[u8], &[u8]), with_values: bool) {
+fn keys(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values: bool) {
     let request = RangeRequest {
         key,
         range_end,
@@ -120,7 +120,7 @@ pub fn next_pairs(view: &ProbeView<'_, '_>, walk: &RangeWalk<'_>, bytes_max: usi
 }
 
 /// Looks up the next slice of the history, which has at most this many changes and bytes.
-pub fn history(view: &ProbeView<'_, '_>, from: Revision, (events, bytes_max): (usize, usize)) {
+pub fn history(view: &ProbeView<'_, '_>, from: Revision, events: usize, bytes_max: usize) {
     let mut bytes = 0;
     let _ = view.history_part(from, i64::MAX, events, &mut |event| {
         bytes += event.key.len() + event.value.len();

@@ -8,9 +8,9 @@ use crate::auth::tokens::{Claims, Tokens};
 use crate::auth::{AuthState, Class, Rights, RightsCache, Stamp, Subject, records};
 use crate::limits;
 use crate::node::front::counts::AccessCounts;
+use crate::node::front::turn::PinnedRoot;
 use core::net::SocketAddr;
 use quoin_storage::mvcc;
-use quoin_storage::tree::TreeRead;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -123,16 +123,16 @@ impl Access {
         identity.token.clone()
     }
 
-    /// Judges a request of this class by `root`: a tree, and its summary of the auth store.
+    /// Judges a request of this class by `root`.
     #[inline]
     pub fn check(
         &mut self,
-        root: (&impl TreeRead, AuthState),
-        (caller, moment): (Option<&Rc<Caller>>, Moment),
+        root: PinnedRoot<'_>,
+        caller: Option<&Rc<Caller>>,
+        moment: Moment,
         class: Class<'_>,
     ) -> Result<Clearance, Refusal> {
-        let (tree, state) = root;
-        if !state.is_enabled || matches!(class, Class::Public) {
+        if !root.auth.is_enabled || matches!(class, Class::Public) {
             return Ok(Clearance::default());
         }
         // The next tick would find this out, too, but a write of the member may need a stamp before it.
@@ -143,18 +143,18 @@ impl Access {
             Proof::Server => return Ok(Clearance::default()),
             Proof::Name(name) => self.rights_of(root, name, &mut known.rights)?,
             Proof::Token(token) => {
-                self.verify(root, (caller, token, known), moment)?;
+                self.verify(root, caller, token, known, moment)?;
                 let (_, claims) = known.claims.as_ref().ok_or(AuthError::InvalidToken)?;
                 let rights = self.rights_of(root, &claims.user, &mut known.rights)?;
-                check_age((claims, &rights), (state, moment), class)?;
+                check_age(claims, &rights, root.auth, moment, class)?;
                 rights
             }
         };
-        match rights.refusal(tree, class)? {
+        match rights.refusal(root.tree, class)? {
             Some(error) => Err(error.into()),
             None => Ok(Clearance {
                 rights: Some(rights),
-                revision: state.revision,
+                revision: root.auth.revision,
             }),
         }
     }
@@ -162,19 +162,19 @@ impl Access {
     #[inline]
     fn rights_of(
         &mut self,
-        root: (&impl TreeRead, AuthState),
+        root: PinnedRoot<'_>,
         user: &str,
         known: &mut Option<(AuthState, std::sync::Weak<Rights>)>,
     ) -> Result<Arc<Rights>, Refusal> {
-        let current = known.as_ref().filter(|(state, _)| *state == root.1);
+        let current = known.as_ref().filter(|(state, _)| *state == root.auth);
         if let Some(rights) = current.and_then(|(_, rights)| rights.upgrade()) {
             return Ok(rights);
         }
         if user.len() > AUTH_NAME_BYTES_MAX {
             return Err(AuthError::NameTooLong.into());
         }
-        let rights = self.rights.get(root, user)?;
-        *known = Some((root.1, Arc::downgrade(&rights)));
+        let rights = self.rights.get((root.tree, root.auth), user)?;
+        *known = Some((root.auth, Arc::downgrade(&rights)));
         Ok(rights)
     }
 
@@ -182,18 +182,21 @@ impl Access {
     #[inline]
     fn verify(
         &mut self,
-        (tree, state): (&impl TreeRead, AuthState),
-        (caller, token, known): (&Rc<Caller>, &Rc<[u8]>, &mut Known),
+        root: PinnedRoot<'_>,
+        caller: &Rc<Caller>,
+        token: &Rc<[u8]>,
+        known: &mut Known,
         moment: Moment,
     ) -> Result<(), Refusal> {
         // The key changes only together with the state.
-        let is_verified = |(at, _): &(AuthState, Claims)| *at == state || moment == Moment::Later;
+        let is_verified =
+            |(at, _): &(AuthState, Claims)| *at == root.auth || moment == Moment::Later;
         if !known.claims.as_ref().is_some_and(is_verified) {
-            let claims = self.tokens.verify(token, records::token_key(tree)?);
+            let claims = self.tokens.verify(token, records::token_key(root.tree)?);
             let mut claims = claims.ok_or(AuthError::InvalidToken)?;
             let extended_ms = known.claims.as_ref().map_or(0, |(_, old)| old.expires_ms);
             claims.expires_ms = claims.expires_ms.max(extended_ms);
-            known.claims = Some((state, claims));
+            known.claims = Some((root.auth, claims));
             if self.caller_bytes < limits::KNOWN_TOKEN_BYTES && !self.callers.contains_key(token) {
                 self.caller_bytes += token_cost(token);
                 self.callers.insert(Rc::clone(token), Rc::clone(caller));
@@ -215,7 +218,8 @@ impl Access {
     #[inline]
     pub fn stamp<'p>(
         &self,
-        (clearance, caller): (&'p Clearance, Option<&'p Rc<Caller>>),
+        clearance: &'p Clearance,
+        caller: Option<&'p Rc<Caller>>,
         address: Option<SocketAddr>,
         now_ns: u64,
     ) -> Option<Stamp<'p>> {
@@ -283,8 +287,10 @@ fn token_cost(token: &[u8]) -> usize {
 /// Checks that nothing has happened since the login which ends a token.
 #[inline]
 fn check_age(
-    (claims, rights): (&Claims, &Rights),
-    (state, moment): (AuthState, Moment),
+    claims: &Claims,
+    rights: &Rights,
+    state: AuthState,
+    moment: Moment,
     class: Class<'_>,
 ) -> Result<(), AuthError> {
     let is_old = claims.revision < state.revision;

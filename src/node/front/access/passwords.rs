@@ -9,11 +9,11 @@ use crate::auth::tokens::Login;
 use crate::auth::{AuthState, Change, User};
 use crate::limits;
 use crate::node::front::ids::ConnectionId;
+use crate::node::front::turn::PinnedRoot;
 use crate::propose::FrontId;
 use crate::propose::waiters::WaiterId;
 use core::net::IpAddr;
 use quoin_storage::mvcc;
-use quoin_storage::tree::TreeRead;
 use std::sync::Arc;
 
 /// Distinguish what is derived from the secret.
@@ -88,21 +88,23 @@ impl Passwords {
     pub fn has_room(&self, address: Option<IpAddr>, purpose: &Purpose) -> bool {
         self.waiting.len() < limits::PASSWORDS_WAITING
             && self.waiting.len_of(address) < limits::PASSWORDS_WAITING_PER_ADDRESS
-            && self.waiting.len_of_user((address, purpose.user()))
+            && self.waiting.len_of_user(address, purpose.user())
                 < limits::PASSWORDS_WAITING_PER_USER
     }
 
     pub fn add(&mut self, address: Option<IpAddr>, call: PasswordCall) {
         let user = call.purpose.user().to_owned();
-        self.waiting.push((address, &user), call);
+        self.waiting.push(address, &user, call);
     }
 
     /// Removes a call that has not had its turn; returns its waiter.
     pub fn cancel(
         &mut self,
         address: Option<IpAddr>,
-        call: (ConnectionId, u64),
+        id: ConnectionId,
+        number: u64,
     ) -> Option<WaiterId> {
+        let call = (id, number);
         Some(self.waiting.remove(address, |of| of.call == call)?.waiter)
     }
 
@@ -123,7 +125,7 @@ impl Passwords {
     pub fn step(
         &mut self,
         call: &PasswordCall,
-        (tree, state): (&impl TreeRead, AuthState),
+        root: PinnedRoot<'_>,
         unix_ms: u64,
     ) -> Result<Step, mvcc::Error> {
         self.jobs += 1;
@@ -143,17 +145,17 @@ impl Passwords {
                 salt,
             }));
         };
-        let hash = match password_hash((tree, state), user)? {
+        let hash = match password_hash(root, user)? {
             Ok(hash) => hash,
             Err(error) => return Ok(Step::Refused(error)),
         };
-        let key = records::token_key(tree)?;
+        let key = records::token_key(root.tree)?;
         if key.is_none() && self.config.tokens.need_key() {
             return Ok(Step::LacksKey);
         }
         let login = Login {
             user: user.clone(),
-            revision: state.revision,
+            revision: root.auth.revision,
             unix_ms,
             key: key.unwrap_or_default().to_vec(),
             nonce: u64::from_le_bytes(std::array::from_fn(|at| random[at])),
@@ -176,13 +178,13 @@ impl Passwords {
 
 /// Returns the hash of a user's password, or why the user cannot log in with any.
 pub fn password_hash(
-    (tree, state): (&impl TreeRead, AuthState),
+    root: PinnedRoot<'_>,
     user: &str,
 ) -> Result<Result<Vec<u8>, AuthError>, mvcc::Error> {
-    if !state.is_enabled {
+    if !root.auth.is_enabled {
         return Ok(Err(AuthError::NotEnabled));
     }
-    Ok(match User::get(tree, user)? {
+    Ok(match User::get(root.tree, user)? {
         Some(user) if user.has_no_password => Err(AuthError::NoPassword),
         Some(user) => Ok(user.hash),
         None => Err(AuthError::LoginFailed),

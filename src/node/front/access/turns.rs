@@ -64,14 +64,14 @@ impl<T> Turns<T> {
     }
 
     /// Returns the number of items of one user at an address.
-    pub fn len_of_user(&self, (address, user): (Option<IpAddr>, &str)) -> usize {
+    pub fn len_of_user(&self, address: Option<IpAddr>, user: &str) -> usize {
         let users = self.addresses.values.get(&address);
         users
             .and_then(|users| users.values.get(user))
             .map_or(0, VecDeque::len)
     }
 
-    pub fn push(&mut self, (address, user): (Option<IpAddr>, &str), item: T) {
+    pub fn push(&mut self, address: Option<IpAddr>, user: &str, item: T) {
         let users = self.addresses.values.entry(address).or_default();
         users
             .values
@@ -115,9 +115,9 @@ mod tests {
     fn a_flood_delays_other_addresses_and_other_users_by_one_turn_each() {
         let (flood, other) = (Some([10, 0, 0, 1].into()), Some([10, 0, 0, 2].into()));
         let mut turns = Turns::default();
-        (0..5).for_each(|item| turns.push((flood, "a"), item));
-        turns.push((flood, "b"), 10);
-        turns.push((other, "a"), 20);
+        (0..5).for_each(|item| turns.push(flood, "a", item));
+        turns.push(flood, "b", 10);
+        turns.push(other, "a", 20);
         assert_eq!((turns.len(), turns.len_of(flood)), (7, 6));
         assert_eq!(turns.remove(flood, |item| *item == 3), Some(3));
         assert_eq!(turns.remove(other, |item| *item == 3), None);

@@ -238,7 +238,7 @@ impl Shared {
         turn: &mut TurnContext<'_>,
     ) -> Result<Clearance, Refusal> {
         self.access
-            .check(turn.root()?, (caller, Moment::Later), class)
+            .check(turn.root()?, caller, Moment::Later, class)
     }
 
     /// Returns the error for the client of a failed read. Damage is logged once per
@@ -427,11 +427,10 @@ impl Client<'_> {
             ..
         } = &mut *self.shared;
         if prefix_counter.is_on() {
-            let call = (self.id, request);
             let written = budgets.output_bytes.saturating_sub(output_bytes);
-            prefix_counter.add_response(call, written);
+            prefix_counter.add_response(self.id, request, written);
             if self.connection.in_flight <= in_flight {
-                prefix_counter.end(call, *now_ns);
+                prefix_counter.end(self.id, request, *now_ns);
             }
         }
     }

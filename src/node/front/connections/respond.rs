@@ -71,24 +71,25 @@ pub fn watch_denial(connection: &Connection, error: api::AuthError) -> String {
 
 /// Completes the response to a call.
 pub fn close(connection: &mut Connection, stream: u64, refused: Option<Status>) {
-    push(connection, stream, refused, (false, false));
+    push(connection, stream, refused, false, false);
 }
 
 /// Completes a message of a subscription, such as a watch; see [`CallResponse::unsolicited`].
 pub fn finish_unsolicited(connection: &mut Connection, stream: u64) {
-    push(connection, stream, None, (true, false));
+    push(connection, stream, None, true, false);
 }
 
 /// Completes a piece of a response; more pieces follow.
 pub fn finish_chunk(connection: &mut Connection, stream: u64) {
-    push(connection, stream, None, (false, true));
+    push(connection, stream, None, false, true);
 }
 
 fn push(
     connection: &mut Connection,
     stream: u64,
     refused: Option<Status>,
-    (unsolicited, more): (bool, bool),
+    unsolicited: bool,
+    more: bool,
 ) {
     let end = connection.output.len();
     if let Some(calls) = &mut connection.calls {
@@ -118,7 +119,8 @@ pub fn leader(
 pub fn watch_created(
     connection: &mut Connection,
     header: &api::Header,
-    (stream, watch): (u64, i64),
+    stream: u64,
+    watch: i64,
     reason: &str,
 ) {
     if connection.calls.is_some() {
@@ -133,7 +135,8 @@ pub fn watch_created(
 pub fn watch_cancelled(
     connection: &mut Connection,
     header: &api::Header,
-    (stream, watch): (u64, i64),
+    stream: u64,
+    watch: i64,
     compact_revision: i64,
     reason: &str,
 ) {

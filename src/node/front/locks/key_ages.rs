@@ -146,7 +146,8 @@ impl CachedPrefix {
     fn read<T: TreeRead>(
         &mut self,
         view: &View<'_, T>,
-        (start, end): (&[u8], &[u8]),
+        start: &[u8],
+        end: &[u8],
         steps: &mut usize,
     ) -> Result<bool, mvcc::Error> {
         if self.next.is_none() {
@@ -214,7 +215,7 @@ impl CachedPrefix {
                 SearchResult::None(revision) => (revision, None),
                 // Read the prefix at most once here, so that the other prefixes get their turn.
                 SearchResult::Unknown if *steps > 0 && !was_read => {
-                    if !self.read(view, (prefix, &end), steps)? {
+                    if !self.read(view, prefix, &end, steps)? {
                         return Ok(true);
                     }
                     was_read = true;

@@ -304,8 +304,8 @@ impl Locks {
         };
         context.watches.close(client.connection, owner.stream);
         // The root may be newer than the one that was checked, so the watch counts as unchecked.
-        let by = (lock_workflow.caller.as_ref(), 0);
-        let created = (context.watches).create(&mut client, (owner, by), &create, newest);
+        let caller = lock_workflow.caller.as_ref();
+        let created = (context.watches).create(&mut client, owner, caller, 0, &create, newest);
         created.map_err(|_| api::Error::TooManyRequests).map(|_| ())
     }
 }
@@ -359,10 +359,7 @@ fn check(
         checked = (clients.shared).check_again(caller, Class::of(&release), turn);
     }
     if let Err(refusal) = &checked {
-        let origin = (lock_workflow.caller.as_ref(), lock_workflow.address);
-        clients
-            .shared
-            .audit_refusal(origin, Call::of(request), refusal);
+        (clients.shared).audit_refusal(caller, lock_workflow.address, Call::of(request), refusal);
     }
     checked.map_err(|refusal| match refusal {
         Refusal::Denied(error) => {
@@ -396,7 +393,7 @@ fn send_store_op(
     let user = caller.and_then(|caller| caller.user()).unwrap_or_default();
     let stamp = match lock_workflow.is_deleting_key() {
         true => (shared.access).own_stamp(&user, lock_workflow.address, shared.now_ns),
-        false => (shared.access).stamp((&clearance, caller), lock_workflow.address, shared.now_ns),
+        false => (shared.access).stamp(&clearance, caller, lock_workflow.address, shared.now_ns),
     };
     if body.len() + stamp.map_or(0, Stamp::command_bytes) > limits::COMMAND_BYTES_MAX {
         return Err(api::Error::RequestTooLarge.into());
@@ -426,8 +423,8 @@ fn send_store_op(
     let held = lock_workflow.bytes;
     let waiter = (context.pending).insert(&mut shared.budgets, waiter, held, deadline_ns)?;
     match command {
-        Some(_) if fits => (context.pending).propose((waiter, stamp), &request, Some(&body)),
-        Some(_) => quota.raise_alarm(context.pending, (waiter, stamp)),
+        Some(_) if fits => (context.pending).propose(waiter, stamp, &request, Some(&body)),
+        Some(_) => quota.raise_alarm(context.pending, waiter, stamp),
         None => context
             .pending
             .hold_read(HeldRead::new(waiter, HeldKind::Keys(kind), body)),

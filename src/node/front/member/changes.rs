@@ -26,7 +26,8 @@ impl MemberChanges {
         &mut self,
         client: &mut Client<'_>,
         pending: &mut Pending,
-        (info, request): (&RequestInfo<'_>, &MemberRequest),
+        info: &RequestInfo<'_>,
+        request: &MemberRequest,
     ) -> Result<(), api::Error> {
         if self.unsent.len() >= limits::MEMBER_CALLS {
             return Err(api::Error::TooManyRequests);
@@ -55,8 +56,10 @@ impl MemberState {
     /// Answers a call; `result` is the id of the member that it has changed.
     pub fn answer_change(
         &self,
-        (waiter, result): (WaiterId, Result<u64, MemberRefusal>),
-        (clients, pending): (&mut Clients, &mut Pending),
+        waiter: WaiterId,
+        result: Result<u64, MemberRefusal>,
+        clients: &mut Clients,
+        pending: &mut Pending,
         reader: &Reader,
     ) {
         let Some((waiter, mut client)) = pending.complete(clients, waiter) else {

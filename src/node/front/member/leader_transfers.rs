@@ -32,8 +32,10 @@ impl LeaderTransfers {
     pub fn add(
         &mut self,
         client: &mut Client<'_>,
-        (stream, target): (u64, u64),
-        (member, reader): (&MemberState, &Reader),
+        stream: u64,
+        target: u64,
+        member: &MemberState,
+        reader: &Reader,
     ) {
         let refused = match member.check_successor(target, reader) {
             Err(status) => Some(status),

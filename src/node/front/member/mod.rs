@@ -193,7 +193,8 @@ impl MemberState {
     pub fn send_server_info(
         &self,
         client: &mut Client<'_>,
-        (request, kind): (u64, Kind),
+        request: u64,
+        kind: Kind,
         turn: &mut TurnContext<'_>,
     ) {
         let revision = match turn.view() {
@@ -238,7 +239,7 @@ impl MemberState {
                 record: &record,
             });
             // If the command is lost, the next call of this function proposes it again.
-            pending.propose((WaiterId::NONE, None), &request, None);
+            pending.propose(WaiterId::NONE, None, &request, None);
         }
     }
 
@@ -246,7 +247,9 @@ impl MemberState {
     pub fn answer(
         &self,
         client: &mut Client<'_>,
-        (stream, method, message): (u64, Method, &[u8]),
+        stream: u64,
+        method: Method,
+        message: &[u8],
         reader: &Reader,
     ) {
         let metrics = self.metrics(reader);

@@ -7,7 +7,6 @@ use super::pending::{Pending, RequestInfo, Waiter};
 use crate::api::{self, LeaseKeepAliveResponse, Request, Response};
 use crate::apply::{Failure, LeaseReader};
 use crate::audit::Call;
-use crate::auth::Class;
 use crate::limits;
 use crate::node::front::connections::clients::{Client, Clients};
 use crate::node::front::connections::respond;
@@ -63,7 +62,8 @@ impl LeaseCalls {
         &mut self,
         client: &mut Client<'_>,
         pending: &mut Pending,
-        (info, request): (&RequestInfo<'_>, &Request<'_>),
+        info: &RequestInfo<'_>,
+        request: &Request<'_>,
     ) -> Result<(), api::Error> {
         let next = &mut self.next;
         // While the replica is stalled, requests stay here even after their clients have stopped
@@ -107,8 +107,7 @@ impl LeaseCalls {
         }
         for (request, ttl) in responses.times {
             if let Some((waiter, mut client)) = pending.complete(clients, request.waiter) {
-                let asked = (&waiter, ttl);
-                let served = answer_time_to_live(&mut client, streams, asked, reader);
+                let served = answer_time_to_live(&mut client, streams, &waiter, ttl, reader);
                 client.finish(waiter.request, served);
             }
         }
@@ -120,26 +119,15 @@ impl LeaseCalls {
             let leases = Rc::new(RefCell::new(leases));
             for waiter in responses.lists {
                 if let Some((waiter, mut client)) = pending.complete(clients, waiter) {
-                    let (caller, turn) = (
-                        waiter.caller.as_ref(),
-                        &mut TurnContext::new(reader, client.shared.now_ns),
-                    );
-                    if let Err(refusal) =
-                        client
-                            .shared
-                            .check_again(caller, Class::of(&Request::Leases), turn)
-                    {
-                        client.deny_call(
-                            (waiter.request, caller),
-                            Call::of(&Request::Leases),
-                            refusal,
-                        );
+                    let (number, caller) = (waiter.request, waiter.caller.as_ref());
+                    let turn = &mut TurnContext::new(reader, client.shared.now_ns);
+                    let call = Call::of(&Request::Leases);
+                    if client.check_or_deny(number, caller, call, turn).is_none() {
                         continue;
                     }
                     self.list = Rc::downgrade(&leases);
-                    let served =
-                        answer_list(&mut client, streams, waiter.request, &leases, revision);
-                    client.finish(waiter.request, served);
+                    let served = answer_list(&mut client, streams, number, &leases, revision);
+                    client.finish(number, served);
                 }
             }
         }
@@ -156,26 +144,20 @@ impl LeaseCalls {
 fn answer_time_to_live(
     client: &mut Client<'_>,
     streams: &mut ResponseStreams,
-    (waiter, ttl): (&Waiter, i64),
+    waiter: &Waiter,
+    ttl: i64,
     reader: &Reader,
 ) -> Result<(), api::Error> {
-    let (number, asked) = (
-        waiter.request,
-        wire::decode_request(Kind::LeaseTimeToLive, &waiter.body),
-    );
+    let (number, caller) = (waiter.request, waiter.caller.as_ref());
+    let asked = wire::decode_request(Kind::LeaseTimeToLive, &waiter.body);
     let Ok(asked @ Request::LeaseTimeToLive(request)) = &asked else {
         unreachable!("the body was read when it came");
     };
     let budget = client.response_budget().min(limits::TXN_RESPONSE_BYTES_MAX);
     let mut turn = TurnContext::new(reader, client.shared.now_ns);
-    let clearance =
-        match (client.shared).check_again(waiter.caller.as_ref(), Class::of(asked), &mut turn) {
-            Ok(clearance) => clearance,
-            Err(refusal) => {
-                client.deny_call((number, waiter.caller.as_ref()), Call::of(asked), refusal);
-                return Ok(());
-            }
-        };
+    let Some(clearance) = client.check_or_deny(number, caller, Call::of(asked), &mut turn) else {
+        return Ok(());
+    };
     let begun = turn.view().map_err(Failure::from).and_then(|view| {
         let mut parts = LeaseReader::new(&view, request, ttl, budget).for_user(clearance.rights);
         let whole = !request.keys && parts.step(&view, 1)?;
@@ -189,12 +171,7 @@ fn answer_time_to_live(
         return Ok(());
     }
     let header = client.shared.header_at(revision);
-    streams.begin_collected(
-        client,
-        number,
-        (header, ResponseParts::Lease(parts)),
-        budget,
-    )
+    streams.begin_collected(client, number, header, ResponseParts::Lease(parts), budget)
 }
 
 /// Responds with the list of leases.
@@ -211,7 +188,7 @@ fn answer_list(
     }
     let header = client.shared.header_at(revision);
     let parts = ResponseParts::Leases(Rc::clone(leases));
-    streams.begin_collected(client, number, (header, parts), budget)
+    streams.begin_collected(client, number, header, parts, budget)
 }
 
 fn send(client: &mut Client<'_>, number: u64, revision: i64, response: &Response) {

@@ -416,19 +416,22 @@ impl Pending {
     /// stores, if the caller has it.
     pub fn propose(
         &mut self,
-        waiter: (WaiterId, Option<Stamp<'_>>),
+        waiter: WaiterId,
+        stamp: Option<Stamp<'_>>,
         request: &Request<'_>,
         body: Option<&[u8]>,
     ) {
         let kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
-        self.propose_as(waiter, (kind, request), body);
+        self.propose_as(waiter, stamp, kind, request, body);
     }
 
     /// Like [`Pending::propose`], for a request that has several kinds of commands.
     pub fn propose_as(
         &mut self,
-        (waiter, stamp): (WaiterId, Option<Stamp<'_>>),
-        (kind, request): (CommandKind, &Request<'_>),
+        waiter: WaiterId,
+        stamp: Option<Stamp<'_>>,
+        kind: CommandKind,
+        request: &Request<'_>,
         body: Option<&[u8]>,
     ) {
         let mut encoded = std::mem::take(&mut self.stamp);
@@ -440,7 +443,7 @@ impl Pending {
     }
 
     /// Adds a change of users or roles to the batch of this turn, with its encoded stamp.
-    pub fn propose_change(&mut self, (waiter, stamp): (WaiterId, &[u8]), change: &Change) {
+    pub fn propose_change(&mut self, waiter: WaiterId, stamp: &[u8], change: &Change) {
         let body = change.encode();
         self.push(|batch| batch.push_stamped((waiter.0, stamp), CommandKind::Auth, &body));
     }

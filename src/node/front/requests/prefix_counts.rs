@@ -123,7 +123,8 @@ impl PrefixCounter {
     /// Registers a call if it reads or writes keys.
     pub fn begin(
         &mut self,
-        (id, number): (ConnectionId, u64),
+        id: ConnectionId,
+        number: u64,
         operation: &Operation<'_>,
         bytes: usize,
         now_ns: u64,
@@ -168,7 +169,7 @@ impl PrefixCounter {
     }
 
     /// Adds bytes of a response to the size of its call.
-    pub fn add_response(&mut self, (id, number): (ConnectionId, u64), bytes: usize) {
+    pub fn add_response(&mut self, id: ConnectionId, number: u64, bytes: usize) {
         let calls = self.open.get_mut(id.slot());
         if let Some(open) = calls.and_then(|calls| calls.get_mut(number)) {
             open.bytes += bytes as u64;
@@ -176,7 +177,7 @@ impl PrefixCounter {
     }
 
     /// Counts a call whose response is complete.
-    pub fn end(&mut self, (id, number): (ConnectionId, u64), now_ns: u64) {
+    pub fn end(&mut self, id: ConnectionId, number: u64, now_ns: u64) {
         let calls = self.open.get_mut(id.slot());
         let Some(open) = calls.and_then(|calls| calls.remove(number)) else {
             return;

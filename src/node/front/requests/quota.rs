@@ -74,12 +74,12 @@ impl Quota {
     }
 
     /// Proposes to raise the alarm, in place of the write with this waiter and stamp.
-    pub fn raise_alarm(&self, pending: &mut Pending, waiter: (WaiterId, Option<Stamp<'_>>)) {
+    pub fn raise_alarm(&self, pending: &mut Pending, waiter: WaiterId, stamp: Option<Stamp<'_>>) {
         let request = Request::Alarm(AlarmRequest {
             action: AlarmAction::Activate,
             member_id: self.member_id,
             alarm: Some(AlarmKind::NoSpace),
         });
-        pending.propose(waiter, &request, None);
+        pending.propose(waiter, stamp, &request, None);
     }
 }

@@ -58,7 +58,8 @@ impl Reads {
     pub fn range(
         &mut self,
         client: &mut Client<'_>,
-        (request, streamed): (u64, bool),
+        request: u64,
+        streamed: bool,
         range: &api::RangeRequest<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
@@ -209,8 +210,8 @@ impl Reads {
         turn.charge_entries(parts.entries_read());
         let header = client.shared.header_at(revision);
         if !whole {
-            let begun = (header, ResponseParts::Txn(parts));
-            return (self.streams).begin_collected(client, request, begun, budget);
+            let parts = ResponseParts::Txn(parts);
+            return (self.streams).begin_collected(client, request, header, parts, budget);
         }
         let response = api::Response::Txn(parts.take_response());
         turn.cost += client.write(|connection| {

@@ -70,7 +70,8 @@ impl Writes {
         &mut self,
         client: &mut Client<'_>,
         pending: &mut Pending,
-        (info, request): (&RequestInfo<'_>, &Request<'_>),
+        info: &RequestInfo<'_>,
+        request: &Request<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         let mut kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
@@ -92,7 +93,7 @@ impl Writes {
         if validate::adds_data(request) && !self.quota.fits(info.bytes, turn.reader)? {
             waiter.no_space = true;
             let waiter = pending.add(client, waiter, deadline_ns)?;
-            self.quota.raise_alarm(pending, (waiter, info.stamp));
+            self.quota.raise_alarm(pending, waiter, info.stamp);
             return Ok(());
         }
         waiter.response_bytes = response_size::reserve(client, request, turn)?;
@@ -107,13 +108,10 @@ impl Writes {
         }
         let waiter = pending.add(client, waiter, deadline_ns)?;
         // The write does not wait here: its pages are read while its entry is written to the log.
-        let (wait, at) = (
-            &mut PageWait::default(),
-            (turn.reader, client.shared.now_ns),
-        );
-        (client.shared.loading).must_wait(wait, at, |view| probes::request(view, request));
+        let (mut wait, at) = (PageWait::default(), (turn.reader, client.shared.now_ns));
+        (client.shared.loading).must_wait(&mut wait, at, |view| probes::request(view, request));
         turn.charge_entries(client.shared.loading.visits());
-        pending.propose_as((waiter, info.stamp), (kind, request), info.body);
+        pending.propose_as(waiter, info.stamp, kind, request, info.body);
         Ok(())
     }
 }

@@ -78,7 +78,8 @@ impl ResponseStreams {
         &mut self,
         client: &mut Client<'_>,
         request: u64,
-        (header, parts): (Header, ResponseParts),
+        header: Header,
+        parts: ResponseParts,
         budget: usize,
     ) -> Result<(), api::Error> {
         let native = client.connection.calls.is_none().then_some(request);
@@ -92,7 +93,8 @@ impl ResponseStreams {
         &mut self,
         client: &mut Client<'_>,
         stream: u64,
-        (revision, all): (i64, bool),
+        revision: i64,
+        all: bool,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         let header = client.shared.header;
@@ -241,7 +243,7 @@ impl ResponseStreams {
         let written = connection.output.len() - before;
         client.shared.budgets.output_bytes += written;
         let stream = response_stream.stream;
-        (client.shared.prefix_counter).add_response((client.id, stream), written);
+        (client.shared.prefix_counter).add_response(client.id, stream, written);
         let streams = &mut connection.response_streams;
         match sliced {
             Ok(SliceResult::Working) => {
@@ -286,8 +288,7 @@ impl ResponseStreams {
         self.release(&mut client.shared.budgets, &response_stream.work);
         client.connection.long_call_bytes -= response_stream.work.call_bytes();
         client.finish_request(0);
-        let call = (client.id, response_stream.stream);
-        (client.shared.prefix_counter).end(call, client.shared.now_ns);
+        (client.shared.prefix_counter).end(client.id, response_stream.stream, client.shared.now_ns);
     }
 
     /// Drops a response that nobody waits for; returns whether there was one.

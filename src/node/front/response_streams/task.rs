@@ -55,7 +55,7 @@ impl StreamTask {
     /// Looks up what the next slice reads.
     pub fn probe(&self, view: &View<'_, Probe<'_>>) {
         let view = &view.unpurged();
-        let history = |from, bytes| probes::history(view, from, (limits::SLICE_ENTRIES, bytes));
+        let history = |from, bytes| probes::history(view, from, limits::SLICE_ENTRIES, bytes);
         match self {
             StreamTask::Range(range) => match range.sizing_walk() {
                 Some(walk) => probes::next_pairs(view, walk, 0),

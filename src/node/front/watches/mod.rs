@@ -116,7 +116,8 @@ impl FrontWatches {
     pub fn serve(
         &mut self,
         client: &mut Client<'_>,
-        (info, request): (&RequestInfo<'_>, &WatchRequest<'_>),
+        info: &RequestInfo<'_>,
+        request: &WatchRequest<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         let (number, view) = (info.number, turn.view());
@@ -125,24 +126,23 @@ impl FrontWatches {
         let header = client.shared.header_at(revision);
         match (request, client.connection.stream(number)) {
             (WatchRequest::Create(create), _) => {
-                let by = (info.caller, info.stamp.map_or(0, |stamp| stamp.revision));
+                let permitted_at = info.stamp.map_or(0, |stamp| stamp.revision);
                 let owner = WatchOwner {
                     connection: client.id,
                     stream: number,
                     lock_workflow: None,
                 };
-                let (watch, reason) = match self.create(client, (owner, by), create, revision) {
+                let made = self.create(client, owner, info.caller, permitted_at, create, revision);
+                let (watch, reason) = match made {
                     Ok(watch) => (watch, ""),
                     Err(refusal) => (-1, refusal.reason()),
                 };
-                client.write(|connection| {
-                    respond::watch_created(connection, &header, (number, watch), reason);
-                });
+                client.write(|to| respond::watch_created(to, &header, number, watch, reason));
             }
             (WatchRequest::Cancel { watch_id }, Some(stream)) => {
                 if self.registry.cancel(stream, *watch_id) {
                     client.write(|connection| {
-                        respond::watch_cancelled(connection, &header, (number, *watch_id), 0, "");
+                        respond::watch_cancelled(connection, &header, number, *watch_id, 0, "");
                     });
                 }
             }
@@ -164,7 +164,9 @@ impl FrontWatches {
     pub fn create(
         &mut self,
         client: &mut Client<'_>,
-        (owner, (caller, permitted_at)): (WatchOwner, (Option<&Rc<Caller>>, u64)),
+        owner: WatchOwner,
+        caller: Option<&Rc<Caller>>,
+        permitted_at: u64,
         create: &WatchCreate<'_>,
         revision: i64,
     ) -> Result<i64, WatchRefusal> {

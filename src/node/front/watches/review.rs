@@ -12,8 +12,8 @@ use crate::node::front::connections::clients::{Client, Clients};
 use crate::node::front::connections::respond;
 use crate::node::front::ids::{ConnectionId, WatchOwner};
 use crate::node::front::locks::registry::LockWorkflows;
+use crate::node::front::turn::PinnedRoot;
 use crate::watch::Watches;
-use quoin_storage::tree::TreeRead;
 use std::collections::VecDeque;
 
 /// The progress of the check.
@@ -43,13 +43,14 @@ impl Review {
     /// Continues the check by a root, within the limits of a turn. Returns whether it is complete.
     pub fn run(
         &mut self,
-        root: (&impl TreeRead, AuthState),
-        (watches, workflows): (&mut Watches<WatchOwner>, &mut LockWorkflows),
+        root: PinnedRoot<'_>,
+        watches: &mut Watches<WatchOwner>,
+        workflows: &mut LockWorkflows,
         clients: &mut Clients,
     ) -> bool {
-        if std::mem::replace(&mut self.state, root.1) != root.1 {
+        if std::mem::replace(&mut self.state, root.auth) != root.auth {
             self.streams.clear();
-            if root.1.is_enabled {
+            if root.auth.is_enabled {
                 clients.for_each(|client| {
                     let numbers = client.connection.streams.keys();
                     self.streams
@@ -62,11 +63,11 @@ impl Review {
             cost += 1;
             if let Some(((id, number), watch, error)) = self.denied.pop_front() {
                 if let Some(mut client) = clients.get(id) {
-                    cancel(&mut client, (number, watch, error), (watches, workflows));
+                    cancel(&mut client, number, watch, error, watches, workflows);
                 }
             } else if let Some(&(id, number)) = self.streams.front() {
                 if let Some(mut client) = clients.get(id) {
-                    cost += self.check(root, watches, (&mut client, number));
+                    cost += self.check(root, watches, &mut client, number);
                 }
                 self.streams.pop_front();
             } else {
@@ -79,21 +80,17 @@ impl Review {
     /// Checks the watches of a stream, unless its user has lost nothing; returns how many it has checked.
     fn check(
         &mut self,
-        root: (&impl TreeRead, AuthState),
+        root: PinnedRoot<'_>,
         watches: &Watches<WatchOwner>,
-        (client, number): (&mut Client<'_>, u64),
+        client: &mut Client<'_>,
+        number: u64,
     ) -> usize {
         let Some(stream) = client.connection.streams.get_mut(&number) else {
             return 0;
         };
-        let (access, by) = (
-            &mut client.shared.access,
-            (stream.caller.as_ref(), Moment::Later),
-        );
-        let rights = access
-            .check(root, by, Class::User)
-            .ok()
-            .and_then(|clearance| clearance.rights);
+        let caller = stream.caller.as_ref();
+        let cleared = (client.shared.access).check(root, caller, Moment::Later, Class::User);
+        let rights = cleared.ok().and_then(|clearance| clearance.rights);
         let mut checked = 0;
         if rights.is_none_or(|rights| rights.restricted_revision > stream.permitted_at) {
             for (watch, key, range_end) in watches.keys_of(stream.id) {
@@ -104,12 +101,13 @@ impl Review {
                     ..WatchCreate::default()
                 };
                 let class = Class::Keys(Subject::Watch(&create));
-                let verdict = client.shared.access.check(root, by, class);
+                let verdict = client
+                    .shared
+                    .access
+                    .check(root, caller, Moment::Later, class);
                 if let Err(refusal) = &verdict {
-                    let origin = (by.0, client.connection.identity.address);
-                    client
-                        .shared
-                        .audit_refusal(origin, Call("Watch", class), refusal);
+                    let address = client.connection.identity.address;
+                    (client.shared).audit_refusal(caller, address, Call("Watch", class), refusal);
                 }
                 match verdict {
                     Ok(_) => {}
@@ -125,7 +123,7 @@ impl Review {
                 }
             }
         }
-        stream.permitted_at = root.1.revision;
+        stream.permitted_at = root.auth.revision;
         checked
     }
 }
@@ -133,8 +131,11 @@ impl Review {
 /// Ends a watch, and tells its client or its lock workflow why.
 fn cancel(
     client: &mut Client<'_>,
-    (number, watch, error): (u64, i64, AuthError),
-    (watches, workflows): (&mut Watches<WatchOwner>, &mut LockWorkflows),
+    number: u64,
+    watch: i64,
+    error: AuthError,
+    watches: &mut Watches<WatchOwner>,
+    workflows: &mut LockWorkflows,
 ) {
     let stream = client.connection.stream(number);
     if !stream.is_some_and(|stream| watches.cancel(stream, watch)) {
@@ -144,11 +145,7 @@ fn cancel(
     if let Some(workflow) = client.connection.lock_workflows.get(&number) {
         return workflows.deny_watch(*workflow, error);
     }
-    let (header, reason) = (
-        client.shared.header,
-        respond::watch_denial(client.connection, error),
-    );
-    client.write(|connection| {
-        respond::watch_cancelled(connection, &header, (number, watch), 0, &reason)
-    });
+    let header = client.shared.header;
+    let reason = respond::watch_denial(client.connection, error);
+    client.write(|to| respond::watch_cancelled(to, &header, number, watch, 0, &reason));
 }

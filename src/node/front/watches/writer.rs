@@ -12,6 +12,7 @@ use crate::node::front::connections::respond;
 use crate::node::front::ids::{LockWorkflowId, WatchOwner};
 use crate::node::front::locks::registry::LockWorkflows;
 use crate::node::front::locks::workflow::LockEvent;
+use crate::node::front::turn::PinnedRoot;
 use crate::node::loading::{PageWait, probes};
 use crate::watch::{EventBatch, NextRead, TooLarge, WatchSink, event_bytes};
 use crate::wire::{self, EventBlock};
@@ -76,12 +77,9 @@ pub fn deliver(
             return 0;
         }
     };
-    let reviewed = AuthState::of_root(snapshot.user_data()).map(|state| {
-        (watches.review).run(
-            (&snapshot, state),
-            (&mut watches.registry, lock_workflows),
-            clients,
-        )
+    let reviewed = AuthState::of_root(snapshot.user_data()).map(|auth| {
+        let (tree, registry) = (&snapshot, &mut watches.registry);
+        (watches.review).run(PinnedRoot { tree, auth }, registry, lock_workflows, clients)
     });
     match reviewed {
         Ok(true) => {}
@@ -297,7 +295,9 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         // The watches look again after every load, and count their waits themselves.
         let wait = &mut PageWait::default();
         (shared.loading).must_wait(wait, (reader, shared.now_ns), |view| match read {
-            NextRead::History(from, most) => probes::history(view, Revision::first(from), most),
+            NextRead::History(from, (events, bytes)) => {
+                probes::history(view, Revision::first(from), events, bytes)
+            }
             NextRead::Events(list) => list().into_iter().for_each(|at| drop(view.event(at))),
         })
     }
@@ -400,9 +400,9 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
                 let mut notified = Ok(watches.len());
                 for (at, part) in large_revision.parts.iter().enumerate() {
                     self.write(owner, |_, connection| {
-                        let events = (&part.native_block, at < last);
+                        let (events, more) = (&part.native_block, at < last);
                         let written =
-                            write_frame(connection, &header, (owner.stream, watches), events);
+                            write_frame(connection, &header, owner.stream, watches, events, more);
                         if written.is_err() {
                             notified = Err(TooLarge);
                         }
@@ -428,9 +428,8 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         }
         // As in etcd, the revision is 0.
         let header = self.header(0);
-        self.write(owner, |_, connection| {
-            let whose = (owner.stream, watch);
-            respond::watch_cancelled(connection, &header, whose, compact_revision, "");
+        self.write(owner, |_, to| {
+            respond::watch_cancelled(to, &header, owner.stream, watch, compact_revision, "");
         });
     }
 
@@ -448,9 +447,8 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
             return client.abandon("one of its watches needs damaged data");
         }
         let header = self.clients.shared.header;
-        self.write(owner, |_, connection| {
-            let whose = (owner.stream, watch);
-            respond::watch_cancelled(connection, &header, whose, 0, why.reason());
+        self.write(owner, |_, to| {
+            respond::watch_cancelled(to, &header, owner.stream, watch, 0, why.reason());
         });
     }
 
@@ -488,8 +486,8 @@ impl WatchWriter<'_> {
                 self.native_encoded = false;
             }
             self.write(owner, |buffers, connection| {
-                let events = (&buffers.native_block, !rest.is_empty());
-                let written = write_frame(connection, &header, (owner.stream, watches), events);
+                let (events, more) = (&buffers.native_block, !rest.is_empty());
+                let written = write_frame(connection, &header, owner.stream, watches, events, more);
                 notified = notified.and(written);
             });
         }
@@ -527,8 +525,10 @@ impl LargeRevision {
 fn write_frame(
     connection: &mut Connection,
     header: &api::Header,
-    (stream, watches): (u64, &[i64]),
-    (events, more): (&EventBlock, bool),
+    stream: u64,
+    watches: &[i64],
+    events: &EventBlock,
+    more: bool,
 ) -> Result<(), TooLarge> {
     let (limit, out) = (limits::RESPONSE_BYTES_MAX, &mut connection.output);
     let written = wire::encode_watch_events(header, events, watches, more, stream, limit, out);
