@@ -163,11 +163,10 @@ impl DeferredReads {
         {
             return Ok(());
         }
-        let (loading, now_ns) = (&mut client.shared.loading, client.shared.now_ns);
         if self.cold_bytes < limits::COLD_READ_BYTES {
-            let at = (turn.reader, now_ns);
-            let is_cold =
-                loading.must_wait(&mut call.wait, at, |view| probes::request(view, request));
+            let (shared, wait) = (&mut *client.shared, &mut call.wait);
+            let (loading, at) = (&mut shared.loading, (turn.reader, shared.now_ns));
+            let is_cold = loading.must_wait(wait, at, |view| probes::request(view, request));
             turn.charge_entries(loading.visits());
             if is_cold {
                 let read = DeferredRead::new(client, pending, call, request)?;

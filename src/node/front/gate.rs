@@ -125,20 +125,11 @@ impl Router {
             return;
         }
         let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
-        match self
-            .pending
-            .add(client, Waiter::new(client, &info), deadline_ns)
-        {
-            Ok(waiter) => {
-                if method == Method::Watch {
-                    client.connection.identity.held_watch = Some(waiter);
-                }
-                self.pending.hold_read(HeldRead::new(
-                    waiter,
-                    HeldKind::Call(method),
-                    message.to_vec(),
-                ));
+        match (self.pending).hold(client, &info, HeldKind::Call(method), message, deadline_ns) {
+            Ok(waiter) if method == Method::Watch => {
+                client.connection.identity.held_watch = Some(waiter)
             }
+            Ok(_) => {}
             Err(error) => client.refuse(info.number, error),
         }
     }

@@ -141,7 +141,7 @@ impl Router {
                     && (*is_linearizable || !self.member.is_founded(turn.reader)) =>
             {
                 let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
-                return self.hold(client, info, HeldKind::Members, deadline_ns);
+                (self.pending).hold(client, info, HeldKind::Members, &[], deadline_ns)?;
             }
             Operation::ListMembers(_) => self.list_members(client, number, turn),
             Operation::ChangeMembers(request) => {
@@ -279,21 +279,6 @@ impl Router {
         Ok(())
     }
 
-    /// Lets a call without a body wait for the next barrier.
-    fn hold(
-        &mut self,
-        client: &mut Client<'_>,
-        info: &RequestInfo<'_>,
-        kind: HeldKind,
-        deadline_ns: u64,
-    ) -> Result<(), api::Error> {
-        let waiter = Waiter::new(client, info);
-        let waiter = self.pending.add(client, waiter, deadline_ns)?;
-        self.pending
-            .hold_read(HeldRead::new(waiter, kind, Vec::new()));
-        Ok(())
-    }
-
     pub(super) fn list_members(
         &self,
         client: &mut Client<'_>,
@@ -311,11 +296,12 @@ impl Router {
         has_user_agent: bool,
     ) -> Result<(), api::Error> {
         let format = self.member.snapshot_format(has_user_agent);
-        match self.pending.local_reads {
-            true => self.begin_snapshot(client, info.number, format, true),
-            // There is no time limit, because this member may first have to catch up with the others.
-            false => self.hold(client, info, HeldKind::Snapshot(format), u64::MAX),
+        if self.pending.local_reads {
+            return self.begin_snapshot(client, info.number, format, true);
         }
+        // There is no time limit, because this member may first have to catch up with the others.
+        (self.pending).hold(client, info, HeldKind::Snapshot(format), &[], u64::MAX)?;
+        Ok(())
     }
 
     /// Begins a snapshot; `is_current` says whether the store contains every acknowledged write. If

@@ -500,6 +500,20 @@ impl Pending {
 
     // ---- reads that need a barrier
 
+    /// Lets a client's call wait for the next barrier, with a copy of `body`.
+    pub fn hold(
+        &mut self,
+        client: &mut Client<'_>,
+        info: &RequestInfo<'_>,
+        kind: HeldKind,
+        body: &[u8],
+        deadline_ns: u64,
+    ) -> Result<WaiterId, api::Error> {
+        let waiter = self.add(client, Waiter::new(client, info), deadline_ns)?;
+        self.hold_read(HeldRead::new(waiter, kind, body.to_vec()));
+        Ok(waiter)
+    }
+
     /// Lets a read wait for the next barrier.
     pub fn hold_read(&mut self, held: HeldRead) {
         self.held_bytes += held.memory();
