@@ -118,16 +118,25 @@ impl Client<'_> {
                 let call = Call(name(operation), operation.class());
                 self.shared.audit_refusal(caller, address, call, refusal);
             }
-            (
-                Operation::ChangeMembers(_) | Operation::MoveLeader(_) | Operation::Snapshot { .. },
-                None,
-            ) => {
+            (_, None) if is_recorded_when_permitted(operation) => {
                 self.shared.record(user, address, |recorder, by| {
                     recorder.request(by, name(operation), |fields| describe(operation, fields));
                 });
             }
             (_, None) => {}
         }
+    }
+}
+
+/// Returns whether an operation manages the cluster, and leaves no other trace of its user.
+fn is_recorded_when_permitted(operation: &Operation<'_>) -> bool {
+    use Operation::*;
+    match operation {
+        ChangeMembers(_) | MoveLeader(_) | Snapshot { .. } => true,
+        // Changes carry their user in their stamps, and logins have records of their own.
+        Store(_) | Lock(_) | Auth(_) | UseToken => false,
+        ServerInfo(_) | Cancel | Watch(_) | WatchHealth(_) | Hash { .. } => false,
+        ListMembers(_) | SearchAudit(_) | Member(..) => false,
     }
 }
 

@@ -264,13 +264,19 @@ impl Router {
     /// the cluster without a command that is checked again when it is applied.
     #[inline]
     fn needs_newest(&self, operation: &Operation<'_>) -> bool {
+        use Operation::*;
         match operation {
-            Operation::Auth(call) => matches!(call, AuthCall::Login { .. } | AuthCall::Query(_)),
+            Auth(AuthCall::Login { .. } | AuthCall::Query(_)) => true,
             // A search must find every change that was acknowledged.
-            Operation::SearchAudit(_) | Operation::ChangeMembers(_) => true,
+            SearchAudit(_) | ChangeMembers(_) => true,
             // Any other member refuses it.
-            Operation::MoveLeader(_) => self.member.is_leader(),
-            _ => false,
+            MoveLeader(_) => self.member.is_leader(),
+            // These are checked again when they are applied, or by each newer root that they read.
+            Store(_) | Lock(_) | Watch(_) | Auth(AuthCall::Change(..)) => false,
+            Snapshot { .. } | ListMembers(_) => false,
+            // These change nothing in the cluster, and this member answers them alone.
+            ServerInfo(_) | WatchHealth(_) | Member(..) | Hash { .. } => false,
+            Cancel | UseToken | Auth(AuthCall::Invalid(_)) => false,
         }
     }
 }

@@ -293,6 +293,7 @@ fn check_age(
     moment: Moment,
     class: Class<'_>,
 ) -> Result<(), AuthError> {
+    use Request::*;
     let is_old = claims.revision < state.revision;
     let is_revoked = claims.revision < rights.password_revision || !rights.exists && is_old;
     if !claims.is_tied_to_revision {
@@ -303,11 +304,16 @@ fn check_age(
     }
     // Leases are spared, so that no change of another user interrupts their renewal.
     let names_keys = match class {
-        Class::Keys(Subject::Store(request)) => matches!(
-            request,
-            Request::Range(_) | Request::Put(_) | Request::DeleteRange(_) | Request::Txn(_)
-        ),
-        class => matches!(class, Class::Keys(_)),
+        Class::Keys(Subject::Store(request)) => match request {
+            Range(_) | Put(_) | DeleteRange(_) | Txn(_) => true,
+            LeaseGrant(_) | LeaseRevoke(_) | LeaseKeepAlive(_) | LeaseTimeToLive(_) | Leases
+            | LeaseExpire(_) | LeaseCheckpoint(_) | Compact(_) | Alarm(_) | PublishMember(_) => {
+                false
+            }
+        },
+        Class::Keys(_) => true,
+        Class::Public | Class::User | Class::Root => false,
+        Class::RootOrUser(_) | Class::RootOrRole(_) => false,
     };
     match is_revoked || is_old && names_keys && moment != Moment::Later {
         true => Err(AuthError::OldRevision),

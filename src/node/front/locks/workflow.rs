@@ -238,8 +238,11 @@ impl LockWorkflow {
 
     /// Returns whether the call has its key, and finds out whether that is the first.
     pub fn is_in_line(&self) -> bool {
-        matches!(self.call_kind, CallKind::Lock | CallKind::Campaign)
-            && matches!(self.state, State::Searching | State::Confirming)
+        use CallKind::*;
+        match self.call_kind {
+            Lock | Campaign => matches!(self.state, State::Searching | State::Confirming),
+            Unlock | Proclaim | Resign | Leader | Observe => false,
+        }
     }
 
     /// Returns whether the member makes the next request on its own, to clean up after the call.

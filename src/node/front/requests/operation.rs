@@ -94,14 +94,17 @@ impl<'a> Operation<'a> {
 
     /// Returns whether this cannot succeed on a member without a leader.
     pub fn needs_leader(&self) -> bool {
+        use Operation::*;
         match self {
-            Operation::Store(call) => match &call.request {
+            Store(call) => match &call.request {
                 Request::Range(range) => !range.serializable,
                 Request::Txn(txn) => !(apply::is_read_only(txn) && apply::is_serializable(txn)),
                 _ => true,
             },
-            Operation::Lock(_) | Operation::Auth(_) => true,
-            _ => false,
+            Lock(_) | Auth(_) => true,
+            ServerInfo(_) | Cancel | Watch(_) | WatchHealth(_) | UseToken | Member(..) => false,
+            MoveLeader(_) | ListMembers(_) | ChangeMembers(_) | SearchAudit(_) => false,
+            Snapshot { .. } | Hash { .. } => false,
         }
     }
 

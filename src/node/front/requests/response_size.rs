@@ -23,6 +23,7 @@ pub fn reserve(
     request: &Request<'_>,
     turn: &mut TurnContext<'_>,
 ) -> Result<usize, api::Error> {
+    use Request::*;
     let (points, intervals) = requested_pairs(request);
     if points + intervals == 0 {
         return Ok(0);
@@ -46,10 +47,12 @@ pub fn reserve(
         bytes_max: budget.min(limits::RESPONSE_BYTES_MAX),
     };
     let sized = match request {
-        Request::Put(put) => sizer.range(&view, put.key, b""),
-        Request::DeleteRange(delete) => sizer.range(&view, delete.key, delete.range_end),
-        Request::Txn(txn) => sizer.txn(&view, txn),
-        _ => Ok(()),
+        Put(put) => sizer.range(&view, put.key, b""),
+        DeleteRange(delete) => sizer.range(&view, delete.key, delete.range_end),
+        Txn(txn) => sizer.txn(&view, txn),
+        Range(_) | Compact(_) | LeaseGrant(_) | LeaseRevoke(_) | LeaseKeepAlive(_)
+        | LeaseTimeToLive(_) | Leases | LeaseExpire(_) | LeaseCheckpoint(_) | Alarm(_)
+        | PublishMember(_) => Ok(()),
     };
     turn.cost += sizer.bytes / 4096;
     match sized {
@@ -67,21 +70,14 @@ pub fn fits(client: &Client<'_>, response: &Response) -> bool {
 
 /// Returns the number of single keys and the number of intervals whose pairs a write requests.
 fn requested_pairs(request: &Request<'_>) -> (usize, usize) {
+    use Request::*;
     match request {
-        Request::Put(put) => (usize::from(put.prev_kv), 0),
-        Request::DeleteRange(delete) => pairs_of_delete(delete),
-        Request::Txn(txn) => pairs_of_txn(txn),
-        Request::Range(_)
-        | Request::Compact(_)
-        | Request::LeaseGrant(_)
-        | Request::LeaseRevoke(_)
-        | Request::LeaseKeepAlive(_)
-        | Request::LeaseTimeToLive(_)
-        | Request::Leases
-        | Request::LeaseExpire(_)
-        | Request::LeaseCheckpoint(_)
-        | Request::Alarm(_)
-        | Request::PublishMember(_) => (0, 0),
+        Put(put) => (usize::from(put.prev_kv), 0),
+        DeleteRange(delete) => pairs_of_delete(delete),
+        Txn(txn) => pairs_of_txn(txn),
+        Range(_) | Compact(_) | LeaseGrant(_) | LeaseRevoke(_) | LeaseKeepAlive(_)
+        | LeaseTimeToLive(_) | Leases | LeaseExpire(_) | LeaseCheckpoint(_) | Alarm(_)
+        | PublishMember(_) => (0, 0),
     }
 }
 
@@ -197,6 +193,8 @@ fn pair_bytes(response: &Response) -> usize {
         Response::Put(put) => put.prev_kv.as_ref().map_or(0, of),
         Response::DeleteRange(delete) => delete.prev_kvs.iter().map(of).sum(),
         Response::Txn(txn) => txn.responses.iter().map(pair_bytes).sum(),
-        _ => 0,
+        Response::Compact | Response::Alarm(_) | Response::Leases(_) => 0,
+        Response::LeaseGrant(_) | Response::LeaseRevoke => 0,
+        Response::LeaseKeepAlive(_) | Response::LeaseTimeToLive(_) => 0,
     }
 }
