@@ -52,20 +52,28 @@ pub struct ClientRecorder {
 
 impl ClientRecorder {
     /// Records that a call was refused for its user.
-    pub fn refusal(&mut self, by: (&Author<'_>, u64), call: Call<'_>, error: AuthError) {
-        let kind = match by.0.user {
+    pub fn refusal(&mut self, author: &Author<'_>, now_ns: u64, call: Call<'_>, error: AuthError) {
+        let kind = match author.user {
             "" => Kind::AnonymousRefusal,
             _ => Kind::Refusal,
         };
-        self.record(kind, by, || call.refusal(by.0, error));
+        self.record(kind, author, now_ns, || call.refusal(author, error));
     }
 
     /// Records a login through this call, or why it has failed.
-    pub fn login(&mut self, by: (&Author<'_>, u64), call: &str, error: Option<AuthError>) {
+    pub fn login(
+        &mut self,
+        author: &Author<'_>,
+        now_ns: u64,
+        call: &str,
+        error: Option<AuthError>,
+    ) {
         match error {
-            None => self.record(Kind::Login, by, || Event::of_call("login", call, by.0)),
-            Some(error) => self.record(Kind::FailedLogin, by, || {
-                let mut event = Event::of_call("login_failed", call, by.0);
+            None => self.record(Kind::Login, author, now_ns, || {
+                Event::of_call("login", call, author)
+            }),
+            Some(error) => self.record(Kind::FailedLogin, author, now_ns, || {
+                let mut event = Event::of_call("login_failed", call, author);
                 event.fields.text("reason", error.message());
                 event
             }),
@@ -75,12 +83,13 @@ impl ClientRecorder {
     /// Records that a call which manages the cluster was permitted; `describe` adds its arguments.
     pub fn request(
         &mut self,
-        by: (&Author<'_>, u64),
+        author: &Author<'_>,
+        now_ns: u64,
         call: &str,
         describe: impl FnOnce(&mut JsonFields),
     ) {
-        self.record(Kind::Request, by, || {
-            let mut event = Event::of_call("request", call, by.0);
+        self.record(Kind::Request, author, now_ns, || {
+            let mut event = Event::of_call("request", call, author);
             describe(&mut event.fields);
             event
         });
@@ -89,7 +98,8 @@ impl ClientRecorder {
     fn record(
         &mut self,
         kind: Kind,
-        (author, now_ns): (&Author<'_>, u64),
+        author: &Author<'_>,
+        now_ns: u64,
         event: impl FnOnce() -> Event,
     ) {
         let (rate, interval_ns) = (
@@ -145,7 +155,7 @@ mod tests {
         };
         let mut flood = |author: &Author<'_>, count: u64, now_ns: u64| {
             for _ in 0..count {
-                recorder.refusal((author, now_ns), call, AuthError::PermissionDenied);
+                recorder.refusal(author, now_ns, call, AuthError::PermissionDenied);
             }
             let (batch, suppressed) = recorder.take(now_ns, false).unwrap();
             (batch.lines(), suppressed)

@@ -324,7 +324,7 @@ pub fn metrics(member_metrics: &MemberMetrics, product: &str) -> String {
             format!("{{version=\"{product}\"}}"),
         ),
     ] {
-        put_metric(&mut text, (name, "gauge", what), &label, 1);
+        put_metric(&mut text, name, "gauge", what, &label, 1);
     }
     text
 }
@@ -394,7 +394,7 @@ fn put_store_metrics(text: &mut String, member_metrics: &MemberMetrics) {
             member_metrics.compacted,
         ),
     ] {
-        put_metric(text, (name, "gauge", what), "", value);
+        put_metric(text, name, "gauge", what, "", value);
     }
 }
 
@@ -411,7 +411,7 @@ fn put_auth_metrics(text: &mut String, member_metrics: &MemberMetrics) {
             member_metrics.is_auth_enabled.into(),
         ),
     ] {
-        put_metric(text, (name, "gauge", what), "", value);
+        put_metric(text, name, "gauge", what, "", value);
     }
 }
 
@@ -437,7 +437,9 @@ fn put_alarm_metrics(text: &mut String, member_metrics: &MemberMetrics) {
 /// Appends one metric: its name, type and description, its labels, and its value.
 pub fn put_metric(
     text: &mut String,
-    (name, kind, what): (&str, &str, &str),
+    name: &str,
+    kind: &str,
+    what: &str,
     labels: &str,
     value: impl std::fmt::Display,
 ) {

@@ -25,7 +25,8 @@ impl AsyncStream {
     /// Connects, and completes the handshake if the endpoint has TLS, all before `limit`.
     pub async fn open(
         endpoint: &str,
-        (connector, protocol): (&Connector, Protocol),
+        connector: &Connector,
+        protocol: Protocol,
         limit: Instant,
     ) -> io::Result<AsyncStream> {
         let endpoint = Endpoint::parse(endpoint)?;

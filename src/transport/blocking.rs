@@ -20,7 +20,8 @@ impl BlockingStream {
     /// Connects, and completes the handshake if the endpoint has TLS, all before `limit`.
     pub fn open(
         endpoint: &str,
-        (connector, protocol): (&Connector, Protocol),
+        connector: &Connector,
+        protocol: Protocol,
         limit: Instant,
     ) -> io::Result<BlockingStream> {
         let endpoint = Endpoint::parse(endpoint)?;

@@ -72,7 +72,7 @@ impl Channel {
         let runtime = runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(CallError::NotConnected)?;
         let requests = runtime.block_on(async {
-            let stream = AsyncStream::open(endpoint, (connector, Protocol::Http2), limit).await;
+            let stream = AsyncStream::open(endpoint, connector, Protocol::Http2, limit).await;
             let stream = stream.map_err(|error| match error.kind() {
                 io::ErrorKind::Unsupported => CallError::NotHttp2(error),
                 _ => CallError::NotConnected(error),

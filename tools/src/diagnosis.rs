@@ -269,6 +269,10 @@ fn with_tls(remote: &Remote, secure: bool) -> Remote {
 }
 
 fn open(remote: &Remote) -> std::io::Result<BlockingStream> {
-    let protection = (&remote.connector, Protocol::Native);
-    BlockingStream::open(&remote.address, protection, remote.dial_limit())
+    BlockingStream::open(
+        &remote.address,
+        &remote.connector,
+        Protocol::Native,
+        remote.dial_limit(),
+    )
 }

@@ -29,7 +29,8 @@ impl Jwt {
     /// are valid for `ttl_ms`.
     pub fn new(
         method: SignMethod,
-        (private, public): (Option<&[u8]>, Option<&[u8]>),
+        private: Option<&[u8]>,
+        public: Option<&[u8]>,
         ttl_ms: u64,
     ) -> Result<Jwt, KeyError> {
         let keys = Keys::read(method, private, public)?;

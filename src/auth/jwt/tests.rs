@@ -4,7 +4,7 @@ use super::*;
 
 fn jwt(method: &str, secret: &[u8]) -> Jwt {
     let method = SignMethod::find(method).unwrap();
-    Jwt::new(method, (Some(secret), None), 60_000).unwrap()
+    Jwt::new(method, Some(secret), None, 60_000).unwrap()
 }
 
 fn verified(header: &Value, claims: &Value) -> Option<Claims> {

@@ -70,7 +70,7 @@ async fn greet(
     limit: Instant,
     negotiates: bool,
 ) -> Result<(AsyncStream, Receiver), ClientError> {
-    let mut stream = AsyncStream::open(address, (connector, Protocol::Native), limit).await?;
+    let mut stream = AsyncStream::open(address, connector, Protocol::Native, limit).await?;
     let (mut receiver, first_bytes) = Receiver::opening(&options.buffers, negotiates);
     send(&mut stream, &first_bytes).await?;
     while !receiver.handshake_done()? {

@@ -128,7 +128,7 @@ fn greet(
     limit: Instant,
     negotiates: bool,
 ) -> Result<(BlockingStream, Receiver), ClientError> {
-    let stream = BlockingStream::open(address, (connector, Protocol::Native), limit)?;
+    let stream = BlockingStream::open(address, connector, Protocol::Native, limit)?;
     // This also applies after the handshake: a peer that accepts no byte for this long is
     // considered gone.
     stream

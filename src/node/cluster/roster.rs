@@ -30,7 +30,8 @@ impl Roster {
     pub fn read(
         tree: &impl TreeRead,
         conf_state: &[u8],
-        (own, known): (u64, &[Member]),
+        own: u64,
+        known: &[Member],
     ) -> Result<Roster, Failure> {
         let membership = match conf_state {
             [] => Membership::founding(&known.iter().map(|member| member.id).collect::<Vec<_>>()),
@@ -50,9 +51,14 @@ impl Roster {
     }
 
     /// Like [`Roster::read`], from the newest published root.
-    pub fn read_newest(reader: &Reader, known: (u64, &[Member])) -> Result<Roster, Failure> {
+    pub fn read_newest(reader: &Reader, own: u64, known: &[Member]) -> Result<Roster, Failure> {
         let tree = reader.pin();
-        Roster::read(&tree, &Meta::decode(tree.user_data())?.conf_state, known)
+        Roster::read(
+            &tree,
+            &Meta::decode(tree.user_data())?.conf_state,
+            own,
+            known,
+        )
     }
 
     /// Returns the member with this id.

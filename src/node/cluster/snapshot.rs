@@ -127,7 +127,8 @@ impl SnapshotSource {
     /// `applied_min`. `cluster` and `member` are the ids of the sender.
     pub fn begin(
         reader: &Reader,
-        (cluster, member): (u64, u64),
+        cluster: u64,
+        member: u64,
         applied_min: u64,
     ) -> Result<Option<SnapshotSource>, mvcc::Error> {
         let tree = reader.pin();

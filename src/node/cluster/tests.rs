@@ -122,8 +122,8 @@ fn stream() -> Vec<u8> {
     lease::grant(&mut txn, &mut meta, 7, &LEASE).unwrap();
     txn.commit(&meta.encode());
     let (reader, mut stream) = (shared.reader().unwrap(), Vec::new());
-    assert!(SnapshotSource::begin(&reader, (1, 1), 6).unwrap().is_none());
-    let mut source = SnapshotSource::begin(&reader, (1, 1), 5).unwrap().unwrap();
+    assert!(SnapshotSource::begin(&reader, 1, 1, 6).unwrap().is_none());
+    let mut source = SnapshotSource::begin(&reader, 1, 1, 5).unwrap().unwrap();
     while source.remaining() > 0 {
         source.step(&reader, &mut stream).unwrap();
     }

@@ -18,7 +18,7 @@ impl Shared {
         &mut self,
         user: impl FnOnce() -> Option<String>,
         address: Option<SocketAddr>,
-        record: impl FnOnce(&mut ClientRecorder, (&Author<'_>, u64)),
+        record: impl FnOnce(&mut ClientRecorder, &Author<'_>, u64),
     ) {
         if let Some(recorder) = &mut self.audit {
             let author = Author {
@@ -27,7 +27,7 @@ impl Shared {
                 address,
                 is_automatic: false,
             };
-            record(recorder, (&author, self.now_ns));
+            record(recorder, &author, self.now_ns);
         }
     }
 
@@ -44,7 +44,7 @@ impl Shared {
             self.record(
                 || caller?.user(),
                 address,
-                |recorder, by| recorder.refusal(by, call, error),
+                |recorder, by, now_ns| recorder.refusal(by, now_ns, call, error),
             );
         }
     }
@@ -81,8 +81,8 @@ impl Client<'_> {
             Some(Refusal::Denied(error)) => Some(*error),
         };
         let (user, address) = (|| user.map(str::to_owned), self.connection.identity.address);
-        self.shared.record(user, address, |recorder, by| {
-            recorder.login(by, "Authenticate", error)
+        self.shared.record(user, address, |recorder, by, now_ns| {
+            recorder.login(by, now_ns, "Authenticate", error)
         });
     }
 
@@ -104,14 +104,14 @@ impl Client<'_> {
             (Operation::UseToken, None) => {
                 // Without authentication, no token is verified.
                 if caller.is_some_and(|caller| caller.user().is_some()) {
-                    self.shared.record(user, address, |recorder, by| {
-                        recorder.login(by, name(operation), None)
+                    self.shared.record(user, address, |recorder, by, now_ns| {
+                        recorder.login(by, now_ns, name(operation), None)
                     });
                 }
             }
             (Operation::UseToken, Some(Refusal::Denied(error))) => {
-                self.shared.record(user, address, |recorder, by| {
-                    recorder.login(by, name(operation), Some(*error))
+                self.shared.record(user, address, |recorder, by, now_ns| {
+                    recorder.login(by, now_ns, name(operation), Some(*error))
                 });
             }
             (_, Some(refusal)) => {
@@ -119,8 +119,10 @@ impl Client<'_> {
                 self.shared.audit_refusal(caller, address, call, refusal);
             }
             (_, None) if is_recorded_when_permitted(operation) => {
-                self.shared.record(user, address, |recorder, by| {
-                    recorder.request(by, name(operation), |fields| describe(operation, fields));
+                self.shared.record(user, address, |recorder, by, now_ns| {
+                    recorder.request(by, now_ns, name(operation), |fields| {
+                        describe(operation, fields)
+                    });
                 });
             }
             (_, None) => {}

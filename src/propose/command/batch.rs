@@ -152,7 +152,7 @@ impl<'a> Batch<'a> {
         kept.sequence = self.id.sequence;
         for command in self.commands().filter(|command| retain(command)) {
             // This builder has no limits, so it is never full.
-            let _ = kept.push_stamped((command.waiter, command.stamp), command.kind, command.body);
+            let _ = kept.push_stamped(command.waiter, command.stamp, command.kind, command.body);
         }
         kept.take()
     }

@@ -83,18 +83,19 @@ impl BatchBuilder {
     /// If the body is longer than [`MAX_BODY`]; fronts refuse such requests much earlier.
     #[inline]
     pub fn push(&mut self, waiter: u64, kind: CommandKind, body: &[u8]) -> Result<(), BatchFull> {
-        self.push_stamped((waiter, &[]), kind, body)
+        self.push_stamped(waiter, &[], kind, body)
     }
 
     /// Like [`BatchBuilder::push`], for a waiter and the stamp of its command, which may be empty.
     #[inline]
     pub fn push_stamped(
         &mut self,
-        waiter: (u64, &[u8]),
+        waiter: u64,
+        stamp: &[u8],
         kind: CommandKind,
         body: &[u8],
     ) -> Result<(), BatchFull> {
-        self.push_header(waiter, kind, body.len())?;
+        self.push_header(waiter, stamp, kind, body.len())?;
         self.bytes.extend_from_slice(body);
         Ok(())
     }
@@ -112,23 +113,25 @@ impl BatchBuilder {
         body: Option<&[u8]>,
     ) -> Result<(), BatchFull> {
         let kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
-        self.push_request_as((waiter, &[]), (kind, request), body)
+        self.push_request_as(waiter, &[], kind, request, body)
     }
 
     /// Like [`BatchBuilder::push_request`], with a stamp and a choice of the kind of command.
     #[inline]
     pub fn push_request_as(
         &mut self,
-        waiter: (u64, &[u8]),
-        (kind, request): (CommandKind, &Request<'_>),
+        waiter: u64,
+        stamp: &[u8],
+        kind: CommandKind,
+        request: &Request<'_>,
         body: Option<&[u8]>,
     ) -> Result<(), BatchFull> {
         debug_assert_eq!(kind.wire_kind(), Some(wire::request_kind(request)));
         if let Some(body) = body {
-            return self.push_stamped(waiter, kind, body);
+            return self.push_stamped(waiter, stamp, kind, body);
         }
         let body_bytes = wire::body_bytes(request).expect("the length was checked");
-        self.push_header(waiter, kind, body_bytes)?;
+        self.push_header(waiter, stamp, kind, body_bytes)?;
         let start = self.bytes.len();
         wire::write_body(request, &mut self.bytes);
         // With a wrong length in the log, no member could apply this entry or any later one.
@@ -140,7 +143,8 @@ impl BatchBuilder {
     #[inline]
     fn push_header(
         &mut self,
-        (waiter, stamp): (u64, &[u8]),
+        waiter: u64,
+        stamp: &[u8],
         kind: CommandKind,
         body_bytes: usize,
     ) -> Result<(), BatchFull> {

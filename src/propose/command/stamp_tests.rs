@@ -21,7 +21,7 @@ type Parts<'a> = (u64, &'a [u8], CommandKind, &'a [u8]);
 fn build(commands: &[Parts<'_>]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(MemberRun { member: 1, boot: 2 }, 3, usize::MAX, 100);
     for &(waiter, stamp, kind, body) in commands {
-        builder.push_stamped((waiter, stamp), kind, body).unwrap();
+        builder.push_stamped(waiter, stamp, kind, body).unwrap();
     }
     builder.take().unwrap().bytes.to_vec()
 }

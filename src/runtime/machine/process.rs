@@ -73,7 +73,7 @@ pub fn put_metrics(text: &mut String) {
     };
     for (name, kind, value, what) in METRICS {
         if let Some(value) = value(&files) {
-            put_metric(text, (name, kind, what), "", value);
+            put_metric(text, name, kind, what, "", value);
         }
     }
     put_threads(text);

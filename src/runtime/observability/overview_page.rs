@@ -14,7 +14,8 @@ use std::sync::atomic::Ordering;
 pub fn text(
     metrics: &Metrics,
     own: &MemberMetrics,
-    (members, alarms): (&[Member], &[Alarm]),
+    members: &[Member],
+    alarms: &[Alarm],
     user: &str,
 ) -> String {
     let peers = lock(&metrics.peers).clone();

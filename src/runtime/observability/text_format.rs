@@ -12,12 +12,12 @@ pub fn family(text: &mut String, name: &str, kind: &str, what: &str) {
 
 /// Appends a counter.
 pub fn counter(text: &mut String, name: &str, what: &str, value: u64) {
-    pages::put_metric(text, (name, "counter", what), "", value);
+    pages::put_metric(text, name, "counter", what, "", value);
 }
 
 /// Appends a gauge.
 pub fn gauge(text: &mut String, name: &str, what: &str, value: u64) {
-    pages::put_metric(text, (name, "gauge", what), "", value);
+    pages::put_metric(text, name, "gauge", what, "", value);
 }
 
 /// Appends one histogram of a family; `labels` ends with a comma unless it is empty.

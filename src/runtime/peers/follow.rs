@@ -91,7 +91,7 @@ impl MemberFollower {
             return Ok(None);
         };
         let (meta, own) = (Meta::decode(tree.user_data())?, self.links().local.id);
-        let roster = Roster::read(&tree, &meta.conf_state, (own, &self.known))?;
+        let roster = Roster::read(&tree, &meta.conf_state, own, &self.known)?;
         Ok((meta.applied_index >= self.forced_at).then_some(roster))
     }
 

@@ -70,7 +70,7 @@ pub fn send(
         let busy = "it is sending other snapshots";
         let hold = Hold::begin(process, transfers).ok_or(busy)?;
         let reader = process.tree.reader().ok_or(busy)?;
-        let source = SnapshotSource::begin(&reader, (local.cluster.0, local.id), applied_min);
+        let source = SnapshotSource::begin(&reader, local.cluster.0, local.id, applied_min);
         let source = source.map_err(|error| failed(error, process))?;
         Ok((hold, reader, source.ok_or("its data is too old")?))
     });

@@ -54,8 +54,7 @@ fn open_jwt(settings: &JwtSettings) -> Result<Jwt, String> {
     let public = public_key.as_deref().map(read).transpose();
     let public = public.map_err(|error| format!("{public_file} cannot be read: {error}"))?;
     let name = method.name();
-    Jwt::new(*method, (private.as_deref(), public.as_deref()), *ttl_ms).map_err(|error| match error
-    {
+    Jwt::new(*method, private.as_deref(), public.as_deref(), *ttl_ms).map_err(|error| match error {
         KeyError::Missing if method.is_symmetric() => {
             format!("{name} needs priv-key, a file with the secret")
         }

@@ -195,7 +195,7 @@ impl Member {
     pub fn roster(&self) -> Option<Roster> {
         let node = self.node.as_ref()?;
         let conf_state = &node.replica.state_machine().meta().conf_state;
-        let roster = Roster::read(&node.reader.pin(), conf_state, (self.id, &[]));
+        let roster = Roster::read(&node.reader.pin(), conf_state, self.id, &[]);
         Some(roster.expect("it is readable")).filter(|_| !conf_state.is_empty())
     }
 

@@ -126,7 +126,7 @@ impl Transfer {
         self.next_ns = now_ns + rng.below(2 * SECOND);
         let reader = &sender.node.as_ref()?.reader;
         let Some(source) = &mut self.source else {
-            let begun = SnapshotSource::begin(reader, (CLUSTER.0, sender.id), needed);
+            let begun = SnapshotSource::begin(reader, CLUSTER.0, sender.id, needed);
             self.source = Some(begun.expect("the store is sound")?);
             return Some(false);
         };

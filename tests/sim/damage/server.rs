@@ -231,7 +231,7 @@ impl Server {
     /// Sends a snapshot to a new member, and returns its pairs; `None` if the sender meets damage.
     pub fn snapshot(&self) -> Option<Pairs> {
         let (reader, mut stream) = (&self.node.reader, Vec::new());
-        let mut source = SnapshotSource::begin(reader, (1, 1), 0).ok()??;
+        let mut source = SnapshotSource::begin(reader, 1, 1, 0).ok()??;
         while source.remaining() > 0 {
             source.step(reader, &mut stream).ok()?;
         }

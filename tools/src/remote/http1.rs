@@ -111,8 +111,12 @@ fn exchange(
     }
     let request = request.body(Full::new(Bytes::from(body)));
     let request = request.map_err(io::Error::other)?;
-    let protection = (&remote.connector, Protocol::Http1);
-    let stream = AsyncStream::open(&remote.address, protection, remote.dial_limit());
+    let stream = AsyncStream::open(
+        &remote.address,
+        &remote.connector,
+        Protocol::Http1,
+        remote.dial_limit(),
+    );
     let stream = TokioIo::new(runtime.block_on(stream)?);
     let response = wait(&runtime, remote.timeout, async {
         let (mut requests, connection) = http1::handshake(stream).await?;

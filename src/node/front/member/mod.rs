@@ -83,7 +83,7 @@ impl MemberState {
         if self.config.has_no_store {
             return Ok(self.roster.clone());
         }
-        Roster::read_newest(reader, (self.config.member_id, &self.config.members))
+        Roster::read_newest(reader, self.config.member_id, &self.config.members)
     }
 
     /// Returns whether all members understand changes of users, and stamps. No other member can open a

@@ -437,7 +437,7 @@ impl Pending {
         let mut encoded = std::mem::take(&mut self.stamp);
         encoded.clear();
         stamp.inspect(|stamp| stamp.encode(&mut encoded));
-        self.push(|batch| batch.push_request_as((waiter.0, &encoded), (kind, request), body));
+        self.push(|batch| batch.push_request_as(waiter.0, &encoded, kind, request, body));
         self.stamp = encoded;
         self.may_change_much |= !large_changes(request).is_empty();
     }
@@ -445,7 +445,7 @@ impl Pending {
     /// Adds a change of users or roles to the batch of this turn, with its encoded stamp.
     pub fn propose_change(&mut self, waiter: WaiterId, stamp: &[u8], change: &Change) {
         let body = change.encode();
-        self.push(|batch| batch.push_stamped((waiter.0, stamp), CommandKind::Auth, &body));
+        self.push(|batch| batch.push_stamped(waiter.0, stamp, CommandKind::Auth, &body));
     }
 
     #[inline]

@@ -58,7 +58,7 @@ impl Writes {
         if !apply::deletes_intervals(txn) {
             return Ok(CommandKind::Txn);
         }
-        let roster = Roster::read_newest(reader, (self.member_id, &self.members))?;
+        let roster = Roster::read_newest(reader, self.member_id, &self.members)?;
         Ok(match roster.version >= LONG_DELETES {
             true => CommandKind::DeletingTxn,
             false => CommandKind::Txn,

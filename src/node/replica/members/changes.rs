@@ -185,8 +185,7 @@ impl MemberChanges {
 pub fn roster(config: &ReplicaConfig, applier: &mut Applier) -> Result<Roster, Fatal> {
     let conf_state = applier.meta().conf_state.clone();
     let tree = applier.machine.store_mut().begin();
-    let known = (config.core.member, &config.members[..]);
-    Roster::read(&tree, &conf_state, known).map_err(Fatal::Store)
+    Roster::read(&tree, &conf_state, config.core.member, &config.members).map_err(Fatal::Store)
 }
 
 fn judge<T>(

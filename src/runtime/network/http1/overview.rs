@@ -36,7 +36,7 @@ pub async fn respond(conn: &Rc<Http1Connection>, head: &Parts) -> Response<Body>
     let user = user.filter(|_| own.is_auth_enabled).unwrap_or_default();
     match cluster {
         Ok((members, alarms)) => {
-            let text = overview_page::text(&context.metrics, &own, (&members, &alarms), &user);
+            let text = overview_page::text(&context.metrics, &own, &members, &alarms, &user);
             build_response(200, JSON, text)
         }
         Err(failure) => {
