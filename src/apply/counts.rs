@@ -1,5 +1,4 @@
 //! Counters of applied commands, by kind.
-#![forbid(unsafe_code)]
 
 use super::outcome::Outcome;
 use crate::api::{Request, Response};

@@ -3,7 +3,6 @@
 //! The file begins with its size and the place of its root, which are known only at the end. So
 //! [`EtcdWriter`] produces the pages after the head first, and the caller puts the head before them.
 //! [`EtcdStream`] is for a caller that cannot go back: it reads the store twice.
-#![forbid(unsafe_code)]
 
 mod buckets;
 mod pages;

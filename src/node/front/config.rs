@@ -1,5 +1,4 @@
 //! The settings of a front.
-#![forbid(unsafe_code)]
 
 use super::access::AuthConfig;
 use crate::apply::validate::Limits;

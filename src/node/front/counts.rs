@@ -1,5 +1,4 @@
 //! A front's metrics.
-#![forbid(unsafe_code)]
 
 use crate::api::AuthError;
 

@@ -3,7 +3,6 @@
 //! The size of a response is known only when it is read. A read whose response does not fit is tried
 //! again when its client may receive twice as much. A read that has waited sees a newer root, which
 //! contains every write that the read had to see.
-#![forbid(unsafe_code)]
 
 use super::access::identity::Caller;
 use super::connections::clients::{Client, Clients, Shared};

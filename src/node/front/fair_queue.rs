@@ -1,5 +1,4 @@
 //! A queue of work in which connections take turns, however much work each of them has.
-#![forbid(unsafe_code)]
 
 use super::ids::ConnectionId;
 use std::collections::{BTreeMap, VecDeque};

@@ -1,5 +1,4 @@
 //! One connection of a front, as the runtime uses it.
-#![forbid(unsafe_code)]
 
 use super::access::identity::{Caller, Credentials, Freshness};
 use super::connections::call_response::CallResponses;

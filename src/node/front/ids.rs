@@ -1,5 +1,4 @@
 //! The ids of a front's connections and of what belongs to them.
-#![forbid(unsafe_code)]
 
 /// The id of a connection within its front; never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

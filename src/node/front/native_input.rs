@@ -1,6 +1,5 @@
 //! The bytes that a native client sends: the preamble, then frames. Each complete frame is a
 //! request.
-#![forbid(unsafe_code)]
 
 use super::connections::clients::{Client, Notice};
 use super::connections::connection::{HttpVersion, Phase};

@@ -5,7 +5,6 @@
 //! notice as a malformed reply, so their connections *linger*: the front reads their requests and
 //! neither executes nor answers them, until the client has nothing more on the way. Then the front
 //! refuses the writes among them, and closes the connection.
-#![forbid(unsafe_code)]
 
 use super::connections::clients::{Client, Clients};
 use super::connections::connection::Phase;

@@ -1,6 +1,5 @@
 //! The revisions that a front still reads. After a compaction, the purge waits until they have been
 //! read, but only for a limited time.
-#![forbid(unsafe_code)]
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,5 @@
 //! The path of a request through a front. Each request that has passed the `gate` is
 //! dispatched to the part that serves it. The replies of the replica come back here.
-#![forbid(unsafe_code)]
 
 use super::access::check::Refusal;
 use super::audit_searches::AuditSearches;

@@ -1,5 +1,4 @@
 //! The work for one connection in one turn, and its cost.
-#![forbid(unsafe_code)]
 
 use crate::auth::AuthState;
 use crate::limits;

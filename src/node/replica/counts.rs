@@ -1,5 +1,4 @@
 //! The replica's metrics.
-#![forbid(unsafe_code)]
 
 use super::applier::PurgeCounts;
 use crate::apply::Counts;

@@ -5,8 +5,7 @@
 //! workers publish these counts once per tick.
 
 use super::reports::Reports;
-use crate::config::Feature;
-use crate::config::IoBackend;
+use crate::config::{Feature, IoBackend};
 use crate::etcd::http::Check;
 use crate::etcd::{Code, Method};
 use crate::limits;

@@ -5,8 +5,6 @@
 //! one. A member that depends on other machines may never become ready, so a thread ends that wait
 //! after a while and sets a status that gives the reason.
 
-#![forbid(unsafe_code)]
-
 use crate::runtime::observability::metrics::Metrics;
 use crate::sync::lock;
 use std::io;

@@ -1,7 +1,5 @@
 //! Warns if other machines can reach the keys without proving who they are.
 
-#![forbid(unsafe_code)]
-
 use crate::config::Config;
 use crate::runtime::network::listen::{Listener, ListenerKind};
 use crate::runtime::peers::has_users;

@@ -1,7 +1,5 @@
 //! Checks that the machine meets the requirements, and warns about problems that may follow.
 
-#![forbid(unsafe_code)]
-
 use crate::config::IoBackend;
 use crate::data_dir::DataDir;
 use crate::limits::{DESCRIPTORS_RESERVED, MIB};

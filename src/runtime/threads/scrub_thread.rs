@@ -2,8 +2,7 @@
 //! for the disk, and then repeatedly from the disk, so that damage is found before the data is needed.
 
 use crate::limits;
-use crate::runtime::machine::os;
-use crate::runtime::machine::process;
+use crate::runtime::machine::{os, process};
 use crate::runtime::observability::metrics::Metrics;
 use crate::sync::lock;
 use quoin_storage::tree::{Reader, Scrub};

@@ -6,7 +6,6 @@
 //! space before the write is applied; the client then gets an error which says that the write has
 //! taken place. Large responses cannot use the whole budget: a part is kept for clients that read
 //! what they are sent.
-#![forbid(unsafe_code)]
 
 use crate::api;
 use crate::limits;

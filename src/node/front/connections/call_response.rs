@@ -1,5 +1,4 @@
 //! The finished calls of an HTTP connection, for the runtime to send.
-#![forbid(unsafe_code)]
 
 use crate::etcd::Status;
 use bytes::Bytes;

@@ -1,6 +1,5 @@
 //! Counts connections by client address. At the limit, a new connection replaces a connection of
 //! the address that has the most.
-#![forbid(unsafe_code)]
 
 use crate::node::front::ids::ConnectionId;
 use core::net::{IpAddr, Ipv6Addr};

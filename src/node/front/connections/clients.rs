@@ -2,7 +2,6 @@
 //! need attention.
 //!
 //! The parts of a front serve a [`Client`]: one connection together with that shared state.
-#![forbid(unsafe_code)]
 
 use super::budget::Budgets;
 use super::client_table::ClientTable;

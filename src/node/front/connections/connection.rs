@@ -1,5 +1,4 @@
 //! The state of one connection. It is small, because thousands of connections may be idle.
-#![forbid(unsafe_code)]
 
 use super::call_response::CallResponse;
 use super::client_table::ClientKey;

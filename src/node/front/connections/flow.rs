@@ -11,7 +11,6 @@
 //!
 //! Connections continue in the order in which they began to wait. Requests that fit in a
 //! connection's reserved part never wait.
-#![forbid(unsafe_code)]
 
 use super::clients::{Client, Clients, Shared};
 use crate::limits;

@@ -1,5 +1,4 @@
 //! The native connections that stay open for a moment while the server stops.
-#![forbid(unsafe_code)]
 
 use crate::node::front::ids::ConnectionId;
 use std::collections::BTreeMap;

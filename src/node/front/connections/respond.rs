@@ -1,5 +1,4 @@
 //! Writes responses in the connection's protocol: as native frames or as messages of etcd's API.
-#![forbid(unsafe_code)]
 
 use super::call_response::CallResponse;
 use super::connection::Connection;

@@ -1,5 +1,4 @@
 //! The state with which `flow` makes connections wait.
-#![forbid(unsafe_code)]
 
 use crate::node::front::ids::ConnectionId;
 use std::collections::{BTreeMap, VecDeque};

@@ -5,7 +5,6 @@
 //! prefix are read in slices, once for all calls that wait. The result also answers later calls:
 //! keys that are created afterwards are newer than all known keys, so it is enough to check which
 //! of the known keys still exist.
-#![forbid(unsafe_code)]
 
 use super::registry::LockWorkflows;
 use super::workflow::LockEvent;

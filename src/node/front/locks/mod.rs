@@ -1,6 +1,5 @@
 //! Runs the workflows of the Lock and Election services. Their requests to the store take the same
 //! path as those of clients, and the responses come back here.
-#![forbid(unsafe_code)]
 
 pub mod key_ages;
 pub mod registry;

@@ -1,5 +1,4 @@
 //! The running lock workflows of a front, and the events that they have not processed yet.
-#![forbid(unsafe_code)]
 
 use super::workflow::{CallKind, LockEvent, LockWorkflow};
 use crate::api::{Event, EventKind, Header, KeyValue};

@@ -5,7 +5,6 @@
 //! To acquire a lock or to lead, a call puts a key of its own under the name, attached to its
 //! lease, and waits until there is no older key. It watches only the newest of the older keys, so
 //! that each release wakes exactly one waiter.
-#![forbid(unsafe_code)]
 
 use crate::api::{
     self, Compare, CompareTarget, DeleteRangeRequest, OwnedKeyValue, PutRequest, RangeRequest,

@@ -1,5 +1,4 @@
 //! Calls that move the leadership: each is answered when the chosen member leads.
-#![forbid(unsafe_code)]
 
 use super::MemberState;
 use crate::etcd::{Code, Status, maintenance};

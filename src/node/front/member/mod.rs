@@ -1,6 +1,5 @@
 //! A front's information about its member and its cluster, and the calls that need only this
 //! information.
-#![forbid(unsafe_code)]
 
 pub mod changes;
 pub mod leader_transfers;

@@ -1,6 +1,5 @@
 //! Admission: every API request, whatever its protocol, passes through one function before it is
 //! served.
-#![forbid(unsafe_code)]
 
 use super::operation::{Operation, StoreCall};
 use crate::api;

@@ -1,7 +1,6 @@
 //! Clients' lease requests. They are collected in each turn for the replica, because only the
 //! replica has the remaining time of a lease; the front reads the rest of the response from the
 //! published root.
-#![forbid(unsafe_code)]
 
 use super::pending::{Pending, RequestInfo, Waiter};
 use crate::api::{self, LeaseKeepAliveResponse, Request, Response};

@@ -1,5 +1,4 @@
 //! The requests of all protocols in one form.
-#![forbid(unsafe_code)]
 
 use crate::api::{Error, Request, WatchRequest};
 use crate::apply;

@@ -1,6 +1,5 @@
 //! The requests that wait for the replica: their waiters, the batch of this turn's writes, and the
 //! reads that wait for a barrier.
-#![forbid(unsafe_code)]
 
 use crate::api::{self, Request};
 use crate::apply::large_changes;

@@ -3,7 +3,6 @@
 //!
 //! The prefix of a key is its part up to the last slash. The number of prefixes is limited; the
 //! calls for all others are counted together.
-#![forbid(unsafe_code)]
 
 use super::operation::Operation;
 use crate::api::{Request, RequestOp, TxnRequest};

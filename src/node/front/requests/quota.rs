@@ -4,7 +4,6 @@
 //! reach the log. As in etcd, such a write first raises the `NOSPACE` alarm, if it is not raised
 //! already, and is then refused. From then on all members refuse writes that add data, until an
 //! operator clears the alarm.
-#![forbid(unsafe_code)]
 
 use super::pending::Pending;
 use crate::api::{self, AlarmAction, AlarmKind, AlarmRequest, Request};

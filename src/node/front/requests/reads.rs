@@ -1,6 +1,5 @@
 //! Range requests and read-only transactions: read from the newest published root, and answered at
 //! once if the response is short.
-#![forbid(unsafe_code)]
 
 use crate::api::{self, KvSink as _, RangeResponse, RangeSummary};
 use crate::apply::{self, Failure, RangeReader, StopReason, TxnReader};

@@ -1,6 +1,5 @@
 //! The size of responses to writes. The size is known only when the write is applied, so memory for
 //! the response is reserved in advance.
-#![forbid(unsafe_code)]
 
 use crate::api::{
     self, DeleteRangeRequest, KvSink, OwnedKeyValue, RangeRequest, Request, RequestOp, Response,

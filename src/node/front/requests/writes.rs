@@ -1,5 +1,4 @@
 //! Checks writes as far as a member can do so alone, and proposes them.
-#![forbid(unsafe_code)]
 
 use super::pending::{Pending, RequestInfo, Waiter};
 use super::quota::Quota;

@@ -1,6 +1,5 @@
 //! Responses that are read over several turns and then encoded in one go: those to read-only
 //! transactions and to lease requests.
-#![forbid(unsafe_code)]
 
 use crate::api::{self, Header, LeasesResponse, Response};
 use crate::apply::{Failure, LeaseReader, TxnReader};

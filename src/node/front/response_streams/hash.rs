@@ -1,5 +1,4 @@
 //! Computes the hash of the history up to a revision, in slices, with the same result as etcd.
-#![forbid(unsafe_code)]
 
 use crate::api::Header;
 use crate::apply::{CompactionHash, Failure};

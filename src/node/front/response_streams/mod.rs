@@ -9,7 +9,6 @@
 //!
 //! Clients take turns, however many requests each has: a client with thousands of long responses
 //! gets as many slices as a client with one. A client that stops reading gets no more slices.
-#![forbid(unsafe_code)]
 
 pub mod collected;
 pub mod hash;

@@ -1,7 +1,6 @@
 //! Long range responses over the native protocol. A response is one frame, which begins with its
 //! length and checksum. So it is written to a separate buffer, slice by slice, and moved to the
 //! output when it is complete.
-#![forbid(unsafe_code)]
 
 use crate::api::{self, Header, KvSink as _, RangeSummary};
 use crate::apply::{Failure, RangeReader, StopReason};

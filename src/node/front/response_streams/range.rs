@@ -3,7 +3,6 @@
 //! A single message is preceded by its length, which has to be computed first. For ranges in key
 //! order, a first pass over the key tree alone does this. For others, the length is known once the
 //! pairs are sorted. In a stream of messages each piece is a message of its own.
-#![forbid(unsafe_code)]
 
 use crate::api::{self, Header, RangeSummary};
 use crate::apply::{self, Failure, RangeReader, RangeWalk, StopReason};

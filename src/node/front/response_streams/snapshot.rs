@@ -4,7 +4,6 @@
 //! Nothing may be purged during a snapshot. The front asks the replica to hold the purge, and
 //! begins when the replica confirms it. The purge is held for a bounded time; after that, the
 //! next compaction ends the snapshot.
-#![forbid(unsafe_code)]
 
 use crate::api;
 use crate::apply::Failure;

@@ -1,5 +1,4 @@
 //! A response that takes more than one turn, and the list of such responses of a connection.
-#![forbid(unsafe_code)]
 
 use super::collected::CollectedResponse;
 use super::hash::HashStream;

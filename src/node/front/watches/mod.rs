@@ -1,6 +1,5 @@
 //! The watches of a front's connections: their requests, and their state as reported to the
 //! replica. [`writer`] delivers the events.
-#![forbid(unsafe_code)]
 
 mod review;
 pub mod writer;

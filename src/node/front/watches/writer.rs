@@ -1,5 +1,4 @@
 //! Delivers events to watches: writes their messages to the outputs of their connections.
-#![forbid(unsafe_code)]
 
 use super::{FrontWatches, output_budget};
 use crate::api::{self, Event, WatchRefusal};

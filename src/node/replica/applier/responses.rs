@@ -1,6 +1,5 @@
 //! The responses to the fronts' writes. Each front has a memory budget for them. A response uses
 //! this budget from its creation until its front has received it, however busy the front is.
-#![forbid(unsafe_code)]
 
 use super::reply_target::ReplyTarget;
 use crate::api::Error;
