@@ -12,8 +12,8 @@
 //! of the front's budgets ([`limits::SharedBudget`]), it waits (`connections::flow`,
 //! `deferred_reads`); a request is refused only if waiting would not help.
 //!
-//! The `router` decodes each request, admits it, and calls the part that serves it. Each part has
-//! a folder of its own and owns its state; the state of other parts is passed to its functions.
+//! The `gate` decodes and admits each request, and the `router` calls the part that serves it. Each part
+//! has a folder of its own and owns its state; the state of other parts is passed to its functions.
 #![forbid(unsafe_code)]
 
 mod access;

@@ -1,4 +1,4 @@
-//! All messages between threads.
+//! The messages to the workers, and to the log, checkpoint and main threads.
 //!
 //! | to | messages |
 //! |---|---|
