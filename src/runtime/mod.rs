@@ -1,7 +1,8 @@
 //! The parts that touch the machine: threads, sockets, and the clock.
 //!
-//! The modules form layers, and each uses only those that stand above it here. To read from the top
-//! of the program: `server` is the life of a server, and `startup` opens what it needs and starts its
+//! The modules form layers. They are listed from the lowest, and each uses only lower ones.
+//!
+//! Reading order: `server` is the life of a server, and `startup` opens what it needs and starts its
 //! `threads`. `threads::worker` is the event loop of a worker, and `network` serves the connections on
 //! it. `async_io` runs both, over io_uring or epoll.
 
