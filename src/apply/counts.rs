@@ -3,6 +3,9 @@
 use super::outcome::Outcome;
 use crate::api::{Request, Response};
 
+/// The number of bounds in the histogram of TTLs. The last is 97 days, as in etcd.
+const TTL_BOUNDS: usize = 24;
+
 /// Counters since the process started; refused commands are not counted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
@@ -18,6 +21,11 @@ pub struct Counts {
     pub txns: u64,
     /// Leases granted.
     pub leases_granted: u64,
+    /// Leases granted, by their TTL: bucket `n` is for TTLs up to 2^`n` seconds, and the last one
+    /// for all longer ones.
+    pub ttls: [u64; TTL_BOUNDS + 1],
+    /// The sum of these TTLs, in seconds.
+    pub ttl_sum_s: u64,
     /// Leases revoked by clients.
     pub leases_revoked: u64,
     /// Leases revoked because they expired.
@@ -36,13 +44,20 @@ impl Counts {
             }
             (Request::DeleteRange(_), _) => self.deletes += 1,
             (Request::Txn(_), Outcome::Done { response, .. }) => self.record_response(response),
-            (Request::LeaseGrant(_), _) => self.leases_granted += 1,
+            (Request::LeaseGrant(grant), _) => self.record_grant(grant.ttl.max(1).unsigned_abs()),
             (Request::LeaseRevoke(_), _) => self.leases_revoked += 1,
             (Request::LeaseExpire(expire), _) => {
                 self.leases_expired += expire.leases.len() as u64;
             }
             _ => {}
         }
+    }
+
+    fn record_grant(&mut self, ttl_s: u64) {
+        self.leases_granted += 1;
+        let bucket = u64::BITS - (ttl_s - 1).leading_zeros();
+        self.ttls[(bucket as usize).min(TTL_BOUNDS)] += 1;
+        self.ttl_sum_s = self.ttl_sum_s.saturating_add(ttl_s);
     }
 
     /// Counts the operations of a transaction by its responses.

@@ -10,6 +10,7 @@ use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::machine::clock::Clock;
 use crate::runtime::machine::os;
 use crate::runtime::network::listen::Listener;
+use crate::runtime::observability::maintenance::RECEIVED_VARIABLE;
 use crate::runtime::observability::notify;
 use crate::runtime::startup::exposure::Exposure;
 use crate::runtime::startup::threads::{self, RunningThreads};
@@ -174,7 +175,7 @@ impl RunningThreads {
             return Ok(());
         }
         Err(StartError::system("the server cannot start itself again")(
-            os::run_again(),
+            os::run_again(RECEIVED_VARIABLE, &self.metrics.snapshots_received.encode()),
         ))
     }
 

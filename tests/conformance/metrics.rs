@@ -8,6 +8,7 @@ use super::{start, start_with};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::Command;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 /// Labels and their values, sorted.
 type Labels = Vec<(String, String)>;
@@ -214,10 +215,8 @@ fn the_page_on_compatibility_lists_every_metric_as_it_is() {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();
         let (grade, remark) = (cells[2], cells[3]);
         let is_served = ["same", "better"].contains(&grade);
-        assert!(
-            is_served || ["not yet", "not needed"].contains(&grade),
-            "{row}"
-        );
+        // A metric is either exported, or has no meaning here for the reason in the remark.
+        assert!(is_served || grade == "not needed", "{row}");
         assert!(!remark.is_empty(), "no remark: {row}");
         for name in cells[1].split('`').skip(1).step_by(2) {
             if name.starts_with("--") {
@@ -232,6 +231,12 @@ fn the_page_on_compatibility_lists_every_metric_as_it_is() {
             assert_eq!(served, is_expected, "{name}: {row}");
             assert!(of_etcd.keys().any(|family| fits(family)), "{name}: {row}");
             for (family, kind) in of_etcd.iter().filter(|(family, _)| fits(family)) {
+                // The reference is generated from a member of a cluster.
+                let is_listed = reference.contains(&format!("| `{family}` |"));
+                assert_eq!(is_listed, is_served, "{family}: {row}");
+                if is_served && !is_expected {
+                    assert!(reference.contains(&format!("| `{family}` | {kind} |")));
+                }
                 if let Some(found) = families.get(*family) {
                     let is_counter = remark.contains("a counter, not a gauge");
                     let kind = if is_counter { "counter" } else { *kind };
@@ -485,6 +490,104 @@ fn alarms_gates_and_the_delivery_of_events_are_told() {
     assert_eq!(data(&scrape(server.address)), 0.0);
     let (told, seconds) = sums(&before, &after, "quoin_watch_delivery_seconds");
     assert!(told >= 1.0 && seconds > 0.0, "{told} {seconds}");
+}
+
+/// Scrapes until a metric is above 0. Counts of another thread appear with its next tick.
+fn scrape_with(address: SocketAddr, name: &str, labels: &[(&str, &str)]) -> Families {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    loop {
+        let families = scrape(address);
+        if value(&families, name, labels) > 0.0 {
+            return families;
+        }
+        assert!(Instant::now() < deadline, "{name} stays 0");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn a_compaction_is_counted_and_timed() {
+    const LAST: &str = "etcd_debugging_mvcc_db_compaction_last";
+    let server = start();
+    for _ in 0..5 {
+        let put = r#"{"key":"aw=="}"#;
+        assert_eq!(ask(server.address, "POST", "/v3/kv/put", put).0, 200);
+    }
+    assert_eq!(value(&scrape(server.address), LAST, &[]), 0.0);
+    let now = || UNIX_EPOCH.elapsed().expect("a time").as_secs() as f64;
+    let (began, request) = (now(), r#"{"revision":6,"physical":true}"#);
+    let response = ask(server.address, "POST", "/v3/kv/compaction", request);
+    assert_eq!(response.0, 200);
+    let families = scrape_with(server.address, LAST, &[]);
+    assert!((began..=now()).contains(&value(&families, LAST, &[])));
+    let name = |end: &str| format!("etcd_debugging_mvcc_db_compaction_{end}");
+    let of = |end: &str| value(&families, &name(end), &[]);
+    assert_eq!(of("total_duration_milliseconds_count"), 1.0);
+    let paused = of("pause_duration_milliseconds_sum");
+    assert!(paused > 0.0 && paused <= of("total_duration_milliseconds_sum") + 1e-6);
+    let families = scrape_with(server.address, &name("keys_total"), &[]);
+    assert_eq!(value(&families, &name("keys_total"), &[]), 4.0);
+    // A physical compaction waits for a checkpoint.
+    let checkpoints = "etcd_debugging_snap_save_total_duration_seconds_count";
+    scrape_with(server.address, checkpoints, &[]);
+}
+
+#[test]
+fn maintenance_leases_and_failures_are_counted() {
+    let server = start();
+    let post = |path: &str, body: &str| ask(server.address, "POST", &format!("/v3/{path}"), body).0;
+    let calls = [
+        ("hash", "etcd_mvcc_hash_duration_seconds_count"),
+        ("hashkv", "etcd_mvcc_hash_rev_duration_seconds_count"),
+        (
+            "snapshot",
+            "etcd_disk_backend_snapshot_duration_seconds_count",
+        ),
+        (
+            "defragment",
+            "etcd_disk_backend_defrag_duration_seconds_count",
+        ),
+    ];
+    for (path, name) in calls {
+        assert_eq!(value(&scrape(server.address), name, &[]), 0.0, "{name}");
+        assert_eq!(post(&format!("maintenance/{path}"), "{}"), 200);
+        assert_eq!(
+            value(&scrape_with(server.address, name, &[]), name, &[]),
+            1.0
+        );
+    }
+    for ttl in [64, 65, 9_000_000] {
+        assert_eq!(post("lease/grant", &format!(r#"{{"TTL":{ttl}}}"#)), 200);
+    }
+    raw::run(async {
+        let (client, _) = connect(server.address).await;
+        call(&client, "/etcdserverpb.Watch/Watch", framed(&[0xff])).await;
+    });
+    let streams = "etcd_network_server_stream_failures_total";
+    scrape_with(server.address, streams, &[("API", "watch")]);
+    assert_eq!(post("cluster/member/promote", r#"{"ID":"7"}"#), 404);
+    let unknown = [("Reason", "etcdserver: member not found")];
+    let after = scrape_with(
+        server.address,
+        "etcd_server_learner_promote_failures",
+        &unknown,
+    );
+    let ttls = "etcd_debugging_lease_ttl_total_bucket";
+    for (name, labels, expected) in [
+        (ttls, &[("le", "32")][..], 0.0),
+        (ttls, &[("le", "64")], 1.0),
+        (ttls, &[("le", "8388608")], 2.0),
+        (ttls, &[("le", "+Inf")], 3.0),
+        ("etcd_debugging_lease_ttl_total_sum", &[], 9_000_129.0),
+        (streams, &[("API", "lease-keepalive")], 0.0),
+        ("etcd_server_learner_promote_successes", &[], 0.0),
+        ("etcd_disk_defrag_inflight", &[], 0.0),
+        ("promhttp_metric_handler_requests_in_flight", &[], 1.0),
+    ] {
+        assert_eq!(value(&after, name, labels), expected, "{name}{labels:?}");
+    }
+    let scrapes = |of: &Families| value(of, "promhttp_metric_handler_requests_total", &[]);
+    assert_eq!(scrapes(&scrape(server.address)), scrapes(&after) + 1.0);
 }
 
 /// Returns a number from `Status`, which JSON encodes as a string; 0 is omitted.

@@ -155,6 +155,47 @@ fn flipped_bytes_in_the_tree_file_of_a_running_member_are_healed() {
 }
 
 #[test]
+fn the_snapshot_and_the_promotion_of_a_learner_are_in_the_metrics() {
+    let mut cluster = alone(2);
+    add(&mut cluster, 1, true);
+    let learner = json!({"ID": cluster.ids[1].to_string()});
+    let promote = |cluster: &Cluster| cluster.post(0, "cluster/member/promote", &learner);
+    let shows = |cluster: &Cluster, at: usize, sample: &str| {
+        let has_it = |text: String| text.lines().any(|line| line == sample);
+        wait_until(sample, || cluster.metrics(at).is_some_and(has_it));
+    };
+    let refused = promote(&cluster)["message"].to_string();
+    let sample = format!("etcd_server_learner_promote_failures{{Reason={refused}}} 1");
+    shows(&cluster, 0, &sample);
+    cluster.members[1] = Some(Server::start_as(&mut joining(&cluster, 1)));
+    wait_until("it is promoted", || promote(&cluster)["message"].is_null());
+    shows(&cluster, 0, "etcd_server_learner_promote_successes 1");
+    // The learner has started again since it received the snapshot.
+    shows(
+        &cluster,
+        1,
+        "etcd_snap_db_save_total_duration_seconds_count 1",
+    );
+    shows(
+        &cluster,
+        1,
+        "etcd_server_snapshot_apply_in_progress_total 0",
+    );
+    for (at, verb, label) in [(0, "send", "To"), (1, "receive", "From")] {
+        let other = format!("{label}=\"{:x}\"", cluster.ids[1 - at]);
+        for (end, value) in [
+            ("success", 1),
+            ("total_duration_seconds_count", 1),
+            ("failures", 0),
+            ("inflights_total", 0),
+        ] {
+            let sample = format!("etcd_network_snapshot_{verb}_{end}{{{other}}} {value}");
+            shows(&cluster, at, &sample);
+        }
+    }
+}
+
+#[test]
 fn a_member_that_waits_for_its_first_snapshot_answers_probes_and_no_reads() {
     let mut cluster = alone(3);
     cluster.put(0, "key", "value");

@@ -1,6 +1,7 @@
 //! The replica's metrics.
 
 use super::applier::PurgeCounts;
+use super::members::changes::PromotionCounts;
 use crate::apply::Counts;
 use crate::consensus::EntryId;
 
@@ -47,4 +48,6 @@ pub struct ReplicaCounts {
     pub waits_for_checkpoint: bool,
     /// The work of the purge.
     pub purge: PurgeCounts,
+    /// The requests to promote a learner.
+    pub promotions: PromotionCounts,
 }

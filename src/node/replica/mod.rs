@@ -44,6 +44,7 @@ pub use self::applier::{PurgeCounts, TreeStateMachine};
 pub use self::auto_compact::AutoCompaction;
 pub use self::config::{CheckpointConfig, ReplicaConfig};
 pub use self::counts::ReplicaCounts;
+pub use self::members::changes::PromotionCounts;
 
 use self::applier::Applier;
 use self::commit_notice::CommitNotice;
@@ -606,8 +607,14 @@ impl Replica {
             disk_full: self.disks.is_full(&self.applier),
             waits_for_checkpoint: self.applier.must_wait()
                 || self.proposals.need_checkpoint(&self.raft),
-            purge: self.applier.purge.counts(),
+            purge: self.purge_counts(),
+            promotions: self.members.promotions,
         }
+    }
+
+    /// Returns the part of [`Replica::counts`] by which a turn that has purged is recognised.
+    pub fn purge_counts(&self) -> PurgeCounts {
+        self.applier.purge.counts()
     }
 
     /// Returns the state machine for inspection.

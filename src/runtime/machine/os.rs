@@ -22,9 +22,9 @@ pub fn reset_stop_signals() {
     }
 }
 
-/// Replaces this process by a new run of the same program, with the same id and arguments. Returns
-/// only if that fails.
-pub fn run_again() -> io::Error {
+/// Replaces this process by a new run of the same program, with the same id and arguments, and
+/// with `variable` set to `value` in its environment. Returns only if that fails.
+pub fn run_again(variable: &str, value: &str) -> io::Error {
     use std::os::unix::process::CommandExt as _;
     // A socket that survived would leave its client waiting.
     let open = std::fs::read_dir("/proc/self/fd")
@@ -41,7 +41,7 @@ pub fn run_again() -> io::Error {
     let mut command = std::process::Command::new(program.unwrap_or("/proc/self/exe".into()));
     let mut arguments = std::env::args_os();
     command.arg0(arguments.next().unwrap_or_default());
-    command.args(arguments).exec()
+    command.args(arguments).env(variable, value).exec()
 }
 
 /// Reads what a socket has received, without waiting; returns the number of bytes.

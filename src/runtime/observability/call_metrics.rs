@@ -44,6 +44,32 @@ pub fn put_calls(text: &mut String, metrics: &Metrics) {
     let methods: Vec<LabelledMethod<'_>> = methods.zip(labels.iter().map(String::as_str)).collect();
     put_messages(text, metrics, &methods);
     put_outcomes(text, metrics, &methods);
+    put_stream_failures(text, metrics);
+}
+
+/// The codes with which a stream ends whose message is malformed, cut short or too long.
+const UNREADABLE: [Code; 3] = [
+    Code::InvalidArgument,
+    Code::Internal,
+    Code::ResourceExhausted,
+];
+
+fn put_stream_failures(text: &mut String, metrics: &Metrics) {
+    let name = "etcd_network_server_stream_failures_total";
+    let what = "Streams that the server has ended because it could not accept a message.";
+    family(text, name, "counter", what);
+    for (method, api) in [
+        (Method::Watch, "watch"),
+        (Method::LeaseKeepAlive, "lease-keepalive"),
+    ] {
+        let ended = |code: Code| {
+            total(metrics, |worker| {
+                &worker.calls(method).handled[code as usize]
+            })
+        };
+        let count: u64 = UNREADABLE.into_iter().map(ended).sum();
+        let _ = writeln!(text, "{name}{{API=\"{api}\",Type=\"receive\"}} {count}");
+    }
 }
 
 /// A method with its labels.

@@ -6,24 +6,28 @@ use super::access_metrics::put_access;
 use super::audit_metrics::put_audit;
 use super::call_metrics::{put_calls, put_requests};
 use super::certificate_metrics::put_certificates;
+use super::maintenance_metrics::put_maintenance;
 use super::metrics::{DurationHistogram, Metrics, WorkerMetrics};
 use super::peer_metrics::put_peers;
 use super::store_metrics::put_store;
-use super::text_format::{family, histogram, total};
+use super::text_format::{family, gauge, histogram, total};
 use crate::etcd::MemberStatus;
 use crate::etcd::http::{self as pages, Check, MemberMetrics};
 use crate::runtime::machine::process;
 use crate::sync::lock;
 use crate::version::VERSION;
 use std::fmt::Write as _;
+use std::sync::atomic::Ordering;
 
 /// The content type.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Returns all metrics; `keys` is the number of keys in the store.
 pub fn text(metrics: &Metrics, member_metrics: &MemberMetrics, keys: u64) -> String {
+    metrics.scrapes_begun.fetch_add(1, Ordering::SeqCst);
     let mut text = pages::metrics(member_metrics, VERSION);
     put_store(&mut text, metrics, keys);
+    put_maintenance(&mut text, metrics);
     put_calls(&mut text, metrics);
     put_requests(&mut text, metrics);
     put_access(&mut text, metrics);
@@ -33,7 +37,21 @@ pub fn text(metrics: &Metrics, member_metrics: &MemberMetrics, keys: u64) -> Str
     put_certificates(&mut text, &metrics.settings.tls);
     put_audit(&mut text, &metrics.settings.audit);
     process::put_metrics(&mut text);
+    put_scrapes(&mut text, metrics);
     text
+}
+
+/// Appends the requests for `/metrics`, and counts this one as ended.
+fn put_scrapes(text: &mut String, metrics: &Metrics) {
+    let ended = metrics.scrapes_ended.fetch_add(1, Ordering::SeqCst);
+    let running = metrics.scrapes_begun.load(Ordering::SeqCst) - ended;
+    let name = "promhttp_metric_handler_requests_in_flight";
+    let what = "Requests for the metrics that are being answered.";
+    gauge(text, name, what, running);
+    let name = "promhttp_metric_handler_requests_total";
+    let what = "Requests for the metrics that were answered.";
+    family(text, name, "counter", what);
+    let _ = writeln!(text, "{name}{{code=\"200\"}} {ended}");
 }
 
 /// Appends the checks of `/livez` and `/readyz`, and etcd's feature gates.

@@ -4,6 +4,7 @@
 //! store, without a lock or a shared cache line. Fronts and the replica count for themselves; their
 //! workers publish these counts once per tick.
 
+use super::maintenance::{Purges, RECEIVED_VARIABLE, Transfers};
 use super::reports::Reports;
 use crate::config::{Feature, IoBackend};
 use crate::etcd::http::Check;
@@ -263,6 +264,8 @@ pub struct PeerMetrics {
     pub received_bytes: AtomicU64,
     /// Messages that could not be sent.
     pub failures: AtomicU64,
+    /// Connections that have ended because a message could not be received.
+    pub receive_failures: AtomicU64,
     /// The time from a heartbeat to the response. Only a leader sends heartbeats.
     pub round_trips: DurationHistogram,
     /// When the oldest heartbeat without a response was sent.
@@ -315,6 +318,16 @@ pub struct Metrics {
     pub checkpoint: DiskMetrics,
     /// The scrub thread.
     pub scrub: ScrubMetrics,
+    /// The purges after compactions.
+    pub purges: Mutex<Purges>,
+    /// The snapshots for other members.
+    pub snapshots_sent: Transfers,
+    /// The snapshots from other members, also in the processes that this one has replaced.
+    pub snapshots_received: Transfers,
+    /// The requests for `/metrics` that have begun.
+    pub scrapes_begun: AtomicU64,
+    /// The requests for `/metrics` whose text is complete.
+    pub scrapes_ended: AtomicU64,
     /// The connections to the other members.
     pub peers: Mutex<Vec<Arc<PeerMetrics>>>,
     /// Why the cluster has not been founded yet; empty if this member takes part in it.
@@ -353,8 +366,10 @@ pub struct MetricsSettings {
 }
 
 impl Metrics {
-    /// Creates zeroed counters for workers on these cores.
+    /// Creates the counters for workers on these cores. All are zero, except those of
+    /// [`RECEIVED_VARIABLE`].
     pub fn new(cores: impl Iterator<Item = usize>, settings: MetricsSettings) -> Metrics {
+        let received = std::env::var(RECEIVED_VARIABLE).unwrap_or_default();
         Metrics {
             workers: cores
                 .map(|core| Arc::new(WorkerMetrics::new(core)))
@@ -362,6 +377,11 @@ impl Metrics {
             log: DiskMetrics::default(),
             checkpoint: DiskMetrics::default(),
             scrub: ScrubMetrics::default(),
+            purges: Mutex::default(),
+            snapshots_sent: Transfers::default(),
+            snapshots_received: Transfers::decode(&received),
+            scrapes_begun: AtomicU64::new(0),
+            scrapes_ended: AtomicU64::new(0),
             peers: Mutex::default(),
             founding: Mutex::default(),
             repairs: AtomicU64::new(0),

@@ -1,6 +1,7 @@
 //! What the server tells about itself, apart from the lines of [`crate::logger`].
 //!
-//! All threads count in `metrics`, and `exposition` writes the counts as the text of `/metrics`.
+//! All threads count in `metrics`, rare work is timed in `maintenance`, and `exposition` writes the
+//! counts as the text of `/metrics`.
 //! `prefix_page` writes the calls by prefix. `slow_requests` logs requests that took too long.
 //! `overview_page` writes the state of the cluster, from the members' `reports`. `notify` tells the
 //! service manager.
@@ -13,6 +14,8 @@ mod call_metrics;
 mod certificate_metrics;
 pub mod exposition;
 pub mod log_limit;
+pub mod maintenance;
+mod maintenance_metrics;
 pub mod metrics;
 pub mod notify;
 pub mod overview_page;

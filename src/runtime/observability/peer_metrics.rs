@@ -28,6 +28,8 @@ const METRICS: &[Metric] = &[
         "The number of bytes received from the other member."),
     ("etcd_network_peer_sent_failures_total", "counter", "To", |peer| &peer.failures,
         "The number of messages to the other member that could not be sent."),
+    ("etcd_network_peer_received_failures_total", "counter", "From", |peer| &peer.receive_failures,
+        "The number of messages from the other member that could not be read."),
 ];
 
 /// Appends the metrics of the connections to the other members, if there are any. `member` is this

@@ -15,7 +15,7 @@ const SECTIONS: [&str; 2] = [
     "The server exposes these metrics at `/metrics`. [Monitoring](../operating/monitoring.md) says \
      which of them to watch.\n\n## quoin's own metrics\n\nThe expiry of certificates exists only with TLS.",
     "## Metrics with etcd's names\n\nSome [differ from etcd's](etcd/metrics.md). The metrics of peers \
-     exist only in a cluster of several members, and `grpc_server_handling_seconds` only with \
+     and of their snapshots exist only in a cluster of several members, and `grpc_server_handling_seconds` only with \
      `--metrics extensive`.",
 ];
 

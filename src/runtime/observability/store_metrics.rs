@@ -1,7 +1,7 @@
 //! The metrics of the store, its leases, its watches and its clients.
 
 use super::metrics::Metrics;
-use super::text_format::{counter, family, gauge, histogram, total};
+use super::text_format::{buckets, counter, family, gauge, histogram, total};
 use crate::config::IoBackend;
 use crate::node::front::FrontCounts;
 use crate::node::replica::ReplicaCounts;
@@ -66,6 +66,8 @@ const COUNTERS: &[Metric] = &[
     ("etcd_disk_wal_write_bytes_total", |t| t.metrics.log.bytes.get(),
         "Bytes of entries written to the log."),
     ("quoin_purge_revisions_total", |t| t.replica.purge.removed,
+        "Revisions that were removed after compactions."),
+    ("etcd_debugging_mvcc_db_compaction_keys_total", |t| t.replica.purge.removed,
         "Revisions that were removed after compactions."),
     ("quoin_purge_changed_bytes_total", |t| t.replica.purge.changed_bytes,
         "Bytes of pages that were changed to remove them, which checkpoints have to write."),
@@ -132,11 +134,39 @@ pub fn put_store(text: &mut String, metrics: &Metrics, keys: u64) {
     for (name, value, what) in GAUGES {
         gauge(text, name, what, value(&totals));
     }
+    let (name, applied) = ("etcd_debugging_lease_ttl_total", &totals.replica.applied);
+    let what = "The TTLs of the granted leases, in seconds.";
+    family(text, name, "histogram", what);
+    let (bound, sum) = (
+        |bucket: usize| (1u64 << bucket) as f64,
+        applied.ttl_sum_s as f64,
+    );
+    buckets(text, name, "", &applied.ttls, bound, sum);
+    put_disk(text, metrics);
+}
+
+/// Appends the durations of the writes to the log and to the tree file.
+fn put_disk(text: &mut String, metrics: &Metrics) {
     for (name, what, durations) in [
         (
             "etcd_disk_wal_fsync_duration_seconds",
             "The latency distributions of the log's synced writes.",
             &metrics.log.durations,
+        ),
+        (
+            "etcd_disk_wal_write_duration_seconds",
+            "The duration of the log's writes, each of which is synced.",
+            &metrics.log.durations,
+        ),
+        (
+            "etcd_debugging_snap_save_total_duration_seconds",
+            "The duration of checkpoints, after which the log can be truncated.",
+            &metrics.checkpoint.durations,
+        ),
+        (
+            "etcd_debugging_disk_backend_commit_write_duration_seconds",
+            "The duration of checkpoints, which write the changed pages to the tree file.",
+            &metrics.checkpoint.durations,
         ),
         (
             "etcd_disk_backend_commit_duration_seconds",

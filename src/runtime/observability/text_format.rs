@@ -31,13 +31,27 @@ pub fn histogram(text: &mut String, name: &str, labels: &str, all: &[&DurationHi
         }
         sum_ns += sum_of_one;
     }
+    let bound = |bucket| seconds(bucket_end_ns(bucket));
+    buckets(text, name, labels, &counts, bound, seconds(sum_ns));
+}
+
+/// Appends one histogram of a family, with `labels` as for [`histogram`]. `bound` returns the upper
+/// bound of each bucket but the last, which has none.
+pub fn buckets(
+    text: &mut String,
+    name: &str,
+    labels: &str,
+    counts: &[u64],
+    bound: impl Fn(usize) -> f64,
+    sum: f64,
+) {
     let mut below = 0;
     for (bucket, count) in counts.iter().enumerate() {
         below += count;
-        let _ = match bucket {
-            BUCKETS => writeln!(text, "{name}_bucket{{{labels}le=\"+Inf\"}} {below}"),
-            _ => {
-                let end = seconds(bucket_end_ns(bucket));
+        let _ = match bucket + 1 == counts.len() {
+            true => writeln!(text, "{name}_bucket{{{labels}le=\"+Inf\"}} {below}"),
+            false => {
+                let end = bound(bucket);
                 writeln!(text, "{name}_bucket{{{labels}le=\"{end}\"}} {below}")
             }
         };
@@ -46,7 +60,6 @@ pub fn histogram(text: &mut String, name: &str, labels: &str, all: &[&DurationHi
         "" => String::new(),
         labels => format!("{{{labels}}}"),
     };
-    let sum = seconds(sum_ns);
     let _ = writeln!(
         text,
         "{name}_sum{labels} {sum}\n{name}_count{labels} {below}"

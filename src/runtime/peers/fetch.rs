@@ -223,6 +223,7 @@ impl Fetcher {
             return Err(PeerFailure::NoSnapshot(why));
         }
         crate::log_info!("receiving a snapshot of {bytes} bytes from member {member:x}");
+        let receiving = self.process.metrics.snapshots_received.begin(member);
         stream.limit_receiving(Some(patience))?;
         let progress = &self.process.metrics.reports.transfer;
         let input = ProgressReader::new(stream.reader(None), progress, bytes);
@@ -248,6 +249,7 @@ impl Fetcher {
             snapshot::receive(&self.disk, input, options, &mut flush)
         });
         let applied = received.map_err(|error| PeerFailure::NoSnapshot(error.to_string()))?;
+        receiving.succeed();
         crate::log_info!(
             "received the snapshot up to entry {applied} in {} ms",
             started.elapsed().as_millis()

@@ -43,6 +43,7 @@ pub fn receive(
     let Err(failure) = received else {
         return;
     };
+    (link.metrics.receive_failures).fetch_add(u64::from(!failure.is_ended()), Ordering::Relaxed);
     // A connection without messages may have been a check like the one below. If this member
     // responded with a check of its own, the two would check each other without end.
     if failure.is_ended() && !has_messages {

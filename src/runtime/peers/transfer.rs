@@ -85,6 +85,7 @@ pub fn send(
     };
     let (member, bytes, started) = (hello.from, source.remaining(), Instant::now());
     crate::log_info!("sending a snapshot of {bytes} bytes to member {member:x}");
+    let sending = process.metrics.snapshots_sent.begin(member);
     stream.limit_sending(Duration::from_millis(limits::SNAPSHOT_STALL_MS))?;
     // The thread ends with the connection.
     let _ = os::pin_thread(&process.background_cores);
@@ -92,6 +93,7 @@ pub fn send(
     let copied = copy(source, &reader, stream, process);
     if copied.is_ok() {
         hold.end = TransferStage::Sent;
+        sending.succeed();
     }
     match copied {
         Ok(()) => crate::log_info!(

@@ -45,6 +45,7 @@ pub struct RunningThreads {
     pub book: Arc<BookFile>,
     pub audit: Option<Arc<AuditQueue>>,
     pub log_gate: LogGate,
+    pub metrics: Arc<Metrics>,
 }
 
 /// The receiving ends of the queues.
@@ -126,6 +127,7 @@ pub fn start(
         book,
         audit: records,
         log_gate,
+        metrics,
     })
 }
 

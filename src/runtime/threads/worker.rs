@@ -31,6 +31,7 @@ use crate::runtime::observability::metrics::{Metrics, WorkerMetrics};
 use crate::runtime::observability::slow_requests;
 use crate::runtime::threads::lone_writer::LoneWriter;
 use crate::runtime::threads::replica_link::ReplicaLink;
+use crate::sync::lock;
 use quoin_storage::disk::PageFile;
 use quoin_storage::page::PageRange;
 use quoin_storage::tree::{READERS_MAX, TreeHandle};
@@ -334,7 +335,7 @@ impl Worker {
         };
         let (replica, mut outputs) = (Rc::clone(replica), std::mem::take(outputs));
         self.notify_published();
-        let began_ns = self.clock.now_ns();
+        let (began_ns, before) = (self.clock.now_ns(), replica.borrow().purge_counts());
         replica.borrow_mut().begin_turn(now_ns, &mut outputs);
         let has_ordered = !outputs.is_empty();
         self.send_outputs(&mut outputs, now_ns);
@@ -345,6 +346,11 @@ impl Worker {
         if has_ordered || next.now || !outputs.is_empty() {
             let took_ns = self.clock.now_ns().saturating_sub(began_ns);
             self.record_turn(took_ns, replica.borrow().costliest_request());
+        }
+        let purge = replica.borrow().purge_counts();
+        if purge.slices != before.slices {
+            let is_last = purge.completed != before.completed;
+            lock(&self.metrics.purges).record_turn(began_ns, self.clock.now_ns(), is_last);
         }
         self.send_outputs(&mut outputs, now_ns);
         if let ReplicaLink::Local { outputs: empty, .. } = &mut self.replica {

@@ -52,6 +52,10 @@ pub struct PurgeCounts {
     pub removed: u64,
     /// Bytes of pages that the purge changed and that a checkpoint has to write.
     pub changed_bytes: u64,
+    /// Slices that have run.
+    pub slices: u64,
+    /// How often a slice has left nothing to purge.
+    pub completed: u64,
 }
 
 impl PurgeThrottle {
@@ -125,6 +129,8 @@ impl PurgeThrottle {
                 self.changed_bytes += changed_bytes;
                 self.counts.changed_bytes += changed_bytes;
                 self.counts.removed += removed;
+                self.counts.slices += 1;
+                self.counts.completed += u64::from(!machine.has_purge_work());
                 Ok(())
             }
             Err(Failure::Refused(_)) => {

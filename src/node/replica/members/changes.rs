@@ -17,6 +17,31 @@ use crate::node::replica::config::ReplicaConfig;
 use crate::node::replica::reads::local_reads::LocalReads;
 use crate::propose::MemberRun;
 
+/// The requests to promote a learner that this member has decided as the leader.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PromotionCounts {
+    /// Promotions that were committed.
+    pub successes: u64,
+    /// Refusals, in the order of [`PromotionCounts::REFUSALS`].
+    pub refusals: [u64; 4],
+}
+
+impl PromotionCounts {
+    /// The reasons for which a leader refuses a promotion.
+    pub const REFUSALS: [MemberRefusal; 4] = [
+        MemberRefusal::NotInSync,
+        MemberRefusal::NotLearner,
+        MemberRefusal::NotFound,
+        MemberRefusal::OldRelease,
+    ];
+
+    fn record_refusal(&mut self, refusal: MemberRefusal) {
+        for (reason, count) in Self::REFUSALS.iter().zip(&mut self.refusals) {
+            *count += u64::from(*reason == refusal);
+        }
+    }
+}
+
 /// The requests to change the members. Its methods add messages for other members to `messages`.
 #[derive(Debug)]
 pub struct MemberChanges {
@@ -28,6 +53,9 @@ pub struct MemberChanges {
     term: u64,
     /// Whether a learner was in sync at the last tick.
     is_promotion_due: bool,
+    /// The last request for a promotion that this member has granted, until it is committed.
+    promotion: Option<CallId>,
+    pub promotions: PromotionCounts,
 }
 
 impl MemberChanges {
@@ -39,6 +67,8 @@ impl MemberChanges {
             leader_calls: LeaderCalls::default(),
             term: 0,
             is_promotion_due: false,
+            promotion: None,
+            promotions: PromotionCounts::default(),
         }
     }
 
@@ -135,10 +165,16 @@ impl MemberChanges {
         }
         let roster = roster(config, applier)?;
         while let Some((id, request)) = next {
+            let is_promotion = matches!(request, MemberRequest::Promote(_));
             match judge(config, raft, &roster, |view| view.decide(id, &request)) {
                 // This member has not had the time to hear from all others.
                 Err(MemberRefusal::Unhealthy) if is_new_leader => return Ok(None),
-                Err(refusal) => self.refuse(raft.term(), id, refusal, messages),
+                Err(refusal) => {
+                    if is_promotion {
+                        self.promotions.record_refusal(refusal);
+                    }
+                    self.refuse(raft.term(), id, refusal, messages);
+                }
                 // The cluster would be without a leader until the next election. The sender repeats
                 // its request to the next leader.
                 Ok(_)
@@ -147,6 +183,7 @@ impl MemberChanges {
                     return Ok(None);
                 }
                 Ok(change) => {
+                    self.promotion = is_promotion.then_some(id);
                     self.leader_calls.remove_first();
                     return Ok(Some(change));
                 }
@@ -172,6 +209,8 @@ impl MemberChanges {
         let change = context.and_then(|context| context::decode(&context));
         let change = change.map(|(id, change)| {
             self.own_calls.committed(id, index, change.member);
+            let promoted = self.promotion.take_if(|granted| *granted == id);
+            self.promotions.successes += u64::from(promoted.is_some());
             change
         });
         (
