@@ -2,11 +2,12 @@
 
 import { after, before, describe } from "node:test";
 import { startBrowser, stopBrowser } from "./browser.js";
+import { certificateTests, installCertificates } from "./certificates.js";
 import { startCluster, stopCluster } from "./cluster.js";
 import { editingTests } from "./editing.js";
 import { expiringCertificateFlags, failureTests } from "./failures.js";
 import { keyTests } from "./keys.js";
-import { MARKUP, safetyTests } from "./safety.js";
+import { MARKUP, OVERRIDE, safetyTests } from "./safety.js";
 import { jwtFlags, userTests } from "./users.js";
 import { viewTests } from "./views.js";
 
@@ -21,11 +22,12 @@ function withCluster(title, flagsByName, ...groups) {
 }
 
 describe("the dashboard", { concurrency: true }, () => {
-  before(startBrowser);
+  before(() => startBrowser(installCertificates()));
   after(stopBrowser);
-  const mixed = { plain: [], editor: ["--enable-ui-editing"], [MARKUP]: [] };
+  const mixed = { plain: [], editor: ["--enable-ui-editing"], [MARKUP + OVERRIDE]: [] };
   withCluster("with its views", mixed, viewTests, safetyTests);
   withCluster("with keys", mixed, keyTests, editingTests);
   withCluster("with authentication", { a: ["--enable-ui-editing"], b: jwtFlags(), c: [] }, userTests);
   withCluster("with faults", { a: expiringCertificateFlags(), b: [], c: [] }, failureTests);
+  describe("with mutual TLS", { concurrency: 1 }, certificateTests);
 });

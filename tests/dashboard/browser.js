@@ -9,7 +9,8 @@ const puppeteer = createRequire(new URL("../../build/dashboard/", import.meta.ur
 
 let browser;
 
-export async function startBrowser() {
+/** Starts Chromium, with the given home folder and profile if there are any. */
+export async function startBrowser({ home = process.env.HOME, profile } = {}) {
   const args = [
     "--disable-background-networking",
     "--disable-component-update",
@@ -20,7 +21,8 @@ export async function startBrowser() {
   // Chromium's sandbox does not start as root.
   if (process.getuid() === 0) args.push("--no-sandbox");
   const defaultViewport = { width: 1280, height: 900 };
-  browser = await puppeteer.launch({ executablePath: process.env.QUOIN_CHROMIUM, pipe: true, timeout: PATIENCE, args, defaultViewport });
+  const env = { ...process.env, HOME: home };
+  browser = await puppeteer.launch({ executablePath: process.env.QUOIN_CHROMIUM, pipe: true, timeout: PATIENCE, args, defaultViewport, env, userDataDir: profile });
 }
 
 export const stopBrowser = () => browser?.close();

@@ -19,7 +19,7 @@ for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => p
 
 export const base64 = (bytes) => Buffer.from(bytes).toString("base64");
 
-const program = (name) => join(process.env.QUOIN_PROGRAMS, name);
+export const program = (name) => join(process.env.QUOIN_PROGRAMS, name);
 
 /** Starts one of quoin's programs, which ends with this process at the latest. */
 export function start(name, words, stdio = "ignore") {
@@ -51,7 +51,7 @@ export async function eventually(check) {
 const usedPorts = new Set();
 
 /** Returns a URL with a port below those of outgoing connections, so that a restart finds it free. */
-async function freeUrl() {
+export async function freeUrl() {
   for (;;) {
     const port = randomInt(10_000, 20_000);
     if (usedPorts.has(port)) continue;
@@ -68,7 +68,7 @@ async function freeUrl() {
   }
 }
 
-class Member {
+export class Member {
   constructor(name, url, peerUrl, flags) {
     Object.assign(this, { name, url, peerUrl, flags, folder: mkdtempSync(join(tmpdir(), "member-")) });
   }
@@ -88,9 +88,13 @@ class Member {
     ];
     this.process = start("quoin", [...flags, ...this.flags], ["ignore", log, log]);
     closeSync(log);
-    await eventually(() => this.get("ready")).catch((cause) => {
+    await eventually(() => this.probe()).catch((cause) => {
       throw new Error(`${this.name} did not start:\n${readFileSync(path, "utf8")}`, { cause });
     });
+  }
+
+  probe() {
+    return this.get("ready");
   }
 
   kill() {
@@ -134,7 +138,8 @@ class Member {
   }
 
   quoinctl(...words) {
-    return promisify(execFile)(program("quoinctl"), [`--endpoints=${this.url}`, ...words], { timeout: PATIENCE });
+    const flags = [`--endpoints=${this.url}`, `--dial-timeout=${PATIENCE}ms`, `--command-timeout=${PATIENCE}ms`];
+    return promisify(execFile)(program("quoinctl"), [...flags, ...words], { timeout: PATIENCE });
   }
 }
 

@@ -101,10 +101,56 @@ async function draft(tab, [other, editor]) {
   assert.equal(await tab.page.$eval("textarea", (it) => it.value), "unsaved");
 }
 
+async function brokenJson(tab, [, editor]) {
+  const warnings = async (text) => {
+    await tab.type("Value", text);
+    await tab.click("button", "Review");
+    await tab.shows("dialog", `+ ${text}`);
+    return (await tab.texts("dialog .warn")).join();
+  };
+  await tab.open(editor, "/keys?prefix=json/");
+  await tab.click("button", "New key");
+  await tab.type("Key", "json/key");
+  for (const [text, expected] of [['{"a":1,}', /not valid JSON/], ['["a"', /not valid JSON/], ["[section]", /^$/]]) {
+    assert.match(await warnings(text), expected);
+    await tab.click("button", "Back");
+  }
+  assert.equal(await warnings('{"a":1}'), "");
+  await tab.click("button", "Save");
+  await tab.shows(VALUE, '"a": 1');
+  await tab.click("button", "Edit");
+  assert.match(await warnings('"a":2}'), /not valid JSON.*position 3/);
+  await tab.click("button", "Save anyway");
+  await tab.lists(VALUE, ['"a":2}']);
+}
+
+async function lineEnds(tab, [, editor]) {
+  const cases = [
+    ["\ufeffone\r\ntwo\r\n", "\ufeffone\r\ntwo\r\nnew\r\nend"],
+    ["a\r\nb\nc\rd\r\r\n", "a\r\nb\nc\rd\r\r\nnew\nend"],
+    ["↵ \\x0d\r", "↵ \\x0d\rnew\nend"],
+  ];
+  for (const [at, [old, expected]] of cases.entries()) {
+    await editor.put(`lines/${at}`, old);
+    await tab.open(editor, `/keys?key=lines/${at}`);
+    await tab.lists("h1", [`lines/${at}`]);
+    await tab.click("button", "Edit");
+    await tab.lists("dialog label", ["Value"]);
+    await tab.page.$eval("textarea", (it) => it.setSelectionRange(it.value.length, it.value.length));
+    await tab.page.keyboard.type("new\nend");
+    await tab.click("button", "Review");
+    await tab.click("button", "Save");
+    await tab.hasFact("Version", "2");
+    assert.equal(await editor.get(`lines/${at}`), expected);
+  }
+}
+
 export function editingTests(members) {
   pageTest("only the flag shows the controls for editing", (tab) => controls(tab, members));
   pageTest("a key is created and deleted, each after a confirmation", (tab) => writes(tab, members));
   pageTest("a cancelled change writes nothing, and a saved one keeps the lease", (tab) => cancel(tab, members));
   pageTest("a key that has changed since it was shown is neither written nor deleted", (tab) => conflict(tab, members));
+  pageTest("broken JSON is saved only after a warning", (tab) => brokenJson(tab, members));
+  pageTest("text with carriage returns is edited as text, and keeps them", (tab) => lineEnds(tab, members));
   pageTest("a draft survives Escape, with a warning if the key has changed", (tab) => draft(tab, members));
 }

@@ -29,6 +29,22 @@ async function tree(tab, [member]) {
   await tab.lists(rows, expected());
 }
 
+async function folder(tab, [member]) {
+  const revision = await member.put("folder/leaf", "value");
+  await member.putAll([...numbered("folder/many/n", 30), "folder0"], "value");
+  await tab.open(member, "/keys?prefix=folder/");
+  await tab.lists(".contents li", [`leaf version 1, revision ${revision}`, "many/ 30 keys"]);
+  await member.delete("folder/leaf");
+  await tab.lists(".contents a", ["many/"]);
+  await tab.page.locator(".contents a").click();
+  await tab.lists(".contents a", numbered("n", 20));
+  await tab.click("link", "Next");
+  await tab.lists(".contents a", numbered("n", 30).slice(20));
+  await tab.lists("[aria-label=Pages] a", ["First"]);
+  await tab.page.locator(".contents a").click();
+  await tab.lists("h1", ["folder/many/n020"]);
+}
+
 async function search(tab, [member]) {
   await member.putAll(["needle", "search/a/needle/1", "search/b/a-needle", "search/b/hay"], "needle");
   await tab.open(member, "/keys?prefix=search/b/");
@@ -126,6 +142,7 @@ async function deepKey(tab, [member]) {
 
 export function keyTests(members) {
   pageTest("the tree counts the keys of each prefix, and shows them page by page", (tab) => tree(tab, members));
+  pageTest("the pane of a folder lists its keys page by page, and follows their changes", (tab) => folder(tab, members));
   pageTest("the search finds a text anywhere in a key, everywhere or in a prefix", (tab) => search(tab, members));
   pageTest("a value is shown as JSON, text and hex", (tab) => formats(tab, members));
   pageTest("an object of Kubernetes is described, from protobuf and from JSON", (tab) => kubernetes(tab, members));

@@ -9,6 +9,9 @@ import { base64, eventually } from "./cluster.js";
 /** Also the name of a member, so it has neither "," nor "=". */
 export const MARKUP = `"'><script>alert(1)</script><marquee>&amp;`;
 
+/** Turns the text after it around. The name of that member ends with it. */
+export const OVERRIDE = "\u202e";
+
 const VALUE = "[aria-label=Value]";
 
 async function markup(tab, members) {
@@ -45,6 +48,36 @@ async function markup(tab, members) {
     ["/users", "tbody", `user ${MARKUP}`],
     ["/users", "tbody", `role ${MARKUP}`],
     ["/users", "tbody", key],
+  ];
+  for (const [url, selector, text] of pages) {
+    await tab.open(named, url);
+    await isText(selector, text);
+  }
+}
+
+async function controlCharacters(tab, [member, , named]) {
+  const [odd, shown] = [`a${OVERRIDE}b\u2066\x1b\u009b\n`, "a\\xe2\\x80\\xaeb\\xe2\\x81\\xa6\\x1b\\xc2\\x9b\\x0a"];
+  const key = `odd/${odd}/beef`;
+  const object = JSON.stringify({ apiVersion: odd, kind: odd, metadata: { name: odd, namespace: odd } });
+  const isText = async (selector, text) => {
+    await tab.shows(selector, text);
+    assert.doesNotMatch(await tab.page.evaluate(() => document.body.textContent), /(?!\n)[\p{Cc}\p{Cf}]/u);
+  };
+  await member.call("auth/user/add", { name: odd, password: "secret" });
+  await member.call("auth/role/add", { name: odd });
+  await tab.open(named, "/keys?prefix=odd/");
+  await tab.shows("[role=status]", "Watching");
+  await member.put(key, object, await member.grant("48879"));
+  await isText(".changes .preview", shown);
+  await isText("header", `${MARKUP}\\xe2\\x80\\xae`);
+  const pages = [
+    ["/cluster", "tbody", `${MARKUP}\\xe2\\x80\\xae`],
+    [keysUrl("key", key), "dd", shown],
+    [keysUrl("prefix", "odd/"), ".contents", shown],
+    [keysUrl("search", odd), ".pane li", shown],
+    ["/leases", "tbody", shown],
+    ["/locks", "h2", shown],
+    ["/users", "tbody", shown],
   ];
   for (const [url, selector, text] of pages) {
     await tab.open(named, url);
@@ -141,6 +174,7 @@ async function policy(tab, [member]) {
 
 export function safetyTests(members) {
   pageTest("markup in keys, values and names stays text", (tab) => markup(tab, members));
+  pageTest("control characters and overrides in keys and names are visible text", (tab) => controlCharacters(tab, members));
   pageTest("invalid UTF-8 is shown, linked and edited byte for byte", (tab) => invalidText(tab, members));
   pageTest("a megabyte of text is shown in steps, with its difference", (tab) => megabyte(tab, members));
   pageTest("the policy stops an inline script", (tab) => policy(tab, members));

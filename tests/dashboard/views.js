@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { keysUrl, pageTest } from "./browser.js";
 import { base64, eventually, leaderOf } from "./cluster.js";
+import { OVERRIDE } from "./safety.js";
 
 /** The link, the URL and the heading of each view. */
 const VIEWS = [
@@ -40,7 +41,7 @@ async function cluster(tab, members) {
     const rows = await tab.texts("tbody tr");
     for (const member of members) {
       const row = rows.find((it) => it.includes(member.url));
-      assert.ok(row.includes(member.name), row);
+      assert.ok(row.includes(member.name.replace(OVERRIDE, "")), row);
       assert.match(row, member === leader ? /leader/ : /follower/);
       assert.match(row, /\s\d+\.\d+\.\d+\s+none\s.*\d \w+ free/s);
     }
@@ -68,6 +69,29 @@ async function load(tab, [member]) {
     assert.match((await tab.texts(".chart")).join(), /writes\W*[1-9].*write p99\W*\d/s);
   });
   assert.equal((await tab.texts(".chart canvas")).length, 2);
+}
+
+async function emptyAxes(tab, [member]) {
+  // The labels are drawn on a canvas; those of the vertical axis are aligned to the right.
+  await tab.page.evaluateOnNewDocument(() => {
+    const { clearRect, fillText } = CanvasRenderingContext2D.prototype;
+    CanvasRenderingContext2D.prototype.clearRect = function (...area) {
+      this.canvas.labels = [];
+      clearRect.apply(this, area);
+    };
+    CanvasRenderingContext2D.prototype.fillText = function (text, ...place) {
+      if (this.textAlign === "right") this.canvas.labels.push(text);
+      fillText.call(this, text, ...place);
+    };
+  });
+  await tab.open(member, "/load");
+  await tab.hasFact("Writes/s", "0");
+  await eventually(async () => {
+    const [rates, latencies] = await tab.page.$$eval(".chart canvas", (all) => all.map((it) => it.labels));
+    assert.deepEqual(rates, ["0", "1", "2", "3", "4", "5"]);
+    // An idle member may still sync its log, which changes this axis.
+    assert.ok(latencies.length > 1 && new Set(latencies).size === latencies.length, latencies.join());
+  });
 }
 
 async function locks(tab, [member]) {
@@ -149,6 +173,7 @@ async function narrow(tab, [, editor]) {
   const pages = [
     ["/cluster", "Members"],
     ["/load", "Busiest prefixes"],
+    [keysUrl("prefix", prefix), name],
     ["/leases", name],
     ["/locks", prefix.slice(0, -1)],
     ["/users", name],
@@ -181,6 +206,7 @@ export function viewTests(members) {
   pageTest("the cluster view shows each member's role, version, lag and disk", (tab) => cluster(tab, members));
   pageTest("an alarm is at the top of another view, with its remedy", (tab) => alarm(tab, members));
   pageTest("the load view shows rates, latencies and the busiest prefix", (tab) => load(tab, members));
+  pageTest("the axes of empty charts have distinct labels", (tab) => emptyAxes(tab, members));
   pageTest("a lock shows its holder and its waiter, who then takes over", (tab) => locks(tab, members));
   pageTest("the keyboard alone finds a key and edits it", (tab) => keyboard(tab, members));
   pageTest("no view is wider than a phone", (tab) => narrow(tab, members));

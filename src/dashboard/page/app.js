@@ -1,7 +1,7 @@
 // The frame of the page: it asks the server how it is, logs the user in, and shows the view of the URL.
 
 import { call, events, failedWith, get, isTransient, server, token } from "./api.js";
-import { fromUrl } from "./bytes.js";
+import { fromUrl, showName } from "./bytes.js";
 import { clusterView, lostServer, problemsOf } from "./cluster.js";
 import { INTERVAL, badge, button, card, el, failure, fill, form, note, patch, pause } from "./dom.js";
 import { keysView } from "./keys.js";
@@ -97,8 +97,8 @@ const logOut = button("Log out", () => showLogin("You have logged out."));
 
 /** @param {import("./api.js").Overview} overview */
 function showSession(overview) {
-  const name = overview.members.find((it) => it.id === overview.member)?.name ?? "";
-  const fresh = el("div", "", el("span", "", `via ${name}`), overview.user && badge(overview.user));
+  const name = showName(overview.members.find((it) => it.id === overview.member)?.name ?? "");
+  const fresh = el("div", "", el("span", "", `via ${name}`), overview.user && badge(showName(overview.user)));
   if (!session.firstChild) fill(session, el("div"), token.get() && logOut);
   patch(session.children[0], fresh);
 }

@@ -52,6 +52,9 @@ export const showText = (bytes) =>
 export const showKey = (key) =>
   showText(key.replaceAll("\\", "\\\\")).replace(/[\n\t]/g, (byte) => `\\x${hex(byte)}`);
 
+/** Shows a name, or any other text from outside, as a key is shown. @param {string} name */
+export const showName = (name) => showKey(encode(name));
+
 /** The inverse of `showKey`. @param {string} text @returns {Bytes} */
 export const parseKey = (text) =>
   encode(text).replace(/\\\\|\\x([0-9a-f]{2})/gi, (_, digits) => (digits ? fromDigits(digits) : "\\"));

@@ -1,6 +1,7 @@
 // The members of the cluster, and what is wrong with them.
 
 import { events, server } from "./api.js";
+import { showName } from "./bytes.js";
 import {
   badge,
   card,
@@ -33,7 +34,7 @@ const LAG_ROUNDS = 3;
 const commits = [];
 
 /** @param {Member} member */
-const nameOf = (member) => member.name || hexId(member.id);
+const nameOf = (member) => showName(member.name) || hexId(member.id);
 
 /** A member without a store sends reports, but accepts no connections. @param {Member} member */
 const isUp = (member) => member.connected || member.report !== null;
@@ -64,7 +65,7 @@ function* problemsOfMember(overview, member) {
     yield problem(
       "bad",
       `Member ${name} does not answer.`,
-      `Start it, or check the network to ${member.peer_urls.join(", ")}.`,
+      `Start it, or check the network to ${showName(member.peer_urls.join(", "))}.`,
     );
   } else if (!report) {
     yield problem(
@@ -117,7 +118,7 @@ function* problemsOfMember(overview, member) {
         left > 0 ? "warn" : "bad",
         `A certificate of ${name} ${when}.`,
         "Replace ",
-        run(file),
+        run(showName(file)),
         "; the member needs no restart.",
       );
     }
@@ -200,7 +201,7 @@ function memberRow(overview, member) {
       isUp(member) ? role : badge(member.name ? "unreachable" : "not started", "bad"),
       ...alarms,
     ),
-    el("div", "", ...member.client_urls.map((address) => el("div", "key", address))),
+    el("div", "", ...member.client_urls.map((address) => el("div", "key", showName(address)))),
   ];
   const report = member.report;
   if (!report) return [...identity, "–", "–", "–", "–"];
@@ -208,7 +209,7 @@ function memberRow(overview, member) {
   const lag = committed(overview) - report.applied;
   return [
     ...identity,
-    report.version,
+    showName(report.version),
     transfer
       ? gauge(transfer.received_bytes, transfer.total_bytes, `snapshot: ${size(transfer.received_bytes)}`)
       : lag > 0
@@ -226,7 +227,7 @@ function render(overview) {
   const certificates = members.flatMap((member) =>
     (member.report?.certificates ?? []).map(({ file, expires }) => [
       nameOf(member),
-      el("span", "key", file),
+      el("span", "key", showName(file)),
       new Date(expires * 1000).toISOString().slice(0, 10),
       expires > overview.now ? duration(expires - overview.now) : badge("expired", "bad"),
     ]),

@@ -1,7 +1,7 @@
 // Builds the page. Strings only ever become text nodes or the values of attributes; the server's
 // content security policy forbids the interfaces that parse markup.
 
-import { showKey, toUrl } from "./bytes.js";
+import { encode, showKey, showText, toUrl } from "./bytes.js";
 
 /** @typedef {Node | string | null | undefined | false} Child */
 /** @typedef {Record<string, string | undefined>} Query The parameters in the URL, as bytes. */
@@ -124,7 +124,8 @@ export function table(headings, rows) {
 }
 
 /** Shows why something has failed. @param {unknown} error */
-export const failure = (error) => el("p", "failure", error instanceof Error ? error.message : String(error));
+export const failure = (error) =>
+  el("p", "failure", showText(encode(error instanceof Error ? error.message : String(error))));
 
 /** Waits, and goes on waiting while nobody can see the page. @param {number} milliseconds */
 export async function pause(milliseconds) {

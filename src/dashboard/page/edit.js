@@ -4,7 +4,7 @@ import { call, events, isTransient, server } from "./api.js";
 import { decode, encode, hex, parseHex, parseKey, showKey } from "./bytes.js";
 import { difference } from "./diff.js";
 import { button, el, failure, fill, form, keyText, note, url } from "./dom.js";
-import { formatsOf } from "./value.js";
+import { formatsOf, jsonError } from "./value.js";
 
 /** @typedef {import("./store.js").Pair} Pair */
 /** @typedef {import("./dom.js").Child} Child */
@@ -14,6 +14,41 @@ import { formatsOf } from "./value.js";
  * @type {{subject: string, revision?: string, name: string, text: string} | null}
  */
 let draft = null;
+
+/**
+ * @typedef {object} Notation How a value stands in a text area.
+ * @property {"text" | "hex"} format
+ * @property {string} text
+ * @property {(text: string) => string | null} parse Returns the bytes; null if the text is invalid.
+ * @property {string} [hint]
+ */
+
+/** The signs that may stand for a carriage return; many fonts lack the last one. */
+const RETURN_SIGNS = ["↵", "⏎", "␍"];
+
+/**
+ * Returns a notation from which every byte of a value comes back. A text area turns each carriage
+ * return into a line feed.
+ * @param {string} value
+ * @returns {Notation}
+ */
+function notationOf(value) {
+  const text = formatsOf(value)[0] === "hex" ? null : decode(value);
+  /** @type {(from: string, stored: string, typed: string, hint: string) => Notation} */
+  const replacing = (from, stored, typed, hint) => ({
+    format: "text",
+    text: from.replaceAll(stored, typed),
+    parse: (edited) => encode(edited.replaceAll(typed, stored)),
+    hint,
+  });
+  if (text !== null) {
+    if (!text.includes("\r")) return { format: "text", text, parse: encode };
+    if (!/\r(?!\n)|(?<!\r)\n/.test(text)) return replacing(text, "\r\n", "\n", "Lines end with CR LF.");
+    const sign = RETURN_SIGNS.find((it) => !text.includes(it));
+    if (sign) return replacing(text, "\r", sign, `${sign} stands for a carriage return.`);
+  }
+  return { format: "hex", text: Array.from(value, hex).join(" "), parse: parseHex };
+}
 
 function openDialog() {
   const dialog = el("dialog", { "aria-labelledby": "dialog-title" });
@@ -48,12 +83,12 @@ async function write(key, revision, request) {
 /**
  * Asks for the confirmation. The harmless button has the focus.
  * @param {HTMLDialogElement} dialog
- * @param {{verb: string, key: string, body: Child, back: HTMLButtonElement, act: () => Promise<void>, next: string}} question
+ * @param {{verb: string, label?: string, key: string, body: Child, back: HTMLButtonElement, act: () => Promise<void>, next: string}} question
  */
-function confirm(dialog, { verb, key, body, back, act, next }) {
+function confirm(dialog, { verb, label = verb, key, body, back, act, next }) {
   const outcome = el("div", { role: "alert" });
   const proceed = button(
-    verb,
+    label,
     async () => {
       // A write that was sent cannot be called back, so the dialog stays until its outcome is known.
       proceed.disabled = back.disabled = true;
@@ -89,16 +124,42 @@ function confirm(dialog, { verb, key, body, back, act, next }) {
   back.focus();
 }
 
+/**
+ * Shows what a put would change, and asks for the confirmation.
+ * @param {HTMLDialogElement} dialog
+ * @param {Pair | null} pair
+ * @param {{key: string, value: string, format: "text" | "hex", warning: Child, back: HTMLButtonElement}} change
+ */
+function confirmPut(dialog, pair, { key, value, format, warning, back }) {
+  const put = { key: btoa(key), value: btoa(value), ignore_lease: Boolean(pair?.lease) };
+  const broken = format === "text" && jsonError(pair?.value ?? "", value);
+  confirm(dialog, {
+    verb: "Save",
+    label: broken ? "Save anyway" : "Save",
+    key,
+    body: el(
+      "div",
+      "live",
+      warning,
+      broken && el("p", "problem warn", el("strong", "", "The value is not valid JSON."), " ", broken),
+      difference(pair?.value ?? "", value, format),
+      pair?.lease && note("The key keeps its lease."),
+    ),
+    back,
+    act: () => write(key, pair?.revision ?? "0", { request_put: put }),
+    next: url("keys", { key }),
+  });
+}
+
 /** Edits a value, or creates a key below a prefix. @param {Pair | null} pair @param {string} prefix */
 function edit(pair, prefix) {
   const [dialog, old] = [openDialog(), pair?.value ?? ""];
-  // A text area would change carriage returns.
-  const isHex = formatsOf(old)[0] === "hex" || old.includes("\r");
+  const { format, hint, ...notation } = notationOf(old);
   const name = el("input", { class: "key", required: "", autocapitalize: "none", spellcheck: "false" });
   const text = el("textarea", { rows: "12", autocapitalize: "none", spellcheck: "false" });
   name.value = showKey(prefix);
-  text.value = isHex ? Array.from(old, hex).join(" ") : (decode(old) ?? "");
-  const subject = JSON.stringify([server.overview?.user, pair?.key, prefix, isHex]);
+  text.value = notation.text;
+  const subject = JSON.stringify([server.overview?.user, pair?.key, prefix, format, hint]);
   const restored = draft?.subject === subject ? draft : null;
   if (restored) [name.value, text.value] = [restored.name, restored.text];
   const { revision } = restored ?? pair ?? {};
@@ -121,34 +182,18 @@ function edit(pair, prefix) {
   };
   const outcome = el("div", { role: "alert" });
   const review = () => {
-    const [key, value] = [
-      pair?.key ?? parseKey(name.value),
-      isHex ? parseHex(text.value) : encode(text.value),
-    ];
+    const [key, value] = [pair?.key ?? parseKey(name.value), notation.parse(text.value)];
     if (value === null)
       return fill(outcome, failure("The value must consist of pairs of hexadecimal digits."));
-    const put = { key: btoa(key), value: btoa(value), ignore_lease: Boolean(pair?.lease) };
-    confirm(dialog, {
-      verb: "Save",
-      key,
-      body: el(
-        "div",
-        "live",
-        warning(),
-        difference(old, value, isHex ? "hex" : "text"),
-        pair?.lease && note("The key keeps its lease."),
-      ),
-      back: button("Back", show),
-      act: () => write(key, pair?.revision ?? "0", { request_put: put }),
-      next: url("keys", { key }),
-    });
+    confirmPut(dialog, pair, { key, value, format, warning: warning(), back: button("Back", show) });
   };
   const editor = form(
     "",
     review,
     pair ? title("Edit ", keyText(pair.key)) : title("New key"),
     !pair && el("label", "", "Key", name),
-    el("label", "", isHex ? "Value in hex" : "Value", text),
+    el("label", "", format === "hex" ? "Value in hex" : "Value", text),
+    hint && note(hint),
     restored && note("This is the text that you had not saved. Cancel discards it."),
     warning(),
     outcome,

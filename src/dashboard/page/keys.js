@@ -28,6 +28,8 @@ import { below, countKeys, listKeys } from "./store.js";
 
 /** The entries of a folder, and the matches of a search, that are added at a time. */
 const PAGE = 100;
+/** The entries in the pane of a folder. They are read again and again, and stand above the changes. */
+const PANE_ENTRIES = 20;
 /** Folders below this level are not opened unasked, and get no links in a path: a key can have any number. */
 const DEPTH_MAX = 16;
 /** A search reads this many keys in a call, and asks before it makes more than so many calls. */
@@ -37,22 +39,25 @@ const [SEARCH_KEYS, SEARCH_CALLS] = [2000, 50];
  * Returns the next keys and folders directly below a prefix, and where the rest begins.
  * @param {Bytes} prefix
  * @param {Bytes} from
+ * @param {number} wanted The number of entries; there may be one more.
+ * @param {AbortSignal} [signal]
  */
-async function readFolder(prefix, from) {
-  /** @type {{path: Bytes, keys?: number}[]} */
+async function readFolder(prefix, from, wanted, signal) {
+  /** @type {{path: Bytes, keys?: number, pair?: import("./store.js").Pair}[]} */
   const entries = [];
-  while (entries.length < PAGE && from !== END) {
-    const limit = PAGE + 1 - entries.length;
-    const pairs = await listKeys({ from, end: prefixEnd(prefix) }, limit);
-    for (const { key } of pairs) {
+  while (entries.length < wanted && from !== END) {
+    const limit = wanted + 1 - entries.length;
+    const pairs = await listKeys({ from, end: prefixEnd(prefix) }, limit, signal);
+    for (const pair of pairs) {
+      const key = pair.key;
       const [path, last] = [key.slice(0, key.indexOf("/", prefix.length) + 1), entries.at(-1)];
       if (path && last?.keys && last.path === path) last.keys++;
-      else entries.push(path ? { path, keys: 1 } : { path: key });
+      else entries.push(path ? { path, keys: 1 } : { path: key, pair });
     }
     const last = entries.at(-1);
     if (!last || pairs.length < limit) return { entries, next: END };
     // Only the last folder may have more keys than were read. The server counts them without a scan.
-    if (last.keys) last.keys = Math.max(1, await countKeys(last.path));
+    if (last.keys) last.keys = Math.max(1, await countKeys(last.path, signal));
     from = last.keys ? prefixEnd(last.path) : `${last.path}\0`;
   }
   return { entries, next: from };
@@ -93,7 +98,7 @@ class Folder {
       return item;
     };
     try {
-      const { entries, next } = await readFolder(this.prefix, from);
+      const { entries, next } = await readFolder(this.prefix, from, PAGE);
       this.list.append(
         ...entries.map(({ path, keys }) => (keys ? this.folderItem(path, keys) : this.keyItem(path))),
       );
@@ -195,6 +200,37 @@ async function search(prefix, text, signal) {
   return card(el("span", "", "Keys that contain ", keyText(text)), progress, list);
 }
 
+/**
+ * Lists a page of the keys and folders directly below a prefix.
+ * @param {Bytes} prefix
+ * @param {Bytes} from
+ * @param {AbortSignal} signal
+ */
+async function contents(prefix, from, signal) {
+  // The entry after the page tells whether there is another page, and where it begins.
+  const { entries } = await readFolder(prefix, from, PANE_ENTRIES + 1, signal);
+  const next = entries.at(PANE_ENTRIES)?.path;
+  const items = entries.slice(0, PANE_ENTRIES).map(({ path, keys = 0, pair }) => {
+    const name = keyText(path.slice(prefix.length) || path);
+    const about = pair ? `version ${pair.version}, revision ${pair.revision}` : plural(keys, "key");
+    return el(
+      "li",
+      "",
+      link(url("keys", pair ? { key: path } : { prefix: path }), name),
+      el("small", "", about),
+    );
+  });
+  return [
+    items.length ? el("ul", "contents", ...items) : note("No keys that you may read."),
+    el(
+      "nav",
+      { class: "actions", "aria-label": "Pages" },
+      from !== prefix && link(url("keys", { prefix }), "First"),
+      next && link(url("keys", { prefix, from: next }), "Next"),
+    ),
+  ];
+}
+
 /** Shows a path with a link to each of its prefixes. @param {Bytes} path */
 function breadcrumbs(path) {
   const all = path.match(/[^/]*\/|[^/]+/g) ?? [];
@@ -212,7 +248,10 @@ async function detail({ key, prefix = "", search: text, ...options }, signal) {
   if (key) return [breadcrumbs(key), ...(await keyPane(key, options, signal))];
   const total = await live(signal, async () => [note(plural(await countKeys(prefix, signal), "key"))]);
   const head = el("div", "bar", el("div", "", breadcrumbs(prefix), total), createButton(prefix));
-  return [head, text ? await search(prefix, text, signal) : changes(prefix, signal)];
+  if (text) return [head, await search(prefix, text, signal)];
+  const from = options.from?.startsWith(prefix) ? options.from : prefix;
+  const list = await live(signal, () => contents(prefix, from, signal));
+  return [head, card("Keys and folders", list), changes(prefix, signal)];
 }
 
 /** Creates the parts that stay while the user moves from key to key. */

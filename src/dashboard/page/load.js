@@ -70,9 +70,15 @@ function quantile(counters, histogram, share) {
  * Returns a chart that follows the width of the page and its colours.
  * @param {string[]} lines
  * @param {(value: number) => string} format
+ * @param {number} finest The smallest step that `format` can show, as a power of ten.
+ * @param {number} emptyTop Where the axis ends while there is nothing to show.
  * @param {AbortSignal} signal
  */
-function chart(lines, format, signal) {
+function chart(lines, format, finest, emptyTop, signal) {
+  // With other steps, rounded labels would repeat or be uneven.
+  const incrs = Array.from({ length: 30 }, (_, at) =>
+    Number(`${"125"[at % 3]}e${finest + Math.floor(at / 3)}`),
+  );
   const element = el("div", "chart");
   /** @param {string} name */
   const colour = (name) => () => getComputedStyle(document.body).getPropertyValue(name);
@@ -92,11 +98,11 @@ function chart(lines, format, signal) {
       cursor: { drag: { x: false }, y: false },
       scales: {
         x: { range: (_, first, last) => [Math.min(first, last - 30), last] },
-        y: { range: (_, __, top) => [0, top * 1.1 || 1] },
+        y: { range: (_, __, top) => [0, Math.max(top * 1.1 || emptyTop, 5 * incrs[0])] },
       },
       axes: [
         { ...axis, size: 30, space: 90, values: (_, ticks) => ticks.map(clock) },
-        { ...axis, size: 66, values: (_, ticks) => ticks.map((it) => (it ? format(it) : "0")) },
+        { ...axis, size: 66, incrs, values: (_, ticks) => ticks.map((it) => (it ? format(it) : "0")) },
       ],
       series: [
         { label: "time", value: (_, value) => (value === null ? "–" : clock(value)) },
@@ -241,8 +247,8 @@ function prefixes(order, signal) {
 
 /** @type {import("./dom.js").View} */
 export async function loadView(main, _, signal) {
-  const rates = chart(["writes", "reads"], count, signal);
-  const latencies = chart(["write p50", "write p99", "disk sync p99"], duration, signal);
+  const rates = chart(["writes", "reads"], count, 0, 5, signal);
+  const latencies = chart(["write p50", "write p99", "disk sync p99"], duration, -6, 0.005, signal);
   const order = el(
     "select",
     { "aria-label": "Order" },

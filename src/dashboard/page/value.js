@@ -1,6 +1,6 @@
 // Shows a value as text, JSON or hex, and recognises the objects of Kubernetes.
 
-import { decode, hex, showKey, showText } from "./bytes.js";
+import { decode, hex, showKey, showName, showText } from "./bytes.js";
 import { button, el, fill, note, size } from "./dom.js";
 
 /** @typedef {import("./bytes.js").Bytes} Bytes */
@@ -19,6 +19,24 @@ function parseJson(value) {
     return /^\s*[[{]/.test(value) ? JSON.parse(decode(value) ?? "") : undefined;
   } catch {
     return undefined;
+  }
+}
+
+/**
+ * Returns why a new value is not valid JSON, if it looks like JSON or replaces JSON; otherwise null.
+ * @param {Bytes} old
+ * @param {Bytes} fresh
+ */
+export function jsonError(old, fresh) {
+  // "[section]" and "{{ template }}" begin other formats.
+  const looksLikeJson = /^\s*(\{(?![{%])|\[\s*([[{"\d-]|$))/.test(fresh);
+  if (!looksLikeJson && parseJson(old) === undefined) return null;
+  try {
+    JSON.parse(decode(fresh) ?? "");
+    return null;
+  } catch (error) {
+    // The message quotes a part of the value.
+    return showName(/** @type {Error} */ (error).message);
   }
 }
 
@@ -137,13 +155,13 @@ export function describeObject(value) {
       field(type, 2),
       field(meta, 1),
       field(meta, 3),
-    ].map((it) => showText(it.slice(0, 253)));
+    ].map((it) => showKey(it.slice(0, 253)));
     return kind ? { kind, apiVersion, namespace, name } : null;
   }
   const json = value.includes('"apiVersion"') ? parseJson(value) : undefined;
   const parts = [json?.kind, json?.apiVersion, json?.metadata?.name, json?.metadata?.namespace ?? ""];
   if (!parts.every((it) => typeof it === "string")) return null;
-  const [kind, apiVersion, name, namespace] = parts.map((it) => it.slice(0, 253));
+  const [kind, apiVersion, name, namespace] = parts.map((it) => showName(it.slice(0, 253)));
   return { kind, apiVersion, namespace, name };
 }
 
