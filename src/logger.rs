@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+use crate::etcd::escapes::escape;
 use crate::limits;
 use std::fmt::{self, Write as _};
 use std::fs::{File, OpenOptions};
@@ -281,7 +282,9 @@ fn format_line(
     } else {
         json_line(&mut text, now, level, caller, what, fields);
     }
-    text
+    // Events contain names and keys, which must not control the terminal of whoever reads the log.
+    // The only line break is the one at the end.
+    escape(text.as_bytes(), &['\n'])
 }
 
 /// Appends `"key":"text","other":7`.

@@ -10,6 +10,7 @@
 //! - `maintenance` and `member` respond to calls about the member, `cluster` to those about all
 //!   members; `watch` handles watches, and `election` locks and elections.
 //! - `hash` is etcd's hash of the history, and `request_summary` formats requests as in etcd's log.
+//!   `escapes` keeps controls out of text that people read.
 //! - `frames` and `hpack` inspect HTTP/2 data before the codec does.
 //! - `json` is the JSON mapping of the gateway, and `http` the other HTTP/1.1 endpoints.
 //!
@@ -19,6 +20,7 @@
 
 pub mod cluster;
 pub mod election;
+pub mod escapes;
 pub mod frames;
 pub mod fuzz;
 pub mod go_duration;

@@ -1,5 +1,9 @@
 //! quoinctl, the command line of quoin. It has the commands of etcdctl, and some of its own.
 
+// This module comes first, because its macros apply only to the modules that follow it.
+#[macro_use]
+mod screen;
+
 mod certs;
 mod cli;
 mod commands;
@@ -54,8 +58,11 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Err(error) => {
-            // If standard error is closed, the error cannot be reported.
-            let _ = error.print();
+            match error.use_stderr() {
+                true => eprint!("{error}"),
+                // If standard output is closed, nobody reads the help.
+                false => drop(error.print()),
+            }
             return ExitCode::from(match short_form {
                 Some(_) => short_forms::exit_code(&error),
                 None => cli::exit_code(&error),
@@ -64,7 +71,7 @@ fn main() -> ExitCode {
     };
     cli.flags.user.inherit_from_shell();
     logger::start(cli.flags.debug);
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = screen::output();
     let ended = run::run(cli, &mut out).and_then(|()| Ok(out.flush()?));
     match ended {
         Ok(()) => ExitCode::SUCCESS,

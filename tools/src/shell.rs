@@ -11,6 +11,7 @@ use crate::short_forms;
 use clap::{CommandFactory, ValueEnum};
 use quoin::api::RangeRequest;
 use quoin::client::BlockingClient;
+use quoin::etcd::escapes::is_control;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -260,7 +261,7 @@ impl Words {
                 break;
             }
         }
-        found.retain(|key| !key.contains(|c: char| c.is_whitespace() || c.is_control()));
+        found.retain(|key| !key.contains(|c: char| c.is_whitespace() || is_control(c)));
         found
     }
 }

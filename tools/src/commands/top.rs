@@ -6,12 +6,13 @@ use crate::error::{CommandError, exit, exit_code};
 use crate::output::{Printer, format_bytes};
 use crate::remote::fields::number;
 use crate::remote::{Page, Remote};
+use crate::screen;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal as _};
+use std::io;
 use std::ops::AddAssign;
 use std::os::unix::ffi::OsStrExt;
 use std::time::{Duration, Instant};
@@ -33,21 +34,15 @@ pub struct TopArgs {
 /// The most groups in a report, so that it fits into a terminal of 24 lines.
 const GROUPS_MAX: usize = 18;
 
-/// Moves the cursor to the top of a terminal and clears what follows.
-const CLEAR: &str = "\x1b[H\x1b[J";
-
 /// Prints the busiest prefixes from time to time. A server begins to count calls by prefix when the
 /// counts are first requested.
 pub fn top(context: &mut Context<'_>, arguments: &TopArgs) -> Result<(), CommandError> {
-    let is_terminal = io::stdout().is_terminal();
     let (mut before, _) = read_servers(context)?;
     for _ in 0..arguments.reports.unwrap_or(u64::MAX) {
         std::thread::sleep(Duration::from_secs(arguments.interval));
         let now = read_servers(context);
         let printer = &mut context.output.printer;
-        if is_terminal {
-            write!(printer.to, "{CLEAR}")?;
-        }
+        screen::clear(printer.to)?;
         let (now, unreachable) = match now {
             // A server may be restarting.
             Err(error) if error.is_unreachable() => {

@@ -2,6 +2,7 @@
 
 use super::{Message, Printable, Printer, Table, Value, response_message, text_list};
 use crate::go_text::quote;
+use crate::screen;
 use quoin::api::Header;
 use std::io;
 
@@ -58,7 +59,7 @@ pub struct AuthChange {
 
 impl Printable for AuthChange {
     fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
-        to.to.write_all(&self.done)?;
+        to.to.write_all(&screen::one_line(&self.done))?;
         to.line("")
     }
 
@@ -106,11 +107,12 @@ impl Names {
 
 impl Printable for Names {
     fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
+        let mut names = self.names.iter().map(|name| screen::name(name));
         let Listing::RolesOf(user) = &self.listing else {
-            return self.names.iter().try_for_each(|name| to.line(name));
+            return names.try_for_each(|name| to.line(name));
         };
-        write!(to.to, "User: {user}\nRoles:")?;
-        (self.names.iter()).try_for_each(|role| write!(to.to, " {role}"))?;
+        write!(to.to, "User: {}\nRoles:", screen::name(user))?;
+        names.try_for_each(|role| write!(to.to, " {role}"))?;
         to.line("")
     }
 

@@ -3,6 +3,7 @@
 use super::{Message, Printable, Printer, Value, header_message, response_message};
 use crate::go_text::lease_id;
 use crate::go_text::quote;
+use crate::screen;
 use quoin::api::{Header, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseTimeToLiveResponse};
 use quoin::client::ClientResponse;
 use std::io;
@@ -102,7 +103,7 @@ impl Printable for LeaseInfo {
         )?;
         if self.with_keys {
             write!(to.to, ", attached keys([")?;
-            to.to.write_all(&keys.join(&b' '))?;
+            to.to.write_all(&screen::one_line(&keys.join(&b' ')))?;
             write!(to.to, "])")?;
         }
         to.line("")

@@ -2,6 +2,7 @@
 
 use super::{Message, Printable, Printer, Table, Value, header_message, text_list};
 use crate::go_text::quote;
+use crate::screen;
 use quoin::api::Header;
 use std::io;
 
@@ -96,7 +97,7 @@ impl Members {
 impl Printable for Members {
     fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
         let mut members = self.members.iter();
-        members.try_for_each(|member| to.line(member.row().join(", ")))
+        members.try_for_each(|member| to.line(screen::name(&member.row().join(", "))))
     }
 
     fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {

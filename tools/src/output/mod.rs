@@ -24,6 +24,7 @@ pub use table::Table;
 
 use crate::error::{CommandError, exit, exit_code};
 use crate::go_text::{lease_id, quote};
+use crate::screen;
 use clap::ValueEnum;
 use quoin::api::{Header, OwnedKeyValue};
 use std::fmt::Display;
@@ -155,7 +156,10 @@ impl Printer<'_> {
     /// Writes the key on one line and the value on the next.
     fn pair(&mut self, kv: &OwnedKeyValue) -> io::Result<()> {
         if !self.value_only {
-            self.bytes(&kv.key)?;
+            match self.hex {
+                true => self.bytes(&kv.key)?,
+                false => self.bytes(&screen::one_line(&kv.key))?,
+            }
         }
         self.bytes(&kv.value)
     }

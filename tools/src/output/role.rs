@@ -2,6 +2,7 @@
 
 use super::{Message, Printable, Printer, Value, response_message};
 use crate::go_text::quote;
+use crate::screen;
 use quoin::api::Header;
 use quoin::client::recipes::prefix_end;
 use std::io;
@@ -57,7 +58,7 @@ impl Permission {
         if !key.is_empty() && prefix_end(key) == end {
             keys.extend([b" (prefix ", key, b")"].concat());
         }
-        [b"\t", &keys[..], b"\n"].concat()
+        [b"\t", &screen::one_line(&keys)[..], b"\n"].concat()
     }
 
     fn message(&self) -> Value {
@@ -85,7 +86,7 @@ impl Role {
 
 impl Printable for Role {
     fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
-        to.line(format_args!("Role {}", self.name))?;
+        to.line(format_args!("Role {}", screen::name(&self.name)))?;
         for (title, other) in [
             ("KV Read:", PermissionKind::Write),
             ("KV Write:", PermissionKind::Read),

@@ -1,5 +1,6 @@
 //! Tables with borders, as etcdctl prints them.
 
+use crate::screen;
 use std::io::{self, Write};
 
 /// A table: its header and its rows, all with the same number of cells.
@@ -17,8 +18,11 @@ impl Table {
         let header: Vec<String> = header
             .map(|name| name.to_uppercase().replace('_', " "))
             .collect();
+        // Escapes count for the width of a column.
+        let shown = |row: &Vec<String>| row.iter().map(|cell| screen::name(cell)).collect();
+        let rows: Vec<Vec<String>> = self.rows.iter().map(shown).collect();
         let width = |at: usize| {
-            let rows = self.rows.iter().filter_map(|row| row.get(at));
+            let rows = rows.iter().filter_map(|row| row.get(at));
             let cells = rows.chain(header.get(at));
             cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
         };
@@ -34,7 +38,7 @@ impl Table {
             .collect();
         writeln!(to, "│{}│", cells.join("│"))?;
         writeln!(to, "{}", border("├", "┼", "┤"))?;
-        for row in &self.rows {
+        for row in &rows {
             let cells = row.iter().zip(&widths);
             let cells: Vec<String> = cells
                 .map(|(cell, width)| format!(" {cell:>width$} "))

@@ -11,7 +11,6 @@ use clap::Args;
 use quoin::audit::Page;
 use serde_json::Value;
 use std::ffi::OsString;
-use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
@@ -105,8 +104,7 @@ fn print(
 /// Writes a line to standard error, after the output so far.
 fn note(context: &mut Context<'_>, text: &str) -> Result<(), CommandError> {
     context.output.printer.to.flush()?;
-    // If standard error is closed, nobody reads the note.
-    let _ = writeln!(io::stderr(), "{text}");
+    eprintln!("{text}");
     Ok(())
 }
 
