@@ -1,6 +1,6 @@
 //! `endpoint`, `move-leader`, `alarm` and `defrag`.
 
-use super::membership::{members, parse_member};
+use super::membership::{member_id, members};
 use crate::context::Context;
 use crate::diagnosis::{Finding, examine};
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
@@ -249,26 +249,27 @@ fn health(context: &mut Context<'_>, endpoints: Vec<String>) -> Result<(), Comma
 
 #[derive(Debug, Args)]
 pub struct MoveLeaderArgs {
-    /// The id of the new leader, in hexadecimal
-    #[arg(value_parser = parse_member)]
-    member: u64,
+    /// The new leader: its id in hexadecimal, or its name
+    #[arg(value_name = "ID_OR_NAME")]
+    member: String,
 }
 
 pub fn move_leader(
     context: &mut Context<'_>,
     arguments: &MoveLeaderArgs,
 ) -> Result<(), CommandError> {
+    let to = member_id(context, &arguments.member)?;
     let endpoints = &context.endpoints;
     for endpoint in endpoints {
         let remote = context.remote(endpoint)?;
         let status = status(&remote)?;
         if status.leader == status.header.member_id {
-            let request = json!({"targetID": arguments.member.to_string()});
+            let request = json!({"targetID": to.to_string()});
             let moved = remote.call("/maintenance/transfer-leadership", &request);
             moved.map_err(|error| {
                 error.with_step("'quoinctl member list' shows the members that can lead")
             })?;
-            let (from, to) = (status.leader, arguments.member);
+            let from = status.leader;
             return context.output.print(&LeaderMoved { from, to });
         }
     }

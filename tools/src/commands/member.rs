@@ -1,7 +1,7 @@
 //! `member`: lists and changes the members of the cluster.
 
 use super::kv::Consistency;
-use super::membership::{add, members, parse_member, print_added, read_members, with_next_step};
+use super::membership::{add, member_id, members, print_added, read_members, with_next_step};
 use super::replace::{ReplaceArgs, replace};
 use crate::context::Context;
 use crate::error::CommandError;
@@ -30,9 +30,9 @@ pub enum MemberCommand {
     },
     /// Removes a member
     Remove {
-        /// The member, in hexadecimal
-        #[arg(value_parser = parse_member)]
-        id: u64,
+        /// The member: its id in hexadecimal, or its name
+        #[arg(value_name = "ID_OR_NAME")]
+        member: String,
     },
     /// Replaces a member that has lost its data, and prints the settings to start it with
     ///
@@ -41,24 +41,24 @@ pub enum MemberCommand {
     Replace(ReplaceArgs),
     /// Changes the peer addresses of a member
     Update {
-        /// The member, in hexadecimal
-        #[arg(value_parser = parse_member)]
-        id: u64,
+        /// The member: its id in hexadecimal, or its name
+        #[arg(value_name = "ID_OR_NAME")]
+        member: String,
         /// The addresses at which the other members reach it
         #[arg(long, value_name = "URLS", value_delimiter = ',', required = true)]
         peer_urls: Vec<String>,
     },
     /// Gives a learner a vote
     Promote {
-        /// The member, in hexadecimal
-        #[arg(value_parser = parse_member)]
-        id: u64,
+        /// The member: its id in hexadecimal, or its name
+        #[arg(value_name = "ID_OR_NAME")]
+        member: String,
     },
 }
 
 /// Runs a command for members.
 pub fn member(context: &mut Context<'_>, command: &MemberCommand) -> Result<(), CommandError> {
-    let (path, request, what, id) = match command {
+    let (path, mut request, what, member) = match command {
         MemberCommand::List { consistency } => {
             let linearizable = *consistency == Consistency::L;
             let members = context.first_remote(|remote| members(remote, linearizable))?;
@@ -73,23 +73,23 @@ pub fn member(context: &mut Context<'_>, command: &MemberCommand) -> Result<(), 
             return print_added(context, &added.map_err(with_next_step)?, name, peer_urls);
         }
         MemberCommand::Replace(arguments) => return replace(context, arguments),
-        MemberCommand::Remove { id } => {
-            ("remove", json!({"ID": id.to_string()}), "removed from", id)
-        }
-        MemberCommand::Update { id, peer_urls } => {
-            let request = json!({"ID": id.to_string(), "peerURLs": peer_urls});
-            ("update", request, "updated in", id)
-        }
-        MemberCommand::Promote { id } => {
-            ("promote", json!({"ID": id.to_string()}), "promoted in", id)
-        }
+        MemberCommand::Remove { member } => ("remove", json!({}), "removed from", member),
+        MemberCommand::Update { member, peer_urls } => (
+            "update",
+            json!({"peerURLs": peer_urls}),
+            "updated in",
+            member,
+        ),
+        MemberCommand::Promote { member } => ("promote", json!({}), "promoted in", member),
     };
+    let id = member_id(context, member)?;
+    request["ID"] = id.to_string().into();
     let path = format!("/cluster/member/{path}");
     let response = context.first_remote(|remote| remote.call(&path, &request));
     let response = response.map_err(with_next_step)?;
     context.output.print(&MemberChange {
         what,
-        id: *id,
+        id,
         after: read_members(&response),
     })
 }

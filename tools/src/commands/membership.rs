@@ -1,16 +1,54 @@
 //! The calls and texts that the commands about members share.
 
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, exit_code, refusal};
 use crate::output::{Format, Member, MemberChange, Members};
 use crate::remote::Remote;
 use crate::remote::fields::{header, number, text, texts};
 use serde_json::{Value, json};
 
-/// Reads the id of a member.
-pub fn parse_member(text: &str) -> Result<u64, String> {
-    let id = u64::from_str_radix(text, 16);
-    id.map_err(|_| "a member id is expected, in hexadecimal".to_owned())
+/// Returns the member with this id, or else the one with this name. A name such as `a` is also a
+/// valid id.
+pub fn find<'m>(members: &'m [Member], wanted: &str) -> Result<Option<&'m Member>, CommandError> {
+    let id = parse_id(wanted);
+    if let Some(member) = members.iter().find(|member| Some(member.id) == id) {
+        return Ok(Some(member));
+    }
+    let has_name = |member: &&Member| !wanted.is_empty() && member.name == wanted;
+    let mut named = members.iter().filter(has_name);
+    match (named.next(), named.next()) {
+        (member, None) => Ok(member),
+        _ => Err(refusal(format_args!(
+            "several members have the name '{wanted}'\nname an id that 'quoinctl member list' shows"
+        ))),
+    }
+}
+
+/// Returns the error for a text that [`find`] has not found.
+pub fn unknown(wanted: &str) -> CommandError {
+    refusal(format_args!(
+        "no member has the id or name '{wanted}'\nname an id that 'quoinctl member list' shows; a \
+         member has no name until it has started"
+    ))
+}
+
+/// Returns the id of the member that the user means. An id that cannot be checked, or that no member
+/// has, is left for the server to refuse, in the words that scripts expect.
+pub fn member_id(context: &Context<'_>, wanted: &str) -> Result<u64, CommandError> {
+    let list = |linearizable| context.first_remote(|remote| members(remote, linearizable));
+    let id = parse_id(wanted);
+    // An id needs no majority. A name does, because it passes from one member to its replacement.
+    if let Some(id) = id
+        && !list(false).is_ok_and(|list| list.members.iter().all(|member| member.id != id))
+    {
+        return Ok(id);
+    }
+    let found = find(&list(true)?.members, wanted)?.map(|member| member.id);
+    (found.or(id)).ok_or_else(|| unknown(wanted).with_code(exit_code::BAD_ARGUMENTS))
+}
+
+fn parse_id(text: &str) -> Option<u64> {
+    u64::from_str_radix(text, 16).ok()
 }
 
 fn read_member(member: &Value) -> Member {
@@ -128,4 +166,25 @@ pub fn print_added(
         cluster.join(","),
         peer_urls.join(",")
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_comes_before_a_name_and_an_ambiguous_name_is_refused() {
+        let members = [(0xa, "b"), (0xb, "c"), (1, "twin"), (2, "twin"), (3, "")];
+        let members = members.map(|(id, name)| Member {
+            id,
+            name: name.to_owned(),
+            ..Member::default()
+        });
+        for (wanted, id) in [("b", Some(0xb)), ("c", Some(0xb)), ("d", None), ("", None)] {
+            let found = find(&members, wanted).expect(wanted);
+            assert_eq!(found.map(|member| member.id), id, "{wanted}");
+        }
+        let error = find(&members, "twin").expect_err("two members have the name");
+        assert!(error.to_string().starts_with("several members"), "{error}");
+    }
 }

@@ -1,7 +1,7 @@
 //! `member replace`: removes a member that has lost its data, and adds a new one in its place.
 
 use super::cluster::status;
-use super::membership::{add, add_command, members, parse_member, print_added, with_next_step};
+use super::membership::{add, add_command, find, members, print_added, unknown, with_next_step};
 use crate::context::Context;
 use crate::diagnosis::{Presence, presence};
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
@@ -34,6 +34,7 @@ pub fn replace(context: &mut Context<'_>, arguments: &ReplaceArgs) -> Result<(),
     let listed = context.first_remote(|remote| Ok((members(remote, true)?, remote.clone())));
     let (list, asked) = listed.map_err(with_next_step)?;
     let old = find(&list.members, &arguments.member)?;
+    let old = old.ok_or_else(|| unknown(&arguments.member))?;
     let new = successor(old, &list.members, arguments)?;
     let is_asked = list.header.member_id == old.id;
     if !arguments.force {
@@ -69,22 +70,6 @@ pub fn replace(context: &mut Context<'_>, arguments: &ReplaceArgs) -> Result<(),
         })?;
     }
     print_added(context, &added, &new.name, &new.peer_urls)
-}
-
-/// Returns the member with this id or name. A name such as `a` is also a valid id.
-fn find<'m>(members: &'m [Member], wanted: &str) -> Result<&'m Member, CommandError> {
-    let id = parse_member(wanted).ok();
-    let fits =
-        |member: &&Member| Some(member.id) == id || !wanted.is_empty() && member.name == wanted;
-    let problem = match members.iter().filter(fits).collect::<Vec<_>>()[..] {
-        [member] => return Ok(member),
-        [] => "no member has",
-        _ => "several members have",
-    };
-    let message = format!(
-        "{problem} the id or name '{wanted}'\nname an id that 'quoinctl member list' shows"
-    );
-    Err(exit(exit_code::ERROR, message))
 }
 
 /// Returns the member that takes the place of `old`.

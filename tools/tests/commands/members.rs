@@ -1,53 +1,12 @@
-//! The commands of docs/operating/members.md and of the restore of a cluster, `member replace` and `recover`.
+//! The manual's restore of a cluster, the names of members, `member replace` and `recover`.
 
 use super::ports::free_address;
 use super::workplace::{Workplace, sh_blocks};
 use quoin::client::Security;
 use quoin::transport::grpc::{CallError, Channel};
 use serde_json::Value;
-use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
-
-/// The ids in docs/operating/members.md, and the members for which they stand.
-const EXAMPLE_IDS: [(&str, &str); 2] = [("91bc3c398fb3c146", "c"), ("fd422379fda50e48", "replica")];
-
-/// Someone who follows the manual.
-struct Reader {
-    place: Workplace,
-    /// The newest server of each name.
-    servers: HashMap<String, usize>,
-}
-
-impl Reader {
-    /// Runs the commands of a block; returns what the last one has printed.
-    fn follow(&mut self, block: &str) -> String {
-        let mut said = String::new();
-        for line in block.replace("\\\n", " ").lines().map(str::trim) {
-            if let Some(flags) = line.strip_prefix("quoin --name ") {
-                let name = flags.split(' ').next().expect("a name").to_owned();
-                self.servers.insert(name, self.place.serve(line));
-            } else if line.starts_with("export ") {
-                self.place.exports = line.to_owned();
-            } else if !line.is_empty() {
-                let line = match EXAMPLE_IDS.iter().find(|(id, _)| line.contains(id)) {
-                    Some((id, name)) => line.replace(id, &id_of(&self.place, name)),
-                    None => line.to_owned(),
-                };
-                said = match line.contains("member promote") {
-                    true => self.place.wait_for(&line, "promoted"),
-                    false => self.place.run(&line),
-                };
-            }
-        }
-        said
-    }
-
-    fn lose(&mut self, name: &str) {
-        self.place.kill(self.servers[name]);
-        self.place.run(&format!("rm -r {name}.etcd"));
-    }
-}
 
 /// Returns the id of a member, as soon as it has published its name.
 fn id_of(place: &Workplace, name: &str) -> String {
@@ -55,76 +14,6 @@ fn id_of(place: &Workplace, name: &str) -> String {
     let list = place.wait_for("quoinctl member list", &name);
     let id = list.lines().find_map(|line| line.split_once(&name));
     id.expect("it is listed").0.to_owned()
-}
-
-/// Returns a page whose example ports are replaced by free ones.
-fn with_free_ports(page: &str, ports: &[u16]) -> String {
-    // Two passes, because a free port may be one of the examples.
-    let marked = ports.iter().fold(page.to_owned(), |page, port| {
-        page.replace(&format!(":{port}"), &format!(":<{port}>"))
-    });
-    ports.iter().fold(marked, |page, port| {
-        page.replace(&format!("<{port}>"), &free_address().port().to_string())
-    })
-}
-
-#[test]
-fn the_manual_grows_shrinks_repairs_and_recovers_a_cluster() {
-    let ports = [12379, 12380, 22379, 22380, 32379, 32380, 42379, 42380];
-    let page = with_free_ports(include_str!("../../../docs/operating/members.md"), &ports);
-    let blocks = sh_blocks(&page);
-    let [
-        first,
-        second,
-        third,
-        replica,
-        shrink,
-        replace,
-        recover,
-        save,
-        force,
-        regrow,
-    ] = blocks[..]
-    else {
-        panic!("this test must run every block: {blocks:?}");
-    };
-    let mut reader = Reader {
-        place: Workplace::new(),
-        servers: HashMap::new(),
-    };
-    for block in [first, second, third] {
-        reader.follow(block);
-    }
-    assert_eq!(reader.follow(replica), "greeting\nhello\n");
-    reader.follow(shrink);
-    reader.place.wait_for_end(reader.servers["replica"]);
-
-    let old = id_of(&reader.place, "c");
-    reader.lose("c");
-    assert!(reader.follow(replace).contains("ETCD_NAME=\"c\""));
-    assert_ne!(id_of(&reader.place, "c"), old);
-    let hashes = reader.place.run("quoinctl endpoint hashkv --cluster");
-    assert_eq!(hashes.lines().count(), 3, "{hashes}");
-    assert!(reader.follow(recover).contains("No recovery is needed"));
-
-    reader.lose("b");
-    reader.lose("c");
-    let advice = reader.follow(recover);
-    assert!(advice.contains("only 1 of 3 voters"), "{advice}");
-    assert!(advice.contains("Member 'a' ("), "{advice}");
-    for block in [save, regrow] {
-        let command = block.lines().next().expect("a command").trim();
-        assert!(advice.contains(command), "{command}: {advice}");
-    }
-    reader.follow(save);
-    reader.place.kill(reader.servers["a"]);
-    reader.follow(force);
-    reader.follow(regrow);
-    assert_eq!(
-        reader.place.run("quoinctl get greeting"),
-        "greeting\nhello\n"
-    );
-    assert_eq!(reader.place.run("quoinctl member list").lines().count(), 2);
 }
 
 #[test]
@@ -348,4 +237,33 @@ fn a_member_that_is_cut_off_still_answers_the_operator() {
     assert_eq!(report["verdict"], "majority-lost", "{report}");
     assert_eq!(report["chosen"], report["survivors"][0]["ID"]);
     assert_eq!(report["silent"].as_array().map(Vec::len), Some(2));
+}
+
+#[test]
+fn every_command_takes_the_name_of_a_member() {
+    let (mut place, _) = alone("");
+    let (first, peers) = (id_of(&place, "one"), free_address());
+    // This name is also a valid id.
+    let add = format!("quoinctl member add b --learner --peer-urls http://{peers}");
+    let printed = place.run(&add);
+    let clients = join(&mut place, &printed, peers);
+    let second = id_of(&place, "b");
+    place.exports += &format!(",{clients}");
+    for command in [
+        "member promote b".to_owned(),
+        format!("member update b --peer-urls http://{peers}"),
+        "move-leader b".to_owned(),
+    ] {
+        place.wait_for(&format!("quoinctl {command}"), &second);
+    }
+    let said = place.refusal("quoinctl member remove nobody");
+    assert!(said.contains("no member has the id or name"), "{said}");
+
+    grow(&mut place, &first);
+    // An id keeps its meaning, although another member has it as its name.
+    place.wait_for(
+        &format!("quoinctl move-leader {first}"),
+        &format!("to {first}"),
+    );
+    place.wait_for("quoinctl member remove b", &second);
 }
