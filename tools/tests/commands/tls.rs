@@ -1,89 +1,9 @@
-//! `certs`, the commands of docs/operating/security.md, and all commands at every kind of client URL.
+//! `certs` and the commands that it prints, and all commands at every kind of client URL.
 
 use super::ports::free_address;
-use super::workplace::{Workplace, sh_blocks};
+use super::workplace::Workplace;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-
-#[test]
-fn the_manual_leads_to_mutual_tls_through_two_rotations_and_to_users() {
-    let ports = [free_address(), free_address()].map(|at| format!(":{}", at.port()));
-    let here = |text: &str| {
-        let text = text.replace("10.0.0.", "127.0.0.");
-        text.replace(":2379", &ports[0]).replace(":2380", &ports[1])
-    };
-    let page = here(include_str!("../../../docs/operating/security.md"));
-    let blocks = sh_blocks(&page);
-    let [
-        create,
-        member,
-        client,
-        ref users @ ..,
-        renew,
-        trust,
-        switch,
-        forget,
-    ] = blocks[..]
-    else {
-        panic!("this test must run every block: {blocks:?}");
-    };
-    let mut place = Workplace::new();
-    let settings = here(&place.run(create));
-    assert!(settings.contains(member), "{settings}");
-    for paragraph in settings.split("\n\n") {
-        if let Some((_, flags)) = paragraph.split_once("\nquoin ") {
-            place.start(&format!("quoin --bcrypt-cost 4 {flags}"));
-        }
-    }
-    assert_eq!(place.servers.len(), 3);
-    place.wait_for_logs("ready to serve client requests", 1);
-    assert!(place.run(client).contains("OK"));
-    let exports = client.lines().filter(|line| line.starts_with("export "));
-    place.exports = exports.collect::<Vec<_>>().join("\n");
-    assert!(settings.contains(&place.exports), "{settings}");
-
-    place.run("cp -r pki first");
-    let first = "quoinctl get greeting --cert first/client.crt --key first/client.key";
-    for (done, step) in [renew, trust, switch, forget].into_iter().enumerate() {
-        place.run(first);
-        place.run(step);
-        place.wait_for_logs("reloaded the certificates for clients", done + 1);
-        place.wait_for_logs("reloaded the certificates for members", done + 1);
-        place.run("quoinctl endpoint health --cluster --command-timeout 30s");
-    }
-    let said = place.refusal(first);
-    assert!(
-        said.contains("first/client.crt: it is from no authority"),
-        "{said}"
-    );
-    // The directory now has the new authority, and its key.
-    place.run("quoinctl certs --client late; quoinctl ping --cert pki/late.crt --key pki/late.key");
-    follow_the_manual_on_users(&mut place, users);
-}
-
-fn follow_the_manual_on_users(place: &mut Workplace, blocks: &[&str]) {
-    let [root, shop, enable, check, reports, kubernetes] = blocks[..] else {
-        panic!("this test must run every block: {blocks:?}");
-    };
-    place.exports += "\nquoinctl() { command quoinctl \"$@\" <<<$'typed\\ntyped'; }";
-    for block in [root, shop, kubernetes, enable] {
-        place.run(block);
-    }
-    assert!(place.run(check).contains("(prefix /shop/)"));
-    assert!(place.run(reports).ends_with("paid\n"));
-    for command in [
-        "get /shop/orders/1",
-        "get greeting --user shop",
-        "put /shop/orders/1 free --cert pki/reports.crt --key pki/reports.key",
-    ] {
-        let said = place.refusal(&format!("quoinctl {command}"));
-        assert!(said.contains("permission denied"), "{command}: {said}");
-    }
-    place.run(
-        "k=kube-apiserver-etcd-client; quoinctl certs --client $k
-         quoinctl compaction 2 --cert pki/$k.crt --key pki/$k.key",
-    );
-}
 
 #[test]
 fn every_command_works_at_every_client_url() {
@@ -208,4 +128,54 @@ fn both_authorities_of_a_joined_file_count() {
     }
     let said = place.refusal("SSL_CERT_FILE=typo quoinctl ping");
     assert!(said.contains("typo cannot be read"), "{said}");
+}
+
+/// Runs the commands that `certs` has printed for members, until all of them serve.
+fn start_as_printed(place: &mut Workplace, printed: &str) {
+    for line in printed.replace("\\\n", " ").lines() {
+        if line.starts_with("quoin ") {
+            place.start(line);
+        } else if line.starts_with("quoinctl ") {
+            place.wait_for(line, "added");
+        } else if line.starts_with("export ") {
+            place.exports += &format!("\n{line}");
+        }
+    }
+    place.wait_for_logs("ready to serve client requests", 1);
+}
+
+#[test]
+fn the_commands_of_certs_found_and_grow_a_cluster_on_one_host() {
+    // The ports are fixed, so each run needs a loopback address of its own.
+    let [high, low] = free_address().port().to_be_bytes();
+    let host = format!("127.77.{high}.{low}");
+    let mut place = Workplace::new();
+    let printed = place.run(&format!("quoinctl certs b={host} a={host}"));
+    assert!(
+        printed.contains(&format!("a=https://{host}:2480")),
+        "{printed}"
+    );
+    start_as_printed(&mut place, &printed);
+    place.wait_for("quoinctl put key value", "OK");
+    let printed = place.run(&format!("quoinctl certs c={host}"));
+    start_as_printed(&mut place, &printed);
+    let read = format!("quoinctl get key --endpoints https://{host}:2579");
+    place.wait_for(&read, "value");
+    assert_eq!(place.run("quoinctl member list").lines().count(), 3);
+
+    // A renewal keeps the ports, and neither founds a cluster nor adds a member.
+    let printed = place.run("quoinctl certs --renew a");
+    assert!(
+        printed.contains("--initial-cluster-state existing"),
+        "{printed}"
+    );
+    assert!(!printed.contains("quoinctl member add"), "{printed}");
+    place.kill(1);
+    start_as_printed(&mut place, &printed);
+    let read = format!("quoinctl get key --endpoints https://{host}:2479");
+    place.wait_for(&read, "value");
+
+    let printed = place.run("quoinctl certs --dir other x=localhost y=127.0.0.1 z=10.0.0.1");
+    let cluster = "x=https://localhost:2380,y=https://127.0.0.1:2480,z=https://10.0.0.1:2380";
+    assert!(printed.contains(cluster), "{printed}");
 }

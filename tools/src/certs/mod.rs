@@ -1,27 +1,29 @@
 //! `certs`: creates an authority, and certificates for members and clients.
 
+mod owner;
+mod settings;
+
+use self::owner::{MEMBER_NAME, Owner, assign_ports, contents};
+use self::settings::Settings;
 use crate::error::{CommandError, bad_arguments, failed};
 use clap::Args;
-use quoin::tls::certificate::server_name;
 use quoin::tls::pem::Source;
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Usage, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, PublicKeyData as _,
-};
+use rcgen::{BasicConstraints, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData as _};
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
 
 #[derive(Debug, Args)]
 pub struct CertsArgs {
     /// The members, each as NAME=HOST,HOST,... with the names and addresses at which it is reached,
-    /// the main one first. NAME alone keeps the hosts of its certificate, or is itself the host
+    /// the main one first. NAME alone keeps the hosts of its certificate, or is itself the host.
+    /// Members with the same main host get the ports 2379 and 2380, 2479 and 2480, and so on
     #[arg(value_name = "MEMBER")]
     members: Vec<String>,
-    /// The directory for the files. If it has an authority, this signs the new certificates
+    /// The directory for the files. If it has an authority, this signs the new certificates; if it
+    /// has members, new ones join their cluster
     #[arg(long, default_value = "pki")]
     dir: PathBuf,
     /// A client that gets a certificate; may be repeated [default: client, with a new authority]
@@ -38,72 +40,12 @@ pub struct CertsArgs {
 const AUTHORITY: &str = "ca";
 const AUTHORITY_DAYS: u64 = 3650;
 
-/// The common name of all members. Clients have certificates from the same authority, and this name
-/// keeps them from acting as members.
-const MEMBER_NAME: &str = "quoin-member";
-
-/// A member or, without hosts, a client.
-struct Owner {
-    name: String,
-    hosts: Vec<String>,
-}
-
-impl Owner {
-    fn member(text: &str) -> Result<Owner, CommandError> {
-        let (name, hosts) = text.split_once('=').unwrap_or((text, text));
-        let hosts = hosts
-            .split(',')
-            .map(|host| host.trim().trim_matches(['[', ']']));
-        let hosts: Vec<String> = hosts.map(str::to_owned).collect();
-        let is_invalid = |host: &&String| server_name(host.trim_start_matches("*.")).is_err();
-        if let Some(host) = hosts.iter().find(is_invalid) {
-            return Err(bad_arguments(format_args!(
-                "'{host}' is neither a host name nor an IP address; write a member as \
-                 NAME=HOST,HOST, without scheme and port"
-            )));
-        }
-        let name = name.to_owned();
-        Ok(Owner { name, hosts })
-    }
-
-    fn certificate(&self, days: u64) -> Result<CertificateParams, rcgen::Error> {
-        let is_member = !self.hosts.is_empty();
-        let mut hosts = self.hosts.clone();
-        for local in ["localhost", "127.0.0.1", "::1"].map(str::to_owned) {
-            if is_member && !hosts.contains(&local) {
-                hosts.push(local);
-            }
-        }
-        let name = if is_member { MEMBER_NAME } else { &self.name };
-        let mut params = certificate(name, hosts, days)?;
-        params.is_ca = IsCa::ExplicitNoCa;
-        params.use_authority_key_identifier_extension = true;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![Usage::ClientAuth];
-        (params.extended_key_usages).extend(is_member.then_some(Usage::ServerAuth));
-        Ok(params)
-    }
-}
-
-fn certificate(
-    name: &str,
-    hosts: Vec<String>,
-    days: u64,
-) -> Result<CertificateParams, rcgen::Error> {
-    let mut params = CertificateParams::new(hosts)?;
-    params.distinguished_name.push(DnType::CommonName, name);
-    let now = SystemTime::now();
-    // The clocks of other machines may be a little behind.
-    params.not_before = (now - Duration::from_secs(300)).into();
-    params.not_after = (now + Duration::from_secs(days * 86_400)).into();
-    Ok(params)
-}
-
 /// Creates the files, and prints the settings that use them.
 pub fn certs(arguments: &CertsArgs, out: &mut dyn Write) -> Result<(), CommandError> {
     let dir = Pki(&arguments.dir);
     let is_new = !dir.file(AUTHORITY, "crt").exists();
-    let owners = owners(arguments, is_new)?;
+    let mut owners = owners(arguments, is_new)?;
+    let others = assign_ports(&mut owners, if is_new { Vec::new() } else { dir.members() });
     let mut existing = owners.iter().map(|owner| dir.file(&owner.name, "crt"));
     if let Some(path) = existing.find(|path| path.exists() && !arguments.renew) {
         let path = path.display();
@@ -121,7 +63,13 @@ pub fn certs(arguments: &CertsArgs, out: &mut dyn Write) -> Result<(), CommandEr
         let certificate = params.signed_by(&key, &issuer).map_err(failed)?;
         dir.write(&owner.name, &certificate.pem(), &key)?;
     }
-    Ok(dir.print_settings(&owners, out)?)
+    let settings = Settings {
+        dir: dir.0,
+        owners: &owners,
+        others: &others,
+        has_new_authority: is_new,
+    };
+    Ok(settings.print(out)?)
 }
 
 fn owners(arguments: &CertsArgs, is_new: bool) -> Result<Vec<Owner>, CommandError> {
@@ -130,10 +78,7 @@ fn owners(arguments: &CertsArgs, is_new: bool) -> Result<Vec<Owner>, CommandErro
         .members
         .iter()
         .map(|text| match dir.hosts_of(text) {
-            Ok(hosts) if !hosts.is_empty() => Ok(Owner {
-                name: text.clone(),
-                hosts,
-            }),
+            Ok(hosts) if !hosts.is_empty() => Ok(Owner::new(text, hosts)),
             // The new certificate would have the name as its only host.
             Err(why) if dir.file(text, "crt").exists() => Err(failed(format_args!(
                 "the hosts of '{text}' are unknown, so name them as in {text}=HOST,HOST: {why}"
@@ -148,13 +93,9 @@ fn owners(arguments: &CertsArgs, is_new: bool) -> Result<Vec<Owner>, CommandErro
     }
     let default = (is_new && arguments.client.is_empty()).then(|| "client".to_owned());
     let clients = arguments.client.iter().cloned().chain(default);
-    let hosts = Vec::new;
-    owners.extend(clients.map(|name| Owner {
-        name,
-        hosts: hosts(),
-    }));
+    owners.extend(clients.map(|name| Owner::new(&name, Vec::new())));
     let mut taken = BTreeSet::from([AUTHORITY, MEMBER_NAME]);
-    for Owner { name, hosts } in &owners {
+    for Owner { name, hosts, .. } in &owners {
         let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.@".contains(it);
         if !name.starts_with(|it: char| it.is_ascii_alphanumeric()) || !name.chars().all(is_plain) {
             return Err(bad_arguments(format_args!(
@@ -193,6 +134,14 @@ impl Pki<'_> {
         Ok(quoin::tls::certificate::hosts(&certificates[0]))
     }
 
+    /// Returns the members that have certificates here, in the order of their names.
+    fn members(&self) -> Vec<Owner> {
+        let files = fs::read_dir(self.0).into_iter().flatten().flatten();
+        let mut members: Vec<Owner> = files.filter_map(|it| Owner::read(it.path())).collect();
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        members
+    }
+
     fn create_authority(&self, days: u64) -> Result<(), CommandError> {
         let key_file = self.file(AUTHORITY, "key");
         if key_file.exists() {
@@ -206,7 +155,7 @@ impl Pki<'_> {
         let id = key.der_bytes().iter().rev().take(4);
         let id: String = id.map(|byte| format!("{byte:02x}")).collect();
         let name = format!("quoin authority {id}");
-        let mut params = certificate(&name, Vec::new(), days).map_err(failed)?;
+        let mut params = contents(&name, Vec::new(), days).map_err(failed)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let certificate = params.self_signed(&key).map_err(failed)?;
@@ -249,59 +198,5 @@ impl Pki<'_> {
             write().map_err(|error| failed(format_args!("{}: {error}", path.display())))?;
         }
         Ok(())
-    }
-
-    fn print_settings(&self, owners: &[Owner], out: &mut dyn Write) -> io::Result<()> {
-        let path = |name: &str, extension| quoted(&self.file(name, extension).to_string_lossy());
-        let (ca, ca_key) = (path(AUTHORITY, "crt"), path(AUTHORITY, "key"));
-        writeln!(
-            out,
-            "# Keep {ca_key} off the servers: it creates certificates."
-        )?;
-        let url = |member: &Owner, port: u16| match member.hosts[0].replace('*', &member.name) {
-            host if host.contains(':') => quoted(&format!("https://[{host}]:{port}")),
-            host => format!("https://{host}:{port}"),
-        };
-        let members = owners.iter().filter(|owner| !owner.hosts.is_empty());
-        let cluster = members
-            .clone()
-            .map(|it| format!("{}={}", it.name, url(it, 2380)));
-        let cluster = cluster.collect::<Vec<_>>().join(",");
-        for member in members.clone() {
-            let (name, clients, peers) = (&member.name, url(member, 2379), url(member, 2380));
-            let (cert, key) = (path(name, "crt"), path(name, "key"));
-            writeln!(
-                out,
-                "\n# The member {name}. --initial-cluster must list all founders of a new cluster.\n\
-                 quoin --name {name} --initial-cluster {cluster} \\\n    \
-                 --listen-client-urls {clients} --advertise-client-urls {clients} \\\n    \
-                 --listen-peer-urls {peers} --initial-advertise-peer-urls {peers} \\\n    \
-                 --cert-file {cert} --key-file {key} --trusted-ca-file {ca} \\\n    \
-                 --peer-cert-file {cert} --peer-key-file {key} --peer-trusted-ca-file {ca} \\\n    \
-                 --client-cert-auth --peer-client-cert-auth --peer-cert-allowed-cn {MEMBER_NAME}"
-            )?;
-        }
-        let endpoints: Vec<String> = members.map(|member| url(member, 2379)).collect();
-        for Owner { name, .. } in owners.iter().filter(|owner| owner.hosts.is_empty()) {
-            let (cert, key) = (path(name, "crt"), path(name, "key"));
-            writeln!(out, "\n# The client {name}, for quoinctl and etcdctl.")?;
-            if !endpoints.is_empty() {
-                writeln!(out, "export ETCDCTL_ENDPOINTS={}", endpoints.join(","))?;
-            }
-            writeln!(
-                out,
-                "export ETCDCTL_CACERT={ca} ETCDCTL_CERT={cert} ETCDCTL_KEY={key}"
-            )?;
-        }
-        Ok(())
-    }
-}
-
-/// Returns a word as a shell reads it.
-fn quoted(word: &str) -> String {
-    let is_plain = |it: char| it.is_alphanumeric() || "-_./@".contains(it);
-    match word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
     }
 }
