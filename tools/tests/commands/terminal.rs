@@ -137,7 +137,7 @@ fn a_terminal_shows_the_text_of_users_as_text() {
         ("$q get k --prefix -w protobuf", ESCAPED),
         ("$q watch k --prefix --rev 1 -- false", &pair),
         (r#"$q history "k$t""#, "[31m"),
-        ("$q du -w json", r"\u202e"),
+        ("$q du -w fields", r"\u202e"),
         (
             "$q lease timetolive --keys $($q lease list | tail -1)",
             ESCAPED,
