@@ -230,7 +230,7 @@ fn merge<'k>(all: &mut BTreeSet<&'k [u8]>, mut other: BTreeSet<&'k [u8]>) {
 }
 
 /// Returns the total size of the keys and values of a write; 0 for other requests.
-fn written_bytes(request: &Request<'_>) -> usize {
+pub fn written_bytes(request: &Request<'_>) -> usize {
     match request {
         Request::Put(put) => put.key.len() + put.value.len(),
         Request::DeleteRange(delete) => delete.key.len() + delete.range_end.len(),

@@ -12,7 +12,7 @@
 //! - `hash` is etcd's hash of the history, and `request_summary` formats requests as in etcd's log.
 //!   `escapes` keeps controls out of text that people read.
 //! - `frames` and `hpack` inspect HTTP/2 data before the codec does.
-//! - `json` is the JSON mapping of the gateway, and `http` the other HTTP/1.1 endpoints.
+//! - `json` is the JSON mapping of the gateway, and `http` the other HTTP endpoints.
 //!
 //! The field numbers are those of etcd's protocol (`rpc.proto`, `kv.proto`).
 

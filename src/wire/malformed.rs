@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use super::layout::{TXN_DEPTH_MAX, TXN_OPS_MAX};
 use std::fmt;
 
 /// Why received bytes are refused. If they are a complete frame with a correct checksum, only their
@@ -100,11 +101,20 @@ pub enum Unencodable {
 
 impl fmt::Display for Unencodable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Unencodable::TooLong => "the message is too long for one frame",
-            Unencodable::TooDeep => "transactions are nested too deeply",
-            Unencodable::TooManyOps => "too many operations in one transaction",
-        })
+        match self {
+            Unencodable::TooLong => f.write_str(
+                "the message is too long for one frame, which the server's --max-request-bytes limits",
+            ),
+            Unencodable::TooDeep => write!(
+                f,
+                "transactions are nested too deeply: a frame holds {TXN_DEPTH_MAX} levels"
+            ),
+            Unencodable::TooManyOps => write!(
+                f,
+                "too many operations in one transaction: a frame holds {TXN_OPS_MAX}, and the \
+                 server's --max-txn-ops may allow fewer"
+            ),
+        }
     }
 }
 

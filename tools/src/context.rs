@@ -5,15 +5,19 @@ use crate::diagnosis;
 use crate::endpoints::EndpointFlags;
 use crate::error::{CommandError, bad_arguments, exit_code};
 use crate::go_text::parse_duration;
+use crate::identity;
 use crate::login::Login;
 use crate::output::{Format, Output, Printer};
 use crate::password::{self, Secret};
 use crate::protection::TlsFlags;
 use crate::remote::Remote;
 use crate::remote::fields::no_fields;
+use crate::sizes;
 use clap::Args;
+use quoin::api::{self, Request};
 use quoin::client::{
-    BlockingClient, BlockingWatchStream, ClientOptions, Security, recipes::BlockingRecipes,
+    BlockingClient, BlockingWatchStream, ClientError, ClientOptions, Security,
+    recipes::BlockingRecipes,
 };
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write};
@@ -111,7 +115,7 @@ impl GlobalFlags {
     }
 
     /// Returns one server, for calls without a user.
-    fn remote(&self, endpoint: &str, tls: &TlsFlags) -> Result<Remote, CommandError> {
+    pub fn remote(&self, endpoint: &str, tls: &TlsFlags) -> Result<Remote, CommandError> {
         Ok(Remote {
             endpoint: endpoint.to_owned(),
             address: tls.address(endpoint),
@@ -204,11 +208,33 @@ impl<'a> Context<'a> {
         BlockingClient::with_security(self.addresses(), options, &self.security).watch_stream()
     }
 
-    /// Replaces a guess at why no server has answered by what is found at the endpoints.
+    /// Adds what an error alone cannot tell: the user of a denied request, the limit of one that is too
+    /// large, or what is found at the endpoints if no server has answered.
     pub fn explain(&self, error: CommandError) -> CommandError {
-        diagnosis::explain(error, &self.endpoints, |endpoint| {
-            self.remote(endpoint).ok()
-        })
+        if error.to_string() == api::Error::RequestTooLarge.message() {
+            return error.with_step(&sizes::describe(sizes::lowest_limit(&self.remotes())));
+        }
+        diagnosis::explain(
+            error.with_user(|| self.user()),
+            &self.endpoints,
+            |endpoint| self.remote(endpoint).ok(),
+        )
+    }
+
+    /// Returns the error of a request, with its size and the limit if it is too large.
+    pub fn refusal_of(&self, request: &Request<'_>, error: ClientError) -> CommandError {
+        sizes::explain(error, request, &self.remotes())
+    }
+
+    /// Says as which user the requests are made.
+    pub fn user(&self) -> String {
+        identity::describe(self.login.as_deref(), &self.flags.tls, &self.endpoints)
+    }
+
+    /// Returns the servers of all endpoints whose files can be read.
+    pub fn remotes(&self) -> Vec<Remote> {
+        let remotes = self.endpoints.iter().map(|at| self.remote(at));
+        remotes.flatten().collect()
     }
 
     /// Returns a client of one server.

@@ -143,6 +143,22 @@ impl CommandError {
         }
     }
 
+    /// If a server has denied a request, says as which user it was made, unless that is said already.
+    /// The first line stays the server's, because scripts search for it.
+    pub fn with_user(self, user: impl FnOnce() -> String) -> CommandError {
+        const MADE: &str = "the request was made";
+        let text = self.to_string();
+        match (self.auth_error(), text.split_once('\n')) {
+            (Some(AuthError::PermissionDenied | AuthError::UserEmpty), Some((reason, steps)))
+                if !steps.starts_with(MADE) =>
+            {
+                let message = format!("{reason}\n{MADE} {}\n{steps}", user());
+                exit(self.exit_code(), message)
+            }
+            _ => self,
+        }
+    }
+
     /// Adds a line to an error of any kind.
     pub fn with_note(self, note: impl Display) -> CommandError {
         exit(self.exit_code(), format!("{self}\n{note}").trim_start())
@@ -300,13 +316,15 @@ fn next_step(refusal: api::Error) -> Option<&'static str> {
         api::Error::FutureRevision => Some("'quoinctl ping' shows the current revision"),
         api::Error::NoSpace => Some(
             "delete keys, run 'quoinctl compaction REVISION', then 'quoinctl alarm disarm'; or raise \
-             the server's --quota-backend-bytes",
+             the server's --quota-backend-bytes. 'quoinctl endpoint status' shows the size and the quota",
         ),
         api::Error::LeaseNotFound => {
             Some("it has expired or was revoked; 'quoinctl lease list' shows the active leases")
         }
-        api::Error::RequestTooLarge => Some("the server's --max-request-bytes sets the limit"),
-        api::Error::ResponseTooLarge => Some("read in parts, with --limit and --from-key"),
+        api::Error::ResponseTooLarge => Some(
+            "a response may have 256 MiB, or less if the server has under 2 GiB of memory; read in \
+             parts, with --limit and --from-key",
+        ),
         api::Error::Corrupt => {
             Some("stop the server, then run 'quoinctl data check' on its data directory")
         }

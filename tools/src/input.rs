@@ -2,10 +2,14 @@
 //! order mark, and with or without carriage returns.
 
 use std::io::{self, BufRead, Read as _};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 /// The longest line. A file that is not text may have no line breaks at all.
 const LINE_BYTES_MAX: usize = 1 << 30;
+
+/// How many lines of standard input were read.
+static STDIN_LINES: AtomicUsize = AtomicUsize::new(0);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Encoding {
@@ -29,7 +33,14 @@ pub struct Line {
 pub fn stdin_line() -> io::Result<Option<Line>> {
     static READER: Mutex<LineReader> = Mutex::new(LineReader { encoding: None });
     let mut reader = READER.lock().unwrap_or_else(PoisonError::into_inner);
-    reader.next(&mut io::stdin().lock())
+    let line = reader.next(&mut io::stdin().lock())?;
+    STDIN_LINES.fetch_add(usize::from(line.is_some()), Ordering::Relaxed);
+    Ok(line)
+}
+
+/// Returns the number of the line that [`stdin_line`] has returned last, counted from 1.
+pub fn stdin_line_number() -> usize {
+    STDIN_LINES.load(Ordering::Relaxed)
 }
 
 /// Reads the lines of one input, and nothing beyond the line that it returns.

@@ -6,8 +6,8 @@ struct Logger;
 
 impl Log for Logger {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        // Leave out what the line editor logs.
-        metadata.target().starts_with("quoin")
+        // Leave out what the line editor logs, and the sizes that quoinctl's errors contain.
+        metadata.target().starts_with("quoin") && metadata.target() != "quoin::sizes"
     }
 
     fn log(&self, record: &Record<'_>) {

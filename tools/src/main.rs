@@ -15,6 +15,7 @@ mod endpoints;
 mod error;
 mod go_flags;
 mod go_text;
+mod identity;
 mod input;
 mod logger;
 mod login;
@@ -28,6 +29,7 @@ mod remote;
 mod run;
 mod shell;
 mod short_forms;
+mod sizes;
 
 use clap::error::ErrorKind;
 use std::io::{self, Write};

@@ -6,7 +6,7 @@ use crate::context::{self, GlobalFlags};
 use crate::credentials::{child, pass_on};
 use crate::error::{CommandError, exit, failed};
 use crate::go_text::words;
-use crate::input::stdin_line;
+use crate::input::{stdin_line, stdin_line_number};
 use crate::short_forms;
 use clap::{CommandFactory, ValueEnum};
 use quoin::api::RangeRequest;
@@ -65,10 +65,17 @@ fn run_script(flags: &GlobalFlags, out: &mut dyn Write, run: Run) -> Result<(), 
         let Some(line) = stdin_line().map_err(failed)? else {
             return Ok(());
         };
+        let number = stdin_line_number();
+        let with_line = |error| match &error {
+            CommandError::Exit { message, .. } if !message.is_empty() => {
+                error.with_note(format_args!("the script has ended at line {number}"))
+            }
+            _ => error,
+        };
         match command_words(&line.bytes)? {
             None => return Ok(()),
             Some(words) if words.is_empty() => {}
-            Some(words) => run_here(flags, words, out, run)?,
+            Some(words) => run_here(flags, words, out, run).map_err(with_line)?,
         }
         out.flush()?;
     }

@@ -1,36 +1,66 @@
 //! Writes many pairs, a few in each transaction.
 
 use crate::error::CommandError;
-use quoin::api::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
+use crate::go_text::quote;
+use crate::remote::Remote;
+use crate::sizes;
+use quoin::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
 use quoin::client::BlockingClient;
 use std::collections::BTreeMap;
 
 /// The most bytes in one transaction. By default, quoin and etcd accept 1.5 MiB.
 const BATCH_BYTES: usize = 1 << 20;
 
+/// The most bytes of a key that an error shows.
+const SHOWN_KEY_BYTES: usize = 200;
+
+/// Where changes are written.
+pub struct Destination {
+    pub client: BlockingClient,
+    /// The servers of the client, which an error asks for their limits.
+    pub servers: Vec<Remote>,
+    /// As which user the client writes.
+    pub user: String,
+}
+
+/// What happens to a key.
+struct Change {
+    /// The new value; `None` deletes the key.
+    value: Option<Vec<u8>>,
+    /// The line of the input that it comes from, if there is one.
+    line: Option<usize>,
+}
+
 /// Changes that are written as one transaction.
 pub struct Batch {
-    client: BlockingClient,
+    to: Destination,
     /// The most changes of a transaction.
     changes_max: usize,
-    /// The new value of each key; `None` deletes it.
-    changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// Whether a transaction that is too large for the destination is sent again in parts.
+    pub may_split: bool,
+    changes: BTreeMap<Vec<u8>, Change>,
     bytes: usize,
 }
 
 impl Batch {
-    pub fn new(client: BlockingClient, changes_max: usize) -> Batch {
+    pub fn new(to: Destination, changes_max: usize) -> Batch {
         Batch {
-            client,
+            to,
             changes_max: changes_max.max(1),
+            may_split: true,
             changes: BTreeMap::new(),
             bytes: 0,
         }
     }
 
-    /// Adds a change. If it does not fit into the current transaction, that transaction is sent
-    /// first.
-    pub fn add(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) -> Result<(), CommandError> {
+    /// Adds a change, which is a deletion without a `value`. If it does not fit into the current
+    /// transaction, that transaction is sent first.
+    pub fn add(
+        &mut self,
+        key: Vec<u8>,
+        value: Option<Vec<u8>>,
+        line: Option<usize>,
+    ) -> Result<(), CommandError> {
         let bytes = key.len() + value.as_ref().map_or(0, Vec::len);
         let is_full = self.changes.len() >= self.changes_max || self.bytes + bytes > BATCH_BYTES;
         // A transaction may change a key only once.
@@ -38,28 +68,59 @@ impl Batch {
             self.flush()?;
         }
         self.bytes += bytes;
-        self.changes.insert(key, value);
+        self.changes.insert(key, Change { value, line });
         Ok(())
     }
 
     /// Writes the changes that are left.
     pub fn flush(&mut self) -> Result<(), CommandError> {
-        if self.changes.is_empty() {
+        let mut changes = Vec::from_iter(std::mem::take(&mut self.changes));
+        self.bytes = 0;
+        changes.sort_by_key(|(_, change)| change.line);
+        let written = self.write(&changes);
+        written.map_err(|error| error.with_user(|| self.to.user.clone()))
+    }
+
+    fn write(&self, changes: &[(Vec<u8>, Change)]) -> Result<(), CommandError> {
+        if changes.is_empty() {
             return Ok(());
         }
-        self.client.txn(TxnRequest {
-            success: self.changes.iter().map(request).collect(),
+        let txn = || TxnRequest {
+            success: changes.iter().map(request).collect(),
             ..TxnRequest::default()
-        })?;
-        self.changes.clear();
-        self.bytes = 0;
-        Ok(())
+        };
+        let error = match self.to.client.txn(txn()) {
+            Err(error) if sizes::is_too_large(&error) => error,
+            result => return Ok(result.map(drop)?),
+        };
+        let note = match changes {
+            [
+                (
+                    _,
+                    Change {
+                        line: Some(line), ..
+                    },
+                ),
+            ] => {
+                format!("this concerns line {line}; the pairs before it are imported")
+            }
+            [(key, _)] => {
+                let shown = &key[..key.len().min(SHOWN_KEY_BYTES)];
+                format!("this concerns the key {}", quote(shown))
+            }
+            _ if self.may_split => {
+                let (first, second) = changes.split_at(changes.len() / 2);
+                return self.write(first).and_then(|()| self.write(second));
+            }
+            _ => "with a lower --max-txn-ops, make-mirror splits the changes of a revision".into(),
+        };
+        Err(sizes::explain(error, &Request::Txn(txn()), &self.to.servers).with_note(note))
     }
 }
 
 /// Returns the request for one change.
-fn request<'a>((key, value): (&'a Vec<u8>, &'a Option<Vec<u8>>)) -> RequestOp<'a> {
-    match value {
+fn request((key, change): &(Vec<u8>, Change)) -> RequestOp<'_> {
+    match &change.value {
         Some(value) => RequestOp::Put(PutRequest::new(key, value)),
         None => RequestOp::DeleteRange(DeleteRangeRequest::new(key, b"")),
     }

@@ -211,9 +211,10 @@ fn endpoint_health(
     let (mut took, alarms) = check_quoin(&client);
     let remote = context.remote(&endpoint)?;
     let alarms = alarms.or_else(|error| match examine(&remote) {
-        _ if error.auth_error().is_some() => {
-            Err(CommandError::from(error).to_string().replace('\n', "; "))
-        }
+        _ if error.auth_error().is_some() => Err(context
+            .explain(error.into())
+            .to_string()
+            .replace('\n', "; ")),
         Some(Finding::Etcd(_) | Finding::OnlyHttp) => {
             let (etcd_took, alarms) = check_etcd(&remote);
             took = etcd_took;

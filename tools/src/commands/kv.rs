@@ -7,7 +7,7 @@ use crate::go_text::{parse_duration, parse_integer};
 use crate::output::Format;
 use clap::{Args, ValueEnum};
 use quoin::api::{
-    CompactRequest, DeleteRangeRequest, PutRequest, RangeRequest, SortOrder, SortTarget,
+    CompactRequest, DeleteRangeRequest, PutRequest, RangeRequest, Request, SortOrder, SortTarget,
 };
 use quoin::client::recipes::prefix_end;
 use std::ffi::{OsStr, OsString};
@@ -247,7 +247,8 @@ pub fn get(context: &mut Context<'_>, arguments: &GetArgs) -> Result<(), Command
         read_pages(&client, &get.request(), |page| context.output.print(&page))?;
         return Ok(());
     }
-    let response = client.range(get.request())?;
+    let response = client.range(get.request());
+    let response = response.map_err(|it| context.refusal_of(&Request::Range(get.request()), it))?;
     if arguments.count_only && is_simple {
         return context.line(response.body.count);
     }
@@ -368,7 +369,8 @@ pub fn put(context: &mut Context<'_>, arguments: &PutArgs) -> Result<(), Command
         // If this fails as well, the lease expires by itself.
         let _ = client.lease_revoke(put.options.lease);
     }
-    context.output.print(&response?)
+    let response = response.map_err(|it| context.refusal_of(&Request::Put(put.request()), it))?;
+    context.output.print(&response)
 }
 
 #[derive(Debug, Args)]
@@ -435,7 +437,9 @@ pub fn del(context: &mut Context<'_>, arguments: &DelArgs) -> Result<(), Command
         );
         thread::sleep(PAUSE);
     }
-    let response = context.client().delete_range(del.request())?;
+    let response = context.client().delete_range(del.request());
+    let request = Request::DeleteRange(del.request());
+    let response = response.map_err(|error| context.refusal_of(&request, error))?;
     context.output.print(&response)
 }
 

@@ -1,12 +1,13 @@
 //! `make-mirror`, `export` and `import`: copies pairs to another server, to a file, and back.
 
-use super::batch::Batch;
+use super::batch::{Batch, Destination};
 use super::json_lines::Objects;
 use super::kv::Interval;
 use super::pages::{compacted_too_early, read_pages};
 use crate::context::Context;
 use crate::credentials::UserFlags;
 use crate::error::{CommandError, exit, exit_code, refused};
+use crate::identity;
 use crate::password::Secret;
 use crate::protection::TlsFlags;
 use base64::Engine as _;
@@ -111,7 +112,7 @@ fn copy_pairs(
         let kvs = page.body.kvs;
         *copied += kvs.len();
         kvs.into_iter()
-            .try_for_each(|kv| batch.add(arguments.destination_key(&kv.key), Some(kv.value)))
+            .try_for_each(|kv| batch.add(arguments.destination_key(&kv.key), Some(kv.value), None))
             .map_err(at_destination)
     });
     let written = read.and_then(|read_at| batch.flush().map(|()| read_at).map_err(at_destination));
@@ -121,8 +122,8 @@ fn copy_pairs(
     })
 }
 
-/// Copies the existing pairs, and then each change as it happens, until an error occurs.
-pub fn make_mirror(context: &mut Context<'_>, arguments: &MirrorArgs) -> Result<(), CommandError> {
+/// Returns the server that the flags `--dest-…` describe.
+fn destination(context: &Context<'_>, arguments: &MirrorArgs) -> Result<Destination, CommandError> {
     let tls = TlsFlags {
         cacert: arguments.dest_cacert.clone(),
         cert: arguments.dest_cert.clone(),
@@ -130,7 +131,6 @@ pub fn make_mirror(context: &mut Context<'_>, arguments: &MirrorArgs) -> Result<
         insecure_skip_tls_verify: false,
         insecure_transport: arguments.dest_insecure_transport,
     };
-    let client = context.client();
     let server = std::slice::from_ref(&arguments.destination);
     let ask = || {
         context
@@ -138,15 +138,25 @@ pub fn make_mirror(context: &mut Context<'_>, arguments: &MirrorArgs) -> Result<
             .ask_password("Destination Password: ", server, &tls)
     };
     let login = arguments.user().login(ask)?;
-    let destination = context.client_of(&arguments.destination, &tls, login.as_deref())?;
-    let mut batch = Batch::new(destination, arguments.max_txn_ops);
+    Ok(Destination {
+        client: context.client_of(&arguments.destination, &tls, login.as_deref())?,
+        servers: vec![context.flags.remote(&arguments.destination, &tls)?],
+        user: identity::describe(login.as_deref(), &tls, server),
+    })
+}
+
+/// Copies the existing pairs, and then each change as it happens, until an error occurs.
+pub fn make_mirror(context: &mut Context<'_>, arguments: &MirrorArgs) -> Result<(), CommandError> {
+    let mut batch = Batch::new(destination(context, arguments)?, arguments.max_txn_ops);
     let interval = Interval::prefix(arguments.prefix.as_bytes());
     let mut copied = 0;
     let start_revision = match arguments.rev {
         ..=1 => copy_pairs(arguments, context, &interval, &mut batch, &mut copied)? + 1,
         revision => revision,
     };
-    let mut stream = client.watch_stream();
+    // Readers at the destination should see a revision whole, unless --max-txn-ops says otherwise.
+    batch.may_split = false;
+    let mut stream = context.client().watch_stream();
     stream.watch(&WatchCreate {
         key: &interval.key,
         range_end: &interval.end,
@@ -190,7 +200,7 @@ fn copy_events(
             revision = event.kv.mod_revision;
         }
         let value = (event.kind == EventKind::Put).then_some(event.kv.value);
-        batch.add(arguments.destination_key(&event.kv.key), value)?;
+        batch.add(arguments.destination_key(&event.kv.key), value, None)?;
     }
     batch.flush()
 }
@@ -271,7 +281,12 @@ pub struct ImportArgs {
 pub fn import(context: &mut Context<'_>, arguments: &ImportArgs) -> Result<(), CommandError> {
     let invalid = |message: String| exit(exit_code::INVALID_INPUT, message);
     let mut objects = Objects::open(arguments.file.as_deref()).map_err(invalid)?;
-    let mut batch = Batch::new(context.client(), CHANGES_MAX);
+    let destination = Destination {
+        client: context.client(),
+        servers: context.remotes(),
+        user: context.user(),
+    };
+    let mut batch = Batch::new(destination, CHANGES_MAX);
     let mut count = 0;
     // The pairs of the current export; `None` after its last line.
     let mut pairs = Some(0);
@@ -302,7 +317,7 @@ pub fn import(context: &mut Context<'_>, arguments: &ImportArgs) -> Result<(), C
                 "a key and a value are expected, both as strings".to_owned(),
             ));
         };
-        batch.add(key, Some(value))?;
+        batch.add(key, Some(value), Some(objects.line))?;
         pairs = Some(pairs.unwrap_or(0) + 1);
         count += 1;
     }

@@ -5,9 +5,11 @@ use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code, line_error};
 use crate::go_flags::parse_words;
 use crate::go_text::{NOT_UTF8, unquote, words};
-use crate::input::{self, stdin_line};
+use crate::input::{self, stdin_line, stdin_line_number};
 use clap::{Args, Parser};
-use quoin::api::{Compare, CompareResult, CompareTarget, RequestOp, TxnRequest};
+use quoin::api::{Compare, CompareResult, CompareTarget, Error, Request, RequestOp, TxnRequest};
+use quoin::client::ClientError;
+use quoin::wire::Unencodable;
 use std::io;
 
 #[derive(Debug, Args)]
@@ -184,16 +186,36 @@ pub fn txn(context: &mut Context<'_>, arguments: &TxnArgs) -> Result<(), Command
         true => context.line_now(what),
         false => Ok(()),
     };
+    // The length and the number of the longest line.
+    let mut longest = (0, 0);
+    let mut next_line = || {
+        let line = stdin_line()?;
+        let bytes = line.as_ref().map_or(0, |line| line.bytes.len());
+        longest = longest.max((bytes, stdin_line_number()));
+        Ok(line)
+    };
     prompt("compares:")?;
-    let conditions = read_section(stdin_line, "conditions", Condition::parse)?;
+    let conditions = read_section(&mut next_line, "conditions", Condition::parse)?;
     prompt("success requests (get, put, del):")?;
-    let success = read_section(stdin_line, "success requests", Operation::parse)?;
+    let success = read_section(&mut next_line, "success requests", Operation::parse)?;
     prompt("failure requests (get, put, del):")?;
-    let failure = read_section(stdin_line, "failure requests", Operation::parse)?;
-    let response = context.client().txn(TxnRequest {
+    let failure = read_section(&mut next_line, "failure requests", Operation::parse)?;
+    let request = TxnRequest {
         compare: conditions.iter().map(Condition::compare).collect(),
         success: success.iter().map(Operation::request).collect(),
         failure: failure.iter().map(Operation::request).collect(),
+    };
+    let response = context.client().txn(request.clone()).map_err(|error| {
+        let is_too_long = matches!(
+            error,
+            ClientError::Refused(Error::RequestTooLarge)
+                | ClientError::Unencodable(Unencodable::TooLong)
+        );
+        let error = context.refusal_of(&Request::Txn(request), error);
+        match is_too_long {
+            true => error.with_note(format_args!("line {} is the longest", longest.1)),
+            false => error,
+        }
     })?;
     context.output.print(&response)
 }

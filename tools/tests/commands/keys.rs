@@ -1,5 +1,7 @@
 //! Commands for many keys: long ranges, imports, and the busiest prefixes.
 
+mod refusals;
+
 use super::server::{QUOINCTL, Server};
 use std::process::{Command, Stdio};
 
