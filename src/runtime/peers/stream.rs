@@ -1,7 +1,7 @@
 //! The bytes of a connection between members, with or without TLS.
 
 use crate::config::Side;
-use crate::runtime::tls::{Admission, Alpn, TlsContext, explain};
+use crate::runtime::tls::{Admission, Alpn, HelloFilter, TlsContext, explain};
 use crate::sync::lock;
 use rustls::Connection;
 use socket2::{SockRef, TcpKeepalive};
@@ -41,12 +41,13 @@ impl PeerStream {
         };
         let mut connection = begun.map_err(explained)?;
         let mut timed = Timed(&socket, Some(deadline));
+        let mut hello = HelloFilter::default();
         loop {
             send(&mut connection, &mut &socket)?;
             if !connection.is_handshaking() {
                 break;
             }
-            if connection.read_tls(&mut timed)? == 0 {
+            if hello.read_tls(&mut connection, &mut timed)? == 0 {
                 return Err(io::Error::new(
                     ErrorKind::UnexpectedEof,
                     "it has closed the connection during the handshake; check that it listens with https://",

@@ -1,6 +1,7 @@
 //! One consistent set of certificate, key, authorities and revocation list.
 
 use super::protocol::Protocol;
+use super::transcript;
 use super::trust::Trust;
 use crate::config::{CertificateSettings, Side};
 use crate::tls::certificate::{common_name, parse, server_name};
@@ -74,10 +75,10 @@ impl Credentials {
             add_expiries(path, trust.authorities(), &mut expiries);
         }
         let no_suite = |_| "--cipher-suites names no suite of the allowed versions".to_owned();
-        let mut server = ServerConfig::builder_with_provider(Arc::clone(&protocol.provider))
+        let mut server = ServerConfig::builder_with_provider(transcript::provider(protocol))
             .with_protocol_versions(&protocol.versions)
             .map_err(no_suite)?
-            .with_client_cert_verifier(Arc::clone(&trust) as _)
+            .with_client_cert_verifier(transcript::verifier(Arc::clone(&trust) as _))
             .with_cert_resolver(serving);
         // Sessions are never resumed, so every connection presents its certificate to the current
         // rules. The connections of etcd's clients and of members last long anyway.

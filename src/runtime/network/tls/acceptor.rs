@@ -5,7 +5,7 @@ use crate::limits;
 use crate::runtime::async_io::oneshot;
 use crate::runtime::machine::memory;
 use crate::runtime::machine::spawn::start_thread;
-use crate::runtime::tls::{Admission, Alpn, Closer, Credentials, TlsContext};
+use crate::runtime::tls::{Admission, Alpn, Closer, Credentials, HelloFilter, TlsContext};
 use crate::start_error::StartError;
 use crate::sync::lock;
 use rustls::{Error, ServerConnection};
@@ -28,6 +28,7 @@ pub struct TlsAcceptor {
 /// An unfinished handshake.
 pub struct Handshake {
     pub connection: ServerConnection,
+    pub hello: HelloFilter,
     credentials: Arc<Credentials>,
     closer: Arc<Closer>,
 }
@@ -78,6 +79,7 @@ impl TlsAcceptor {
         let credentials = self.context.credentials();
         let handshake = Box::new(Handshake {
             connection: credentials.accept(alpn)?,
+            hello: HelloFilter::default(),
             credentials,
             closer: Arc::clone(closer),
         });
@@ -145,9 +147,10 @@ fn run_steps(context: &TlsContext, queue: &Mutex<Receiver<Step>>) {
 fn advance(
     context: &TlsContext,
     handshake: &mut Handshake,
-    mut input: &[u8],
+    input: &[u8],
 ) -> Result<Option<Arc<Admission>>, Error> {
     let connection = &mut handshake.connection;
+    let mut input = &handshake.hello.pass(connection, input)[..];
     while !input.is_empty() {
         match connection.read_tls(&mut input) {
             // Whatever follows the client's notice that it closes is ignored.
