@@ -1,5 +1,5 @@
 //! The files of the dashboard, a page for browsers. They are compiled into the server as they are in
-//! `page/`, without a build step. `runtime/network/http1/dashboard.rs` serves them.
+//! `page/`, without a build step. `runtime/network/routes/dashboard.rs` serves them.
 
 /// Pairs each name with the text of that file in `page/`.
 macro_rules! embed {

@@ -1,8 +1,8 @@
 //! Implements as much of HPACK (RFC 7541) as is needed to find the `:authority` header of a request
 //! and to replace it with another of the same size.
 //!
-//! Some clients send a URL or a path as `:authority`, and the HTTP/2 codec resets such calls. The
-//! server ignores the header, so it replaces an invalid value with a host name before the codec
+//! Some clients send a URL or a path as `:authority`, and the HTTP/2 codec resets such calls. gRPC
+//! ignores the header, so the server replaces an invalid value with a host name before the codec
 //! sees it. The value keeps both its encoded length, because the frame's length depends on it, and
 //! its decoded length, because the header tables on both sides depend on that.
 
@@ -80,17 +80,28 @@ fn text(block: &[u8], at: usize) -> Option<(std::ops::Range<usize>, usize)> {
 /// Whether a string is a host name or address, with or without a port, that every codec accepts.
 /// May return false for unusual ones.
 fn is_host_name(text: impl Iterator<Item = u8>) -> bool {
-    let (mut length, mut port) = (0, false);
-    for byte in text {
-        length += 1;
-        match byte {
-            b':' if !port && length > 1 => port = true,
-            b'0'..=b'9' => {}
-            b'a'..=b'z' | b'A'..=b'Z' | b'.' | b'-' if !port => {}
-            _ => return false,
-        }
+    enum Place {
+        Start,
+        Name,
+        /// Within brackets, after this many colons.
+        Address(u8),
+        AfterAddress,
+        Port,
     }
-    length > 0
+    let mut place = Place::Start;
+    for byte in text {
+        let is_of_name = byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+        place = match (place, byte) {
+            (Place::Start, b'[') => Place::Address(0),
+            (Place::Start | Place::Name, _) if is_of_name => Place::Name,
+            (Place::Address(colons @ ..7), b':') => Place::Address(colons + 1),
+            (Place::Address(2..), b']') => Place::AfterAddress,
+            (Place::Address(colons), _) if is_of_name => Place::Address(colons),
+            (Place::Name | Place::AfterAddress, b':') | (Place::Port, b'0'..=b'9') => Place::Port,
+            _ => return false,
+        };
+    }
+    !matches!(place, Place::Start | Place::Address(_))
 }
 
 /// Replaces a Huffman-coded string that is not a host name.
@@ -340,6 +351,8 @@ mod tests {
                 "/",
                 "a b",
                 "a:b:c",
+                "[::1:2379",
+                "[::1]2379",
                 "%2Frun%2Fetcd.sock",
             ] {
                 let mut block = [
@@ -378,7 +391,15 @@ mod tests {
     #[test]
     fn hosts_stay_and_so_does_what_cannot_be_read() {
         for is_huffman in [false, true] {
-            for text in ["127.0.0.1:2379", "localhost", "etcd-0.etcd.svc:2379", "X1"] {
+            for text in [
+                "127.0.0.1:2379",
+                "localhost",
+                "etcd-0.etcd.svc:2379",
+                "X1",
+                "my_host",
+                "[::1]:2379",
+                "[::ffff:10.0.0.1]",
+            ] {
                 let mut block = field(&[0x41], text.as_bytes(), is_huffman);
                 let before = block.clone();
                 rewrite_authority(&mut block);

@@ -1,4 +1,4 @@
-//! The HTTP/1.1 endpoints: their paths and their responses.
+//! The HTTP endpoints other than gRPC: their paths and their responses.
 
 use super::json::schema::{GATEWAY_CALLS, GatewayCall};
 use super::json::{put_json, quoted, to_protobuf};

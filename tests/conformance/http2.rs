@@ -100,7 +100,8 @@ fn what_is_no_call_is_refused_with_a_reason() {
 
 #[test]
 fn what_is_not_grpc_is_told_so_in_its_words() {
-    let server = start();
+    // The client port then serves no pages.
+    let server = super::start_with(&["--listen-client-http-urls=http://127.0.0.1:0"]);
     run(async {
         let (client, _) = connect(server.address).await;
         let plain = Request::post("http://quoin/v3/kv/range").header("content-type", "text/plain");

@@ -33,6 +33,8 @@ mod http1;
 
 mod http2;
 
+mod http2_routes;
+
 mod load;
 
 mod metrics;
@@ -58,6 +60,8 @@ mod pki;
 
 #[path = "../support/programs.rs"]
 mod programs;
+
+mod proxy;
 
 mod ranges;
 

@@ -1,16 +1,19 @@
 //! Clients that are served over TLS, and clients that are refused.
 
 use crate::client::{Client, get};
+use crate::gateway::exchange;
 use crate::pki::{Authority, Files};
 use crate::programs::program;
 use crate::server::ports::free_address;
 use crate::server::{Server, open_tcp};
+use crate::skip::skip;
 use quoin::api::{RangeRequest, Request};
 use quoin::wire::Reply;
 use rcgen::ExtendedKeyUsagePurpose::ServerAuth;
 use rustls::version::{TLS12, TLS13};
 use std::fs;
-use std::process::Command;
+use std::io::Write as _;
+use std::process::{Command, Stdio};
 
 fn client_of(files: &Files) -> Client {
     Client::new(&files.authority.pem, Some(&files.authority.issue("client")))
@@ -151,19 +154,115 @@ fn a_client_without_tls_is_served_only_if_the_address_is_listed_both_ways() {
 }
 
 #[test]
-fn a_client_that_offers_both_versions_of_http_gets_the_one_that_serves_pages() {
-    let files = Files::new();
-    let server = files.start("");
-    for (offered, chosen) in [(&["h2", "http/1.1"][..], "http/1.1"), (&["h2"], "h2")] {
+fn a_client_that_offers_both_versions_of_http_gets_http2() {
+    let (files, metrics) = (Files::new(), free_address());
+    let server = files.start(&format!("--listen-metrics-urls=https://{metrics}"));
+    for (address, offered, chosen) in [
+        (server.address, &["http/1.1", "h2"][..], "h2"),
+        (server.address, &["h2"], "h2"),
+        (server.address, &["http/1.1"], "http/1.1"),
+        (metrics, &["h2", "http/1.1"], "h2"),
+    ] {
         let mut client = client_of(&files);
         client.0.alpn_protocols = offered.iter().map(|it| it.as_bytes().to_vec()).collect();
-        let mut stream = client.connect(server.address);
+        let mut stream = client.connect(address);
         stream
             .conn
             .complete_io(&mut stream.sock)
             .expect("a handshake");
         assert_eq!(stream.conn.alpn_protocol(), Some(chosen.as_bytes()));
     }
+}
+
+#[test]
+fn any_text_may_be_the_name_of_the_server() {
+    if Command::new("openssl").arg("version").output().is_err() {
+        return skip("openssl is missing");
+    }
+    let (files, peers) = (Files::new(), free_address());
+    files.write_identity("client-", &files.authority.issue("client"));
+    let server = files.start(&format!(
+        "--name=a --initial-cluster=a=https://{peers} --listen-peer-urls=https://{peers} \
+         --initial-advertise-peer-urls=https://{peers} --peer-cert-file=cert --peer-key-file=key \
+         --peer-trusted-ca-file=ca --peer-client-cert-auth"
+    ));
+    // A member listens for others only if there are any.
+    let learner = format!(
+        r#"{{"peerURLs":["https://{}"],"isLearner":true}}"#,
+        free_address()
+    );
+    let stream = client_of(&files).connect(server.address);
+    assert_eq!(
+        exchange(stream, "/v3/cluster/member/add", "", &learner).0,
+        200
+    );
+    assert!((0..3000).any(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        std::net::TcpStream::connect(peers).is_ok()
+    }));
+    // With these protocols, the first message is longer than the shortest record.
+    let split = format!("-max_send_frag 512 -alpn {0},{0},http/1.1", "x".repeat(250));
+    for (name, flags) in [
+        ("localhost:2379", "-tls1_3"),
+        ("localhost:2379", "-tls1_2"),
+        // The server lacks the first group, so it asks for a second hello.
+        ("localhost:2379", "-groups X448:X25519"),
+        ("localhost:2379", &split),
+        ("127.0.0.1:2379", ""),
+        ("127.0.0.1", ""),
+        ("[::1]", ""),
+        ("[::1]:2379", ""),
+        ("my_host", ""),
+        ("https://-a..b/ü", ""),
+    ] {
+        for address in [server.address, peers] {
+            let line = format!(
+                "s_client -quiet -CAfile ca -verify_return_error -cert client-cert -key client-key \
+                 -connect {address} -servername {name} {flags}"
+            );
+            let mut command = Command::new("openssl");
+            command.current_dir(files.dir.path());
+            command.args(line.split_whitespace()).stdin(Stdio::piped());
+            let child = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+            let mut child = child.spawn().expect("it starts");
+            let mut input = child.stdin.take().expect("a pipe");
+            let _ = input.write_all(b"GET /version HTTP/1.0\r\n\r\n");
+            let output = child.wait_with_output().expect("it ends");
+            let page = String::from_utf8_lossy(&output.stdout);
+            assert!(page.contains("etcdserver"), "{line}: {output:?}");
+        }
+    }
+}
+
+#[test]
+fn the_pages_ask_for_a_login_if_the_certificate_names_no_user() {
+    let files = Files::new();
+    let server = files.start("");
+    let send = |name: &str, path: &str, headers: &str, body: &str| {
+        let client = Client::new(&files.authority.pem, Some(&files.authority.issue(name)));
+        exchange(client.connect(server.address), path, headers, body)
+    };
+    let statuses = |name: &str, headers: &str| {
+        ["/quoin/overview", "/quoin/prefixes"].map(|path| send(name, path, headers, "").0)
+    };
+    assert_eq!(statuses("nobody", ""), [200, 200]);
+    let root = r#"{"name":"root","password":"p"}"#;
+    for (call, body) in [
+        ("user/add", root),
+        ("user/add", r#"{"name":"app","password":"p"}"#),
+        ("user/grant", r#"{"user":"root","role":"root"}"#),
+        ("enable", "{}"),
+    ] {
+        assert_eq!(send("nobody", &format!("/v3/auth/{call}"), "", body).0, 200);
+    }
+    assert_eq!(statuses("nobody", ""), [401, 401]);
+    assert_eq!(statuses("app", ""), [200, 403]);
+    assert_eq!(statuses("root", ""), [200, 200]);
+    let (_, login) = send("nobody", "/v3/auth/authenticate", "", root);
+    let login: serde_json::Value = serde_json::from_str(&login).expect("JSON");
+    let token = login["token"].as_str().expect("a token");
+    let header = format!("Authorization: {token}\r\n");
+    assert_eq!(statuses("nobody", &header), [200, 200]);
 }
 
 #[test]

@@ -129,3 +129,34 @@ need_promtool() {
     (cd "$work" && apt-get download -qq "$package" && dpkg-deb --extract ./*.deb .) >&2 &&
         mv "$work/usr/bin/promtool" build/bin && rm -r "$work"
 }
+
+# need_haproxy: puts haproxy into build/bin. Debian's package and the libraries that it lacks are only
+# unpacked, because installing it would start a server on this machine.
+need_haproxy() {
+    [ ! -x build/bin/haproxy ] || return 0
+    mkdir -p build/bin
+    if command -v haproxy >/dev/null 2>&1; then
+        ln -sf "$(command -v haproxy)" build/bin/haproxy
+        return
+    fi
+    say "unpacking haproxy" >&2
+    local work=build/haproxy packages package
+    rm -rf "$work"
+    mkdir -p "$work"
+    [ "$(id -u)" -ne 0 ] || apt-get update -qq >&2
+    mapfile -t packages < <(apt-get install --simulate --no-install-recommends haproxy |
+        awk '$1 == "Inst" && $2 ~ /^lib/ { print $2 }')
+    (cd "$work" && apt-get download -qq haproxy "${packages[@]}") >&2 || return 1
+    for package in "$work"/*.deb; do
+        dpkg-deb --extract "$package" "$work" && rm "$package" || return 1
+    done
+    cat >build/bin/haproxy <<'END'
+#!/bin/sh
+root=$(dirname "$0")/../haproxy
+for libraries in "$root"/usr/lib/*-linux-*; do
+    export LD_LIBRARY_PATH="$libraries"
+done
+exec "$root/usr/sbin/haproxy" "$@"
+END
+    chmod +x build/bin/haproxy
+}

@@ -1,5 +1,6 @@
 //! One connection of a front, as the runtime uses it.
 
+use super::access::check::Moment;
 use super::access::identity::{Caller, Credentials, Freshness};
 use super::connections::call_response::CallResponses;
 use super::connections::clients::Client;
@@ -7,6 +8,7 @@ use super::connections::connection::{HttpVersion, Phase, SocketAction};
 use super::requests::pending::RequestInfo;
 use super::router::Router;
 use super::turn::TurnContext;
+use crate::auth::Class;
 use crate::etcd::Method;
 use crate::limits;
 use core::net::SocketAddr;
@@ -39,10 +41,20 @@ impl FrontConnection<'_> {
             (!name.is_empty()).then(|| Caller::named(name));
     }
 
-    /// Accepts only HTTP/1.1 on a new connection.
+    /// Accepts only HTTP on a new connection. Until [`FrontConnection::begin_grpc`], it is treated as
+    /// one of HTTP/1.1, whichever version the runtime serves: a member that is behind keeps it open.
     pub fn require_http1(&mut self) {
         let memory = &self.client.shared.budgets.limits;
         self.client.connection.use_http(HttpVersion::One, memory);
+    }
+
+    /// Records that a connection of [`FrontConnection::require_http1`] has begun a gRPC call. The
+    /// front may close it for that.
+    pub fn begin_grpc(&mut self) {
+        if self.client.connection.phase == Phase::Http(HttpVersion::One) {
+            self.client.connection.phase = Phase::Http(HttpVersion::Two);
+            self.router.member.close_if_behind(&mut self.client);
+        }
     }
 
     /// Returns whether the runtime should read from the socket now.
@@ -180,6 +192,24 @@ impl FrontConnection<'_> {
         true
     }
 
+    /// Returns how many more bytes of responses the client may get now.
+    pub fn response_budget(&self) -> usize {
+        self.client.response_budget()
+    }
+
+    /// Counts `bytes` of a response that the runtime has made itself, until
+    /// [`FrontConnection::sent`] reports them.
+    pub fn charge_output(&mut self, bytes: usize, now_ns: u64) {
+        let connection = &mut *self.client.connection;
+        if connection.unsent_bytes() == 0 {
+            connection.output_since_ns = now_ns;
+        }
+        if let Some(calls) = &mut connection.calls {
+            calls.taken += bytes;
+            self.client.shared.budgets.output_bytes += bytes;
+        }
+    }
+
     /// Sets the time at which the oldest partially received message began.
     pub fn set_partial_since(&mut self, since_ns: Option<u64>) {
         if let Some(calls) = &mut self.client.connection.calls {
@@ -224,6 +254,17 @@ impl FrontConnection<'_> {
         (self.client.shared.access)
             .caller(identity, credentials)?
             .user()
+    }
+
+    /// Returns whether authentication is enabled, and the client's certificate names a user who does
+    /// not exist.
+    pub fn has_certificate_of_nobody(&mut self, now_ns: u64) -> bool {
+        let mut turn = TurnContext::new(self.reader, now_ns);
+        let caller = self.client.connection.identity.certificate.as_ref();
+        let access = &mut self.client.shared.access;
+        let check = |root| access.check(root, caller, Moment::Later, Class::User).ok();
+        let clearance = turn.root().ok().and_then(check);
+        clearance.is_some_and(|of| of.rights.is_some_and(|rights| !rights.exists))
     }
 
     /// Like [`FrontConnection::call_as`], for a call without a token.

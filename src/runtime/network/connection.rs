@@ -8,6 +8,7 @@ use crate::node::front::{CallResponses, ConnectionId, FrontConnection, SocketAct
 use crate::runtime::network::front_context::FrontContext;
 use crate::runtime::network::listen::ListenerKind;
 use crate::runtime::network::transport::Transport;
+use std::cell::Cell;
 use std::fmt::Display;
 use std::rc::Rc;
 use std::task::Context;
@@ -19,6 +20,8 @@ pub struct ConnectionHandle {
     pub id: ConnectionId,
     /// The kind of listener that accepted it.
     pub listener_kind: ListenerKind,
+    /// The number of calls so far, modulo 2³².
+    call_count: Cell<u32>,
 }
 
 impl ConnectionHandle {
@@ -30,7 +33,14 @@ impl ConnectionHandle {
             context: Rc::clone(context),
             id,
             listener_kind,
+            call_count: Cell::new(0),
         })
+    }
+
+    /// Returns the number by which the front will identify a new call. Its low half is `key`.
+    pub fn number_call(&self, key: usize) -> u64 {
+        self.call_count.set(self.call_count.get().wrapping_add(1));
+        u64::from(self.call_count.get()) << 32 | key as u64
     }
 
     /// Returns the time, in nanoseconds since the start of the server.
@@ -185,6 +195,7 @@ pass_on! {
     take_preamble() -> Vec<u8>;
     message_bytes_max() -> usize;
     repeats_writes() -> bool;
+    begin_grpc() -> ();
     has_leader() -> bool;
     require_leader() -> ();
     take_leader_loss() -> bool;
@@ -195,6 +206,8 @@ pass_on! {
     has_responses() -> bool;
     take_responses() -> CallResponses;
     charge_input(now: usize, before: usize) -> bool;
+    charge_output(bytes: usize, now_ns: u64) -> ();
+    response_budget() -> usize;
     input_room(needed: usize) -> usize;
     has_room_for(bytes: usize) -> bool;
     waits_for_replica() -> bool;

@@ -1,22 +1,9 @@
-//! HTTP/1.1: the JSON gateway, the dashboard, health, version and metrics. Each connection has a
-//! task of its own.
+//! HTTP/1.1. Each connection has a task of its own, which passes its requests to the router.
 //!
 //! hyper implements the protocol and requests one response at a time. A call waits until the front
 //! has finished the response and wakes the connection's task.
 
-mod body;
 mod connection;
-mod dashboard;
-mod gateway;
-mod health;
-mod json_chunks;
-mod json_lines;
-mod json_text;
-mod metadata;
-mod origin;
-mod overview;
-mod prefixes;
-mod router;
 
 use crate::limits;
 use crate::runtime::network::connection::ConnectionHandle;
@@ -31,12 +18,12 @@ use std::rc::Rc;
 use std::task::Poll;
 
 /// Serves a connection until it ends.
-pub async fn serve(handle: ConnectionHandle, transport: Transport) {
+pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec<u8>) {
     let is_encrypted = transport.is_encrypted();
-    let io = HttpSocket::new(transport, handle.take_preamble());
+    let io = HttpSocket::new(transport, preamble);
     let conn = Rc::new(Http1Connection::new(handle, is_encrypted));
     let server = Rc::clone(&conn);
-    let service = service_fn(move |request| router::handle_request(Rc::clone(&server), request));
+    let service = service_fn(move |request| Rc::clone(&server).respond(request));
     let connection = Builder::new()
         .max_buf_size(limits::HTTP_BUFFER_BYTES)
         .serve_connection(io.clone(), service);
@@ -68,7 +55,7 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport) {
         if io.has_read() {
             conn.handle.client_reads();
         }
-        conn.report_sent(&io);
+        conn.end_turn(&io);
         match sent {
             Poll::Ready(Err(_)) => return Poll::Ready(()),
             Poll::Ready(Ok(())) if ended => {

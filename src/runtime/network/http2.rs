@@ -1,10 +1,11 @@
-//! gRPC over HTTP/2. One task per connection turns streams into calls for the front, and the
+//! HTTP/2. One task per connection turns the streams of gRPC into calls for the front, and the
 //! front's responses into frames.
 //!
 //! Reading order: `connection` is the task, and runs a turn whenever it is woken. `receiving` reads
 //! calls and passes them to the front, and `sending` passes the responses to the codec. `stream`
 //! parses and writes the headers and messages of one call, and `decompression` decompresses long ones.
-//! `large_messages` limits how many messages arrive at a time.
+//! `large_messages` limits how many messages arrive at a time. A stream that is not gRPC is a
+//! `request`, which `routing` passes to the router.
 
 mod call;
 mod connection;
@@ -12,6 +13,8 @@ mod decompression;
 mod large_messages;
 mod ready;
 mod receiving;
+mod request;
+mod routing;
 mod send_queue;
 mod sending;
 mod stream;

@@ -166,6 +166,11 @@ impl HttpSocket {
         self.0.borrow().output.is_full()
     }
 
+    /// Whether the connection uses TLS.
+    pub fn is_encrypted(&self) -> bool {
+        self.0.borrow().transport.is_encrypted()
+    }
+
     /// The client's address, if it has one.
     pub fn remote(&self) -> Option<SocketAddr> {
         self.0.borrow().transport.peer

@@ -30,25 +30,25 @@ const KEEP_ALIVE: TcpKeepalive = TcpKeepalive::new()
 pub enum ListenerKind {
     /// All protocols.
     AllProtocols,
-    /// Everything except HTTP/1.1, which has a listener of its own.
+    /// gRPC and the native protocol; the routes have a listener of their own.
     GrpcAndNative,
-    /// HTTP/1.1.
-    Http1,
-    /// HTTP/1.1, for metrics and health only.
+    /// The routes: the JSON gateway and the pages.
+    Http,
+    /// The routes for metrics and health only.
     Metrics,
 }
 
 impl ListenerKind {
-    /// Whether the listener serves only HTTP/1.1.
+    /// Whether the listener serves neither gRPC nor the native protocol.
     pub fn is_http_only(self) -> bool {
-        matches!(self, ListenerKind::Http1 | ListenerKind::Metrics)
+        matches!(self, ListenerKind::Http | ListenerKind::Metrics)
     }
 
     /// Describes what the listener serves, for the log.
     fn what(self) -> &'static str {
         match self {
             ListenerKind::AllProtocols | ListenerKind::GrpcAndNative => "client requests",
-            ListenerKind::Http1 => "client requests over HTTP/1.1",
+            ListenerKind::Http => "client requests over HTTP/1.1",
             ListenerKind::Metrics => "metrics and health",
         }
     }
@@ -99,7 +99,7 @@ pub fn open(
     let mut listeners = Vec::new();
     for (listener_kind, urls) in [
         (clients, &config.listen_client[..]),
-        (ListenerKind::Http1, http),
+        (ListenerKind::Http, http),
         (ListenerKind::Metrics, &config.listen_metrics),
     ] {
         for url in urls {
@@ -118,7 +118,7 @@ pub fn open(
             let has_dashboard = config.serves_dashboard()
                 && matches!(
                     listener_kind,
-                    ListenerKind::AllProtocols | ListenerKind::Http1
+                    ListenerKind::AllProtocols | ListenerKind::Http
                 );
             let dashboard_url = (socket.local_addr().ok())
                 .filter(|_| has_dashboard)

@@ -1,9 +1,9 @@
 //! Connections with clients.
 //!
 //! `listen` opens the sockets, `accept` accepts connections, and `serve` gives each a task of its
-//! own, which runs one of the protocols: `native`, `http2` (gRPC) or `http1` (JSON, metrics and
-//! health). Below them, `transport` moves the bytes, and `tls` encrypts them. Above them, `connection`
-//! and `front_context` connect them with the worker's front.
+//! own, which runs one of the protocols: `native`, `http2` or `http1`. Below them, `transport` moves
+//! the bytes, and `tls` encrypts them. Above them, `routes` answers the HTTP requests that are not gRPC
+//! (JSON, metrics and health), and `connection` and `front_context` connect all with the worker's front.
 
 #![forbid(unsafe_code)]
 
@@ -19,6 +19,7 @@ mod http2;
 mod http_io;
 pub mod listen;
 mod native;
+mod routes;
 pub mod serve;
 pub mod tls;
 mod token;

@@ -1,15 +1,16 @@
 //! The native protocol: moves bytes between a connection and the front, which parses them.
 
 use crate::limits;
-use crate::node::front::{HttpVersion, SocketAction};
+use crate::node::front::SocketAction;
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::transport::Transport;
 use std::future::poll_fn;
 use std::io;
 use std::task::{Context, Poll};
 
-/// Serves a connection until it ends, or until its first bytes show that the client uses HTTP.
-pub async fn serve(handle: &ConnectionHandle, transport: &mut Transport) -> Option<HttpVersion> {
+/// Serves a connection until it ends, or until its first bytes show that the client uses HTTP; returns
+/// whether they do.
+pub async fn serve(handle: &ConnectionHandle, transport: &mut Transport) -> bool {
     let mut connection = NativeConnection {
         handle,
         transport,
@@ -26,18 +27,18 @@ struct NativeConnection<'c> {
 }
 
 impl NativeConnection<'_> {
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<HttpVersion>> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         let context = &*self.handle.context;
         self.handle.register_task(cx);
         if self.send(cx).is_err() {
-            return Poll::Ready(None);
+            return Poll::Ready(false);
         }
         loop {
             let (action, can_read) =
                 (self.handle).with_front(|front| (front.socket_action(), front.can_read()));
             match action {
-                SocketAction::Close => return Poll::Ready(None),
-                SocketAction::Http(version) => return Poll::Ready(Some(version)),
+                SocketAction::Close => return Poll::Ready(false),
+                SocketAction::Http(_) => return Poll::Ready(true),
                 SocketAction::CloseWrite if !self.finished => {
                     self.finished = true;
                     let _ = self.transport.poll_close_write(cx);
@@ -56,7 +57,7 @@ impl NativeConnection<'_> {
             let scratch = &mut scratch[..room.min(limits::READ_BYTES_PER_TURN)];
             match self.transport.poll_read(cx, scratch) {
                 Poll::Pending => return Poll::Pending,
-                Poll::Ready(Err(_)) => return Poll::Ready(None),
+                Poll::Ready(Err(_)) => return Poll::Ready(false),
                 Poll::Ready(Ok(0)) => self.handle.with_front(|front| front.input_ended()),
                 Poll::Ready(Ok(count)) => {
                     let now_ns = context.clock.now_ns();

@@ -1,7 +1,6 @@
 //! Serves an accepted connection with the protocol that its client uses. The front recognizes the
 //! protocol by the first bytes.
 
-use crate::node::front::HttpVersion;
 use crate::runtime::async_io::task::spawn;
 use crate::runtime::network::accept::Accepted;
 use crate::runtime::network::connection::ConnectionHandle;
@@ -10,7 +9,13 @@ use crate::runtime::network::listen::ListenerKind;
 use crate::runtime::network::tls::handshake;
 use crate::runtime::network::transport::Transport;
 use crate::runtime::network::{http1, http2, native};
+use crate::wire::{SniffedProtocol, sniff};
+use std::future::poll_fn;
 use std::rc::Rc;
+use std::task::Poll;
+
+/// The length of the preface of HTTP/2, which is enough to recognize any protocol.
+const PREAMBLE_READ_BYTES: usize = 24;
 
 /// Starts a task that serves a connection until it ends.
 pub fn serve(context: &Rc<FrontContext>, mut accepted: Accepted) {
@@ -34,16 +39,46 @@ pub fn serve(context: &Rc<FrontContext>, mut accepted: Accepted) {
         {
             return;
         }
-        match native::serve(&handle, &mut transport).await {
-            Some(HttpVersion::One) if handle.listener_kind == ListenerKind::GrpcAndNative => {
+        if !native::serve(&handle, &mut transport).await {
+            return;
+        }
+        match read_preamble(&handle, &mut transport).await {
+            Some((SniffedProtocol::Http2, preamble)) => {
+                http2::serve(handle, transport, preamble).await;
+            }
+            Some(_) if handle.listener_kind == ListenerKind::GrpcAndNative => {
                 handle.log_refusal(
                     "HTTP/1.1 is not served at this address; connect to an address of \
                      --listen-client-http-urls",
                 );
             }
-            Some(HttpVersion::One) => http1::serve(handle, transport).await,
-            Some(HttpVersion::Two) => http2::serve(handle, transport).await,
+            Some((_, preamble)) => http1::serve(handle, transport, preamble).await,
             None => {}
         }
     });
+}
+
+/// Returns the first bytes of an HTTP client, and the protocol that they show; `None` if the
+/// connection ends first. The front has not read them if it knew that the client uses HTTP.
+async fn read_preamble(
+    handle: &ConnectionHandle,
+    transport: &mut Transport,
+) -> Option<(SniffedProtocol, Vec<u8>)> {
+    let mut preamble = handle.take_preamble();
+    while sniff(&preamble) == SniffedProtocol::NeedMore {
+        let mut bytes = [0; PREAMBLE_READ_BYTES];
+        let read = poll_fn(|cx| {
+            handle.register_task(cx);
+            match handle.is_closed() {
+                true => Poll::Ready(Ok(0)),
+                false => transport.poll_read(cx, &mut bytes),
+            }
+        });
+        let count = read.await.ok().filter(|count| *count > 0)?;
+        if preamble.is_empty() {
+            handle.set_partial_since(Some(handle.now_ns()));
+        }
+        preamble.extend_from_slice(&bytes[..count]);
+    }
+    Some((sniff(&preamble), preamble))
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// The application protocols that a listener offers in its handshakes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Alpn {
-    /// HTTP/2 serves only gRPC, whose clients offer nothing else. So HTTP/1.1 is preferred.
+    /// HTTP/2 is preferred: a proxy that offers both may carry gRPC.
     Both,
     /// Only HTTP/2.
     Http2,
@@ -99,7 +99,7 @@ impl Credentials {
             .with_custom_certificate_verifier(Arc::clone(&trust) as _)
             .with_client_cert_resolver(dialling);
         Ok(Credentials {
-            servers: [&["http/1.1", "h2"][..], &["h2"], &["http/1.1"]].map(offering),
+            servers: [&["h2", "http/1.1"][..], &["h2"], &["http/1.1"]].map(offering),
             client: Arc::new(client),
             trust,
             expiries,

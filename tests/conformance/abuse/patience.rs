@@ -58,6 +58,18 @@ fn read_slowly(mut stream: TcpStream, until: Instant) {
     }
 }
 
+/// Returns a request to the gateway over HTTP/2 whose body is incomplete.
+fn half_posted(path: &str) -> Vec<u8> {
+    let (path, host) = (
+        header(b":path", path.as_bytes()),
+        header(b":authority", b"x"),
+    );
+    // ":method: POST" and ":scheme: http" are in the static table.
+    let head = [vec![0x83, 0x86], path, host].concat();
+    let head = frame(HEADERS, END_HEADERS, 1, &head);
+    [greeting(&[]), head, frame(DATA, 0, 1, b"{")].concat()
+}
+
 #[test]
 fn half_of_something_is_given_half_a_minute() {
     let server = start();
@@ -113,6 +125,8 @@ fn half_of_something_is_given_half_a_minute() {
             "half a message of a stream",
             b"POST /v3/watch HTTP/1.1\r\nHost: x\r\nContent-Length: 99\r\n\r\n{\"crea".to_vec(),
         ),
+        ("half a body over HTTP/2", half_posted("/v3/kv/put")),
+        ("half a line over HTTP/2", half_posted("/v3/watch")),
     ];
     let mut streams = Vec::new();
     for (name, bytes) in unfinished {

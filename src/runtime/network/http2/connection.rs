@@ -9,6 +9,7 @@ use super::call::{Call, count_end};
 use super::decompression::Decompressions;
 use super::large_messages::LargeMessages;
 use super::ready::ReadyStreams;
+use super::request::Requests;
 use super::send_queue::SendQueue;
 use super::stream::{self, Outgoing};
 use crate::api;
@@ -19,6 +20,7 @@ use crate::runtime::async_io::task::yield_now;
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::http_io::HttpSocket;
 use crate::runtime::network::http_io::in_flight::InFlightBytes;
+use crate::runtime::network::routes::Exchange;
 use crate::runtime::network::transport::Transport;
 use bytes::Bytes;
 use h2::server::{Builder, Connection, Handshake};
@@ -31,14 +33,15 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 /// Serves a connection until it ends.
-pub async fn serve(handle: ConnectionHandle, transport: Transport) {
-    let mut conn = Http2Connection::new(handle, transport);
+pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec<u8>) {
+    let mut conn = Http2Connection::new(handle, transport, preamble);
     poll_fn(|cx| conn.poll(cx)).await;
     let Http2Connection {
         handle,
         io,
         codec,
         mut calls,
+        mut requests,
         mut unended,
         caller,
         decompressions,
@@ -49,7 +52,7 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport) {
     }
     let context = Rc::clone(&handle.context);
     drop((caller, handle, io, codec, decompressions));
-    if calls.is_empty() && unended.is_empty() {
+    if calls.is_empty() && requests.is_empty() && unended.is_empty() {
         return;
     }
     // The codec needs up to a microsecond to free a stream, and many connections with thousands of
@@ -57,7 +60,9 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport) {
     // run in between.
     let _turn = context.closing.lock().await;
     let unended = unended.drain(..).map(drop);
-    let mut streams = calls.drain().map(drop).chain(unended);
+    // These come first, because the front knows the connection for as long as one of them exists.
+    let requests = requests.drain().map(drop);
+    let mut streams = requests.chain(calls.drain().map(drop)).chain(unended);
     while streams.by_ref().take(limits::CALLS_FREED_PER_TURN).count() > 0 {
         yield_now().await;
     }
@@ -70,11 +75,14 @@ pub(super) enum Codec {
 
 /// A connection: its codec, its calls, and what waits to be sent.
 pub(super) struct Http2Connection {
-    pub handle: ConnectionHandle,
+    pub handle: Rc<ConnectionHandle>,
     pub io: HttpSocket,
     pub codec: Codec,
     pub calls: Slab<Call>,
-    pub generation: u32,
+    /// Whether the client has ever begun a gRPC call.
+    pub has_grpc: bool,
+    /// The streams that are not gRPC. Their keys may be in all lists of calls.
+    pub requests: Requests,
     /// The calls that can make progress.
     pub ready: ReadyStreams,
     /// Calls with a complete message that was postponed in favour of other work.
@@ -123,10 +131,10 @@ pub(super) struct Http2Connection {
 }
 
 impl Http2Connection {
-    fn new(handle: ConnectionHandle, transport: Transport) -> Http2Connection {
+    fn new(handle: ConnectionHandle, transport: Transport, preamble: Vec<u8>) -> Http2Connection {
         let message_bytes_max = handle.message_bytes_max();
         let repeats_writes = handle.repeats_writes();
-        let io = HttpSocket::new_http2(transport, handle.take_preamble());
+        let io = HttpSocket::new_http2(transport, preamble);
         let large_messages = LargeMessages::new(&handle.memory());
         let mut builder = Builder::new();
         builder
@@ -140,11 +148,12 @@ impl Http2Connection {
         let codec = Codec::Handshaking(builder.handshake(io.clone()));
         let caller = Some(Rc::clone(&handle.context.grpc_callers));
         Http2Connection {
-            handle,
+            handle: Rc::new(handle),
             io,
             codec,
             calls: Slab::new(),
-            generation: 0,
+            has_grpc: false,
+            requests: Requests::default(),
             ready: ReadyStreams::default(),
             put_off: Vec::new(),
             queue: SendQueue::default(),
@@ -186,6 +195,7 @@ impl Http2Connection {
         }
         if self.handle.take_leader_loss() {
             self.end_streams(api::Error::NoLeader, |call| call.requires_leader);
+            self.wake_requests(Exchange::lose_leader);
         }
         if let Codec::Handshaking(handshake) = &mut self.codec {
             match Pin::new(handshake).poll(cx) {
@@ -235,8 +245,9 @@ impl Http2Connection {
         if let Some(at_ns) = self.large_messages.check_stall(now_ns, is_reading) {
             self.add_deadline(at_ns);
         }
-        (self.large_messages).admit_waiting(&mut self.calls, &mut self.partial_calls, now_ns);
-        self.large_messages.check_windows(&mut self.calls);
+        let (calls, requests) = (&mut self.calls, &mut self.requests);
+        (self.large_messages).admit_waiting(calls, requests, &mut self.partial_calls, now_ns);
+        self.large_messages.check_windows(calls, requests);
         if let Codec::Open(codec) = &mut self.codec
             && (self.large_messages).adjust_windows(codec, self.partial_calls.len())
         {
@@ -319,6 +330,8 @@ impl Http2Connection {
             self.end_streams(api::Error::Stopped, |call| {
                 call.has_message && call.unanswered == 0
             });
+            // The streams of the gateway notice the stop by themselves.
+            self.wake_requests(|_| {});
         }
         let ping = self.last_ping.as_mut();
         if ping.is_some_and(|ping| ping.poll_pong(cx).is_ready()) {
@@ -332,9 +345,9 @@ impl Http2Connection {
     /// open, the longer the pause between two searches.
     #[cold]
     fn end_expired_calls(&mut self, now_ns: u64) {
-        let calls = self.calls.len() as u64;
+        let calls = (self.calls.len() + self.requests.len()) as u64;
         self.next_scan_ns = now_ns + calls * limits::DEADLINE_SCAN_NS_PER_CALL;
-        self.deadline_ns = NO_DEADLINE_NS;
+        self.deadline_ns = self.wake_late_requests(now_ns).unwrap_or(NO_DEADLINE_NS);
         let mut overdue = Vec::new();
         for (key, call) in &self.calls {
             match call.deadline_ns {
@@ -424,7 +437,9 @@ impl Http2Connection {
             self.queued_watch_bytes -= call.queued_bytes;
         }
         debug_assert!(
-            !self.calls.is_empty() || self.queued_bytes == 0 && self.queued_watch_bytes == 0,
+            !self.calls.is_empty()
+                || !self.requests.is_empty()
+                || self.queued_bytes == 0 && self.queued_watch_bytes == 0,
             "bytes are queued without a call"
         );
         self.handle.close_calls(call.token.weight());

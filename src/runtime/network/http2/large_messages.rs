@@ -10,6 +10,7 @@
 //!   could never end. So that window grows by as much.
 
 use super::call::Call;
+use super::request::Requests;
 use super::stream::{Admission, Incoming};
 use crate::limits::{self, FrontMemory};
 use crate::runtime::network::http_io::HttpSocket;
@@ -80,6 +81,17 @@ impl LargeMessages {
     pub fn continue_message(&mut self, key: usize, incoming: &mut Incoming, withheld: usize) {
         let is_large =
             !incoming.buffer.is_empty() && incoming.total > limits::STREAM_WINDOW_BYTES_MIN;
+        self.continue_input(key, incoming, withheld, is_large);
+    }
+
+    /// Like [`LargeMessages::continue_message`], for a message that the caller keeps and judges.
+    pub fn continue_input(
+        &mut self,
+        key: usize,
+        incoming: &mut Incoming,
+        withheld: usize,
+        is_large: bool,
+    ) {
         match incoming.admission {
             Admission::Waiting(_) => return self.withheld += incoming.withheld - withheld,
             Admission::Admitted(_) if incoming.withheld > 0 => self.idle_since_ns = None,
@@ -151,11 +163,15 @@ impl LargeMessages {
     pub fn admit_waiting(
         &mut self,
         calls: &mut Slab<Call>,
+        requests: &mut Requests,
         partial_calls: &mut BTreeSet<usize>,
         now_ns: u64,
     ) {
         while let Some((_, &key)) = self.waiting.first_key_value() {
-            let incoming = calls[key].incoming.as_mut();
+            let incoming = match requests.get(key) {
+                Some(request) => Some(&mut request.incoming),
+                None => calls[key].incoming.as_mut(),
+            };
             let incoming = incoming.expect("a message stops waiting when its call stops receiving");
             if !self.has_room_for(incoming.total) {
                 return;
@@ -172,10 +188,11 @@ impl LargeMessages {
     /// Checks the windows of all streams if the client has acknowledged another initial window. The
     /// codec delays a window update while much of the window is left, and does not notice by itself
     /// that a lower initial window has closed it.
-    pub fn check_windows(&mut self, calls: &mut Slab<Call>) {
+    pub fn check_windows(&mut self, calls: &mut Slab<Call>, requests: &mut Requests) {
         let mut streams = calls
             .iter_mut()
-            .filter_map(|(_, call)| call.incoming.as_mut());
+            .filter_map(|(_, call)| call.incoming.as_mut())
+            .chain(requests.iter_mut().map(|request| &mut request.incoming));
         let Some(first) = streams.next() else {
             return;
         };

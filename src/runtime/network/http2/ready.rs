@@ -13,7 +13,7 @@ pub struct ReadyStreams {
     shared: Arc<Shared>,
 }
 
-// `Waker` requires thread safety, although these wakers never leave their thread.
+// The thread that converts long JSON texts wakes streams, too.
 #[derive(Default)]
 struct Shared {
     keys: Mutex<Vec<usize>>,
@@ -60,7 +60,8 @@ impl ReadyStreams {
         &slot.get_or_insert_with(|| self.stream_waker(key)).waker
     }
 
-    fn stream_waker(&self, key: usize) -> StreamWakerHandle {
+    /// Returns a new waker for the stream `key`.
+    pub fn stream_waker(&self, key: usize) -> StreamWakerHandle {
         let stream_waker = Arc::new(StreamWaker {
             key,
             listed: AtomicBool::new(false),
@@ -82,7 +83,11 @@ pub struct StreamWakerHandle {
 impl StreamWakerHandle {
     /// Allows the stream to be woken again; called before it is checked.
     pub fn rearm(&self) {
-        self.stream_waker.listed.store(false, Ordering::Relaxed);
+        self.stream_waker.listed.swap(false, Ordering::AcqRel);
+    }
+
+    pub fn waker(&self) -> &Waker {
+        &self.waker
     }
 }
 
@@ -100,7 +105,7 @@ impl Wake for StreamWaker {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if self.listed.swap(true, Ordering::Relaxed) {
+        if self.listed.swap(true, Ordering::AcqRel) {
             return;
         }
         lock(&self.shared.keys).push(self.key);

@@ -9,10 +9,14 @@ use crate::etcd::maintenance::mark_user_agent;
 use crate::etcd::timeout::{self, NO_DEADLINE_NS};
 use crate::etcd::{Code, Method};
 use crate::limits;
+use crate::runtime::network::listen::ListenerKind;
+use crate::runtime::network::token::CallToken;
 use crate::runtime::observability::slow_requests::LoggedRequest;
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream};
+use http::header::ORIGIN;
+use http::request::Parts;
 use std::task::{Context, Poll, Waker};
 
 impl Http2Connection {
@@ -49,13 +53,52 @@ impl Http2Connection {
                         continue;
                     }
                     let (head, body) = request.into_parts();
-                    let has_leader = self.handle.has_leader();
-                    let headers = stream::read_head(&head, has_leader);
-                    self.begin(headers, body, respond, cost);
+                    self.begin_stream(head, body, respond, cost);
                 }
                 Poll::Ready(Some(Err(_)) | None) => return true,
             }
         }
+    }
+
+    /// Begins a call or a request, as far as the listener serves them.
+    fn begin_stream(
+        &mut self,
+        head: Parts,
+        body: RecvStream,
+        mut respond: SendResponse<Bytes>,
+        cost: &mut usize,
+    ) {
+        let mut headers = stream::read_head(&head, self.handle.has_leader());
+        let is_request = match self.handle.listener_kind {
+            ListenerKind::AllProtocols => headers.as_ref().is_err_and(HeaderRejection::is_not_grpc),
+            ListenerKind::GrpcAndNative => false,
+            ListenerKind::Http | ListenerKind::Metrics => true,
+        };
+        if is_request {
+            return self.begin_request(head, body, respond, cost);
+        }
+        if !self.has_grpc {
+            self.handle.begin_grpc();
+            if self.handle.is_closed() {
+                return respond.send_reset(Reason::REFUSED_STREAM);
+            }
+            self.has_grpc = true;
+        }
+        // A page can make a browser send gRPC only if `--cors` allows its site. As in the gateway,
+        // it gets no rights from the browser's certificate.
+        if let Ok(call) = &mut headers
+            && matches!(call.token, CallToken::Absent)
+            && let Some(origin) = head.headers.get(ORIGIN)
+            && (self
+                .handle
+                .context
+                .access
+                .allowed_origin(origin.to_str().ok()))
+            .is_some()
+        {
+            call.token = CallToken::AbsentInBrowser;
+        }
+        self.begin(headers, body, respond, cost);
     }
 
     /// Begins a call, or refuses it.
@@ -83,7 +126,6 @@ impl Http2Connection {
             let status = api::Error::TooManyRequests.into();
             return stream::refuse(&mut respond, &content_type, &status);
         }
-        self.generation = self.generation.wrapping_add(1);
         let now_ns = self.handle.now_ns();
         let incoming = Incoming::new(body, gzip, now_ns);
         let deadline_ns = timeout_ns.map_or(NO_DEADLINE_NS, |timeout_ns| {
@@ -100,7 +142,7 @@ impl Http2Connection {
         let entry = self.calls.vacant_entry();
         let key = entry.key();
         entry.insert(Call {
-            number: u64::from(self.generation) << 32 | key as u64,
+            number: self.handle.number_call(key),
             method,
             token,
             awaits_check: method == Method::PrefixesPage,
@@ -325,9 +367,8 @@ impl Http2Connection {
         }
         call.has_message = true;
         if !method.is_stream() {
-            if let Some(body) = call.incoming.take().and_then(Incoming::into_unended) {
-                let until_ns = now_ns + limits::STREAM_END_MS * 1_000_000;
-                self.unended.push_back((until_ns, body));
+            if let Some(incoming) = call.incoming.take() {
+                self.unended.extend(incoming.into_unended(now_ns));
             }
             call.request = LoggedRequest::new(method, message);
         }
@@ -406,10 +447,14 @@ impl Http2Connection {
     /// Continues the calls that can make progress.
     pub fn resume_calls(&mut self, cost: &mut usize) {
         let mut keys = std::mem::take(&mut self.put_off);
+        if !self.requests.is_empty() {
+            keys.iter().for_each(|key| self.end_postponement(*key));
+        }
         self.ready.take(&mut keys);
         for key in keys {
             // The key may belong to another call by now; checking that one does no harm.
             let Some(call) = self.calls.get_mut(key) else {
+                self.resume_request(key, cost);
                 continue;
             };
             call.put_off = false;
@@ -442,11 +487,13 @@ impl Http2Connection {
 
     /// Reports to the front when the oldest incomplete message or frame began.
     pub fn report_partial_input(&mut self) {
-        let calls = &self.calls;
+        let (calls, requests) = (&self.calls, &mut self.requests);
         let mut oldest = self.io.unfinished_since();
         self.partial_calls.retain(|key| {
             let Some(call) = calls.get(*key) else {
-                return false;
+                let since_ns = requests.get(*key).and_then(|it| it.partial_since());
+                oldest = oldest.into_iter().chain(since_ns).min();
+                return since_ns.is_some();
             };
             let Some(incoming) = &call.incoming else {
                 return false;

@@ -23,7 +23,7 @@ impl Http2Connection {
         let (bytes, mut prefixes) = (responses.bytes.len(), None);
         for (response, message) in responses.into_messages() {
             let Some((key, call)) = find_call(&mut self.calls, response.stream) else {
-                self.in_flight.add(message.len());
+                self.deliver_to_request(response, &message);
                 continue;
             };
             if response.refused.is_none() && std::mem::take(&mut call.awaits_check) {
@@ -100,9 +100,10 @@ impl Http2Connection {
     pub fn send_queued(&mut self) {
         while let Some(key) = self.queue.pop(self.buffered()) {
             // The key may belong to another call by now, which has its own entry in the queue.
-            let call = self.calls.get_mut(key);
-            if call.is_some_and(|call| std::mem::take(&mut call.is_queued)) {
-                self.send(key);
+            match (self.calls.get_mut(key)).map(|call| std::mem::take(&mut call.is_queued)) {
+                Some(true) => self.send(key),
+                Some(false) => {}
+                None => self.send_request(key),
             }
         }
     }

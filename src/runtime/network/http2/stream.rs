@@ -2,6 +2,7 @@
 
 use crate::etcd::message::{self, Parsed};
 use crate::etcd::{Code, Method, Status, timeout};
+use crate::limits;
 use crate::runtime::network::token::CallToken;
 use crate::runtime::observability::metrics::client_version_index;
 use bytes::{Buf as _, Bytes};
@@ -48,6 +49,11 @@ pub struct HeaderRejection {
 }
 
 impl HeaderRejection {
+    /// Whether the request is not gRPC at all.
+    pub fn is_not_grpc(&self) -> bool {
+        self.http == StatusCode::UNSUPPORTED_MEDIA_TYPE
+    }
+
     /// Sends the refusal.
     pub fn send(&self, respond: &mut SendResponse<Bytes>) {
         refuse_with(respond, self.http, &self.content_type, &self.status);
@@ -56,8 +62,8 @@ impl HeaderRejection {
 
 /// Reads a request's headers. If several are wrong, reports the one that etcd checks first.
 pub fn read_head(head: &request::Parts, has_leader: bool) -> Result<CallHeaders, HeaderRejection> {
-    let header = |name: &str| head.headers.get(name).map(HeaderValue::as_bytes);
-    let content_header = header("content-type").unwrap_or_default();
+    let content_header = head.headers.get(CONTENT_TYPE);
+    let content_header = content_header.map_or(&[][..], HeaderValue::as_bytes);
     let Some(content_type) = content_type(content_header) else {
         let content_header = String::from_utf8_lossy(content_header);
         return Err(HeaderRejection {
@@ -258,10 +264,20 @@ impl Incoming {
         matches!(next, NextMessage::Complete(_) | NextMessage::Compressed(_))
     }
 
-    /// Returns the stream of a call whose only message was read, if the client has not ended it.
-    pub fn into_unended(self) -> Option<RecvStream> {
-        let mut body = self.body;
-        (!has_more(&mut body)).then_some(body)
+    /// Returns a stream of which nothing more is read, if the client has not ended it, with the time
+    /// until which the server waits for that.
+    pub fn into_unended(self, now_ns: u64) -> Option<(u64, RecvStream)> {
+        let (mut body, until_ns) = (self.body, now_ns + limits::STREAM_END_MS * 1_000_000);
+        (!has_more(&mut body)).then_some((until_ns, body))
+    }
+
+    /// Reads the next data of a body that is not gRPC; see [`Incoming::poll`] for the window.
+    pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
+        let polled = self.body.poll_data(cx);
+        if let Poll::Ready(Some(Ok(data))) = &polled {
+            self.withheld += data.len();
+        }
+        polled
     }
 
     /// Reads the next message. The client can send more only after [`Incoming::open_window`].
@@ -419,7 +435,12 @@ impl Outgoing {
         response
             .headers_mut()
             .insert(CONTENT_TYPE, content_header(content_type));
-        let stream = respond.send_response(response, false).ok()?;
+        Outgoing::with_head(respond, response)
+    }
+
+    /// Like [`Outgoing::begin`], with any status and headers.
+    pub fn with_head(respond: &mut SendResponse<Bytes>, head: Response<()>) -> Option<Outgoing> {
+        let stream = respond.send_response(head, false).ok()?;
         Some(Outgoing {
             stream,
             queue: VecDeque::new(),
@@ -437,6 +458,20 @@ impl Outgoing {
         self.missing_bytes = message::missing_bytes(&message, self.missing_bytes);
         let pins_buffer = shared / 2 > message.len();
         self.queue.push_back((message, pins_buffer));
+    }
+
+    /// Adds a piece of a body that is not gRPC.
+    pub fn push_text(&mut self, piece: Bytes) {
+        if !piece.is_empty() {
+            self.queued += piece.len();
+            self.queue.push_back((piece, false));
+        }
+    }
+
+    /// Ends such a body, of which the codec has all pieces.
+    pub fn end_text(&mut self) {
+        // This fails only if the stream has been reset.
+        let _ = self.stream.send_data(Bytes::new(), true);
     }
 
     /// Whether the client has reset the call; if not, `cx` is woken when it does.

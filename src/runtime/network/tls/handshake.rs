@@ -81,9 +81,8 @@ async fn shake_hands(
     mut input: Vec<u8>,
 ) -> Option<()> {
     let alpn = match handle.listener_kind {
-        ListenerKind::AllProtocols => Alpn::Both,
         ListenerKind::GrpcAndNative => Alpn::Http2,
-        ListenerKind::Http1 | ListenerKind::Metrics => Alpn::Http1,
+        ListenerKind::AllProtocols | ListenerKind::Http | ListenerKind::Metrics => Alpn::Both,
     };
     let log = |error: &rustls::Error| handle.log_refusal(explain(error, Side::Clients));
     let (mut handshake, permit) = acceptor.begin(alpn, closer).inspect_err(log).ok()?;
@@ -104,6 +103,15 @@ async fn shake_hands(
         if let Some(admission) = admission {
             if let Some(user) = admission.user() {
                 handle.with_front(|front| front.set_common_name(user));
+            }
+            // gRPC clients offer only HTTP/2. Probes, scrapers and browsers offer both versions, and
+            // need their pages most while the member turns gRPC clients away.
+            let has_chosen_http2 = handshake.connection.alpn_protocol() == Some(b"h2");
+            if handle.listener_kind == ListenerKind::AllProtocols
+                && has_chosen_http2
+                && handshake.hello.offers_http1()
+            {
+                handle.with_front(|front| front.require_http1());
             }
             transport.encrypt(TlsSession::new(handshake.connection, admission));
             return permit.finish().then_some(());

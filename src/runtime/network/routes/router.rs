@@ -1,11 +1,11 @@
-//! Answers the requests of a connection over HTTP/1.1: checks the host and the origin, then chooses
-//! by the path.
+//! Answers the requests that are not gRPC: checks the host and the origin, then chooses by the path.
 
 use super::body::{
     Body, JSON, PLAIN, build_response, empty_response, error_response, method_not_allowed,
 };
-use super::connection::{ActiveRequest, Http1Connection};
+use super::exchange::Exchange;
 use super::origin::Origin;
+use super::request_body::RequestBody;
 use super::{dashboard, gateway, health, overview, prefixes};
 use crate::etcd::http::{self as pages, Route};
 use crate::etcd::{Code, Status};
@@ -19,16 +19,15 @@ use http::header::{
     CONNECTION, HOST, HeaderName, HeaderValue, LOCATION, ORIGIN,
 };
 use http::request::Parts;
-use http::{Request, Response, StatusCode, Version};
-use hyper::body::Incoming;
-use std::convert::Infallible;
+use http::{Response, StatusCode, Version};
+
 use std::rc::Rc;
 use std::sync::Arc;
 
 /// Returns an error response unless the request names exactly one host.
 fn check_host(head: &Parts) -> Option<Response<Body>> {
     let what = match head.headers.get_all(HOST).iter().count() {
-        0 if head.version == Version::HTTP_11 => "400 Bad Request: missing required Host header",
+        0 if head.version >= Version::HTTP_11 => "400 Bad Request: missing required Host header",
         0 | 1 => return None,
         _ => "400 Bad Request",
     };
@@ -57,52 +56,42 @@ fn redirect(head: &Parts, route: Route) -> Option<Response<Body>> {
     Some(response)
 }
 
-/// Answers a request, and counts it as being served until the response has been sent.
-pub async fn handle_request(
-    conn: Rc<Http1Connection>,
-    request: Request<Incoming>,
-) -> Result<Response<Body>, Infallible> {
-    let active = ActiveRequest::begin(&conn);
-    let mut response = respond_if_allowed(&conn, request).await;
-    response.body_mut().request = Some(active);
-    Ok(response)
-}
-
-/// Answers a request if its host and its origin are allowed. Every request over HTTP/1.1 passes
+/// Answers a request if its host and its origin are allowed. Every request that is not gRPC passes
 /// through here.
-async fn respond_if_allowed(
-    conn: &Rc<Http1Connection>,
-    request: Request<Incoming>,
+pub async fn respond_if_allowed(
+    exchange: Rc<Exchange>,
+    mut head: Parts,
+    body: Box<dyn RequestBody>,
 ) -> Response<Body> {
-    let (mut head, body) = request.into_parts();
+    let exchange = &exchange;
     if let Some(response) = check_host(&head) {
         return response;
     }
     let route = pages::route(head.method.as_str(), head.uri.path());
-    let route = restrict_route(&conn.handle, route);
-    if conn.handle.listener_kind == ListenerKind::Metrics {
-        return respond(conn, route, &head, body).await;
+    let route = restrict_route(&exchange.handle, route);
+    if exchange.handle.listener_kind == ListenerKind::Metrics {
+        return respond(exchange, route, &head, body).await;
     }
-    let access = Arc::clone(&conn.handle.context.access);
+    let access = Arc::clone(&exchange.handle.context.access);
     let text = |name: HeaderName| head.headers.get(name).and_then(|value| value.to_str().ok());
     // With TLS, the browser has checked the name against the certificate.
-    if !conn.is_encrypted
+    if !exchange.is_encrypted
         && let Some(name) = access.disallowed_host(text(HOST).unwrap_or_default())
     {
         return build_response(421, PLAIN, disallowed_host_text(name));
     }
     let origin = access.allowed_origin(text(ORIGIN));
     let origin = origin.and_then(|origin| HeaderValue::from_str(origin).ok());
-    match Origin::of(&head.headers, conn.is_encrypted) {
+    match Origin::of(&head.headers, exchange.is_encrypted) {
         Origin::Foreign(site) if is_gateway(route) && access.allowed_origin(site).is_none() => {
-            return refuse_origin(&conn.handle, site);
+            return refuse_origin(&exchange.handle, site);
         }
         // From here on, the header marks a request from another site, for which `CallToken` does not
         // let the client's certificate count.
         Origin::Own => drop(head.headers.remove(ORIGIN)),
         Origin::Absent | Origin::Foreign(_) => {}
     }
-    let mut response = respond(conn, route, &head, body).await;
+    let mut response = respond(exchange, route, &head, body).await;
     if let Some(origin) = origin {
         let headers = response.headers_mut();
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
@@ -132,32 +121,32 @@ fn refuse_origin(handle: &ConnectionHandle, site: Option<&str>) -> Response<Body
 }
 
 async fn respond(
-    conn: &Rc<Http1Connection>,
+    exchange: &Rc<Exchange>,
     route: Route,
     head: &Parts,
-    body: Incoming,
+    body: Box<dyn RequestBody>,
 ) -> Response<Body> {
     let query = head.uri.query();
     if let Some(response) = redirect(head, route) {
         return response;
     }
     match route {
-        Route::Call(path) => gateway::respond(conn, path, head, body).await,
-        Route::Health => health::respond(conn, query).await,
+        Route::Call(path) => gateway::respond(exchange, path, head, body).await,
+        Route::Health => health::respond(exchange, query).await,
         Route::Checks(checks, is_liveness) => {
-            health::respond_to_checks(conn, checks, is_liveness, query).await
+            health::respond_to_checks(exchange, checks, is_liveness, query).await
         }
         Route::Version => {
-            let cluster_version = health::member_status(conn).cluster_version;
+            let cluster_version = health::member_status(exchange).cluster_version;
             build_response(200, JSON, pages::version(VERSION, cluster_version))
         }
         Route::Metrics => build_response(
             200,
             exposition::CONTENT_TYPE,
-            conn.handle.context.metrics_text(),
+            exchange.handle.context.metrics_text(),
         ),
-        Route::Overview => overview::respond(conn, head).await,
-        Route::Prefixes => prefixes::respond(conn, head).await,
+        Route::Overview => overview::respond(exchange, head).await,
+        Route::Prefixes => prefixes::respond(exchange, head).await,
         Route::Preflight(_) => empty_response(StatusCode::OK),
         Route::UnknownCall | Route::GatewayRoot => {
             error_response(&Status::new(Code::NotFound, "Not Found"))
@@ -165,9 +154,9 @@ async fn respond(
         Route::CallMethodNotAllowed => {
             error_response(&Status::new(Code::Unimplemented, "Method Not Allowed"))
         }
-        Route::Dashboard => dashboard::respond(&conn.handle.context.access, head)
-            .unwrap_or_else(|| not_found(&conn.handle, head)),
-        Route::NotFound => not_found(&conn.handle, head),
+        Route::Dashboard => dashboard::respond(&exchange.handle.context.access, head)
+            .unwrap_or_else(|| not_found(&exchange.handle, head)),
+        Route::NotFound => not_found(&exchange.handle, head),
         Route::MethodNotAllowed => method_not_allowed("GET"),
     }
 }

@@ -1,6 +1,6 @@
 //! `/ui`: the files of the dashboard. They contain no data of the store, so they need no user.
 
-use super::body::{Body, Content, JSON, build_response, empty_response, method_not_allowed};
+use super::body::{Body, JSON, build_response, empty_response, method_not_allowed};
 use super::json_text::UnsentText;
 use crate::dashboard;
 use crate::runtime::network::access::HttpAccess;
@@ -33,7 +33,7 @@ pub fn respond(access: &HttpAccess, head: &Parts) -> Option<Response<Body>> {
         Some("settings.json") => build_response(200, JSON, dashboard::settings(access.ui_editing)),
         Some(name) => {
             let (content_type, text) = dashboard::file(name)?;
-            let content = Content::Text(UnsentText::from_static(text));
+            let content = Body::Text(UnsentText::from_static(text));
             build_response(200, content_type, content)
         }
     };

@@ -1,6 +1,5 @@
-//! The responses over HTTP/1.1, and their bodies.
+//! The responses, and their bodies.
 
-use super::connection::ActiveRequest;
 use super::json_chunks::{BrokenResponse, JsonChunks};
 use super::json_lines::JsonLines;
 use super::json_text::UnsentText;
@@ -12,83 +11,52 @@ use http::header::{
     ALLOW, CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{Response, StatusCode};
-use http_body::Frame;
-use std::pin::Pin;
 use std::task::{Context, Poll};
 
 /// The body of a response.
-pub struct Body {
-    content: Content,
-    /// The request, which counts as being served until the body is dropped.
-    pub request: Option<ActiveRequest>,
-}
-
-/// The content of a body.
-pub enum Content {
+pub enum Body {
     /// A complete text.
     Text(UnsentText),
     /// One line for each message of a stream.
-    Lines(JsonLines),
+    Lines(Box<JsonLines>),
     /// The chunks of a long response, converted as they arrive.
-    Chunks(JsonChunks),
-}
-
-impl From<Content> for Body {
-    fn from(content: Content) -> Body {
-        Body {
-            content,
-            request: None,
-        }
-    }
+    Chunks(Box<JsonChunks>),
 }
 
 impl From<String> for Body {
     fn from(text: String) -> Body {
-        Content::Text(UnsentText::new(text, None)).into()
+        Body::Text(UnsentText::new(text, None))
     }
 }
 
-impl http_body::Body for Body {
-    type Data = Bytes;
-    type Error = BrokenResponse;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
+impl Body {
+    /// Returns the next piece; `None` at the end.
+    pub fn poll_piece(
+        &mut self,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BrokenResponse>>> {
-        let chunk = match &mut self.content {
-            Content::Chunks(json_chunks) => {
-                let chunk = json_chunks.poll_chunk(cx);
-                return chunk.map(|chunk| chunk.map(|chunk| chunk.map(Frame::data)));
-            }
-            Content::Lines(json_lines) => match json_lines.poll_piece(cx) {
+    ) -> Poll<Option<Result<Bytes, BrokenResponse>>> {
+        let piece = match self {
+            Body::Chunks(json_chunks) => return json_chunks.poll_chunk(cx),
+            Body::Lines(json_lines) => match json_lines.poll_piece(cx) {
                 Poll::Pending => return Poll::Pending,
-                Poll::Ready(Some(Ok(piece))) => piece,
+                Poll::Ready(Some(Ok(piece))) => Some(piece),
                 Poll::Ready(last) => {
-                    self.content = Content::Text(UnsentText::default());
-                    let Some(Err(status)) = last else {
-                        return Poll::Ready(None);
-                    };
-                    pages::stream_error_json(&status).into()
+                    *self = Body::Text(UnsentText::default());
+                    let error = last.and_then(Result::err);
+                    error.map(|status| pages::stream_error_json(&status).into())
                 }
             },
-            Content::Text(text) => match text.next_piece() {
-                Some(piece) => piece,
-                None => return Poll::Ready(None),
-            },
+            Body::Text(text) => text.next_piece(),
         };
-        Poll::Ready(Some(Ok(Frame::data(chunk))))
+        Poll::Ready(piece.map(Ok))
     }
 
-    fn size_hint(&self) -> http_body::SizeHint {
-        match &self.content {
-            Content::Text(text) => http_body::SizeHint::with_exact(text.len() as u64),
-            Content::Lines(_) | Content::Chunks(_) => http_body::SizeHint::default(),
+    /// Returns the length of the rest, if it is known.
+    pub fn exact_length(&self) -> Option<usize> {
+        match self {
+            Body::Text(text) => Some(text.len()),
+            Body::Lines(_) | Body::Chunks(_) => None,
         }
-    }
-
-    fn is_end_stream(&self) -> bool {
-        matches!(&self.content, Content::Text(text) if text.len() == 0)
     }
 }
 

@@ -1,9 +1,10 @@
 //! Streams through the JSON gateway. The body is a sequence of JSON texts, one per message; each
 //! response is a `result` on a line of its own, sent as soon as it exists.
 
-use super::connection::{Http1Connection, UnsentBytes};
+use super::exchange::{Exchange, UnsentBytes};
 use super::json_text::{UnsentText, convert_text};
 use super::metadata::Metadata;
+use super::request_body::RequestBody;
 use crate::etcd::http as pages;
 use crate::etcd::json::Splitter;
 use crate::etcd::json::schema::GatewayCall;
@@ -12,8 +13,7 @@ use crate::limits;
 use crate::runtime::network::token::CallToken;
 use crate::runtime::observability::metrics::MethodMetrics;
 use bytes::Bytes;
-use http_body::Body as _;
-use hyper::body::Incoming;
+
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
@@ -23,7 +23,7 @@ type Conversion = Pin<Box<dyn Future<Output = Result<UnsentText, Status>>>>;
 
 /// A stream of requests and responses.
 pub struct JsonLines {
-    conn: Rc<Http1Connection>,
+    exchange: Rc<Exchange>,
     path: &'static GatewayCall,
     /// The number by which the front identifies the stream.
     number: u64,
@@ -32,7 +32,7 @@ pub struct JsonLines {
     requires_leader: bool,
     token: CallToken,
     /// The request body, until it ends.
-    body: Option<Incoming>,
+    body: Option<Box<dyn RequestBody>>,
     text: Splitter,
     /// The number of bytes of `text` that count against the front's budget for input.
     kept: usize,
@@ -56,22 +56,22 @@ pub struct JsonLines {
 impl JsonLines {
     /// Creates the stream; reads nothing yet.
     pub fn new(
-        conn: &Rc<Http1Connection>,
+        exchange: &Rc<Exchange>,
         path: &'static GatewayCall,
-        body: Incoming,
+        body: Box<dyn RequestBody>,
         deadline_ns: u64,
         metadata: Metadata,
     ) -> JsonLines {
-        let counters = &conn.handle.context.counters;
+        let counters = &exchange.handle.context.counters;
         counters.calls(path.1).started.add(1);
         counters.clients[metadata.version][1].add(1);
         if metadata.requires_leader {
-            conn.handle.require_leader();
+            exchange.require_leader();
         }
         JsonLines {
-            conn: Rc::clone(conn),
+            exchange: Rc::clone(exchange),
             path,
-            number: conn.add_call(),
+            number: exchange.add_call(path.1),
             deadline_ns,
             requires_leader: metadata.requires_leader,
             token: metadata.token.clone(),
@@ -84,9 +84,9 @@ impl JsonLines {
             ready_for_chunk: false,
             conversion: None,
             line: UnsentText::default(),
-            failed: metadata.check_leader(&conn.handle).err(),
+            failed: metadata.check_leader(&exchange.handle).err(),
             over: false,
-            began_ns: conn.handle.now_ns(),
+            began_ns: exchange.handle.now_ns(),
         }
     }
 
@@ -95,7 +95,7 @@ impl JsonLines {
     }
 
     fn counters(&self) -> &MethodMetrics {
-        self.conn.handle.context.counters.calls(self.method())
+        self.exchange.handle.context.counters.calls(self.method())
     }
 
     /// Waits for the first line, which shows whether the stream is accepted or refused.
@@ -119,14 +119,14 @@ impl JsonLines {
         if self.over {
             return Poll::Ready(None);
         }
-        let conn = Rc::clone(&self.conn);
-        if conn.handle.context.is_stopping() {
+        let exchange = Rc::clone(&self.exchange);
+        if exchange.handle.context.is_stopping() {
             return self.refuse(crate::api::Error::Stopped.into());
         }
-        if conn.is_past_deadline(self.deadline_ns) {
+        if exchange.is_past_deadline(self.deadline_ns) {
             return self.refuse(timeout::deadline_exceeded());
         }
-        if self.requires_leader && conn.handle.take_leader_loss() {
+        if self.requires_leader && exchange.has_lost_leader() {
             return self.refuse(crate::api::Error::NoLeader.into());
         }
         if self.conversion.is_some() {
@@ -140,14 +140,14 @@ impl JsonLines {
             self.body = None;
         }
         if self.ready_for_chunk {
-            if !conn.may_write_chunk(cx) {
+            if !exchange.may_write_chunk(cx) {
                 return Poll::Pending;
             }
             self.ready_for_chunk = false;
-            conn.handle.continue_response(self.number);
+            exchange.continue_response(self.number);
         }
-        conn.take_responses();
-        match conn.next_response(self.number) {
+        exchange.take_responses();
+        match exchange.next_response(self.number) {
             Some(Ok((framed, more))) => {
                 self.ready_for_chunk = more;
                 if !more && !self.method().is_subscription() {
@@ -176,7 +176,7 @@ impl JsonLines {
     /// Begins to convert a message.
     fn convert(&mut self, framed: Bytes) {
         let (path, bytes) = (self.path, framed.len());
-        let unsent_bytes = UnsentBytes::new(&self.conn, bytes);
+        let unsent_bytes = UnsentBytes::new(&self.exchange, bytes);
         self.conversion = Some(Box::pin(async move {
             let convert = move || pages::answer(path, &framed[message::PREFIX_BYTES..]);
             let text = convert_text(bytes, convert).await?;
@@ -208,7 +208,7 @@ impl JsonLines {
     /// Ends the stream and counts its outcome, once.
     fn end(&mut self, code: Code) {
         if !std::mem::replace(&mut self.over, true) {
-            let took_ns = self.conn.handle.now_ns().saturating_sub(self.began_ns);
+            let took_ns = self.exchange.handle.now_ns().saturating_sub(self.began_ns);
             self.counters().record_end(code, took_ns);
         }
     }
@@ -229,16 +229,9 @@ impl JsonLines {
             if full {
                 return Ok(());
             }
-            match Pin::new(body).poll_frame(cx) {
+            match body.poll_data(cx) {
                 Poll::Pending => return Ok(()),
-                Poll::Ready(Some(Ok(frame))) => {
-                    if let Ok(data) = frame.into_data() {
-                        self.text.push(&data);
-                    }
-                }
-                Poll::Ready(Some(Err(_))) => {
-                    return Err(Status::new(Code::Canceled, "the body is incomplete"));
-                }
+                Poll::Ready(Some(data)) => self.text.push(&data?),
                 Poll::Ready(None) => {
                     self.body = None;
                     while let Some(text) = self.text.next_message() {
@@ -257,8 +250,7 @@ impl JsonLines {
 
     /// Whether the front accepts the next message. If not, it wakes the task later.
     fn has_room(&self) -> bool {
-        let handle = &self.conn.handle;
-        handle.can_accept_call() && handle.has_room_for_call(self.method(), self.text.len())
+        self.exchange.has_room_for(self.method(), self.text.len())
     }
 
     fn call(&mut self, text: &[u8]) -> Result<(), Status> {
@@ -271,14 +263,8 @@ impl JsonLines {
         let message = pages::message(self.path, text, self.bytes_max())?;
         self.unanswered += usize::from(method.has_response_per_message());
         self.counters().received.add(1);
-        let now_ns = self.conn.handle.now_ns();
-        self.conn.handle.call(
-            self.token.credentials(),
-            self.number,
-            method,
-            &message,
-            now_ns,
-        );
+        let by = self.token.credentials();
+        self.exchange.send(by, self.number, method, &message);
         Ok(())
     }
 
@@ -290,7 +276,7 @@ impl JsonLines {
             let text = "grpc: received message larger than max";
             return Err(Status::new(Code::ResourceExhausted, text));
         }
-        if !self.conn.handle.charge_input(keeps, self.kept) {
+        if !self.exchange.charge_input(keeps, self.kept) {
             self.kept = 0;
             return Err(crate::api::Error::TooManyRequests.into());
         }
@@ -302,14 +288,14 @@ impl JsonLines {
     /// Reports to the front that an incomplete message begins now, or that it is complete.
     fn set_partial(&mut self, partial: bool) {
         if partial != std::mem::replace(&mut self.partial, partial) {
-            let since_ns = partial.then(|| self.conn.handle.now_ns());
-            self.conn.handle.set_partial_since(since_ns);
+            let since_ns = partial.then(|| self.exchange.handle.now_ns());
+            self.exchange.set_partial_since(since_ns);
         }
     }
 
     /// The longest message of a stream.
     fn bytes_max(&self) -> usize {
-        let bytes_max = self.conn.handle.message_bytes_max();
+        let bytes_max = self.exchange.handle.message_bytes_max();
         bytes_max.min(limits::WHOLE_MESSAGE_BYTES_MAX)
     }
 }
@@ -317,9 +303,9 @@ impl JsonLines {
 impl Drop for JsonLines {
     fn drop(&mut self) {
         self.end(Code::Canceled);
-        self.conn.remove_call(self.number);
-        self.conn.handle.charge_input(0, self.kept);
+        self.exchange.remove_call(self.number);
+        self.exchange.charge_input(0, self.kept);
         self.set_partial(false);
-        self.conn.handle.end_call(self.number);
+        self.exchange.handle.end_call(self.number);
     }
 }

@@ -1,7 +1,7 @@
 //! Response streams through the JSON gateway: each chunk is converted to text and sent, then the
 //! next one is requested once the socket has accepted it.
 
-use super::connection::{Http1Connection, ResponseStart, UnsentBytes};
+use super::exchange::{Exchange, ResponseStart, UnsentBytes};
 use crate::etcd::json::JsonStreamWriter;
 use crate::etcd::json::schema::GatewayCall;
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
-/// The response broke off. The connection is closed, so the client sees that the response is
+/// The response broke off. The connection is closed or the stream reset, so the client sees that the response is
 /// incomplete.
 #[derive(Debug)]
 pub struct BrokenResponse;
@@ -24,7 +24,7 @@ impl std::error::Error for BrokenResponse {}
 
 /// A response whose first chunk has arrived.
 pub struct JsonChunks {
-    conn: Rc<Http1Connection>,
+    exchange: Rc<Exchange>,
     /// The number by which the front identifies the call.
     number: u64,
     text: JsonStreamWriter,
@@ -42,14 +42,14 @@ pub struct JsonChunks {
 impl JsonChunks {
     /// Creates the response to call `number`, which begins with `first`.
     pub fn new(
-        conn: &Rc<Http1Connection>,
+        exchange: &Rc<Exchange>,
         path: &'static GatewayCall,
         number: u64,
         first: ResponseStart,
     ) -> JsonChunks {
         let (_, _, _, fields) = path;
         JsonChunks {
-            conn: Rc::clone(conn),
+            exchange: Rc::clone(exchange),
             number,
             text: JsonStreamWriter::new(fields),
             chunk: Some(first.message),
@@ -75,7 +75,7 @@ impl JsonChunks {
                 Poll::Ready(Ok(())) => {}
             }
         }
-        if !self.conn.may_write_chunk(cx) {
+        if !self.exchange.may_write_chunk(cx) {
             return Poll::Pending;
         }
         let chunk = self.chunk.take().unwrap_or_default();
@@ -90,10 +90,10 @@ impl JsonChunks {
     /// Requests the next chunk from the front.
     fn next(&mut self) -> Poll<Result<(), BrokenResponse>> {
         if !std::mem::replace(&mut self.requested, true) {
-            self.conn.handle.continue_response(self.number);
+            self.exchange.continue_response(self.number);
         }
-        self.conn.take_responses();
-        match self.conn.next_response(self.number) {
+        self.exchange.take_responses();
+        match self.exchange.next_response(self.number) {
             // The front wakes the task when it has the chunk.
             None => Poll::Pending,
             Some(Err(_)) => {
@@ -101,7 +101,7 @@ impl JsonChunks {
                 Poll::Ready(Err(BrokenResponse))
             }
             Some(Ok((chunk, more))) => {
-                self.unsent_bytes = Some(UnsentBytes::new(&self.conn, chunk.len()));
+                self.unsent_bytes = Some(UnsentBytes::new(&self.exchange, chunk.len()));
                 self.chunk = Some(chunk);
                 (self.more, self.requested) = (more, false);
                 Poll::Ready(Ok(()))
@@ -112,9 +112,9 @@ impl JsonChunks {
 
 impl Drop for JsonChunks {
     fn drop(&mut self) {
-        self.conn.remove_call(self.number);
+        self.exchange.remove_call(self.number);
         if self.more {
-            self.conn.handle.end_call(self.number);
+            self.exchange.handle.end_call(self.number);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! `/quoin/overview`. The front permits it to those who may call `Status`.
 
-use super::body::{Body, JSON, build_response, error_response, refusal_response};
-use super::connection::Http1Connection;
-use crate::etcd::timeout::NO_DEADLINE_NS;
+use super::body::{Body, JSON, build_response, error_response};
+use super::exchange::Exchange;
+use super::user::refusal;
 use crate::etcd::{Code, Method, Status};
 use crate::runtime::async_io::timer::sleep;
 use crate::runtime::network::token::CallToken;
@@ -17,13 +17,12 @@ use std::time::{Duration, Instant};
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Answers a request for the page.
-pub async fn respond(conn: &Rc<Http1Connection>, head: &Parts) -> Response<Body> {
-    let (token, context) = (CallToken::of_http1(&head.headers), &conn.handle.context);
-    let check = conn.call(token.credentials(), Method::Status, &[], NO_DEADLINE_NS);
-    if let Err(status) = check.await {
-        return refusal_response(&status);
+pub async fn respond(exchange: &Rc<Exchange>, head: &Parts) -> Response<Body> {
+    let (token, context) = (CallToken::of_http1(&head.headers), &exchange.handle.context);
+    if let Some(response) = refusal(exchange, token.credentials(), Method::Status).await {
+        return response;
     }
-    let user = (conn.handle).with_front(|front| front.user(token.credentials()));
+    let user = (exchange.handle).with_front(|front| front.user(token.credentials()));
     let (reports, began) = (&context.metrics.reports, Instant::now());
     reports.request();
     while reports.is_pending() && began.elapsed() < ROUND {

@@ -1,7 +1,7 @@
 //! The health of the member, for load balancers and Kubernetes.
 
 use super::body::{Body, PLAIN, build_response};
-use super::connection::Http1Connection;
+use super::exchange::Exchange;
 use crate::etcd::http::{self as pages, Check};
 use crate::etcd::timeout::NO_DEADLINE_NS;
 use crate::etcd::{MemberStatus, Method};
@@ -11,8 +11,8 @@ use http::Response;
 use std::rc::Rc;
 
 /// Answers `/health`.
-pub async fn respond(conn: &Rc<Http1Connection>, query: Option<&str>) -> Response<Body> {
-    let member_status = member_status(conn);
+pub async fn respond(exchange: &Rc<Exchange>, query: Option<&str>) -> Response<Body> {
+    let member_status = member_status(exchange);
     let counts = |name| !pages::query(query, "exclude").any(|alarm| alarm == name);
     let serializable = pages::query(query, "serializable").any(|value| value == "true");
     let reason = if member_status.is_corrupt && counts("CORRUPT") {
@@ -22,10 +22,10 @@ pub async fn respond(conn: &Rc<Http1Connection>, query: Option<&str>) -> Respons
     } else if member_status.leader == 0 && !serializable {
         Some("RAFT NO LEADER".to_owned())
     } else {
-        let read = read(conn, serializable).await;
+        let read = read(exchange, serializable).await;
         read.err().map(|reason| format!("RANGE ERROR:{reason}"))
     };
-    let counters = &conn.handle.context.counters;
+    let counters = &exchange.handle.context.counters;
     let code = match reason {
         None => {
             counters.healthy.add(1);
@@ -41,7 +41,7 @@ pub async fn respond(conn: &Rc<Http1Connection>, query: Option<&str>) -> Respons
 
 /// Answers `/livez` and `/readyz`, and the paths of single checks.
 pub async fn respond_to_checks(
-    conn: &Rc<Http1Connection>,
+    exchange: &Rc<Exchange>,
     checks: &[Check],
     is_liveness: bool,
     query: Option<&str>,
@@ -53,16 +53,18 @@ pub async fn respond_to_checks(
         }
         let result = match check {
             // A restart would only interrupt the snapshot for which this member waits.
-            Check::SerializableRead if is_liveness && member_status(conn).has_no_store => Ok(()),
-            Check::SerializableRead => read(conn, true).await,
-            Check::LinearizableRead => match founding(conn) {
-                waiting if waiting.is_empty() => read(conn, false).await,
+            Check::SerializableRead if is_liveness && member_status(exchange).has_no_store => {
+                Ok(())
+            }
+            Check::SerializableRead => read(exchange, true).await,
+            Check::LinearizableRead => match founding(exchange) {
+                waiting if waiting.is_empty() => read(exchange, false).await,
                 waiting => Err(waiting),
             },
-            Check::NonLearner if member_status(conn).is_learner => {
+            Check::NonLearner if member_status(exchange).is_learner => {
                 Err("server is a learner".to_owned())
             }
-            Check::DataCorruption if member_status(conn).is_corrupt => {
+            Check::DataCorruption if member_status(exchange).is_corrupt => {
                 Err("alarm activated: CORRUPT".to_owned())
             }
             // Without an alarm, the check for corruption passes: other damage ends the process or
@@ -70,7 +72,7 @@ pub async fn respond_to_checks(
             Check::DataCorruption | Check::NonLearner => Ok(()),
         };
         let counters =
-            &conn.handle.context.counters.checks[*check as usize][usize::from(is_liveness)];
+            &exchange.handle.context.counters.checks[*check as usize][usize::from(is_liveness)];
         counters[usize::from(result.is_err())].add(1);
         results.push((*check, result));
     }
@@ -79,25 +81,25 @@ pub async fn respond_to_checks(
     build_response(if healthy { 200 } else { 503 }, PLAIN, text)
 }
 
-fn founding(conn: &Http1Connection) -> String {
-    lock(&conn.handle.context.metrics.founding).clone()
+fn founding(exchange: &Exchange) -> String {
+    lock(&exchange.handle.context.metrics.founding).clone()
 }
 
-pub fn member_status(conn: &Http1Connection) -> MemberStatus {
-    let front = conn.handle.context.front.borrow();
+pub fn member_status(exchange: &Exchange) -> MemberStatus {
+    let front = exchange.handle.context.front.borrow();
     front.member_metrics().member_status
 }
 
 /// Checks that a read succeeds: of this member's state if `serializable`, and of the newest state
 /// otherwise.
-async fn read(conn: &Rc<Http1Connection>, serializable: bool) -> Result<(), String> {
+async fn read(exchange: &Rc<Exchange>, serializable: bool) -> Result<(), String> {
     // A range request for one key: field 1 is the key, 3 the limit, 8 omits the values.
     let mut message = b"\x0a\x06health\x18\x01\x40\x01".to_vec();
     if serializable {
         // Field 7: serializable.
         message.extend_from_slice(&[0x38, 1]);
     }
-    match conn
+    match exchange
         .call(Credentials::Server, Method::Range, &message, NO_DEADLINE_NS)
         .await
     {

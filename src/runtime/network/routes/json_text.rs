@@ -1,6 +1,6 @@
 //! Converts messages to and from JSON, and sends long texts in pieces.
 
-use super::connection::UnsentBytes;
+use super::exchange::UnsentBytes;
 use crate::limits;
 use crate::runtime::async_io::task::run_blocking;
 use bytes::Bytes;
