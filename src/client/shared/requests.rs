@@ -21,6 +21,18 @@ const ANSWER_TIME_MAX: Duration = Duration::from_millis(900);
 /// Larger buffers are freed after their bytes have been sent.
 const SPARE_BYTES_MAX: usize = 1 << 20;
 
+/// What a server's longest frame has beyond its `--max-request-bytes`.
+const FRAME_ALLOWANCE: usize = wire::FRAME_HEADER_BYTES + (512 << 10);
+
+/// Logs the numbers for which the errors of a request that is too large have no field.
+fn log_too_large(bytes: usize, frame_bytes_max: usize) {
+    let limit = frame_bytes_max.saturating_sub(FRAME_ALLOWANCE);
+    log::warn!(
+        target: "quoin::sizes",
+        "a request of {bytes} bytes is too large; the server's --max-request-bytes is {limit}"
+    );
+}
+
 /// The task or thread that waits for the reply to a request.
 pub trait Waiter {
     /// Passes the result to the task or thread, unless that has stopped waiting.
@@ -181,6 +193,9 @@ impl<W: Waiter> Requests<W> {
                     continue;
                 };
                 pending.record_denial(&mut reply);
+                if reply.refusal() == Some(Error::RequestTooLarge) {
+                    log_too_large(waiting.bytes, pending.frame_bytes_max);
+                }
                 let error = |refusal| Some(ClientError::Refused(refusal).at(&self.address));
                 match reply.refusal() {
                     // The caller stopped waiting, so the request may have failed only because its
@@ -303,6 +318,8 @@ struct Waiting<W> {
     waiter: W,
     write: bool,
     batch: u64,
+    /// The length of the request's frame.
+    bytes: usize,
     /// Whether nobody waits for the reply any more.
     cancelled: bool,
 }
@@ -407,7 +424,10 @@ impl<W> Pending<W> {
         let encoded = call.encode(id, timeout_ms, &mut self.out).and_then(|()| {
             match self.out.len() - start <= self.frame_bytes_max {
                 true => Ok(()),
-                false => Err(wire::Unencodable::TooLong),
+                false => {
+                    log_too_large(self.out.len() - start, self.frame_bytes_max);
+                    Err(wire::Unencodable::TooLong)
+                }
             }
         });
         match encoded {
@@ -417,6 +437,7 @@ impl<W> Pending<W> {
                     waiter,
                     write,
                     batch: self.batch,
+                    bytes: self.out.len() - start,
                     cancelled: false,
                 });
                 Ok(id)

@@ -25,7 +25,7 @@ impl CallToken {
         token.map_or(CallToken::Absent, CallToken::copy)
     }
 
-    /// Reads the headers of a request over HTTP/1.1. The router has removed `Origin` if it named the
+    /// Reads the headers of a request that is not gRPC. The router has removed `Origin` if it named the
     /// server itself.
     pub fn of_http1(headers: &HeaderMap) -> CallToken {
         let names = [

@@ -223,7 +223,10 @@ impl Watches {
                 match refused(reason.clone()) {
                     error if error.is_failed_login() => return Err(error),
                     error if error.auth_error().is_some() => {
-                        eprintln!("watch was canceled {}", error.in_brackets())
+                        eprintln!(
+                            "watch was canceled {}",
+                            context.explain(error).in_brackets()
+                        )
                     }
                     _ => eprintln!("watch was canceled ({reason})"),
                 }
