@@ -1,5 +1,6 @@
 //! The messages of etcd's Auth service.
 
+use super::hash_text;
 use super::records::Record;
 use super::{AuthState, Change, Class, Permission, ROOT, Role, User};
 use crate::api::{AuthError, Header};
@@ -176,9 +177,9 @@ fn decode_hash(password: &str, hashed: &str) -> Result<Vec<u8>, AuthError> {
     if !password.is_empty() || hashed.is_empty() {
         return Ok(Vec::new());
     }
-    let is_bcrypt = |hash: &Vec<u8>| hash.len() == 60 && hash.starts_with(b"$2") && hash.is_ascii();
-    let hash = STANDARD.decode(hashed).ok().filter(is_bcrypt);
-    hash.ok_or(AuthError::InvalidHash)
+    let hash = STANDARD.decode(hashed).ok();
+    let hash = hash.and_then(|hash| hash_text::normalize(&hash));
+    hash.map(String::into_bytes).ok_or(AuthError::InvalidHash)
 }
 
 fn grant<'a>(request: &Request<'a>) -> Result<AuthCall<'a>, Malformed> {

@@ -4,7 +4,7 @@
 //! - `class` says what each request needs, and `rights` whether a user has that.
 //! - `stamp` is the note of that check, with which a write enters the log.
 //! - `calls` has the messages of etcd's Auth service.
-//! - `tokens`, `jwt` and `passwords` prove who a client is.
+//! - `tokens`, `jwt`, `passwords` and `hash_text` prove who a client is.
 
 #![forbid(unsafe_code)]
 
@@ -17,6 +17,7 @@ mod class;
 mod format_tests;
 #[doc(hidden)]
 pub mod fuzz;
+mod hash_text;
 #[cfg(feature = "server")]
 pub mod jwt;
 mod key_set;

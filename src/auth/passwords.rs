@@ -1,13 +1,15 @@
 //! The work with a password, which takes about a tenth of a second and so never runs on a worker.
 
+pub use super::hash_text::COSTS;
+
+use super::hash_text;
 use super::tokens::{Login, Tokens};
 use crate::api::AuthError;
 use std::sync::Arc;
 
-/// The longest password. bcrypt would ignore the rest of a longer one.
+/// The longest new password. bcrypt ignores the rest of a longer one, and so does a login, because etcd
+/// 3.4 has accepted such passwords.
 pub const PASSWORD_BYTES_MAX: usize = 72;
-/// The costs that bcrypt supports. Each step doubles the time.
-pub const COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 /// The cost unless the operator chooses another.
 pub const COST_DEFAULT: u32 = 10;
 
@@ -71,6 +73,5 @@ fn hash(password: &[u8], cost: u32, salt: [u8; 16]) -> Result<String, AuthError>
 }
 
 fn matches(password: &[u8], hash: &[u8]) -> bool {
-    let verify = |hash| bcrypt::verify(password, hash).unwrap_or(false);
-    password.len() <= PASSWORD_BYTES_MAX && str::from_utf8(hash).is_ok_and(verify)
+    hash_text::normalize(hash).is_some_and(|hash| bcrypt::verify(password, &hash).unwrap_or(false))
 }

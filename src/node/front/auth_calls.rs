@@ -116,11 +116,12 @@ impl AuthCalls {
         let hash = turn
             .root()
             .and_then(|root| passwords::password_hash(root, user));
-        let is_short = user.len() <= AUTH_NAME_BYTES_MAX && password.len() <= PASSWORD_BYTES_MAX;
+        // No more counts, so no more takes memory while the login waits.
+        let password = password.get(..PASSWORD_BYTES_MAX).unwrap_or(password);
         // Only an unknown name fails in this way before its password is compared.
         let is_known = !matches!(hash, Ok(Err(AuthError::LoginFailed)));
         let error = match hash.map_err(|error| client.shared.report_damage(error))? {
-            Ok(_) if is_short => {
+            Ok(_) if user.len() <= AUTH_NAME_BYTES_MAX => {
                 let purpose = Purpose::Login(user.to_owned());
                 self.queue(client, pending, info, password, purpose)?;
                 client.connection.identity.is_paused = client.connection.calls.is_none();

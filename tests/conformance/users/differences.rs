@@ -81,8 +81,6 @@ fn passwords_and_permissions_differ_as_listed() {
             json!({"name": "hashed", "hashedPassword": key("x")}),
         );
         side.assert_outcome(&root, change, [SERVED, AuthError::InvalidHash.message()]);
-        root.expect(Method::UserAdd, login("long", &"x".repeat(72)).1);
-        side.assert_outcome(&anyone, login("long", &"x".repeat(73)), [SERVED, failed]);
         let role = (Method::RoleAdd, json!({"name": "x".repeat(1025)}));
         side.assert_outcome(&root, role, [SERVED, AuthError::NameTooLong.message()]);
 
