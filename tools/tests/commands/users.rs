@@ -98,8 +98,8 @@ fn every_command_works_with_a_password_and_with_a_certificate() {
     let logins = records.matches(r#""call":"Authenticate","user":"root""#);
     assert_eq!(
         logins.count(),
-        2,
-        "one for each run with a password: {records}"
+        3,
+        "one for each run with a password, and one for 'auth enable': {records}"
     );
     let app = "quoinctl --user app:hunter3";
     assert_eq!(
@@ -324,13 +324,12 @@ fn an_empty_password_causes_a_warning() {
         let warning = format!("anybody can now log in as {name};");
         assert!(said.contains(&warning), "{said}");
     }
-    for command in [
-        "user add c:secret",
-        "user add d --no-password",
-        "auth enable",
-    ] {
+    for command in ["user add c:secret", "user add d --no-password"] {
         assert_eq!(run(command)[1], "");
     }
+    let [printed, said] = run("auth enable");
+    assert_eq!(printed, "Authentication Enabled\n");
+    assert!(said.contains("anybody can log in as root"), "{said}");
     let [printed, said] = run("--user root: user passwd c --interactive=false </dev/null");
     assert_eq!(printed, "Password updated\n");
     assert!(said.contains("nobody can log in as c"), "{said}");
@@ -338,4 +337,7 @@ fn an_empty_password_causes_a_warning() {
         let said = place.refusal(&format!("quoinctl --user c:{password} user get c"));
         assert!(said.contains("authentication failed"), "{said}");
     }
+    run("--user root: user passwd root --interactive=false <<<secret");
+    run("--user root:secret auth disable");
+    assert_eq!(run("auth enable")[1], "");
 }
