@@ -16,9 +16,11 @@ pub const COST_DEFAULT: u32 = 10;
 /// A piece of work for the password thread. Its result depends on nothing else.
 #[expect(missing_docs, reason = "the names say it")]
 pub enum PasswordJob {
-    /// Hashes a new password; `cost` is one of [`COSTS`].
+    /// Hashes a new password; `cost` is one of [`COSTS`]. If the user's `current` hash is of this
+    /// password and cost, it is the result: by that, fronts know that the password has stayed the same.
     Hash {
         password: Vec<u8>,
+        current: Vec<u8>,
         cost: u32,
         salt: [u8; 16],
     },
@@ -47,9 +49,10 @@ impl PasswordJob {
         PasswordResult(match self {
             PasswordJob::Hash {
                 password,
+                current,
                 cost,
                 salt,
-            } => hash(&password, cost, salt),
+            } => hash(&password, &current, cost, salt),
             PasswordJob::Login {
                 password,
                 hash,
@@ -63,9 +66,15 @@ impl PasswordJob {
     }
 }
 
-fn hash(password: &[u8], cost: u32, salt: [u8; 16]) -> Result<String, AuthError> {
+fn hash(password: &[u8], current: &[u8], cost: u32, salt: [u8; 16]) -> Result<String, AuthError> {
     if password.len() > PASSWORD_BYTES_MAX {
         return Err(AuthError::PasswordTooLong);
+    }
+    if current.starts_with(format!("$2a${cost:02}$").as_bytes())
+        && matches(password, current)
+        && let Ok(current) = str::from_utf8(current)
+    {
+        return Ok(current.to_owned());
     }
     let parts = bcrypt::hash_with_salt(password, cost, salt).expect("the cost was checked");
     // This is the version that etcd writes.

@@ -7,6 +7,7 @@ use crate::limits;
 use quoin_storage::mvcc::{Error, lease};
 use quoin_storage::tree::TreeRead;
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hasher};
 use std::sync::Arc;
 
 /// The roles of a user, and their merged permissions, at one revision of the auth store.
@@ -20,6 +21,8 @@ pub struct Rights {
     pub is_root: bool,
     /// See [`User::password_revision`].
     pub password_revision: u64,
+    /// A digest of the password's hash, if the user has one. It stays if the same password is set again.
+    pub password_digest: Option<u64>,
     /// The last revision of the auth store at which the user may have lost something. Whatever was
     /// permitted at this revision or later still is.
     pub restricted_revision: u64,
@@ -55,6 +58,7 @@ impl Rights {
         Ok(Rights {
             exists: true,
             password_revision: user.password_revision,
+            password_digest: (!user.hash.is_empty()).then(|| digest(&user.hash)),
             read: keys(Permission::READ),
             write: keys(Permission::WRITE),
             roles: user.roles,
@@ -125,6 +129,13 @@ impl Rights {
         let own = size_of::<Rights>() + 2 * self.user.len() + roles.sum::<usize>();
         own + self.read.bytes() + self.write.bytes()
     }
+}
+
+/// Only `root` chooses hashes, so this need not resist an attacker.
+fn digest(hash: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(hash);
+    hasher.finish()
 }
 
 /// Returns whether a set contains all keys of a lease. This takes one look-up for each interval of the

@@ -50,6 +50,17 @@ impl<O: Copy> Watches<O> {
         watch.position == Position::Live && (!watch.future || watch.next <= self.head)
     }
 
+    /// Returns the revision up to which a watch has received all events; `None` if it lags, or begins
+    /// in the future.
+    pub fn progress_of(&self, stream: StreamId, id: i64) -> Option<i64> {
+        let watch = self.watch(self.find(stream.0, id)?);
+        match watch.position {
+            Position::Live => self.is_current(watch).then_some(self.head),
+            Position::Ahead => (!watch.future).then_some(watch.next - 1),
+            Position::Lagging => None,
+        }
+    }
+
     /// Reports progress to the watches that are due and have received nothing since the last time.
     /// If there are many, this takes several ticks.
     pub fn tick<S: WatchSink<O>>(&mut self, now_ns: u64, sink: &mut S) {

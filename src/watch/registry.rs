@@ -464,7 +464,7 @@ impl<O: Copy> Watches<O> {
         Ok(id)
     }
 
-    fn find(&self, stream: u32, id: i64) -> Option<u32> {
+    pub(super) fn find(&self, stream: u32, id: i64) -> Option<u32> {
         let same = |watch: &u32| {
             let watch = &self.watches[*watch as usize];
             (watch.stream, watch.id) == (stream, id)

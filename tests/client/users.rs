@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use crate::app_user::{self, PASSWORD};
 use crate::server::ports::free_address;
 use crate::server::{self, Server, runtime};
-use quoin::api::{AuthError, PutRequest, Request, WatchCreate};
-use quoin::client::recipes::{Lock, RecipeError};
+use quoin::api::{AuthError, CompactRequest, PutRequest, Request, WatchCreate};
+use quoin::client::recipes::{Election, Lock, RecipeError};
 use quoin::client::{
     BlockingClient, BlockingWatchStream, Client, ClientError, ClientOptions, Security,
     WatchMessage, raw,
@@ -299,6 +299,13 @@ fn a_running_client_follows_changes_of_authentication() {
     let mut task_stream = tasks.watch_stream();
     task_stream.watch(&key(b"app/task"));
     runtime.block_on(task_stream.next()).expect("it is created");
+    // The watches have seen no event since a revision that is compacted.
+    let writes = [(); 3].map(|()| client.put("app/other", "").expect("a write"));
+    let compaction = CompactRequest {
+        revision: writes[2].header.revision,
+        physical: false,
+    };
+    client.compact(compaction).expect("a compaction");
     let mut check = || {
         write_and_receive(&client, &mut stream);
         let written = runtime
@@ -341,6 +348,47 @@ fn a_running_client_follows_changes_of_authentication() {
         server.address,
         &app().with_user("app", "another"),
     ));
+}
+
+#[test]
+fn calls_and_waiting_recipes_outlast_a_run_of_changes() {
+    let secret = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(&secret, [b'k'; 32]).expect("it is writable");
+    let path = secret.path().display();
+    for tokens in ["simple", &format!("jwt,sign-method=HS256,priv-key={path}")] {
+        let server = server::start_with(&[CHEAP, &format!("--auth-token={tokens}")]);
+        let address = server.address;
+        let change = move |path, body| app_user::change(address, path, body);
+        let run = move || {
+            app_user::enable(address);
+            for round in 0..20 {
+                change("role/add", json!({"name": format!("other{round}")}));
+            }
+            change("user/grant", json!({"user": "app", "role": "app"}));
+            let password = json!({"name": "app", "password": PASSWORD});
+            change("user/changepw", password);
+            change("disable", json!({}));
+            change("enable", json!({}));
+        };
+        runtime().block_on(async {
+            let client = asynchronous(address, &app());
+            let lock = Lock::new(&client, "app/lock", 600);
+            let election = Election::new(&client, "app/vote", 600);
+            let holder = lock.acquire().await.expect("it is free");
+            let leader = election.campaign(b"1").await.expect("it leads");
+            let (second, successor, ()) =
+                tokio::join!(lock.acquire(), election.campaign(b"2"), async {
+                    let changes = thread::spawn(run);
+                    while !changes.is_finished() {
+                        client.put("app/k", "").await.expect("a write");
+                    }
+                    changes.join().expect("no panic");
+                    holder.release().await.expect("it is released");
+                    leader.resign().await.expect("it resigns");
+                });
+            drop((second.expect("it is free"), successor.expect("it leads")));
+        });
+    }
 }
 
 #[test]

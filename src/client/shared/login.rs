@@ -20,6 +20,10 @@ pub const LOGIN_ID: u64 = 3;
 /// use a token that another connection has obtained, and that has expired, too.
 const REPETITIONS_MAX: u32 = 3;
 
+/// The same for [`AuthError::OldRevision`]. Each change of users or roles ends a JWT, and configuration
+/// tools make many in a row.
+const REPETITIONS_AFTER_CHANGES_MAX: u32 = 100;
+
 /// The time for which a wrong password is not sent again. It doubles with each further refusal, at most
 /// [`PAUSE_DOUBLINGS_MAX`] times, so that a caller that tries for ever costs the server little.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -109,7 +113,11 @@ impl Account {
     /// Returns whether a request that is refused with `error`, and has been repeated `repetitions` times,
     /// may be sent again.
     pub fn may_repeat(&self, error: AuthError, repetitions: u32) -> bool {
-        error.needs_login() && self.credentials.user.is_some() && repetitions < REPETITIONS_MAX
+        let repetitions_max = match error {
+            AuthError::OldRevision => REPETITIONS_AFTER_CHANGES_MAX,
+            _ => REPETITIONS_MAX,
+        };
+        error.needs_login() && self.credentials.user.is_some() && repetitions < repetitions_max
     }
 }
 

@@ -317,7 +317,7 @@ impl Watches {
                     true => self.active().collect(),
                     false => watch_ids.iter().collect(),
                 };
-                self.progress(ids, reply.header.revision);
+                self.progress(ids, reply.header.revision, watch_ids.is_empty());
                 Ok(())
             }
             Reply::WatchCancelled {
@@ -458,12 +458,16 @@ impl Watches {
         Ok(())
     }
 
-    fn progress(&mut self, ids: Vec<i64>, revision: i64) {
+    /// Records a report of progress. The application receives only those that it has asked for; the
+    /// server also sends one before a watch has to be resumed.
+    fn progress(&mut self, ids: Vec<i64>, revision: i64, is_requested: bool) {
         let mut watches = Vec::new();
         for id in ids {
             if let Some(entry) = self.entries.get_mut(&id) {
                 entry.next = entry.next.max(revision + 1);
-                watches.push(WatchId(id));
+                if is_requested || entry.create.progress_notify {
+                    watches.push(WatchId(id));
+                }
             }
         }
         if !watches.is_empty() {

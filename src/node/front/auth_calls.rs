@@ -232,12 +232,21 @@ impl AuthCalls {
         &mut self,
         clients: &mut Clients,
         pending: &mut Pending,
+        reader: &Reader,
         result: PasswordResult,
     ) {
         assert!(
             std::mem::take(&mut self.passwords.is_running),
             "a result follows a job"
         );
+        let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
+        let is_overtaken = turn
+            .root()
+            .and_then(|root| self.passwords.is_overtaken(root));
+        // The call keeps its turn and gets another job. That also reports damage.
+        if is_overtaken.unwrap_or(true) {
+            return;
+        }
         let call = self.passwords.current.take().expect("a job has a call");
         finish(clients, pending, call, result.0.map_err(Refusal::from));
     }

@@ -7,7 +7,6 @@
 use super::access::check::{Clearance, Moment, Refusal};
 use super::access::identity::{Caller, Credentials, Freshness};
 use super::connections::clients::Client;
-use super::connections::respond;
 use super::requests::admission::needs_no_store;
 use super::requests::operation::Operation;
 use super::requests::pending::{HeldKind, HeldRead, RequestInfo, Waiter};
@@ -117,6 +116,16 @@ impl Router {
             Ok(None) => return,
             Err(status) => return client.close_call(info.number, Some(status)),
         };
+        // The stream's own caller knows how the token was admitted.
+        let stream = (method == Method::Watch).then(|| client.connection.streams.get(&info.number));
+        let admitted = match stream.flatten() {
+            Some(stream) if stream.is_ending => return,
+            stream => stream.and_then(|stream| stream.caller.clone()),
+        };
+        let info = RequestInfo {
+            caller: admitted.as_ref().or(info.caller),
+            ..info
+        };
         let earlier = client.connection.identity.held_watch;
         let would_overtake = method == Method::Watch
             && freshness == Freshness::Unknown
@@ -147,6 +156,7 @@ impl Router {
         if self.pending.local_reads {
             freshness = Freshness::Current;
         }
+        let moment = moment(client, info.number, operation);
         let (access, now_ns) = (&mut client.shared.access, client.shared.now_ns);
         let Some(mut admitted) = self.admit(operation, info.caller, freshness, now_ns, turn) else {
             return Served::AfterBarrier;
@@ -158,7 +168,7 @@ impl Router {
             class => turn
                 .root()
                 .map_err(Refusal::from)
-                .and_then(|root| access.check(root, info.caller, Moment::Arrival(now_ns), class)),
+                .and_then(|root| access.check(root, info.caller, moment, class)),
         };
         let clearance = match checked {
             Ok(clearance) => clearance,
@@ -179,7 +189,7 @@ impl Router {
                 // A signature may have been verified in vain.
                 turn.cost += 16;
                 client.audit_verdict(info.caller, operation, Some(&refusal));
-                deny(client, info.number, operation, refusal);
+                self.deny(client, info.number, operation, refusal);
                 return Served::Yes;
             }
         };
@@ -204,6 +214,26 @@ impl Router {
             client.finish(info.number, served);
         });
         Served::Yes
+    }
+
+    /// Refuses a request for its user.
+    #[cold]
+    fn deny(
+        &mut self,
+        client: &mut Client<'_>,
+        number: u64,
+        operation: &Operation<'_>,
+        refusal: Refusal,
+    ) {
+        match (operation, refusal) {
+            (Operation::Lock(_), Refusal::Denied(error)) => {
+                client.close_call(number, Some(election_denial(error)));
+            }
+            (Operation::Watch(WatchRequest::Create(_)), Refusal::Denied(error)) => {
+                self.watches.deny(client, number, error);
+            }
+            (_, refusal) => client.deny(number, refusal),
+        }
     }
 
     /// Admits or refuses a request before its permissions are checked; `None` if it needs a barrier first.
@@ -294,18 +324,15 @@ fn class_for<'o>(operation: &'o Operation<'_>, caller: Option<&Rc<Caller>>) -> C
     }
 }
 
-/// Refuses a request for its user. The stream of a watch stays open.
-#[cold]
-fn deny(client: &mut Client<'_>, number: u64, operation: &Operation<'_>, refusal: Refusal) {
-    if let (Operation::Lock(_), Refusal::Denied(error)) = (operation, &refusal) {
-        return client.close_call(number, Some(election_denial(*error)));
+/// Returns the moment of a request that has just arrived.
+#[inline]
+fn moment(client: &Client<'_>, number: u64, operation: &Operation<'_>) -> Moment {
+    let (connection, now_ns) = (&*client.connection, client.shared.now_ns);
+    let is_on_stream = matches!(operation, Operation::Watch(_))
+        && connection.calls.is_some()
+        && (connection.streams.get(&number)).is_some_and(|stream| stream.caller.is_some());
+    match is_on_stream {
+        true => Moment::OnStream(now_ns),
+        false => Moment::Arrival(now_ns),
     }
-    let (Operation::Watch(WatchRequest::Create(_)), Refusal::Denied(error)) = (operation, &refusal)
-    else {
-        return client.deny(number, refusal);
-    };
-    client.shared.access.counts.add_refusal(*error);
-    let header = client.shared.header;
-    let reason = respond::watch_denial(client.connection, *error);
-    client.write(|connection| respond::watch_created(connection, &header, number, -1, &reason));
 }

@@ -207,7 +207,7 @@ impl Front {
             }
             FrontInput::Time { unix_ms } => clients.shared.access.set_time(unix_ms, now_ns),
             FrontInput::Password(result) => {
-                (router.auth).end_job(clients, &mut router.pending, result)
+                (router.auth).end_job(clients, &mut router.pending, &self.reader, result)
             }
             FrontInput::AuditPage(found) => {
                 (router.audit_searches).end(clients, &mut router.pending, *found);

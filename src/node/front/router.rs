@@ -1,7 +1,7 @@
 //! The path of a request through a front. Each request that has passed the `gate` is
 //! dispatched to the part that serves it. The replies of the replica come back here.
 
-use super::access::check::Refusal;
+use super::access::check::{Moment, Refusal};
 use super::audit_searches::AuditSearches;
 use super::auth_calls::AuthCalls;
 use super::config::{FrontConfig, SnapshotFormat};
@@ -411,8 +411,10 @@ impl Router {
             Outcome::Denied { error, .. } => {
                 // If the token has ended meanwhile, say that: more clients log in again after this error.
                 let caller = waiter.caller.as_ref();
-                let turn = &mut TurnContext::new(reader, client.shared.now_ns);
-                let error = match client.shared.check_again(caller, Class::User, turn) {
+                let (access, now_ns) = (&mut client.shared.access, client.shared.now_ns);
+                let check = |root| access.check(root, caller, Moment::Arrival(now_ns), Class::User);
+                let turn = &mut TurnContext::new(reader, now_ns);
+                let error = match turn.root().map_err(Refusal::from).and_then(check) {
                     Err(Refusal::Denied(ended)) if error == api::AuthError::OldRevision => ended,
                     _ => error,
                 };

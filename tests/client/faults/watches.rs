@@ -173,18 +173,22 @@ fn a_watch_leaves_a_server_that_has_lost_its_leader() {
         deadline: Duration::from_secs(1),
         ..options()
     };
+    let create = WatchCreate {
+        progress_notify: true,
+        ..events_from(0)
+    };
     both(
         || vec![Box::new(lose_leader), Box::new(report_progress)],
         &checking,
         |client| {
             let mut stream = client.watch_stream();
-            stream.watch(&events_from(0));
+            stream.watch(&create);
             stream.next(PATIENCE).expect("it is created");
             stream.next(PATIENCE).expect("served").expect("a message")
         },
         async |client| {
             let mut stream = client.watch_stream();
-            stream.watch(&events_from(0));
+            stream.watch(&create);
             stream.next().await.expect("it is created");
             stream.next().await.expect("served")
         },

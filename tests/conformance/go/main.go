@@ -5,6 +5,7 @@
 //	conformance ETCD alike QUOIN SEED    random calls, sent to both servers
 //	conformance ETCD users QUOIN SEED    the same with authentication enabled
 //	conformance ENDPOINTS logins         logs in, and uses the keys of a role
+//	conformance ENDPOINTS changes        watches and waits while users and roles change
 //	conformance ENDPOINT packages        the packages of etcd's client
 //	conformance ENDPOINT apiserver       what kube-apiserver does with its storage
 //	conformance ENDPOINT survive SEED    writes, and keeps a journal, while the server is killed
@@ -32,7 +33,7 @@ func number(text string) int {
 
 func main() {
 	if len(os.Args) < 3 {
-		fmt.Fprintln(os.Stderr, "usage: conformance ENDPOINT script | alike QUOIN SEED | users QUOIN SEED | logins | packages | apiserver | survive SEED | steady | load | kubeadm")
+		fmt.Fprintln(os.Stderr, "usage: conformance ENDPOINT script | alike QUOIN SEED | users QUOIN SEED | logins | changes | packages | apiserver | survive SEED | steady | load | kubeadm")
 		os.Exit(2)
 	}
 	endpoint := os.Args[1]
@@ -51,6 +52,8 @@ func main() {
 		beAlikeWithUsers(endpoint, os.Args[3], int64(number(os.Args[4])))
 	case "logins":
 		logins(endpoint)
+	case "changes":
+		changes(endpoint)
 	case "packages":
 		packages(quick(endpoint))
 	case "apiserver":

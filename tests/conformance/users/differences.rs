@@ -18,15 +18,15 @@ const SERVED: &str = "served";
 const HASH: &str = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW";
 
 /// One of the two servers.
-struct Side {
-    address: SocketAddr,
+pub struct Side {
+    pub address: SocketAddr,
     is_quoin: bool,
 }
 
 impl Side {
     /// Checks the outcome of a call, of which the first is that of etcd.
     #[track_caller]
-    fn assert_outcome(
+    pub fn assert_outcome(
         &self,
         caller: &Caller,
         (method, body): (Method, Value),
@@ -43,7 +43,7 @@ impl Side {
     }
 }
 
-fn on_both(flags: &str, test: impl Fn(&Side)) {
+pub fn on_both(flags: &str, test: impl Fn(&Side)) {
     let deployment = Deployment::start_with(1, (Files::new(), flags), &["app/"]);
     test(&Side {
         address: deployment.members[0].address,
@@ -133,6 +133,8 @@ fn old_json_web_tokens_differ_as_listed() {
                 (Method::LeaseKeepAlive, json!({"ID": 7})),
                 [old, SERVED],
             );
+            let watch = json!({"create_request": {"key": key("app/a")}});
+            side.assert_outcome(&app, (Method::Watch, watch), [old, SERVED]);
             root.expect(Method::UserChangePassword, credentials("app"));
             side.assert_outcome(&app, (Method::Status, json!({})), [SERVED, old]);
         },

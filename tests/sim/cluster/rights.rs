@@ -9,6 +9,7 @@ use super::{Cluster, order};
 use crate::watching::front_config;
 use crate::{MS, SECOND, budget, number};
 use ledger::{APP, AdminCall, Counts, GRANT_CALLS, Ledger, Right, key, message};
+use quoin::api::AuthError;
 use quoin::auth::tokens::Tokens;
 use quoin::etcd::{Method, Status, pb};
 use quoin::node::front::{ConnectionId, Credentials, Front, FrontOutput};
@@ -275,7 +276,10 @@ impl RightsClients {
                 pairs
                     .flat_map(|pair| fields(pair, 5))
                     .for_each(|value| self.ledger.check_value(right, value));
-                let has_ended = fields(response, 6).next().is_some();
+                let is_denial =
+                    |status: &Status| AuthError::from_message(&status.message).is_some();
+                let has_ended =
+                    fields(response, 6).next().is_some() || result.as_ref().is_err_and(is_denial);
                 self.ledger.counts.ended_watches +=
                     u64::from(has_ended && now_ns > begun_ns + 100 * MS);
                 is_complete = has_ended || result.is_err();

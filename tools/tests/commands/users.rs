@@ -203,6 +203,21 @@ fn commands_outlive_their_tokens() {
 }
 
 #[test]
+fn a_watch_goes_on_after_auth_enable_and_prints_only_its_events() {
+    let (mut place, _) = serve("");
+    place.run("quoinctl put app/k 1");
+    place.start("quoinctl --user app:hunter3 watch app/k --rev 1 >out");
+    place.wait_for("cat out", "PUT");
+    place.run("for n in 3 4 5; do quoinctl put other $n; done; quoinctl compaction 5");
+    place.run(USERS);
+    place.exports += "\nexport QUOINCTL_USER=root:hunter2";
+    place.run("quoinctl put app/k 2; quoinctl user passwd app --interactive=false <<<hunter3");
+    place.run("quoinctl put app/k last");
+    let printed = place.wait_for("cat out", "last");
+    assert_eq!(printed, "PUT\napp/k\n1\nPUT\napp/k\n2\nPUT\napp/k\nlast\n");
+}
+
+#[test]
 fn a_jwt_is_renewed_after_a_change_unless_it_is_given() {
     let key = tempfile::NamedTempFile::new().expect("a temporary file");
     std::fs::write(&key, [b'k'; 32]).expect("it is writable");

@@ -45,9 +45,19 @@ impl From<mvcc::Error> for Refusal {
 pub enum Moment {
     /// It has just arrived, at this time of the front's clock.
     Arrival(u64),
+    /// It has arrived at this time on a stream that was admitted earlier, and whose token the client
+    /// cannot replace. That token must not have expired; apart from that, this is like `Later`.
+    OnStream(u64),
     /// It was admitted earlier, and continues. Its token may expire meanwhile, but its user may not lose
     /// a right, or get another password.
     Later,
+}
+
+impl Moment {
+    /// Returns whether the caller's token has been accepted for this call before.
+    fn is_admitted(self) -> bool {
+        !matches!(self, Moment::Arrival(_))
+    }
 }
 
 /// The result of a check that has passed.
@@ -146,7 +156,15 @@ impl Access {
                 self.verify(root, caller, token, known, moment)?;
                 let (_, claims) = known.claims.as_ref().ok_or(AuthError::InvalidToken)?;
                 let rights = self.rights_of(root, &claims.user, &mut known.rights)?;
-                check_age(claims, &rights, root.auth, moment, class)?;
+                // Configuration tools set the same password on each run, which interrupts no call.
+                let has_same_password = known.password_digest.is_some()
+                    && known.password_digest == rights.password_digest;
+                if !(moment.is_admitted() && has_same_password) {
+                    check_age(claims, &rights, root.auth, moment, class)?;
+                    // A member that is behind the login may know only an earlier password.
+                    let knows_login = claims.revision <= root.auth.revision;
+                    known.password_digest = rights.password_digest.filter(|_| knows_login);
+                }
                 rights
             }
         };
@@ -189,8 +207,7 @@ impl Access {
         moment: Moment,
     ) -> Result<(), Refusal> {
         // The key changes only together with the state.
-        let is_verified =
-            |(at, _): &(AuthState, Claims)| *at == root.auth || moment == Moment::Later;
+        let is_verified = |(at, _): &(AuthState, Claims)| *at == root.auth || moment.is_admitted();
         if !known.claims.as_ref().is_some_and(is_verified) {
             let claims = self.tokens.verify(token, records::token_key(root.tree)?);
             let mut claims = claims.ok_or(AuthError::InvalidToken)?;
@@ -202,7 +219,9 @@ impl Access {
                 self.callers.insert(Rc::clone(token), Rc::clone(caller));
             }
         }
-        if let (Moment::Arrival(now_ns), Some((_, claims))) = (moment, &mut known.claims) {
+        if let Moment::Arrival(now_ns) | Moment::OnStream(now_ns) = moment
+            && let Some((_, claims)) = &mut known.claims
+        {
             let now_ms = self.unix_ms(now_ns);
             if !(claims.begins_ms..claims.expires_ms).contains(&now_ms) {
                 return Err(AuthError::InvalidToken.into());
@@ -302,7 +321,8 @@ fn check_age(
             false => Ok(()),
         };
     }
-    // Leases are spared, so that no change of another user interrupts their renewal.
+    // Leases are spared, so that no change of another user interrupts their renewal. So are watches:
+    // etcd's clients give one up if a change comes between their login and its creation.
     let names_keys = match class {
         Class::Keys(Subject::Store(request)) => match request {
             Range(_) | Put(_) | DeleteRange(_) | Txn(_) => true,
@@ -311,11 +331,12 @@ fn check_age(
                 false
             }
         },
+        Class::Keys(Subject::Watch(_)) => false,
         Class::Keys(_) => true,
         Class::Public | Class::User | Class::Root => false,
         Class::RootOrUser(_) | Class::RootOrRole(_) => false,
     };
-    match is_revoked || is_old && names_keys && moment != Moment::Later {
+    match is_revoked || is_old && names_keys && !moment.is_admitted() {
         true => Err(AuthError::OldRevision),
         false => Ok(()),
     }

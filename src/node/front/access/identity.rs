@@ -41,6 +41,8 @@ pub struct Caller {
 #[derive(Default)]
 pub(super) struct Known {
     pub claims: Option<(AuthState, Claims)>,
+    /// The [`Rights::password_digest`] with which the token was last valid.
+    pub password_digest: Option<u64>,
     /// The front's cache owns the rights, so that idle callers keep no memory.
     pub rights: Option<(AuthState, Weak<Rights>)>,
 }

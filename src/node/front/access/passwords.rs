@@ -69,6 +69,8 @@ pub struct Passwords {
     /// The time before which the key is not proposed again.
     pub next_key_ns: u64,
     jobs: u64,
+    /// The revision of the auth store from which the last login has its hash.
+    login_revision: u64,
 }
 
 impl Passwords {
@@ -81,6 +83,7 @@ impl Passwords {
             is_running: false,
             next_key_ns: 0,
             jobs: 0,
+            login_revision: 0,
         }
     }
 
@@ -138,13 +141,22 @@ impl Passwords {
             std::array::from_fn(|at| random[at]),
             self.config.bcrypt_cost,
         );
-        let Purpose::Login(user) = &call.purpose else {
-            return Ok(Step::Work(PasswordJob::Hash {
-                password,
-                cost,
-                salt,
-            }));
+        let user = match &call.purpose {
+            Purpose::Login(user) => user,
+            Purpose::Change(change, _) => {
+                let user = match change {
+                    Change::SetPassword { user, .. } => User::get(root.tree, user)?,
+                    _ => None,
+                };
+                return Ok(Step::Work(PasswordJob::Hash {
+                    password,
+                    current: user.unwrap_or_default().hash,
+                    cost,
+                    salt,
+                }));
+            }
         };
+        self.login_revision = root.auth.revision;
         let hash = match password_hash(root, user)? {
             Ok(hash) => hash,
             Err(error) => return Ok(Step::Refused(error)),
@@ -167,6 +179,16 @@ impl Passwords {
             login,
             tokens,
         }))
+    }
+
+    /// Returns whether the current call is a login whose user's password was set during its job, so
+    /// that the job's token has ended already.
+    pub fn is_overtaken(&self, root: PinnedRoot<'_>) -> Result<bool, mvcc::Error> {
+        let Some(Purpose::Login(user)) = self.current.as_ref().map(|call| &call.purpose) else {
+            return Ok(false);
+        };
+        let user = User::get(root.tree, user)?;
+        Ok(user.is_some_and(|user| user.password_revision > self.login_revision))
     }
 
     /// Returns the change that gives the cluster a key for tokens. After authentication was disabled, the

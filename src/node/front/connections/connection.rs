@@ -85,6 +85,9 @@ pub struct WatchStream {
     /// Whether the client has stopped reading; nothing more is written to the stream until the
     /// client continues.
     pub stalled: bool,
+    /// Whether the front ends this call of etcd's API for its user. The client's further messages are
+    /// ignored: it would apply their responses to watches that have missed events.
+    pub is_ending: bool,
 }
 
 /// One connection.

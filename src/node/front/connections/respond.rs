@@ -56,7 +56,7 @@ pub fn denial(
     }
 }
 
-/// Returns the reason for which a watch is refused or cancelled for its user. Over gRPC it has the form
+/// Returns the reason for which a new watch is refused for its user. Over gRPC it has the form
 /// in which Go prints a status, because etcd's clients compare it with that to renew their token.
 pub fn watch_denial(connection: &Connection, error: api::AuthError) -> String {
     match connection.calls {

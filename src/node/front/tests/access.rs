@@ -4,7 +4,7 @@ use super::*;
 use crate::api::{AuthError, WatchCreate, WatchRequest};
 use crate::apply::change_users;
 use crate::auth::{Change, Permission};
-use crate::etcd::{Method, Status, pb};
+use crate::etcd::{Code, Method, Status, pb};
 use crate::node::front::{CallResponse, Credentials};
 
 impl Bench {
@@ -343,16 +343,60 @@ fn a_watch_that_began_without_authentication_is_checked_when_it_is_enabled() {
     bench.publish(b"not", b"secret");
     bench.publish(b"own", b"value");
     bench.turn();
-    let mut cancelled = |id| -> Vec<bool> {
-        let messages = bench.results(id).into_iter();
-        messages
-            .map(|message| field(&message.unwrap(), 6).is_some())
-            .collect()
-    };
-    assert_eq!(
-        (cancelled(named), cancelled(with_token)),
-        (vec![true, false], vec![true])
-    );
+    assert_eq!(bench.results(named), [end_of(AuthError::PermissionDenied)]);
+    assert_eq!(bench.results(with_token), [end_of(AuthError::UserEmpty)]);
+    // The client has sent this before it has seen the end.
+    bench.front.call(named, 5, Method::Watch, own, 0);
+    bench.turn();
+    assert_eq!(bench.results(named), []);
+}
+
+/// Returns the end of a watch stream after which etcd's clients resume.
+fn end_of(error: AuthError) -> Result<Vec<u8>, Status> {
+    Err(Status::new(Code::Unavailable, error.message()))
+}
+
+#[test]
+fn a_new_watch_that_meets_the_start_of_authentication_is_resumed_with_its_stream() {
+    let mut bench = Bench::guarded();
+    bench.change_users(Change::Disable);
+    let id = bench.front.connect_http(None, 0).unwrap();
+    let create = b"\x0a\x05\x0a\x03own";
+    bench.front.call(id, 5, Method::Watch, create, 0);
+    bench.turn();
+    assert_eq!(bench.results(id).len(), 1);
+    bench.change_users(Change::Enable);
+    bench.front.call(id, 5, Method::Watch, create, 0);
+    bench.turn();
+    assert_eq!(bench.results(id), [end_of(AuthError::UserEmpty)]);
+}
+
+#[test]
+fn a_login_that_a_change_of_its_password_overtakes_is_judged_by_the_new_one() {
+    for (password, is_valid) in [("secret", true), ("another", false)] {
+        let mut bench = Bench::guarded();
+        let id = bench.front.connect_http(None, 0).unwrap();
+        let login = b"\x0a\x03app\x12\x06secret";
+        bench.front.call(id, 1, Method::Authenticate, login, 0);
+        let mut job = bench.front.begin_password();
+        let hash = bcrypt::hash_with_salt(password, 4, [1; 16]).unwrap();
+        bench.change_users(Change::SetPassword {
+            user: "app".into(),
+            hash: hash.to_string().into(),
+        });
+        while let Some(next) = job {
+            bench.front.step(FrontInput::Password(next.run()), 0);
+            job = bench.front.begin_password();
+        }
+        let outcome = bench.results(id).remove(0).map(|response| {
+            let token = field(&response, 2).unwrap().bytes().unwrap();
+            bench.get_with(id, token)
+        });
+        match is_valid {
+            true => assert_eq!(outcome, Ok(Ok(()))),
+            false => assert_eq!(outcome, Err(AuthError::LoginFailed.into())),
+        }
+    }
 }
 
 #[test]

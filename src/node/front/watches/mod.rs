@@ -12,7 +12,7 @@ use super::connections::respond;
 use super::ids::WatchOwner;
 use super::requests::pending::RequestInfo;
 use super::turn::TurnContext;
-use crate::api::{self, WatchCreate, WatchRefusal, WatchRequest};
+use crate::api::{self, AuthError, WatchCreate, WatchRefusal, WatchRequest};
 use crate::limits;
 use crate::watch::{WatchConfig, WatchTurnLimits, Watches};
 use crate::wire;
@@ -189,14 +189,14 @@ impl FrontWatches {
             None => {
                 let beside = streams.values().next().map(|open| open.id);
                 let id = self.registry.open(owner, beside)?;
-                let (caller, stalled) = (caller.cloned(), false);
                 streams.insert(
                     owner.stream,
                     WatchStream {
                         id,
-                        caller,
+                        caller: caller.cloned(),
                         permitted_at,
-                        stalled,
+                        stalled: false,
+                        is_ending: false,
                     },
                 );
                 if owner.lock_workflow.is_some() {
@@ -206,6 +206,19 @@ impl FrontWatches {
             }
         };
         (self.registry).create(id, create, revision, client.shared.now_ns)
+    }
+
+    /// Refuses a new watch for its user.
+    pub fn deny(&mut self, client: &mut Client<'_>, number: u64, error: AuthError) {
+        // Authentication has only just been enabled, so the client may have a password and no token.
+        let stream = client.connection.streams.get(&number);
+        if client.connection.calls.is_some() && stream.is_some_and(|of| of.permitted_at == 0) {
+            return self.review.end_call(&self.registry, client, number, error);
+        }
+        client.shared.access.counts.add_refusal(error);
+        let header = client.shared.header;
+        let reason = respond::watch_denial(client.connection, error);
+        client.write(|connection| respond::watch_created(connection, &header, number, -1, &reason));
     }
 
     /// Closes a stream of a connection, if it is open, and its watches.

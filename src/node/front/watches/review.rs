@@ -2,10 +2,15 @@
 //!
 //! No event of a root is delivered before all watches have been checked by the users and roles of that
 //! root. That may take several turns.
+//!
+//! A native watch is cancelled with the reason. etcd's Go client would close the channel of such a watch
+//! without an error, so a call of etcd's API ends as a whole, with the code Unavailable. The client then
+//! logs in and creates its watches again, and reports those that are refused.
 
 use crate::api::{AuthError, WatchCreate};
 use crate::audit::Call;
 use crate::auth::{AuthState, Class, Subject};
+use crate::etcd::{Code, Status};
 use crate::limits;
 use crate::node::front::access::check::{Moment, Refusal};
 use crate::node::front::connections::clients::{Client, Clients};
@@ -23,8 +28,17 @@ pub struct Review {
     state: AuthState,
     /// The streams to check, each with its connection.
     streams: VecDeque<(ConnectionId, u64)>,
-    /// The watches to cancel, each with its stream and the reason.
-    denied: VecDeque<((ConnectionId, u64), i64, AuthError)>,
+    denied: VecDeque<Denial>,
+}
+
+/// Something that has to end for its user.
+#[derive(Debug)]
+struct Denial {
+    connection: ConnectionId,
+    stream: u64,
+    /// `None` for the stream's call, which follows all its watches.
+    watch: Option<i64>,
+    error: AuthError,
 }
 
 impl Review {
@@ -40,10 +54,33 @@ impl Review {
         }
     }
 
+    /// Has a call of etcd's API end, with all its watches, before the next events.
+    pub fn end_call(
+        &mut self,
+        watches: &Watches<WatchOwner>,
+        client: &mut Client<'_>,
+        number: u64,
+        error: AuthError,
+    ) {
+        let stream = client.connection.streams.get_mut(&number);
+        if let Some(stream) = stream.filter(|stream| !stream.is_ending) {
+            stream.is_ending = true;
+            let all = watches.keys_of(stream.id).map(|(watch, ..)| Some(watch));
+            self.denied.extend(all.chain([None]).map(|watch| Denial {
+                connection: client.id,
+                stream: number,
+                watch,
+                error,
+            }));
+        }
+    }
+
     /// Continues the check by a root, within the limits of a turn. Returns whether it is complete.
+    /// `is_compacted` says whether any history of that root is.
     pub fn run(
         &mut self,
         root: PinnedRoot<'_>,
+        is_compacted: bool,
         watches: &mut Watches<WatchOwner>,
         workflows: &mut LockWorkflows,
         clients: &mut Clients,
@@ -61,9 +98,9 @@ impl Review {
         let mut cost = 0;
         while cost < limits::WATCH_REVIEWS_PER_TURN {
             cost += 1;
-            if let Some(((id, number), watch, error)) = self.denied.pop_front() {
-                if let Some(mut client) = clients.get(id) {
-                    cancel(&mut client, number, watch, error, watches, workflows);
+            if let Some(denial) = self.denied.pop_front() {
+                if let Some(mut client) = clients.get(denial.connection) {
+                    denial.carry_out(&mut client, is_compacted, watches, workflows);
                 }
             } else if let Some(&(id, number)) = self.streams.front() {
                 if let Some(mut client) = clients.get(id) {
@@ -85,6 +122,9 @@ impl Review {
         client: &mut Client<'_>,
         number: u64,
     ) -> usize {
+        let is_watch_call = client.connection.calls.is_some()
+            && !client.connection.lock_workflows.contains_key(&number);
+        let mut call_error = None;
         let Some(stream) = client.connection.streams.get_mut(&number) else {
             return 0;
         };
@@ -111,9 +151,13 @@ impl Review {
                 }
                 match verdict {
                     Ok(_) => {}
-                    Err(Refusal::Denied(error)) => {
-                        self.denied.push_back(((client.id, number), watch, error))
-                    }
+                    Err(Refusal::Denied(error)) if is_watch_call => call_error = Some(error),
+                    Err(Refusal::Denied(error)) => self.denied.push_back(Denial {
+                        connection: client.id,
+                        stream: number,
+                        watch: Some(watch),
+                        error,
+                    }),
                     // Nobody knows whether this watch may go on, but others need not wait for it.
                     Err(Refusal::Damaged(error)) => {
                         client.shared.report_damage(error);
@@ -124,28 +168,51 @@ impl Review {
             }
         }
         stream.permitted_at = root.auth.revision;
+        if let Some(error) = call_error {
+            self.end_call(watches, client, number, error);
+        }
         checked
     }
 }
 
-/// Ends a watch, and tells its client or its lock workflow why.
-fn cancel(
-    client: &mut Client<'_>,
-    number: u64,
-    watch: i64,
-    error: AuthError,
-    watches: &mut Watches<WatchOwner>,
-    workflows: &mut LockWorkflows,
-) {
-    let stream = client.connection.stream(number);
-    if !stream.is_some_and(|stream| watches.cancel(stream, watch)) {
-        return;
+impl Denial {
+    /// Ends the watch or the call, and tells its client or its lock workflow why.
+    fn carry_out(
+        self,
+        client: &mut Client<'_>,
+        is_compacted: bool,
+        watches: &mut Watches<WatchOwner>,
+        workflows: &mut LockWorkflows,
+    ) {
+        let (number, error) = (self.stream, self.error);
+        let Some(stream) = client.connection.streams.get(&number) else {
+            return;
+        };
+        let is_ending = stream.is_ending;
+        let Some(watch) = self.watch else {
+            client.shared.access.counts.add_refusal(error);
+            let status = Status::new(Code::Unavailable, error.message());
+            return client.close_call(number, Some(status));
+        };
+        let progress = watches.progress_of(stream.id, watch);
+        if !watches.cancel(stream.id, watch) {
+            return;
+        }
+        let workflow = client.connection.lock_workflows.get(&number).copied();
+        // The client resumes after the last revision that it has heard of, which may be compacted.
+        let may_resume = workflow.is_none() && (is_ending || error.needs_login());
+        if let Some(revision) = progress.filter(|_| may_resume && is_compacted) {
+            let header = client.shared.header_at(revision);
+            client.write(|to| respond::watch_progress(to, &header, number, &[watch]));
+        }
+        if is_ending {
+            return;
+        }
+        client.shared.access.counts.add_refusal(error);
+        if let Some(workflow) = workflow {
+            return workflows.deny_watch(workflow, error);
+        }
+        let (header, reason) = (client.shared.header, error.message());
+        client.write(|to| respond::watch_cancelled(to, &header, number, watch, 0, reason));
     }
-    client.shared.access.counts.add_refusal(error);
-    if let Some(workflow) = client.connection.lock_workflows.get(&number) {
-        return workflows.deny_watch(*workflow, error);
-    }
-    let header = client.shared.header;
-    let reason = respond::watch_denial(client.connection, error);
-    client.write(|to| respond::watch_cancelled(to, &header, number, watch, 0, &reason));
 }

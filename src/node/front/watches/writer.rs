@@ -78,7 +78,8 @@ pub fn deliver(
     };
     let reviewed = AuthState::of_root(snapshot.user_data()).map(|auth| {
         let (tree, registry) = (&snapshot, &mut watches.registry);
-        (watches.review).run(PinnedRoot { tree, auth }, registry, lock_workflows, clients)
+        let (root, is_compacted) = (PinnedRoot { tree, auth }, horizon.compacted > 0);
+        (watches.review).run(root, is_compacted, registry, lock_workflows, clients)
     });
     match reviewed {
         Ok(true) => {}
