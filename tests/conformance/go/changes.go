@@ -122,23 +122,32 @@ func lastError(watch clientv3.WatchChan) error {
 	return errors.New("the channel has closed without an error")
 }
 
+// endsBy returns the error with which a change ends a watch. It reads meanwhile, because the client
+// drops that error if an earlier response stays unread for 250 ms.
+func (a *application) endsBy(watch clientv3.WatchChan, change func(root *clientv3.Client)) error {
+	ended := make(chan error, 1)
+	go func() { ended <- lastError(watch) }()
+	a.asRoot(change)
+	return <-ended
+}
+
 func (a *application) losesOneRight() {
-	a.asRoot(func(root *clientv3.Client) {
+	err := a.endsBy(a.quiet, func(root *clientv3.Client) {
 		must(root.RoleRevokePermission(a.ctx, "app", "r/", "r0"))
 		must(root.Put(a.ctx, "r/quiet", ""))
 	})
-	if err := lastError(a.quiet); !strings.Contains(err.Error(), "permission denied") {
+	if !strings.Contains(err.Error(), "permission denied") {
 		panic(err)
 	}
 	a.goesOn()
 }
 
 func (a *application) losesItsPassword() {
-	a.asRoot(func(root *clientv3.Client) {
+	err := a.endsBy(a.busy, func(root *clientv3.Client) {
 		must(root.UserChangePassword(a.ctx, "app", "another"))
 		must(root.Put(a.ctx, "go/busy", ""))
 	})
-	same("end", lastError(a.busy), rpctypes.ErrAuthFailed)
+	same("end", err, rpctypes.ErrAuthFailed)
 }
 
 func changes(endpoints string) {
