@@ -352,7 +352,7 @@ mod tests {
                 "a b",
                 "a:b:c",
                 "[::1:2379",
-                "[::1]2379",
+                "[::1]2000000",
                 "%2Frun%2Fetcd.sock",
             ] {
                 let mut block = [
