@@ -23,9 +23,20 @@ pub struct Block {
 impl Block {
     /// Returns the block in the form that every library reads.
     pub fn text(&self) -> Vec<u8> {
-        let (label, body) = (self.label.as_bytes(), &self.body[..]);
+        self.text_as(&self.label)
+    }
+
+    /// Like [`Block::text`], with another label.
+    pub fn text_as(&self, label: &str) -> Vec<u8> {
+        let (label, body) = (label.as_bytes(), &self.body[..]);
         let marker = |start: &[u8]| [start, label, DASHES, b"\n"].concat();
         [&marker(BEGIN)[..], body, b"\n", &marker(END)].concat()
+    }
+
+    /// Returns the first character that base64 does not have.
+    pub fn stray_character(&self) -> Option<char> {
+        let is_stray = |it: &char| !it.is_ascii_alphanumeric() && !"+/=".contains(*it);
+        String::from_utf8_lossy(&self.body).chars().find(is_stray)
     }
 }
 
@@ -72,6 +83,37 @@ pub fn blocks(file: &[u8]) -> Result<Vec<Block>, Damage> {
     }
 }
 
+/// Returns what an editor or a template seems to have done to a file that cannot be used, and what
+/// helps.
+pub fn mishap(file: &[u8]) -> Option<&'static str> {
+    let text = String::from_utf8_lossy(without_indent(file));
+    let has = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
+    Some(if text.is_empty() {
+        "it is empty"
+    } else if has(&["-----\\n", "-----\\r"]) {
+        "it has \\n in place of line breaks; write it with real ones"
+    } else if has(&["\"-----BEGIN", "'-----BEGIN"]) {
+        "it is in quotation marks; remove them"
+    } else if text.starts_with("LS0tLS1CRUdJTi") {
+        "it is encoded once more, as in a secret of Kubernetes; decode it with 'base64 -d'"
+    } else if text.contains('\u{fffd}') {
+        // In binary data, the following may occur by chance.
+        return None;
+    } else if has(&[
+        "\u{2013}BEGIN",
+        "\u{2014}BEGIN",
+        "\u{2014}-",
+        "\u{2013}-",
+        "\u{a0}",
+    ]) {
+        "a word processor or a web page has replaced its dashes or spaces; copy the original file"
+    } else if has(&["{{", "${", "<no value>", "<%"]) {
+        "it has the placeholder of a template that was not filled in"
+    } else {
+        return None;
+    })
+}
+
 #[derive(Default)]
 struct Scanner {
     complete: Vec<Block>,
@@ -85,8 +127,11 @@ impl Scanner {
             return self.read_between_blocks(text, line);
         };
         let (body, end) = text.split_at(find(text, DASHES).unwrap_or(text.len()));
-        let body = body.iter().filter(|byte| !byte.is_ascii_whitespace());
-        block.body.extend(body);
+        let is_header = block.body.is_empty() && body.contains(&b':');
+        if !is_header {
+            let body = body.iter().filter(|byte| !byte.is_ascii_whitespace());
+            block.body.extend(body);
+        }
         match marker(end, END) {
             Some((label, rest)) if label == block.label => {
                 self.complete.extend(self.open.take());

@@ -1,47 +1,36 @@
 //! Checks certificates against the authorities that one end trusts.
 
-use super::certificate::parse;
+use super::certificate::{hosts, is_valid_for, parse};
+use super::path::{self, Purpose};
 use super::pem::Source;
-use rustls::client::danger::ServerCertVerifier as _;
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::CryptoProvider;
+use super::rules::check_form;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, DistinguishedName, Error, RootCertStore};
-use std::sync::Arc;
+use rustls::{CertificateError, DistinguishedName, Error};
+use std::collections::BTreeSet;
 use x509_parser::x509::X509Version;
+
+/// The most hosts of a certificate that an error lists.
+const HOSTS_SHOWN: usize = 20;
 
 /// The certificates that one end trusts.
 #[derive(Debug)]
 pub struct Authorities {
     certificates: Vec<CertificateDer<'static>>,
-    /// The verifiers of clients and of servers; `None` if none of the certificates may issue others.
-    verifiers: Option<(Arc<dyn ClientCertVerifier>, Arc<WebPkiServerVerifier>)>,
-}
-
-/// Returns whether a certificate may sign others. webpki lets every listed certificate do that, so
-/// the owner of one that is listed only to be accepted itself could issue any name.
-fn may_issue(der: &CertificateDer<'_>) -> bool {
-    parse(der).is_ok_and(|it| it.is_ca() || it.version() == X509Version::V1)
+    /// The name of each certificate.
+    subjects: Vec<DistinguishedName>,
+    /// Whether a certificate is listed only to be accepted itself.
+    has_leaf: bool,
 }
 
 impl Authorities {
     /// Reads the authorities in a file.
-    pub fn read(source: &Source, provider: &Arc<CryptoProvider>) -> Result<Authorities, String> {
-        let certificates = source.certificates()?;
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates.iter().filter(|der| may_issue(der)) {
-            roots.add(certificate.clone()).map_err(|error| {
-                format!("{source} contains a certificate that is no usable authority: {error}")
-            })?;
-        }
-        Ok(Authorities::new(certificates, roots, provider))
+    pub fn read(source: &Source) -> Result<Authorities, String> {
+        source.authorities().map(Authorities::new)
     }
 
     /// Reads the authorities of the system, or those that `SSL_CERT_FILE` or `SSL_CERT_DIR` names.
     /// Unusable ones are left out, and there may be none.
-    pub fn of_system(provider: &Arc<CryptoProvider>) -> Authorities {
+    pub fn of_system() -> Authorities {
         let mut certificates = rustls_native_certs::load_native_certs().certs;
         // The library skips blocks of a file that was joined from several.
         if let Some(path) = std::env::var_os("SSL_CERT_FILE").filter(|path| !path.is_empty()) {
@@ -53,24 +42,23 @@ impl Authorities {
                 Err(error) => log::warn!("authorities of SSL_CERT_FILE may be missing: {error}"),
             }
         }
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates.iter().filter(|der| may_issue(der)).cloned());
-        Authorities::new(certificates, roots, provider)
+        Authorities::new(certificates)
     }
 
-    fn new(
-        certificates: Vec<CertificateDer<'static>>,
-        roots: RootCertStore,
-        provider: &Arc<CryptoProvider>,
-    ) -> Authorities {
-        let roots = Arc::new(roots);
-        let of_clients =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider));
-        let of_servers = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider));
+    fn new(mut certificates: Vec<CertificateDer<'static>>) -> Authorities {
+        let (mut subjects, mut has_leaf) = (Vec::new(), false);
+        certificates.retain(|der| {
+            let Ok(certificate) = parse(der) else {
+                return false;
+            };
+            subjects.push(certificate.subject().as_raw().to_vec().into());
+            has_leaf |= !certificate.is_ca() && certificate.version() != X509Version::V1;
+            true
+        });
         Authorities {
             certificates,
-            // Without revocation lists, building fails only if there are no roots.
-            verifiers: of_clients.build().ok().zip(of_servers.build().ok()),
+            subjects,
+            has_leaf,
         }
     }
 
@@ -82,10 +70,7 @@ impl Authorities {
     /// Returns the names that a server sends when it asks for a certificate. Some clients present
     /// only a certificate whose issuer is among them, unless there are none.
     pub fn hints(&self) -> &[DistinguishedName] {
-        let hints = self.verifiers.as_ref();
-        let hints = hints.map(|(of_clients, _)| of_clients.root_hint_subjects());
-        let complete = hints.filter(|hints| hints.len() == self.certificates.len());
-        complete.unwrap_or_default()
+        if self.has_leaf { &[] } else { &self.subjects }
     }
 
     /// Checks the certificate of a client or, with the name that was dialled, of a server.
@@ -96,73 +81,33 @@ impl Authorities {
         server: Option<&ServerName<'_>>,
         now: UnixTime,
     ) -> Result<(), Error> {
-        if self.certificates.iter().any(|own| own == leaf) {
-            return check_trusted_directly(leaf, server, now);
-        }
-        let verifiers = self.verifiers.as_ref();
-        let (of_clients, of_servers) = verifiers.ok_or(CertificateError::UnknownIssuer)?;
-        if let Some(name) = server {
-            of_servers.verify_server_cert(leaf, intermediates, name, &[], now)?;
-        } else {
-            of_clients.verify_client_cert(leaf, intermediates, now)?;
-        }
-        Ok(())
-    }
-}
-
-/// Checks a certificate that is itself listed as an authority, which Go accepts and webpki does not.
-fn check_trusted_directly(
-    leaf: &CertificateDer<'_>,
-    server: Option<&ServerName<'_>>,
-    now: UnixTime,
-) -> Result<(), Error> {
-    let certificate = parse(leaf)?;
-    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    if now < certificate.validity().not_before.timestamp() {
-        return Err(CertificateError::NotValidYet.into());
-    }
-    if now > certificate.validity().not_after.timestamp() {
-        return Err(CertificateError::Expired.into());
-    }
-    let usage = certificate.extended_key_usage();
-    if let Some(usage) = usage.map_err(|_| CertificateError::BadEncoding)? {
-        let is_allowed = match server {
-            Some(_) => usage.value.server_auth,
-            None => usage.value.client_auth,
+        // rustls accepts at most 64 KiB of certificates.
+        let sent = std::iter::once(leaf).chain(intermediates).map(parse);
+        let sent = sent.collect::<Result<Vec<_>, _>>()?;
+        sent.iter().try_for_each(check_form)?;
+        let purpose = Purpose {
+            is_server: server.is_some(),
+            time: now,
         };
-        if !is_allowed && !usage.value.any {
-            return Err(CertificateError::InvalidPurpose.into());
+        path::check_leaf(&sent[0], purpose)?;
+        if !self.certificates.iter().any(|own| own == leaf) {
+            let issuers = BTreeSet::from_iter(sent.iter().map(|it| it.issuer().as_raw()));
+            let named = (self.certificates.iter().zip(&self.subjects))
+                .filter(|(_, subject)| issuers.contains(subject.as_ref()));
+            let trusted = named.map(|(der, _)| parse(der));
+            let trusted = trusted.collect::<Result<Vec<_>, _>>()?;
+            path::find(&sent[0], &sent[1..], &trusted, purpose)?;
+        }
+        match server {
+            Some(name) if !is_valid_for(leaf, &name.to_str()) => {
+                let shown = hosts(leaf).into_iter().take(HOSTS_SHOWN);
+                let error = CertificateError::NotValidForNameContext {
+                    expected: name.to_owned(),
+                    presented: shown.map(|host| format!("{host:?}")).collect(),
+                };
+                Err(error.into())
+            }
+            _ => Ok(()),
         }
     }
-    server.map_or(Ok(()), |name| {
-        verify_server_name(&ParsedCertificate::try_from(leaf)?, name)
-    })
 }
-
-/// The methods that both kinds of verifiers have: they prove that the other end has the key.
-macro_rules! signature_checks {
-    () => {
-        fn verify_tls12_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signed: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, Error> {
-            crypto::verify_tls12_signature(message, certificate, signed, &self.algorithms)
-        }
-
-        fn verify_tls13_signature(
-            &self,
-            message: &[u8],
-            certificate: &CertificateDer<'_>,
-            signed: &DigitallySignedStruct,
-        ) -> Result<HandshakeSignatureValid, Error> {
-            crypto::verify_tls13_signature(message, certificate, signed, &self.algorithms)
-        }
-
-        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-            self.algorithms.supported_schemes()
-        }
-    };
-}
-pub(crate) use signature_checks;

@@ -5,15 +5,16 @@ use std::sync::{Arc, Mutex};
 
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{self, WebPkiSupportedAlgorithms, aws_lc_rs};
+use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme};
 
-use super::authorities::{Authorities, signature_checks};
+use super::authorities::Authorities;
 use super::certificate::server_name;
 use super::explain::Names;
 use super::pem::{self, FileStamps, Source};
+use super::proof::{self, signature_checks};
 use super::session::ClientSession;
 use crate::sync::lock;
 use crate::transport::{Encryption, Protocol, Session};
@@ -35,47 +36,49 @@ pub struct DialSettings {
 #[derive(Debug)]
 pub struct Dialler {
     settings: DialSettings,
+    /// What was read last, and the state of the files at that time.
+    current: Mutex<(Arc<Loaded>, FileStamps)>,
+}
+
+#[derive(Debug)]
+struct Loaded {
+    /// By [`Protocol`].
+    configs: [Arc<ClientConfig>; 3],
     names: Arc<Names>,
-    /// The configurations by [`Protocol`], and the state of the files from which they were read.
-    current: Mutex<([Arc<ClientConfig>; 3], FileStamps)>,
 }
 
 impl Dialler {
     /// Reads the files. The error names the file, and says what to do.
     pub fn new(settings: DialSettings) -> Result<Dialler, String> {
         let stamps = stamps(&settings);
-        let names = Names {
-            authorities: settings.authorities.as_ref().map(ToString::to_string),
-            certificate: (settings.identity.as_ref()).map(|(cert, _)| cert.to_string()),
-        };
         Ok(Dialler {
             current: Mutex::new((read(&settings)?, stamps)),
-            names: Arc::new(names),
             settings,
         })
     }
 
-    fn config(&self, protocol: Protocol) -> Arc<ClientConfig> {
-        let (configs, used) = &mut *lock(&self.current);
+    fn load(&self) -> Arc<Loaded> {
+        let (loaded, used) = &mut *lock(&self.current);
         let found = stamps(&self.settings);
         if found != *used {
             // Files that are being replaced may not match yet; the next connection reads them again.
             match read(&self.settings) {
-                Ok(new) => (*configs, *used) = (new, found),
+                Ok(new) => (*loaded, *used) = (new, found),
                 Err(error) => log::warn!("the client keeps its previous certificates: {error}"),
             }
         }
-        Arc::clone(&configs[protocol as usize])
+        Arc::clone(loaded)
     }
 }
 
 impl Encryption for Dialler {
     fn begin(&self, host: &str, protocol: Protocol) -> io::Result<Box<dyn Session>> {
         let host = self.settings.server_name.as_deref().unwrap_or(host);
-        let begun =
-            server_name(host).and_then(|it| ClientConnection::new(self.config(protocol), it));
+        let loaded = self.load();
+        let config = Arc::clone(&loaded.configs[protocol as usize]);
+        let begun = server_name(host).and_then(|it| ClientConnection::new(config, it));
         let begun = begun.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        Ok(Box::new(ClientSession::new(begun, &self.names)))
+        Ok(Box::new(ClientSession::new(begun, &loaded.names)))
     }
 }
 
@@ -85,12 +88,18 @@ fn stamps(settings: &DialSettings) -> FileStamps {
     pem::stamps(sources.filter_map(Source::path))
 }
 
-fn read(settings: &DialSettings) -> Result<[Arc<ClientConfig>; 3], String> {
+fn read(settings: &DialSettings) -> Result<Arc<Loaded>, String> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let authorities = match &settings.authorities {
         _ if settings.skips_verification => None,
-        Some(source) => Some(Authorities::read(source, &provider)?),
-        None => Some(Authorities::of_system(&provider)),
+        Some(source) => Some(Arc::new(Authorities::read(source)?)),
+        None => Some(Arc::new(Authorities::of_system())),
+    };
+    let mut names = Names {
+        authorities: settings.authorities.as_ref().map(ToString::to_string),
+        certificate: (settings.identity.as_ref()).map(|(cert, _)| cert.to_string()),
+        trusted: authorities.clone(),
+        chain: Vec::new(),
     };
     let verifier = Arc::new(Verifier {
         authorities,
@@ -103,24 +112,27 @@ fn read(settings: &DialSettings) -> Result<[Arc<ClientConfig>; 3], String> {
         .with_custom_certificate_verifier(verifier);
     let mut config = match &settings.identity {
         Some((cert, key)) => {
-            let identity = SingleCertAndKey::from(pem::identity(cert, key, &provider)?);
-            builder.with_client_cert_resolver(Arc::new(identity))
+            let identity = pem::identity(cert, key, &provider)?;
+            names.chain.clone_from(&identity.cert);
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
         }
         None => builder.with_no_client_auth(),
     };
     // quoin's servers never resume a session.
     config.resumption = Resumption::disabled();
-    Ok([None, Some("h2"), Some("http/1.1")].map(|announced| {
+    let configs = [None, Some("h2"), Some("http/1.1")].map(|announced| {
         let mut config = config.clone();
         config.alpn_protocols.extend(announced.map(Vec::from));
         Arc::new(config)
-    }))
+    });
+    let names = Arc::new(names);
+    Ok(Arc::new(Loaded { configs, names }))
 }
 
 /// Checks the certificates of servers; without authorities, it accepts all.
 #[derive(Debug)]
 struct Verifier {
-    authorities: Option<Authorities>,
+    authorities: Option<Arc<Authorities>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 

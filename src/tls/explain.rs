@@ -1,16 +1,21 @@
 //! Tells the user of a client why TLS has failed, and what helps.
 
 use std::io;
+use std::sync::Arc;
 
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{AlertDescription, CertificateError, Error};
 
+use super::authorities::Authorities;
 use crate::transport::TlsRefusal;
 
-/// How the files of a client are called in errors.
+/// How the files of a client are called in errors, and the certificates in them.
 #[derive(Debug)]
 pub struct Names {
     pub authorities: Option<String>,
     pub certificate: Option<String>,
+    pub trusted: Option<Arc<Authorities>>,
+    pub chain: Vec<CertificateDer<'static>>,
 }
 
 impl Names {
@@ -42,10 +47,13 @@ impl Names {
     fn refused(&self, error: &CertificateError) -> String {
         use CertificateError as E;
         match (error, &self.authorities) {
-            (E::UnknownIssuer | E::BadSignature, Some(file)) => {
-                format!("is from no authority in {file}; add the server's authority there")
+            (E::UnknownIssuer, Some(file)) => {
+                format!(
+                    "is from no authority in {file}; add the server's authority there, or its \
+                     intermediates to the server's file"
+                )
             }
-            (E::UnknownIssuer | E::BadSignature, None) => {
+            (E::UnknownIssuer, None) => {
                 "is from no authority that this system trusts; name the file with its authority \
                  (--cacert)"
                     .to_owned()
@@ -64,16 +72,27 @@ impl Names {
             (E::InvalidPurpose | E::InvalidPurposeContext { .. }, _) => {
                 "lacks the usage 'server auth'; issue it again".to_owned()
             }
-            _ => format!(
-                "is not accepted ({error}); a self-signed one must itself be among the client's \
-                 authorities"
-            ),
+            (E::BadSignature, _) => "does not belong to the key that the server uses".to_owned(),
+            (E::Other(why), _) => format!("is not accepted: {why}"),
+            _ => format!("is malformed ({error}); the server's operator must issue it again"),
+        }
+    }
+
+    /// Returns why the client would refuse its own chain. An alert carries no reason, but both ends
+    /// have the same rules, and mostly the same authorities.
+    fn own_fault(&self) -> Option<String> {
+        let (leaf, intermediates) = self.chain.split_first()?;
+        let trusted = self.trusted.as_ref()?;
+        match trusted.check(leaf, intermediates, None, UnixTime::now()) {
+            Err(Error::InvalidCertificate(CertificateError::Other(why))) => Some(why.to_string()),
+            _ => None,
         }
     }
 
     /// Returns `None` for an alert that says nothing about the set-up.
     fn refused_by_server(&self, alert: AlertDescription) -> Option<String> {
         use AlertDescription as A;
+        let fault;
         let why = match alert {
             A::ProtocolVersion | A::InsufficientSecurity | A::HandshakeFailure => {
                 return Some(
@@ -88,10 +107,11 @@ impl Names {
             A::CertificateExpired => "it has expired, or is not valid yet; issue a new one",
             A::CertificateRevoked => "it is revoked; issue a new one",
             A::UnsupportedCertificate => "it needs the usage 'client auth'; issue it again",
-            A::CertificateRequired
-            | A::BadCertificate
-            | A::CertificateUnknown
-            | A::AccessDenied => "the server's log says why",
+            A::BadCertificate | A::CertificateUnknown => {
+                fault = self.own_fault();
+                fault.as_deref().unwrap_or("the server's log says why")
+            }
+            A::CertificateRequired | A::AccessDenied => "the server's log says why",
             _ => return None,
         };
         Some(match &self.certificate {

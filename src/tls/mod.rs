@@ -1,16 +1,21 @@
 //! The parts of TLS that servers and clients share, and the sessions of clients.
 //!
 //! Reading order: `pem` reads files, and `authorities` checks certificates against those in a file.
+//! For that, `rules` judges single certificates, and `path` looks for a path that `aws_lc` finds
+//! valid, with the name `constraints` restated. `proof` checks that the other end has its key.
 //! A [`Dialler`] keeps the credentials of a client, and begins a `session` for each connection. The
 //! server's side is in `runtime::tls`.
 
-#![forbid(unsafe_code)]
-
 pub mod authorities;
+mod aws_lc;
 pub mod certificate;
+mod constraints;
 mod dialler;
 mod explain;
+mod path;
 pub mod pem;
+pub mod proof;
+mod rules;
 mod session;
 
 pub use dialler::{DialSettings, Dialler};

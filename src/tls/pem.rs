@@ -1,11 +1,11 @@
 //! Reads certificates, keys and revocation lists. Each error names the file, and says what to do.
 
 use super::certificate::parse;
-use crate::pem::{Block, Damage, blocks};
-use rustls::Error;
+use super::rules::KEYS;
+use crate::pem::{Block, Damage, blocks, mishap};
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,14 +18,7 @@ use x509_parser::parse_x509_crl;
 /// A larger file was probably named by mistake.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// The labels of blocks with certificates in formats that are not read.
-const OTHER_CERTIFICATES: [&str; 5] = [
-    "TRUSTED CERTIFICATE",
-    "X509 CERTIFICATE",
-    "X.509 CERTIFICATE",
-    "PKCS7",
-    "CMS",
-];
+const CERTIFICATE: &str = "CERTIFICATE";
 
 /// Where PEM blocks come from.
 #[derive(Clone, PartialEq, Eq)]
@@ -66,55 +59,115 @@ impl Source {
         format!("{self} is incomplete or damaged: {what}; write it again")
     }
 
-    /// Decodes the blocks of one kind, in their order.
-    fn decode<T: PemObject>(&self, blocks: &[Block]) -> impl Iterator<Item = Result<T, String>> {
-        blocks.iter().filter_map(move |block| {
-            let decoded = T::pem_slice_iter(&block.text()).next()?;
-            let what = format!("the block at line {} is not valid PEM", block.line);
-            Some(decoded.map_err(|_| self.damaged(what)))
+    /// Passes the blocks of the file to `take`. If that fails, adds what seems to have happened.
+    fn with_blocks<T>(
+        &self,
+        take: impl FnOnce(&[Block], &[u8]) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let bytes = self.read()?;
+        let blocks = blocks(&bytes).map_err(|damage| self.damaged(damage));
+        let taken = blocks.and_then(|blocks| take(&blocks, &bytes));
+        taken.map_err(|error| match mishap(&bytes) {
+            Some(mishap) => format!("{error} ({mishap})"),
+            None => error,
         })
     }
 
-    /// Reads all certificates, at least one. Keys and other text are ignored.
-    pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        let blocks = blocks(&self.read()?).map_err(|damage| self.damaged(damage))?;
-        let is_foreign = |block: &&Block| OTHER_CERTIFICATES.contains(&&*block.label);
-        if let Some(Block { label, line, .. }) = blocks.iter().find(is_foreign) {
-            return Err(format!(
-                "the block {label} at line {line} of {self} is not supported: remove it, or convert \
-                 it with 'openssl x509' or 'openssl pkcs7 -print_certs'"
-            ));
-        }
-        let found: Vec<CertificateDer<'static>> = self.decode(&blocks).collect::<Result<_, _>>()?;
-        if found.is_empty() {
-            return Err(format!(
-                "{self} contains no certificate: it needs a block that begins with \
-                 -----BEGIN CERTIFICATE-----"
-            ));
-        }
-        match found.iter().position(|der| parse(der).is_err()) {
-            Some(at) => Err(format!(
-                "certificate {} in {self} is damaged; write the file again",
-                at + 1
-            )),
-            None => Ok(found),
-        }
+    /// Returns the bytes in a block, whatever its label.
+    fn decode(&self, block: &Block) -> Result<CertificateDer<'static>, String> {
+        CertificateDer::from_pem_slice(&block.text_as(CERTIFICATE)).map_err(|_| {
+            let line = block.line;
+            self.damaged(match block.stray_character() {
+                Some(stray) => format!("the block at line {line} contains {stray:?}"),
+                None => format!("the block at line {line} is not valid PEM"),
+            })
+        })
     }
 
-    /// Reads the first private key.
-    pub fn key(&self) -> Result<PrivateKeyDer<'static>, String> {
-        let bytes = self.read()?;
-        let blocks = blocks(&bytes).map_err(|damage| self.damaged(damage))?;
-        match self.decode(&blocks).next() {
-            Some(Ok(key)) => Ok(key),
-            _ if String::from_utf8_lossy(&bytes).contains("ENCRYPTED") => Err(format!(
-                "the key in {self} has a password: remove it with 'openssl pkey -in {self} -out NEW'"
-            )),
-            Some(Err(error)) => Err(error),
-            None => Err(format!(
-                "{self} contains no key: it needs a block whose first line ends with PRIVATE KEY-----"
-            )),
+    fn certificate(&self, block: &Block) -> Result<CertificateDer<'static>, String> {
+        let der = self.decode(block)?;
+        if parse(&der).is_err() {
+            let line = block.line;
+            return Err(self.damaged(format!("the block at line {line} is no certificate")));
         }
+        Ok(der)
+    }
+
+    /// Returns the error for a block that has certificates in another form, if it is one.
+    fn unsupported(&self, Block { label, line, .. }: &Block) -> Option<String> {
+        let command = match &**label {
+            "TRUSTED CERTIFICATE" | "X509 CERTIFICATE" | "X.509 CERTIFICATE" => "openssl x509",
+            "PKCS7" | "CMS" => "openssl pkcs7 -print_certs",
+            _ => return None,
+        };
+        Some(format!(
+            "the block {label} at line {line} of {self} is not supported: remove it, or convert it \
+             with '{command}'"
+        ))
+    }
+
+    fn lacks(&self, what: &str, needed: &str, blocks: &[Block]) -> String {
+        let other = blocks.first().map(|it| format!(", but {:?}", it.label));
+        let other = other.unwrap_or_default();
+        format!("{self} contains no {what}{other}: it needs a block {needed}")
+    }
+
+    fn lacks_certificates(&self, blocks: &[Block]) -> String {
+        let needed = "that begins with -----BEGIN CERTIFICATE-----";
+        let unsupported = blocks.iter().find_map(|block| self.unsupported(block));
+        unsupported.unwrap_or_else(|| self.lacks("certificate", needed, blocks))
+    }
+
+    /// Reads a chain of at least one certificate. As in etcd, blocks with other labels are ignored.
+    pub fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        self.with_blocks(|blocks, _| {
+            let own = blocks.iter().filter(|block| block.label == CERTIFICATE);
+            let found = own.map(|block| self.certificate(block));
+            match found.collect::<Result<Vec<_>, _>>()? {
+                found if found.is_empty() => Err(self.lacks_certificates(blocks)),
+                found => Ok(found),
+            }
+        })
+    }
+
+    /// Reads at least one authority. As in etcd, a block with just a certificate counts under any
+    /// label, and one that adds openssl's limits of trust is refused. Keys are ignored.
+    pub fn authorities(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        self.with_blocks(|blocks, _| {
+            let mut found = Vec::new();
+            for block in blocks {
+                match self.certificate(block) {
+                    Ok(der) => found.push(der),
+                    Err(error) if block.label == CERTIFICATE => return Err(error),
+                    Err(_) => self.unsupported(block).map_or(Ok(()), Err)?,
+                }
+            }
+            match found.is_empty() {
+                true => Err(self.lacks_certificates(blocks)),
+                false => Ok(found),
+            }
+        })
+    }
+
+    /// Reads the first private key. As in etcd, its bytes tell its format, and not its label.
+    pub fn key(&self) -> Result<PrivateKeyDer<'static>, String> {
+        self.with_blocks(|blocks, bytes| {
+            let Some(block) = blocks.iter().find(|it| it.label.ends_with("PRIVATE KEY")) else {
+                let needed = "whose first line ends with PRIVATE KEY-----";
+                return Err(self.lacks("key", needed, blocks));
+            };
+            match PrivateKeyDer::try_from(self.decode(block)?.to_vec()) {
+                Ok(key) if !block.label.contains("ENCRYPTED") => Ok(key),
+                _ if String::from_utf8_lossy(bytes).contains("ENCRYPTED") => Err(format!(
+                    "the key in {self} has a password: remove it with 'openssl pkey -in {self} \
+                     -out NEW'"
+                )),
+                _ => Err(format!(
+                    "the key in {self} is damaged, or not in the format PKCS#1, PKCS#8 or SEC1: \
+                     write it again, or convert it"
+                )),
+            }
+        })
     }
 
     /// Reads the serial numbers of all revocation lists, which are PEM or DER.
@@ -131,8 +184,9 @@ impl Source {
             Damage::Binary(_) => unusable(),
             _ => self.damaged(damage),
         })?;
-        let decoded: Vec<CertificateRevocationListDer<'static>> =
-            self.decode(&blocks).collect::<Result<_, _>>()?;
+        let own = blocks.iter().filter(|block| block.label == "X509 CRL");
+        let decoded = own.map(|block| self.decode(block));
+        let decoded = decoded.collect::<Result<Vec<_>, _>>()?;
         for der in &decoded {
             lists.push(parse_x509_crl(der).map_err(|_| unusable())?.1);
         }
@@ -173,21 +227,19 @@ pub fn identity(
     key: &Source,
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, String> {
-    let read = CertifiedKey::from_der(cert.certificates()?, key.key()?, provider);
-    read.map_err(|error| match error {
-        Error::InconsistentKeys(_) => format!(
+    let chain = cert.certificates()?;
+    let signer = provider.key_provider.load_private_key(key.key()?);
+    let signer = signer.map_err(|_| format!("the key in {key} is not supported: use {KEYS}"))?;
+    // rustls would compare the keys only for a certificate of version 3.
+    let belongs = (signer.public_key().zip(parse(&chain[0]).ok()))
+        .is_some_and(|(public, first)| *public == *first.public_key().raw);
+    if !belongs {
+        return Err(format!(
             "the key in {key} does not belong to the first certificate in {cert}: name the \
              matching key, and put its certificate before the intermediates"
-        ),
-        Error::InvalidCertificate(_) => format!(
-            "the certificate in {cert} is not supported ({error}): issue it again as X.509 version \
-             3, with subject alternative names"
-        ),
-        _ => format!(
-            "the key in {key} is not supported: use RSA of 2048 to 8192 bits, ECDSA with P-256, \
-             P-384 or P-521, or Ed25519"
-        ),
-    })
+        ));
+    }
+    Ok(CertifiedKey::new(chain, signer))
 }
 
 /// For each file its inode, size and time of change; `None` while it is missing.

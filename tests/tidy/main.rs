@@ -94,6 +94,7 @@ const UNSAFE_HOMES: &[&str] = &[
     "storage/src/tree/memory/",
     "src/runtime/machine/os.rs",
     "src/runtime/async_io/ring.rs",
+    "src/tls/aws_lc.rs",
     "bench/",
 ];
 

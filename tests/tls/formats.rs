@@ -167,7 +167,6 @@ fn a_wrong_set_up_is_refused_with_the_file_and_the_cause() {
     let whole = &files.authority.pem;
     files.write("begun", format!("{}\n{whole}", &whole[..200]));
     files.write("ended", format!("{whole}{}", &whole[200..]));
-    files.write("trusted", whole.replace(" CERT", " TRUSTED CERT") + whole);
     files.write(
         "locked",
         other.key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY"),
@@ -183,7 +182,6 @@ fn a_wrong_set_up_is_refused_with_the_file_and_the_cause() {
         ("--cert-file=cut", "cut is incomplete"),
         ("--trusted-ca-file=begun", "at line 1 has no END line"),
         ("--trusted-ca-file=ended", "starts with -----BEGIN"),
-        ("--trusted-ca-file=trusted", "of trusted is not supported"),
         ("--trusted-ca-file=none", "none cannot be read"),
         ("--client-crl-file=cert", "cert contains no revocation list"),
         ("--key-file=", "--cert-file needs --key-file"),

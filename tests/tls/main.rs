@@ -44,3 +44,4 @@ mod names;
 mod rotation;
 mod secrets;
 mod strangers;
+mod verdicts;

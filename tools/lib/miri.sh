@@ -27,6 +27,7 @@ storage/src/disk/mmap.rs: maps of files and the size of a file system (maps of m
 storage/src/disk/ring.rs: io_uring
 src/runtime/machine/os.rs: calls of Linux
 src/runtime/async_io/ring.rs: io_uring
+src/tls/aws_lc.rs: aws-lc, which is C
 bench/src/os.rs: calls of Linux
 bench/src/storage/lmdb.rs: LMDB, which is C
 "

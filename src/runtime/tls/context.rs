@@ -129,7 +129,7 @@ impl TlsContext {
             .and_then(|der| parse(der).ok());
         let admission = Arc::new(Admission {
             chain: chain.to_vec(),
-            user: leaf.map(|leaf| common_name(&leaf).to_owned()),
+            user: leaf.map(|leaf| common_name(&leaf)),
             server: host.map(server_name).transpose()?,
             since: UnixTime::now(),
             closer,

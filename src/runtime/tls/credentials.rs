@@ -135,7 +135,7 @@ fn add_expiries(path: &Path, certificates: &[CertificateDer<'_>], expiries: &mut
         }
         expiries.push(Expiry {
             file: path.display().to_string(),
-            name: name.to_owned(),
+            name,
             serial: certificate.serial.to_str_radix(16),
             seconds,
         });

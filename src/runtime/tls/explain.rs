@@ -45,9 +45,9 @@ pub fn explain(error: &Error, side: Side) -> String {
 fn refused(error: &CertificateError, side: Side) -> String {
     use CertificateError as E;
     match error {
-        E::UnknownIssuer | E::BadSignature => format!(
-            "is from no authority in {}; add its authority there, or its intermediates to the \
-             certificate's file",
+        E::UnknownIssuer => format!(
+            "is from no authority in {}; add its authority there, which must be marked as one \
+             (CA:TRUE), or its intermediates to the certificate's file",
             side.flag("trusted-ca-file")
         ),
         E::Expired | E::ExpiredContext { .. } => "has expired; issue a new one".to_owned(),
@@ -62,9 +62,8 @@ fn refused(error: &CertificateError, side: Side) -> String {
             "does not name the host of its URL ({error}); add the host as a subject alternative name"
         ),
         E::Other(why) if why.0.is::<std::io::Error>() => format!("is not allowed: {why}"),
-        other => format!(
-            "is not supported ({other}); it must be X.509 version 3, and must not be marked as an \
-             authority"
-        ),
+        E::Other(why) => format!("is not accepted: {why}"),
+        E::BadSignature => "does not belong to the key that it uses".to_owned(),
+        other => format!("is malformed ({other}); issue it again"),
     }
 }

@@ -1,11 +1,12 @@
 //! Decides whether the certificate of the other end is accepted.
 
 use crate::config::{CertificateSettings, Side};
-use crate::tls::authorities::{Authorities, signature_checks};
+use crate::tls::authorities::Authorities;
 use crate::tls::certificate::{common_name, is_valid_for, parse};
 use crate::tls::pem::Source;
+use crate::tls::proof::{self, signature_checks};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
@@ -31,14 +32,14 @@ impl Trust {
     pub fn read(
         side: Side,
         settings: &CertificateSettings,
-        provider: &Arc<CryptoProvider>,
+        provider: &CryptoProvider,
     ) -> Result<Trust, String> {
         let authorities = settings.trusted_ca_file.as_ref().map(Source::from);
         let revoked = settings.crl_file.as_ref().map(Source::from);
         let revoked = revoked.map(|file| file.revoked_serials());
         Ok(Trust {
             authorities: authorities
-                .map(|file| Authorities::read(&file, provider))
+                .map(|file| Authorities::read(&file))
                 .transpose()?,
             revoked: revoked.transpose()?.unwrap_or_default(),
             side,
@@ -85,7 +86,7 @@ impl Trust {
         if !self.allowed_names.is_empty() {
             let certificate = parse(leaf)?;
             let name = common_name(&certificate);
-            if !self.allowed_names.iter().any(|allowed| allowed == name) {
+            if !self.allowed_names.contains(&name) {
                 let flag = self.side.flag("cert-allowed-cn");
                 return refuse(format!("{flag} does not list its common name {name:?}"));
             }
