@@ -57,7 +57,11 @@ mod memory;
 
 mod namespaces;
 
+mod old_directories;
+
 mod overview;
+
+mod peer_urls;
 
 #[allow(
     dead_code,

@@ -39,7 +39,7 @@ fn call(cluster: &Cluster, what: &str, request: &Value) -> Value {
 
 /// Repeats a request while the cluster is not ready for it.
 #[track_caller]
-fn change(cluster: &Cluster, what: &str, request: &Value) -> Value {
+pub fn change(cluster: &Cluster, what: &str, request: &Value) -> Value {
     let mut response = Value::Null;
     wait_until(what, || {
         response = call(cluster, what, request);
@@ -78,7 +78,7 @@ pub fn joining(cluster: &Cluster, at: usize) -> Command {
 }
 
 /// Adds a learner with an empty data directory, starts it, and promotes it.
-fn join(cluster: &mut Cluster, at: usize) {
+pub fn join(cluster: &mut Cluster, at: usize) {
     let _ = fs::remove_dir_all(cluster.data_dir(at));
     add(cluster, at, true);
     cluster.members[at] = Some(Server::start_as(&mut joining(cluster, at)));
@@ -86,7 +86,7 @@ fn join(cluster: &mut Cluster, at: usize) {
 }
 
 /// Removes a member. If it runs, it must stop by itself.
-fn remove(cluster: &mut Cluster, at: usize) {
+pub fn remove(cluster: &mut Cluster, at: usize) {
     let removed = cluster.members[at].take();
     change(cluster, "remove", &id(cluster, at));
     if let Some((code, lines)) = removed.map(Server::ended) {
@@ -100,7 +100,7 @@ fn remove(cluster: &mut Cluster, at: usize) {
     }
 }
 
-fn listed(cluster: &Cluster) -> Vec<Value> {
+pub fn listed(cluster: &Cluster) -> Vec<Value> {
     let list = change(cluster, "list", &json!({"linearizable": true}));
     list["members"].as_array().expect("a list").clone()
 }
@@ -214,6 +214,20 @@ fn a_second_voter_that_has_not_started_costs_no_quorum() {
         code == Some(1) && said.contains("quoinctl member replace"),
         "{said}"
     );
+}
+
+/// etcd refuses both changes until the members have been connected for five seconds.
+#[test]
+fn members_that_have_just_connected_accept_a_change() {
+    let is_accepted = |_| {
+        let cluster = Cluster::start(3);
+        let new = json!({"peerURLs": [format!("http://{}", free_address())]});
+        [("add", new), ("remove", id(&cluster, 0))]
+            .iter()
+            .all(|(what, request)| call(&cluster, what, request)["members"].is_array())
+    };
+    // A slow machine may cause an election. Each attempt has new connections, so a wait fails all.
+    assert!((0..5).any(is_accepted));
 }
 
 #[test]

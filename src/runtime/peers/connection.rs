@@ -133,8 +133,11 @@ pub fn greet(
 pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<Introduced, PeerFailure> {
     let hello = local.hello(to);
     let (stream, answer, deadline) = greet(urls, local.tls.as_deref(), &hello)?;
-    if (answer.cluster, answer.to, answer.from) != (hello.cluster, hello.from, hello.to) {
-        return Err(PeerFailure::Stranger(answer));
+    if let Some(mismatch) = PeerFailure::mismatch(&hello, &answer, to, answer.from) {
+        return Err(mismatch);
+    }
+    if answer.to != hello.from {
+        return Err(PeerFailure::Unexpected);
     }
     check_versions(&hello, &answer)?;
     if ![0, hello.directory].contains(&answer.directory) {
@@ -154,7 +157,10 @@ pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<Introduced,
         };
         // Ids follow from URLs, so a server with other data can have the ids of a member.
         if ![0, found.directory].contains(&local.directory_of(to)) {
-            return Err(PeerFailure::LostData(to));
+            return Err(match found.is_removed {
+                true => PeerFailure::Forced(to),
+                false => PeerFailure::LostData(to),
+            });
         }
         if found.is_removed {
             local.is_removed.store(true, Ordering::Relaxed);

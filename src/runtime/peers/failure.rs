@@ -1,7 +1,12 @@
 //! Why a connection between members ends.
 
+use crate::node::messages::ClusterId;
 use crate::node::peer::frame::{FrameError, Hello};
 use std::io;
+
+/// What to do about a server that runs on the data directory of a member that was removed.
+pub const START_ANEW: &str = "empty its data directory before you start it again \
+                              (quoin explain 'A member has an old data directory')";
 
 /// Why a connection between members ends.
 #[derive(Debug)]
@@ -12,8 +17,22 @@ pub enum PeerFailure {
     Frame(FrameError),
     /// The same, for the first bytes of a connection.
     NoHello(FrameError),
-    /// The other side is not a member of this cluster, or not the expected one.
-    Stranger(Hello),
+    /// The other side belongs to another cluster.
+    OtherCluster {
+        /// The cluster of this member.
+        own: ClusterId,
+        /// The cluster of the other side.
+        other: ClusterId,
+    },
+    /// The URL of one member leads to another one of the same cluster.
+    OtherMember {
+        /// The member that has the URL.
+        expected: u64,
+        /// The member that answers there.
+        found: u64,
+    },
+    /// The other side has this id, which belongs to no other member of the cluster.
+    Stranger(u64),
     /// One of the two members does not support the cluster version.
     TooOld {
         /// The member that does not support the cluster version.
@@ -29,6 +48,8 @@ pub enum PeerFailure {
     LostData(u64),
     /// The member with this id was removed from the cluster.
     Removed(u64),
+    /// The member with this id has removed this one, and has a new number for its data directory.
+    Forced(u64),
     /// The other member sends no snapshot, for this reason.
     NoSnapshot(String),
     /// The other side sent a frame that is not allowed at this point.
@@ -36,6 +57,15 @@ pub enum PeerFailure {
 }
 
 impl PeerFailure {
+    /// Returns the failure if the hellos name different clusters, or if the side that has opened the
+    /// connection has `found` another member than it has `expected`.
+    pub fn mismatch(own: &Hello, other: &Hello, expected: u64, found: u64) -> Option<PeerFailure> {
+        match (own.cluster, other.cluster) {
+            (own, other) if own != other => Some(PeerFailure::OtherCluster { own, other }),
+            _ => (expected != found).then_some(PeerFailure::OtherMember { expected, found }),
+        }
+    }
+
     /// Returns the failure for the first frame of a connection.
     pub fn in_hello(self) -> PeerFailure {
         match self {
@@ -79,12 +109,23 @@ impl std::fmt::Display for PeerFailure {
                 f,
                 "{error}; it is no member of quoin, or only one of the two ends uses https://"
             ),
-            PeerFailure::Stranger(hello) => write!(
+            PeerFailure::OtherCluster { own, other } => write!(
                 f,
-                "it is member {:x} of cluster {:x}, and tried to reach member {:x}: check that all \
-                 members have the same --initial-cluster and --initial-cluster-token, and that all \
-                 or none are restored from the same backup",
-                hello.from, hello.cluster.0, hello.to
+                "it belongs to cluster {:x}, and this member to cluster {:x}: one of them has the data \
+                 of an earlier cluster, or they were founded with different values of \
+                 --initial-cluster or --initial-cluster-token, or restored from different backups \
+                 (quoin explain 'A member has an old data directory')",
+                other.0, own.0
+            ),
+            PeerFailure::OtherMember { expected, found } => write!(
+                f,
+                "the peer URL of member {expected:x} leads to member {found:x}: correct the URL, or, \
+                 if {found:x} was removed and added again, stop it, and {START_ANEW}"
+            ),
+            PeerFailure::Stranger(member) => write!(
+                f,
+                "this member knows no other one with the id {member:x}: if that one was removed and \
+                 added again, stop it, and {START_ANEW}"
             ),
             PeerFailure::TooOld {
                 member,
@@ -105,6 +146,11 @@ impl std::fmt::Display for PeerFailure {
                  and the cluster refuses it (quoin explain 'A member has lost its data')"
             ),
             PeerFailure::Removed(member) => write!(f, "member {member:x} was removed from the cluster"),
+            PeerFailure::Forced(member) => write!(
+                f,
+                "member {member:x} has removed this member, probably with --force-new-cluster: stop \
+                 this one, and if it was added again, {START_ANEW}"
+            ),
             PeerFailure::NoSnapshot(why) => f.write_str(why),
             PeerFailure::Unexpected => f.write_str("it sent a frame of an unexpected kind"),
         }

@@ -1,6 +1,7 @@
 //! Follows the members in the store: keeps the links, the port for peers and the book in step with
 //! them, and notices when this member is removed.
 
+use super::failure::START_ANEW;
 use super::incoming::IncomingPeers;
 use super::links::Links;
 use crate::apply::Failure;
@@ -82,6 +83,11 @@ impl MemberFollower {
             }
             thread::sleep(PAUSE);
         }
+        crate::log_warn!(
+            "the data directory belongs to member {:x}, which was removed; if this server was added \
+             again, {START_ANEW}",
+            local.id
+        );
         self.links().process.events.send(LifecycleEvent::Removed);
     }
 

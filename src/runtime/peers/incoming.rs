@@ -163,7 +163,8 @@ impl IncomingPeers {
         }
         stream.write_all(&bytes)?;
         if !is_admitted {
-            return Err(PeerFailure::Stranger(*hello));
+            let mismatch = PeerFailure::mismatch(&answer, hello, hello.to, local.id);
+            return Err(mismatch.unwrap_or(PeerFailure::Stranger(hello.from)));
         }
         check_versions(&answer, hello)?;
         if answer.directory != hello.directory && answer.directory != 0 && hello.directory != 0 {
@@ -192,7 +193,7 @@ impl IncomingPeers {
         let link = || {
             self.links
                 .admit(hello.from, &urls)
-                .ok_or(PeerFailure::Stranger(hello))
+                .ok_or(PeerFailure::Stranger(hello.from))
         };
         match purpose {
             Purpose::Send(lane) => receive(stream, &*link()?, lane, local, process),

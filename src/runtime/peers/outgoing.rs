@@ -10,6 +10,7 @@ use super::stream::PeerStream;
 use crate::api::Error;
 use crate::config::Url;
 use crate::limits;
+use crate::logger::{self, Field, Level};
 use crate::node::messages::{PeerBody, PeerMessage, RefusedWrites, ReplicaInput};
 use crate::node::peer::member_frame::{Lane, Purpose};
 use crate::runtime::channels::messages::WorkerInput;
@@ -17,8 +18,10 @@ use crate::runtime::channels::queue::Receiver;
 use crate::runtime::machine::os;
 use crate::runtime::machine::spawn::start_thread;
 use crate::sync::lock;
+use std::mem::{self, Discriminant};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 /// The pause after a failed attempt to connect.
@@ -46,13 +49,41 @@ struct State {
     stream: Option<Arc<PeerStream>>,
     /// The URLs of the other member when the connection was opened.
     urls: Vec<Url>,
+    /// The URLs of the last attempt to connect.
+    tried: Vec<Url>,
+    /// That attempt, while it runs beside a connection that is still in use.
+    replacement: Option<JoinHandle<Result<Dialled, PeerFailure>>>,
     retry_at: Instant,
-    /// Whether the last attempt to connect has succeeded.
-    was_reachable: bool,
+    /// The kinds of failures at these URLs that the log already has.
+    logged: Vec<Discriminant<PeerFailure>>,
     /// Whether the last attempt has shown that the other member's process has ended.
     had_ended: bool,
     /// When to open a connection for the other member to send on; `None` if it cannot use one.
     reverse_at: Option<Instant>,
+}
+
+impl State {
+    /// Notes the URLs of a new attempt to connect.
+    fn begin_attempt(&mut self, urls: &[Url]) {
+        if self.tried != urls {
+            (self.tried, self.logged) = (urls.to_vec(), Vec::new());
+        }
+    }
+}
+
+/// A new connection to send on.
+struct Dialled {
+    stream: PeerStream,
+    /// Whether the release of the other member can send on a connection that this one opens.
+    can_reverse: bool,
+}
+
+fn dial(urls: &[Url], local: &LocalMember, to: u64, lane: Lane) -> Result<Dialled, PeerFailure> {
+    let opened = connect(urls, local, to)?;
+    Ok(Dialled {
+        can_reverse: opened.welcome.is_some(),
+        stream: opened.state(local, Purpose::Send(lane))?,
+    })
 }
 
 impl OutgoingPeer {
@@ -63,8 +94,10 @@ impl OutgoingPeer {
         let mut state = State {
             stream: None,
             urls: Vec::new(),
+            tried: Vec::new(),
+            replacement: None,
             retry_at: Instant::now(),
-            was_reachable: true,
+            logged: Vec::new(),
             had_ended: false,
             reverse_at: None,
         };
@@ -112,21 +145,28 @@ impl OutgoingPeer {
 
     /// Replaces the connection if that is needed and possible. Returns whether the old one stays.
     fn review(&self, state: &mut State) -> bool {
-        let is_current =
-            |stream: &Arc<PeerStream>| stream.is_open() && *lock(&self.link.urls) == state.urls;
-        state.stream = state.stream.take().filter(is_current);
+        if state.stream.take_if(|stream| !stream.is_open()).is_some() {
+            state.logged.clear();
+        }
         // The other member offers a connection only if it has none, whatever this one believes.
         let offered = lock(&self.sender().offered).take();
         // A founder that still waits must go on dialling, because only the answer to its own hello
         // confirms that its directory is recorded.
         let offered = offered.filter(|_| self.local.directories.takes_part());
-        if state.stream.is_some() && offered.is_none() {
-            return true;
-        }
+        let urls = self.link.urls();
+        let stream = if offered.is_some() {
+            offered
+        } else if state.stream.is_some() {
+            let Some(replacement) = self.find_replacement(state, &urls) else {
+                return true;
+            };
+            Some(replacement)
+        } else {
+            self.set_connected(false);
+            self.reconnect(state, &urls)
+        };
+        (state.urls, state.replacement) = (urls, None);
         self.set_connected(false);
-        state.urls = self.link.urls();
-        let stream =
-            offered.or_else(|| (Instant::now() >= state.retry_at).then(|| self.connect(state))?);
         let limit_ms = match self.lane {
             Lane::Urgent => limits::PEER_STALL_MS,
             Lane::Data => limits::PEER_DATA_STALL_MS,
@@ -141,6 +181,47 @@ impl OutgoingPeer {
             self.set_connected(true);
         }
         false
+    }
+
+    /// Returns a connection to the other member's URLs, if they have changed and work. Operators change
+    /// them before the member listens there, so the old connection stays until then. An attempt may
+    /// take seconds, and has a thread of its own, so that no heartbeat waits for it.
+    fn find_replacement(&self, state: &mut State, urls: &[Url]) -> Option<PeerStream> {
+        if state.tried != urls {
+            state.replacement = None;
+        }
+        state.begin_attempt(urls);
+        if let Some(attempt) = state.replacement.take_if(|attempt| attempt.is_finished()) {
+            let dialled = attempt.join().expect("a panic ends the process");
+            return self.end_attempt(state, dialled);
+        }
+        if state.urls != urls && state.replacement.is_none() && Instant::now() >= state.retry_at {
+            let (urls, local) = (urls.to_vec(), Arc::clone(&self.local));
+            let (member, lane) = (self.link.member(), self.lane);
+            let thread = thread::Builder::new().name("quoin-peer-out".to_owned());
+            state.replacement = thread.spawn(move || dial(&urls, &local, member, lane)).ok();
+            // If there is no thread, this is tried again.
+            state.retry_at = Instant::now() + RETRY_AFTER;
+        }
+        None
+    }
+
+    /// Tries to connect to the other member, unless the last attempt was just now.
+    fn reconnect(&self, state: &mut State, urls: &[Url]) -> Option<PeerStream> {
+        if Instant::now() < state.retry_at {
+            return None;
+        }
+        let member = self.link.member();
+        state.begin_attempt(urls);
+        let dialled = dial(urls, &self.local, member, self.lane);
+        let has_ended = dialled.as_ref().is_err_and(PeerFailure::is_ended);
+        let had_ended = mem::replace(&mut state.had_ended, has_ended);
+        let has_incoming = self.sender().incoming.load(Ordering::Relaxed) > 0;
+        if self.lane == Lane::Urgent && has_ended && !had_ended && !has_incoming {
+            self.process
+                .pass_on(ReplicaInput::MemberEnded { member }, 0);
+        }
+        self.end_attempt(state, dialled)
     }
 
     /// The urgent lane stands for both in the metrics and in the log.
@@ -212,31 +293,49 @@ impl OutgoingPeer {
         }
     }
 
-    /// Tries to connect to the other member. Of several failures in a row, only the first is logged.
-    fn connect(&self, state: &mut State) -> Option<PeerStream> {
-        let member = self.link.member();
-        let connected = connect(&state.urls, &self.local, member).and_then(|opened| {
-            state.reverse_at = opened.welcome.map(|_| Instant::now() + REVERSE_AFTER);
-            opened.state(&self.local, Purpose::Send(self.lane))
-        });
+    /// Notes the result of an attempt. Of several failures in a row, the first of each kind is logged.
+    fn end_attempt(
+        &self,
+        state: &mut State,
+        dialled: Result<Dialled, PeerFailure>,
+    ) -> Option<PeerStream> {
         state.retry_at = Instant::now() + RETRY_AFTER;
-        let was_reachable = std::mem::replace(&mut state.was_reachable, connected.is_ok());
-        let has_ended = connected.as_ref().is_err_and(PeerFailure::is_ended);
-        let had_ended = std::mem::replace(&mut state.had_ended, has_ended);
-        if let (Lane::Urgent, Err(failure)) = (self.lane, &connected) {
-            if has_ended && !had_ended && self.sender().incoming.load(Ordering::Relaxed) == 0 {
-                self.process
-                    .pass_on(ReplicaInput::MemberEnded { member }, 0);
+        match dialled {
+            Ok(dialled) => {
+                state.reverse_at = dialled.can_reverse.then(|| Instant::now() + REVERSE_AFTER);
+                state.logged.clear();
+                Some(dialled.stream)
             }
-            if was_reachable {
-                let urls: Vec<String> = state.urls.iter().map(ToString::to_string).collect();
-                crate::log_warn!(
-                    "member {member:x} cannot be reached at {}: {failure}",
-                    urls.join(" or ")
-                );
+            Err(failure) => {
+                let kind = mem::discriminant(&failure);
+                if self.lane == Lane::Urgent && !state.logged.contains(&kind) {
+                    state.logged.push(kind);
+                    self.log_failure(state, &failure);
+                }
+                None
             }
         }
-        connected.ok()
+    }
+
+    fn log_failure(&self, state: &State, failure: &PeerFailure) {
+        let urls: Vec<String> = state.tried.iter().map(ToString::to_string).collect();
+        let (member, urls) = (self.link.member(), urls.join(" or "));
+        let kept = match state.stream {
+            Some(_) => "; the open connection stays until its new URL works",
+            None => "",
+        };
+        let fields: &[_] = match failure {
+            // Start scripts wait for etcd's field, and then delete the data. So, as in etcd, only the
+            // side that has dialled logs it.
+            PeerFailure::OtherCluster { .. } => &[("error", Field::Text("cluster ID mismatch"))],
+            _ => &[],
+        };
+        logger::log_with(
+            Level::Warn,
+            concat!(file!(), ":", line!()),
+            format_args!("member {member:x} cannot be reached at {urls}: {failure}{kept}"),
+            fields,
+        );
     }
 
     /// Answers clients whose writes were never sent. All other messages are sent again anyway.

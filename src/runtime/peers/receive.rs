@@ -51,9 +51,10 @@ pub fn receive(
     }
     // The other member has closed the connection, but may have opened a new one. So connect to it to
     // check whether its process has ended: if it has, an election can begin before the election
-    // timeout.
+    // timeout. Its URLs may not work yet, so another connection from it counts more than the check.
     if failure.is_ended()
         && connect(&link.urls(), local, member).is_err_and(|check| check.is_ended())
+        && incoming.load(Ordering::Relaxed) == 0
     {
         process.pass_on(ReplicaInput::MemberEnded { member }, 0);
     }

@@ -306,9 +306,16 @@ fn log_differing_flags(config: &Config, identity: &Identity, book: &Book) {
         || BTreeSet::from_iter(listed) != BTreeSet::from_iter(stored);
     if differs && !config.cluster.is_empty() {
         let describe = |member: &Member| format!("{}={}", member.name, member.peer_urls.join(","));
+        let advice = match config.is_existing_cluster {
+            true => {
+                "; if this server was just added to a cluster, stop it and empty its data directory \
+                 (quoin explain 'A member has an old data directory')"
+            }
+            false => "",
+        };
         crate::log_warn!(
             "--initial-cluster, --initial-advertise-peer-urls or --initial-cluster-token differ from \
-             the data directory, and have no effect; the members are {}",
+             the data directory, and have no effect; the members are {}{advice}",
             book.members
                 .iter()
                 .map(describe)

@@ -96,12 +96,17 @@ impl Store {
             store.force(member)?;
         } else if config.forces_new_cluster && book.members.len() > 1 {
             crate::log_warn!(
-                "--force-new-cluster has no effect, because the last start had it, too; remove it"
+                "--force-new-cluster has no effect, because the last start had it, too; remove it. To \
+                 force a new cluster again, start the member once without the flag, stop it, and \
+                 start it with the flag (quoin explain 'The majority is lost')"
             );
         }
-        let _ = member
+        let noted = member
             .book
             .update(|book| book.was_forced = config.forces_new_cluster);
+        if book.was_forced && !config.forces_new_cluster && noted.is_ok() {
+            crate::log_info!("--force-new-cluster acts again at the next start that has it");
+        }
         Ok(store)
     }
 

@@ -1,0 +1,99 @@
+//! Members get URLs at which they do not listen, or not yet, while clients write and read.
+
+use crate::chaos::judge;
+use crate::cluster::Cluster;
+use crate::forwarders::Forwarders;
+use crate::load::Load;
+use crate::members::change;
+use crate::pki::Files;
+use crate::server::Server;
+use crate::server::ports::free_address;
+use quoin::rng::Rng;
+use serde_json::json;
+use std::net::TcpListener;
+use std::process::Command;
+use std::thread;
+use std::time::Instant;
+
+fn update(cluster: &Cluster, urls: &[String; 3]) {
+    for (id, url) in cluster.ids.iter().zip(urls) {
+        let request = json!({"ID": id.to_string(), "peerURLs": [url]});
+        change(cluster, "update", &request);
+    }
+}
+
+/// Gives all members URLs that do not work. Returns when each has noticed that, and has served since.
+fn update_in_vain(cluster: &Cluster, load: &Load, urls: &[String; 3]) {
+    update(cluster, urls);
+    for (at, member) in cluster.members.iter().flatten().enumerate() {
+        let mut untried: Vec<&String> = urls.iter().filter(|url| **url != urls[at]).collect();
+        while !untried.is_empty() {
+            let line = member.wait_for_log("cannot be reached at");
+            untried.retain(|url| !line.contains(*url));
+        }
+    }
+    load.wait_for_all();
+}
+
+fn with_certificates(mut command: Command, files: &Files) -> Command {
+    command.current_dir(files.dir.path());
+    command.args(["--peer-cert-file=cert", "--peer-key-file=key"]);
+    command.arg("--peer-trusted-ca-file=ca");
+    command
+}
+
+#[test]
+fn all_members_get_https_urls_before_the_first_one_listens_with_tls() {
+    let files = Files::new();
+    for has_certificates in [true, false] {
+        let mut cluster = Cluster::start(3);
+        for at in (0..3).filter(|_| has_certificates) {
+            cluster.kill(at);
+            let mut command = with_certificates(cluster.command(at), &files);
+            cluster.members[at] = Some(Server::start_as(&mut command));
+        }
+        let load = Load::start(&cluster, &mut Rng::new(4));
+        load.wait_for_all();
+        let urls = [0, 1, 2].map(|at| format!("https://{}", cluster.addresses[at].peers));
+        update_in_vain(&cluster, &load, &urls);
+        let mut starting = Vec::new();
+        for (at, url) in urls.iter().enumerate() {
+            cluster.members[at].take().expect("it runs").terminate();
+            let mut command = with_certificates(cluster.command(at), &files);
+            command.args(["--listen-peer-urls", url]);
+            starting.push((at, thread::spawn(move || Server::start_as(&mut command))));
+            // Members without certificates cannot connect to the first one, so it waits for the second.
+            if has_certificates || at > 0 {
+                for (at, member) in starting.drain(..) {
+                    cluster.members[at] = Some(member.join().expect("it serves"));
+                }
+            }
+            load.wait_for_write(Instant::now());
+        }
+        load.wait_for_all();
+        judge(&cluster, load);
+    }
+}
+
+#[test]
+fn wrong_urls_can_be_taken_back_and_late_ones_replace_the_connections() {
+    let cluster = Cluster::start(3);
+    let load = Load::start(&cluster, &mut Rng::new(5));
+    load.wait_for_all();
+    let url = |address| format!("http://{address}");
+    update_in_vain(&cluster, &load, &[(); 3].map(|()| url(free_address())));
+    let first = [0, 1, 2].map(|at| url(cluster.addresses[at].advertised));
+    update(&cluster, &first);
+    load.wait_for_all();
+
+    // These accept connections, but do not answer yet.
+    let silent = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port"));
+    let late = [0, 1, 2].map(|at| url(silent[at].local_addr().expect("it is bound")));
+    update_in_vain(&cluster, &load, &late);
+    let targets = cluster.addresses.iter().map(|member| member.peers);
+    let _answering = Forwarders::new(silent.into_iter().zip(targets).collect());
+    // This concerns only the first URLs.
+    cluster.cut(&[(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)]);
+    load.wait_for_all();
+    judge(&cluster, load);
+}
