@@ -1,5 +1,5 @@
-//! Finds servers through SRV records, under the names that etcd uses and with the settings of
-//! `/etc/resolv.conf`.
+//! Finds servers through SRV records, under the names that etcd uses, and the names of addresses. Both
+//! use the settings of `/etc/resolv.conf`.
 
 #![forbid(unsafe_code)]
 
@@ -12,6 +12,7 @@ use hickory_resolver::proto::rr::{Name, RData};
 use hickory_resolver::system_conf::parse_resolv_conf;
 use std::fmt;
 use std::net::IpAddr;
+use std::time::Duration;
 
 /// A server that an SRV record names. It is displayed as a URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,13 +40,41 @@ impl fmt::Display for SrvTarget {
 pub fn find_servers(service: &str, name: &str, domain: &str) -> Result<Vec<SrvTarget>, String> {
     let dash = if name.is_empty() { "" } else { "-" };
     let names = ["-ssl", ""].map(|kind| format!("_{service}{kind}{dash}{name}._tcp.{domain}"));
+    let found = block_on(search(&names));
+    let [secure, plain] = &names;
+    found.map_err(|why| format!("the SRV records of {plain} or {secure} cannot be found: {why}"))
+}
+
+/// Returns the names of an address in `/etc/hosts`, or else in the DNS, without their final dots. The
+/// C library would return only one, and a pod in Kubernetes has one for each of its services.
+///
+/// This function blocks for at most `limit`, and must not be called inside a tokio runtime.
+pub fn find_names(address: IpAddr, limit: Duration) -> Result<Vec<String>, String> {
+    let (config, options) = system_settings()?;
+    let lookup = block_on(async {
+        let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::new());
+        let resolver = builder.with_options(options).build();
+        let resolver = resolver.map_err(|error| error.to_string())?;
+        match tokio::time::timeout(limit, resolver.reverse_lookup(Name::from(address))).await {
+            Ok(found) => found.map_err(|error| error.to_string()),
+            Err(_) => Err("the DNS does not answer".to_owned()),
+        }
+    })?;
+    let names = lookup
+        .answers()
+        .iter()
+        .filter_map(|record| match &record.data {
+            RData::PTR(name) => Some(name.0.to_ascii().trim_end_matches('.').to_owned()),
+            _ => None,
+        });
+    Ok(names.collect())
+}
+
+fn block_on<T>(lookup: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let found = runtime.map_err(|error| error.to_string());
-    let found = found.and_then(|runtime| runtime.block_on(search(&names)));
-    let [secure, plain] = &names;
-    found.map_err(|why| format!("the SRV records of {plain} or {secure} cannot be found: {why}"))
+    runtime.map_err(|error| error.to_string())?.block_on(lookup)
 }
 
 /// Looks up the names for TLS and for plain connections, in each domain of the search list until one
@@ -113,7 +142,7 @@ impl NameServers {
         options.use_hosts_file = ResolveHosts::Never;
         // The library counts only the repetitions.
         options.attempts = options.attempts.saturating_sub(1);
-        options.timeout = options.timeout.max(std::time::Duration::from_secs(1));
+        options.timeout = options.timeout.max(Duration::from_secs(1));
         let mut servers = Vec::new();
         for server in config.name_servers() {
             let alone = ResolverConfig::from_parts(None, Vec::new(), vec![server.clone()]);

@@ -172,6 +172,14 @@ impl Cluster {
             }
             files
         });
+        let mut cluster = Cluster::new_in(namespaces);
+        cluster.certificates = certificates;
+        cluster.start_all();
+        cluster
+    }
+
+    /// Like `new`, with each member in a namespace of its own.
+    pub fn new_in(namespaces: Namespaces) -> Cluster {
         let addresses = namespaces.machines.iter().map(|machine| {
             let address = |port: u16| SocketAddr::from((machine.address, port));
             Addresses {
@@ -181,10 +189,7 @@ impl Cluster {
             }
         });
         let addresses = addresses.collect();
-        let mut cluster = Cluster::with_network(addresses, Network::Namespaces(namespaces));
-        cluster.certificates = certificates;
-        cluster.start_all();
-        cluster
+        Cluster::with_network(addresses, Network::Namespaces(namespaces))
     }
 
     /// Starts all members, and waits until they serve.

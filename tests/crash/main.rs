@@ -32,6 +32,10 @@ mod chaos;
 
 mod discovery;
 
+#[allow(dead_code, reason = "shared with other tests, which use more of it")]
+#[path = "../support/dns.rs"]
+mod dns;
+
 mod forwarders;
 
 mod founding;
@@ -60,6 +64,8 @@ mod namespaces;
 mod old_directories;
 
 mod overview;
+
+mod peer_names;
 
 mod peer_urls;
 

@@ -17,6 +17,8 @@ pub enum Record {
     Srv(&'static str, u16),
     /// An address.
     A(Ipv4Addr),
+    /// A name of the address that this name in `in-addr.arpa` stands for.
+    Ptr(&'static str),
     /// Every query for the name ends with this response code.
     Error(u8),
 }
@@ -103,6 +105,12 @@ impl PrivateNetwork {
     }
 }
 
+fn encode_name(name: &str) -> Vec<u8> {
+    let labels = name.split('.').filter(|label| !label.is_empty());
+    let encode = |label: &str| [&[label.len() as u8], label.as_bytes()].concat();
+    labels.chain([""]).flat_map(encode).collect()
+}
+
 fn with_length(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u16).to_be_bytes(), bytes].concat()
 }
@@ -122,17 +130,9 @@ fn respond(query: &[u8], records: &[(&str, Record)], bytes_max: usize) -> Vec<u8
         let data = match (record, kind) {
             (Record::A(address), 1) => address.octets().to_vec(),
             (Record::Srv(host, port), 33) => {
-                let mut data = [[0; 2], [0; 2], port.to_be_bytes()].concat();
-                for label in host
-                    .split('.')
-                    .filter(|label| !label.is_empty())
-                    .chain([""])
-                {
-                    data.push(label.len() as u8);
-                    data.extend(label.bytes());
-                }
-                data
+                [&[0; 4][..], &port.to_be_bytes(), &encode_name(host)].concat()
             }
+            (Record::Ptr(host), 12) => encode_name(host),
             (Record::Error(error), _) => {
                 code = *error;
                 break;

@@ -5,7 +5,6 @@ use super::connection::{
 };
 use super::failure::PeerFailure;
 use super::links::Links;
-use super::local::parse_urls;
 use super::receive::receive;
 use super::reporter::Reporter;
 use super::strangers::{Strangers, check_address};
@@ -110,12 +109,15 @@ impl IncomingPeers {
         if let Some(admission) = stream.admission().filter(|_| self.checks_addresses)
             && let Some(address) = address
         {
-            let urls: Vec<_> = roster
-                .members
-                .iter()
-                .flat_map(|member| parse_urls(&member.peer_urls))
-                .collect();
-            check_address(admission, address, urls.iter())?;
+            // A question about the members names no cluster, so it never leads to another question.
+            let may_ask = hello.is_some_and(|hello| hello.cluster == local.cluster);
+            let reported = may_ask.then(|| self.links.reported_members());
+            check_address(
+                admission,
+                address,
+                &roster.members,
+                reported.into_iter().flatten(),
+            )?;
         }
         match hello {
             None => pages::answer(&stream, &roster, deadline)?,

@@ -48,7 +48,7 @@ pub fn find_own_member(
             .iter()
             .filter(|other| other.name != config.name)
         {
-            let (cluster, members) = match ask(&other.peer_urls, tls) {
+            let (cluster, members) = match ask_for_members(&other.peer_urls, tls) {
                 Ok(answer) => answer,
                 Err(failure) => {
                     failures.push(format!("'{}' does not answer: {failure}", other.name));
@@ -106,7 +106,11 @@ fn member_at<'m>(members: &'m [Member], urls: &[Url]) -> Option<&'m Member> {
     })
 }
 
-fn ask(urls: &[Url], tls: Option<&TlsContext>) -> Result<(ClusterId, Vec<Member>), PeerFailure> {
+/// Asks a member for its cluster and all members.
+pub fn ask_for_members(
+    urls: &[Url],
+    tls: Option<&TlsContext>,
+) -> Result<(ClusterId, Vec<Member>), PeerFailure> {
     let hello = Hello {
         cluster: ClusterId(0),
         from: 0,

@@ -1,10 +1,12 @@
 //! Starts and ends the threads that send to other members, as the members change.
 
+use super::join::ask_for_members;
 use super::local::{LocalMember, parse_urls};
 use super::outgoing::OutgoingPeer;
 use super::process::Process;
 use super::senders::{Link, PeerSenders};
 use crate::config::Url;
+use crate::etcd::Member;
 use crate::limits;
 use crate::node::cluster::roster::Roster;
 use crate::node::peer::member_frame::Lane;
@@ -79,6 +81,17 @@ impl Links {
         }
         guests.push((member, Instant::now()));
         self.open(member, parse_urls(urls))
+    }
+
+    /// Returns the members that the connected ones know, and this one may not. Each is asked only when
+    /// the iterator needs its answer.
+    pub fn reported_members(&self) -> impl Iterator<Item = Member> {
+        let links = lock(&self.senders.0).clone();
+        (links.into_iter())
+            .filter(|link| link.metrics.is_connected.load(Ordering::Relaxed) != 0)
+            .filter_map(|link| ask_for_members(&link.urls(), self.local.tls.as_deref()).ok())
+            .filter(|(cluster, _)| *cluster == self.local.cluster)
+            .flat_map(|(_, members)| members)
     }
 
     fn open(&self, member: u64, urls: Vec<Url>) -> Option<Arc<Link>> {

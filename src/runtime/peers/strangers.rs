@@ -1,6 +1,9 @@
 //! The accepted connections whose other end has not yet shown that it is a member.
 
-use crate::config::{Address, Url};
+use super::local::parse_urls;
+use crate::config::Address;
+use crate::dns;
+use crate::etcd::Member;
 use crate::runtime::network::listen;
 use crate::runtime::tls::Admission;
 use crate::sync::lock;
@@ -19,6 +22,9 @@ const STRANGERS_MAX: usize = 16;
 /// The shortest time between two log lines about strangers. A refused member tries again and again,
 /// so its reason still appears.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time limit for finding the names of an address. The other end waits for its answer meanwhile.
+const REVERSE_LOOKUP_LIMIT: Duration = Duration::from_secs(1);
 
 /// The strangers of a listener.
 #[derive(Default)]
@@ -80,38 +86,39 @@ impl Drop for Stranger {
 }
 
 /// Checks, as etcd does, that a certificate which names any hosts names the address from which its
-/// owner connects. A wildcard stands for the hosts of the `members` that it matches.
-pub fn check_address<'e>(
+/// owner connects, or a name of this address.
+///
+/// Many networks have no reverse records, so a wildcard also stands for the hosts of the members that
+/// it matches. `reported` has the members that others know; it is read only if nothing else helps.
+pub fn check_address(
     admission: &Admission,
     address: IpAddr,
-    members: impl Iterator<Item = &'e Url>,
+    known: &[Member],
+    mut reported: impl Iterator<Item = Member>,
 ) -> io::Result<()> {
     let Some(certificate) = admission.certificate() else {
         return Ok(());
     };
-    let hosts = hosts(certificate);
-    let mut addresses = hosts.iter().filter_map(|host| host.parse().ok());
-    let is_own = |other: IpAddr| other.to_canonical() == address.to_canonical();
-    if hosts.is_empty() || addresses.any(is_own) {
-        return Ok(());
-    }
-    let members = members.filter_map(|url| match &url.address {
-        Address::Tcp { host, .. } => Some(host.as_str()),
-        Address::Unix(_) => None,
-    });
-    let members: Vec<&str> = members
-        .filter(|host| is_valid_for(certificate, host))
-        .collect();
-    let named = hosts
-        .iter()
-        .map(String::as_str)
-        .filter(|host| !host.starts_with('*'));
-    let mut resolved = members
-        .into_iter()
-        .chain(named)
-        .flat_map(|host| listen::addresses(host, 0))
-        .flatten();
-    if resolved.any(|found| is_own(found.ip())) {
+    let (addresses, names): (Vec<String>, Vec<String>) =
+        (hosts(certificate).into_iter()).partition(|host| host.parse::<IpAddr>().is_ok());
+    let is_own = |host: &str| {
+        let mut found = listen::addresses(host, 0).into_iter().flatten();
+        found.any(|found| found.ip() == address.to_canonical())
+    };
+    let is_at_address = |member: &Member| {
+        parse_urls(&member.peer_urls).iter().any(|url| {
+            matches!(&url.address, Address::Tcp { host, .. }
+                if is_valid_for(certificate, host) && is_own(host))
+        })
+    };
+    let is_wildcard = |name: &String| name.starts_with("*.");
+    if addresses.is_empty() && names.is_empty()
+        || addresses.iter().any(|host| is_own(host))
+        || known.iter().any(is_at_address)
+        || names.iter().any(|name| !is_wildcard(name) && is_own(name))
+        || has_name_of(&names, address)
+        || names.iter().any(is_wildcard) && reported.any(|member| is_at_address(&member))
+    {
         return Ok(());
     }
     Err(io::Error::other(format!(
@@ -119,4 +126,18 @@ pub fn check_address<'e>(
          address or its host, or set --peer-skip-client-san-verification \
          (quoin explain 'A certificate is refused')"
     )))
+}
+
+/// Returns whether a reverse lookup of the address finds one of these names. As in etcd, a wildcard
+/// stands for any number of labels here.
+fn has_name_of(names: &[String], address: IpAddr) -> bool {
+    let is_named = |found: &String| {
+        names.iter().any(|name| match name.strip_prefix('*') {
+            Some(domain) if domain.starts_with('.') => found.ends_with(domain),
+            _ => name == found,
+        })
+    };
+    !names.is_empty()
+        && dns::find_names(address, REVERSE_LOOKUP_LIMIT)
+            .is_ok_and(|found| found.iter().any(is_named))
 }

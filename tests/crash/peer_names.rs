@@ -1,0 +1,217 @@
+//! A member returns to a leader whose host it has never heard of. Each member has a machine of its
+//! own, because its certificate must name the address from which it connects.
+
+use crate::cluster::{Cluster, wait_until};
+use crate::dns::{PrivateNetwork, Record};
+use crate::members::change;
+use crate::namespaces::{Machine, Namespaces};
+use crate::old_directories::Logged;
+use crate::pki::Files;
+use crate::server::Server;
+use serde_json::json;
+use std::net::Ipv4Addr;
+use std::process::Command;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+/// The hosts of the machines, which have the addresses 10.0.0.1 to 10.0.0.5.
+const HOSTS: [&str; 5] = [
+    "m0.etcd.test",
+    "m1.etcd.test",
+    "m2.etcd.test",
+    "m3.etcd.test",
+    "m4.etcd.test",
+];
+const WILDCARD: &str = "*.etcd.test";
+
+const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(180);
+
+/// Three founders, and two more machines.
+struct Site {
+    cluster: Cluster,
+    machines: Vec<Arc<Machine>>,
+    files: Files,
+    network: PrivateNetwork,
+    /// The host in the URL of each member.
+    hosts: [&'static str; 4],
+}
+
+impl Site {
+    /// Starts the founders with wildcard certificates. The DNS has the `HOSTS`, and `more` records.
+    fn start(more: &[(&'static str, Record)]) -> Option<Site> {
+        let (network, namespaces) = (PrivateNetwork::enter()?, Namespaces::connect(HOSTS.len())?);
+        let addresses = (1..).map(|last| Record::A(Ipv4Addr::new(10, 0, 0, last)));
+        let records: Vec<_> = (HOSTS.into_iter().zip(addresses).chain(more.to_vec())).collect();
+        network.serve_dns("10.0.0.254", &records);
+        network.write("resolv.conf", "nameserver 10.0.0.254\n");
+        let mut site = Site {
+            machines: namespaces.machines.clone(),
+            cluster: Cluster::new_in(namespaces),
+            files: Files::new(),
+            network,
+            hosts: [HOSTS[0], HOSTS[1], HOSTS[2], HOSTS[3]],
+        };
+        (0..4).for_each(|at| site.certify(at, WILDCARD));
+        for (at, member) in [0, 1, 2].map(|at| (at, site.start_member(at))) {
+            (site.cluster.members).push(Some(member.join().expect("it serves")));
+            let id = site.cluster.status(at).expect("it runs").member;
+            site.cluster.ids.push(id);
+        }
+        Some(site)
+    }
+
+    fn certify(&self, at: usize, host: &str) {
+        let identity = self.files.authority.issue_with("member", &[host], |_| {});
+        self.files.write_identity(&at.to_string(), &identity);
+    }
+
+    fn url(&self, at: usize) -> String {
+        format!("https://{}:2380", self.hosts[at])
+    }
+
+    fn command(&self, at: usize) -> Command {
+        let members = (0..=at.max(2)).map(|at| format!("m{at}={}", self.url(at)));
+        let mut command = self.cluster.command(at);
+        command.current_dir(self.files.dir.path()).args([
+            format!(
+                "--listen-peer-urls=https://{}",
+                self.cluster.addresses[at].peers
+            ),
+            format!("--initial-advertise-peer-urls={}", self.url(at)),
+            format!(
+                "--initial-cluster={}",
+                members.collect::<Vec<_>>().join(",")
+            ),
+            format!("--peer-cert-file={at}cert"),
+            format!("--peer-key-file={at}key"),
+        ]);
+        command.arg("--peer-trusted-ca-file=ca");
+        command.args((at > 2).then_some("--initial-cluster-state=existing"));
+        command
+    }
+
+    /// Runs `start` with the command of a member, on its machine.
+    fn on_machine<T: Send + 'static>(
+        &self,
+        at: usize,
+        start: fn(&mut Command) -> T,
+    ) -> JoinHandle<T> {
+        let (machine, mut command) = (Arc::clone(&self.machines[at]), self.command(at));
+        thread::spawn(move || {
+            machine.enter();
+            start(&mut command)
+        })
+    }
+
+    fn start_member(&self, at: usize) -> JoinHandle<Server> {
+        self.on_machine(at, Server::start_as)
+    }
+
+    /// Gives a member that is down the last machine.
+    fn swap_machine(&mut self, at: usize) {
+        self.machines.swap(at, 4);
+        self.cluster.addresses.swap(at, 4);
+    }
+
+    /// Adds member 3 while member 0 is down.
+    fn add_newcomer(&mut self) {
+        self.cluster.kill(0);
+        self.cluster.put(1, "key", "value");
+        let added = change(&self.cluster, "add", &json!({"peerURLs": [self.url(3)]}));
+        let id = added["member"]["ID"].as_str().expect("an id");
+        self.cluster.ids.push(id.parse().expect("a number"));
+        let newcomer = self.start_member(3).join().expect("it serves");
+        self.cluster.members.push(Some(newcomer));
+    }
+
+    /// Moves member 3 to the last machine, which has this host, while member 0 is down.
+    fn move_newcomer(&mut self, host: &'static str) {
+        self.hosts[3] = host;
+        let request = json!({"ID": self.cluster.ids[3].to_string(), "peerURLs": [self.url(3)]});
+        change(&self.cluster, "update", &request);
+        self.cluster.kill(3);
+        self.swap_machine(3);
+        self.cluster.members[3] = Some(self.start_member(3).join().expect("it serves"));
+    }
+
+    /// Starts member 0 while member 3 leads, and ends it when it has caught up.
+    fn assert_returns(&self) {
+        let (cluster, leader) = (&self.cluster, self.cluster.ids[3]);
+        let transfer = json!({"targetID": leader.to_string()});
+        let follows = |at| {
+            for other in [1, 2] {
+                cluster.post(other, "maintenance/transfer-leadership", &transfer);
+            }
+            (cluster.status(at)).is_some_and(|status| status.leader == leader)
+        };
+        wait_until("the newcomer leads", || follows(3));
+        cluster.put(3, "key", self.hosts[3]);
+        let _returned = self.on_machine(0, Logged::start).join().expect("it starts");
+        wait_until("it follows the newcomer", || follows(0));
+        // It may need a snapshot, which is sent at a low priority.
+        let (client, since) = (cluster.client(0), Instant::now());
+        while let Err(error) = client.get("key") {
+            assert!(since.elapsed() < SNAPSHOT_PATIENCE, "{error}");
+        }
+        assert_eq!(cluster.get(0, "key"), Some(self.hosts[3].into()));
+    }
+}
+
+/// As in etcd. The returning member reaches none of the members that it knows.
+#[test]
+fn a_wildcard_admits_an_unknown_leader_by_any_name_of_its_address() {
+    let Some(mut site) = Site::start(&[
+        ("4.0.0.10.in-addr.arpa", Record::Ptr("pod.example")),
+        ("4.0.0.10.in-addr.arpa", Record::Ptr(HOSTS[3])),
+    ]) else {
+        return;
+    };
+    site.add_newcomer();
+    site.cluster.cut(&[(0, 1), (0, 2)]);
+    site.assert_returns();
+    let hosts = format!("10.0.0.5 machine {}\n", HOSTS[4]);
+    site.network.write("hosts", &hosts);
+    site.move_newcomer(HOSTS[4]);
+    site.assert_returns();
+}
+
+#[test]
+fn without_reverse_records_a_wildcard_admits_only_the_hosts_of_members() {
+    let outside = ("5.0.0.10.in-addr.arpa", Record::Ptr("not-etcd.test"));
+    let Some(mut site) = Site::start(&[outside]) else {
+        return;
+    };
+    site.add_newcomer();
+    site.assert_returns();
+
+    // The wildcard matches a host of the last machine, but no member has that host.
+    site.swap_machine(0);
+    let misplaced = site.on_machine(0, Logged::start).join().expect("it starts");
+    for member in site.cluster.members.iter().flatten() {
+        member.wait_for_log("does not name the address 10.0.0.5");
+    }
+    drop(misplaced);
+    site.swap_machine(0);
+
+    site.move_newcomer(HOSTS[4]);
+    site.assert_returns();
+}
+
+#[test]
+fn an_unknown_leader_is_admitted_by_its_name_or_its_address() {
+    let Some(mut site) = Site::start(&[]) else {
+        return;
+    };
+    site.certify(3, HOSTS[3]);
+    site.add_newcomer();
+    site.cluster.cut(&[(0, 1), (0, 2)]);
+    site.assert_returns();
+    let both = site
+        .files
+        .authority
+        .issue_with("member", &["10.0.0.5", HOSTS[3]], |_| {});
+    site.files.write_identity("3", &both);
+    site.move_newcomer("10.0.0.5");
+    site.assert_returns();
+}
