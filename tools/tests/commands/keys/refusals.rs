@@ -35,13 +35,13 @@ fn a_refusal_for_size_names_the_size_the_limit_its_flag_and_the_line() {
     ] {
         let value = format!("$(bytes {})", bytes - 1);
         let size = format!(" {bytes} bytes");
-        let pairs = format!(r#"{{"key":"a","value":""}}\n\n{{"key":"k","value":"%s"}}\n"#);
+        let pairs = r#"{"key":"a","value":""}\n\n{"key":"k","value":"%s"}\n"#;
         for (input, command, line) in [
             ("%s", "put k", ""),
             (r"\nput k %s\n\n\n", "txn", "line 2"),
             (r"# text\nping\nput k %s\n", "shell", "line 3"),
             (r"\ndel k%s\n", "shell", "line 2"),
-            (&pairs, "import", "line 3"),
+            (pairs, "import", "line 3"),
         ] {
             let script = format!("printf '{input}' {value} | quoinctl {command}");
             assert_refused(&place, &script, &[first_line, &size, limit, line]);
