@@ -6,21 +6,7 @@ use super::spelling::nearest;
 use super::value::ITEM_END;
 use super::yaml::{Document, Entry, Node};
 
-/// Keys of earlier etcd releases, which the current release ignores. They must not be treated as
-/// spelling mistakes, and neither must keys that begin with [`EXPERIMENTAL_PREFIX`].
-const OBSOLETE_KEYS: &[&str] = &[
-    "debug",
-    "enable-v2",
-    "enable-v2v3",
-    "log-package-levels",
-    "proxy",
-    "proxy-dial-timeout",
-    "proxy-failure-wait",
-    "proxy-read-timeout",
-    "proxy-refresh-interval",
-    "proxy-write-timeout",
-];
-/// Keys that begin with this prefix belong to earlier etcd releases, like [`OBSOLETE_KEYS`].
+/// Keys with this prefix belong to other releases of etcd. They are no spelling mistakes.
 const EXPERIMENTAL_PREFIX: &str = "experimental-";
 
 /// The content of a file: flags with their values, and unknown keys.
@@ -82,7 +68,14 @@ impl Reader<'_> {
             match SECTIONS.iter().find(|(section, _)| *section == name) {
                 Some((section, prefix)) => self.read_section(section, prefix, entry)?,
                 None => match flags::find(&name).filter(|flag| is_key(flag)) {
-                    Some(flag) => self.read_value(entry.key, flag, entry)?,
+                    Some(flag) => match self.read_value(entry.key, flag, entry) {
+                        // etcd 3.7 starts whatever such a key holds.
+                        Err(why) if flag.is_former() => {
+                            let warning = format!("{why}; the setting is ignored");
+                            self.contents.ambiguities.push(warning);
+                        }
+                        read => read?,
+                    },
                     None => self.handle_unknown_key(entry.key, "", entry)?,
                 },
             }
@@ -117,7 +110,7 @@ impl Reader<'_> {
                 "skip-client-san-verification" if prefix.is_empty() => continue,
                 other => format!("{prefix}{other}"),
             };
-            match flags::find(&flag).filter(|flag| is_key(flag)) {
+            match flags::find(&flag).filter(|flag| is_key(flag) && !flag.is_former()) {
                 Some(flag) => self.read_value(&displayed_name, flag, entry)?,
                 None => self.handle_unknown_key(&displayed_name, prefix, entry)?,
             }
@@ -152,9 +145,7 @@ impl Reader<'_> {
         let flags = FLAGS.iter().filter(|flag| is_key(flag) && !is_template);
         let keys = flags.filter_map(|flag| flag.name.strip_prefix(prefix));
         match nearest(&name, sections.chain(keys)) {
-            Some(near)
-                if !OBSOLETE_KEYS.contains(&&*name) && !name.starts_with(EXPERIMENTAL_PREFIX) =>
-            {
+            Some(near) if !name.starts_with(EXPERIMENTAL_PREFIX) => {
                 return Err(format!(
                     "unknown key '{displayed_name}'; did you mean {near}?"
                 ));
@@ -453,17 +444,15 @@ no-such-key: 1
             let refused = read(text).unwrap_err();
             assert!(refused.0.contains(near), "{text}: {refused}");
         }
-        let mut keys: Vec<&str> = super::OBSOLETE_KEYS.to_vec();
-        keys.extend([
+        for key in [
             "x-comment",
             "grpc-additional-server-options",
             "disable-log-sampling",
-            "experimental-watch-progress-notify-interval",
-            "experimental-initial-corrupt-check",
+            "enable-v2v3",
+            "experimental-snapshot-catch-up-entries",
             "config-file",
             "version",
-        ]);
-        for key in keys {
+        ] {
             let contents = read(&format!("{key}: 1")).unwrap();
             assert_eq!(contents.unknown_keys, [key]);
         }

@@ -7,6 +7,7 @@
 
 use super::builder::{ConfigBuilder, Setter, set};
 use super::error::FlagError;
+use super::former::FORMER_FLAGS;
 use super::spelling::nearest;
 use super::syntax;
 use super::value::boolean;
@@ -39,6 +40,17 @@ pub enum Support {
     Unsupported(&'static str),
     /// Asks for something that the server must not run without; the text says what is missing.
     Rejected(&'static str),
+    /// Has the effect of its successor, with a warning.
+    Replaced(Successor),
+}
+
+/// What etcd has put in the place of a flag.
+#[derive(Debug, Clone, Copy)]
+pub enum Successor {
+    /// A flag that takes the same values.
+    Flag(&'static str),
+    /// A feature gate.
+    Gate(&'static str),
 }
 
 /// A flag: its name, type, default, treatment and help text.
@@ -70,7 +82,8 @@ const fn flag(
     }
 }
 
-const fn etcd_flag(
+/// Returns a flag that `--help` does not list.
+pub const fn etcd_flag(
     name: &'static str,
     value_type: ValueType,
     default: &'static str,
@@ -96,7 +109,7 @@ const DISCOVERY_CONNECTION: Support =
     Support::Ignored("the server sends the discovery service single calls");
 const TRACING: Support = Support::Unsupported("the server does not export traces");
 
-/// All flags.
+/// The flags of quoin and of etcd 3.7.
 #[rustfmt::skip]
 pub const FLAGS: &[Flag] = &[
     flag("name", Text, "default", |b, value| set(&mut b.config.name, Ok(value.text.to_owned())),
@@ -110,7 +123,7 @@ pub const FLAGS: &[Flag] = &[
     flag("listen-client-urls", Text, "http://localhost:2379", |b, value| set(&mut b.config.listen_client, value.or_default().urls()),
         "the addresses for clients, separated by commas"),
     flag("listen-client-http-urls", Text, "", |b, value| set(&mut b.config.listen_http, value.urls()),
-        "the addresses for HTTP/1.1; if given, --listen-client-urls does not serve it"),
+        "the addresses for the JSON gateway and the other routes; if given, --listen-client-urls does not serve them"),
     flag("advertise-client-urls", Text, "", |b, value| set(&mut b.config.advertise_client, value.urls()),
         "the addresses that clients receive; if not given, those of --listen-client-urls"),
     flag("listen-peer-urls", Text, "http://localhost:2380", |b, value| set(&mut b.config.listen_peer, value.or_default().urls()),
@@ -188,7 +201,7 @@ pub const FLAGS: &[Flag] = &[
     flag("cors", Text, "", |b, value| set(&mut b.config.cors, syntax::origins(value)),
         "other websites whose pages may call the JSON gateway and read responses, separated by commas; * allows all"),
     flag("host-whitelist", Text, "*", |b, value| set(&mut b.config.host_whitelist, Ok(syntax::hosts(value))),
-        "host names that clients may use over HTTP/1.1, separated by commas; * allows all"),
+        "host names that clients may use for the JSON gateway and the other routes, separated by commas; * allows all"),
     flag("socket-reuse-port", Bool, "false", |b, value| set(&mut b.config.reuse_port, Ok(value.is_true())),
         "let other processes listen on the same ports (SO_REUSEPORT)"),
     flag("feature-gates", Text, "", ConfigBuilder::set_feature_gates,
@@ -331,6 +344,11 @@ impl Flag {
         !["help", "version"].contains(&self.name)
     }
 
+    /// Whether only releases of etcd before 3.7 have the flag.
+    pub fn is_former(&self) -> bool {
+        FORMER_FLAGS.iter().any(|former| former.name == self.name)
+    }
+
     /// Whether a value has the same meaning as leaving the flag out.
     pub fn is_default(&self, value: &str) -> bool {
         match self.value_type {
@@ -354,9 +372,14 @@ pub fn program(name: &str) -> Option<(&'static str, &'static str)> {
     PROGRAMS.iter().copied().find(|(known, _)| *known == name)
 }
 
+/// Returns all flags. The former ones come first, so that their successors override them.
+pub fn all() -> impl Iterator<Item = &'static Flag> {
+    FORMER_FLAGS.iter().chain(FLAGS)
+}
+
 /// Returns the flag of that name.
 pub fn find(name: &str) -> Option<&'static Flag> {
-    FLAGS.iter().find(|flag| flag.name == name)
+    all().find(|flag| flag.name == name)
 }
 
 /// Returns the error for an unknown flag, with a suggestion.

@@ -12,6 +12,7 @@ mod builder;
 mod error;
 mod file;
 mod flags;
+mod former;
 mod gates;
 mod help;
 mod number;

@@ -4,7 +4,7 @@
 use super::builder::ConfigBuilder;
 use super::error::{FlagError, FlagNotice};
 use super::file;
-use super::flags::{self, FLAGS, Flag, GivenFlag, Support, ValueType};
+use super::flags::{self, FLAGS, Flag, GivenFlag, Successor, Support, ValueType};
 use super::settings::Config;
 use super::value::{FlagValue, boolean};
 use std::ffi::OsString;
@@ -85,7 +85,9 @@ pub fn parse(
         }
         None => {
             set_from_environment(&mut builder, variables, &command_line)?;
-            set_flags(&mut builder, &command_line)?;
+            for (flag, value) in former_first(&command_line) {
+                set_flag(&mut builder, flag, value)?;
+            }
         }
     }
     Ok(Command::Serve(Box::new(builder.build()?)))
@@ -112,7 +114,9 @@ fn set_from_file(builder: &mut ConfigBuilder, path: &str, text: &str) -> Result<
     for ambiguity in contents.ambiguities {
         builder.add_notice(FlagNotice::warn(ambiguity));
     }
-    set_flags(builder, &contents.flags)?;
+    for (flag, value) in former_first(&contents.flags) {
+        set_unless_outdated(builder, flag, value)?;
+    }
     builder.config.unmerged_data_dir = contents.unmerged_data_dir.map(Into::into);
     builder.prefer_discovery_to_default_cluster();
     Ok(())
@@ -125,16 +129,16 @@ fn set_from_environment(
     command_line: &[GivenFlag],
 ) -> Result<(), FlagError> {
     let is_given = |name: &str| command_line.iter().any(|(flag, _)| flag.name == name);
-    for flag in FLAGS.iter().filter(|flag| flag.is_setting()) {
+    for flag in flags::all().filter(|flag| flag.is_setting()) {
         if !is_given(flag.name)
             && let Some(value) = variable(variables, flag.name)
         {
-            set_flag(builder, flag, value)
+            set_unless_outdated(builder, flag, value)
                 .map_err(|error| FlagError(format!("{}: {error}", variable_name(flag.name))))?;
         }
     }
     for (key, _) in variables.iter().filter(|(key, _)| key.starts_with(PREFIX)) {
-        let is_flag = FLAGS.iter().any(|flag| variable_name(flag.name) == *key);
+        let is_flag = flags::all().any(|flag| variable_name(flag.name) == *key);
         if !is_flag && !OTHER_VARIABLES.contains(&&**key) {
             builder.add_notice(FlagNotice::warn(format!(
                 "the variable {key} is ignored, because there is no such flag"
@@ -209,11 +213,45 @@ fn not_a_flag(arg: &str, before: Option<&GivenFlag>) -> FlagError {
     })
 }
 
-fn set_flags(builder: &mut ConfigBuilder, flags: &[GivenFlag]) -> Result<(), FlagError> {
-    for (flag, value) in flags {
-        set_flag(builder, flag, value)?;
+/// Returns flags in the order in which successors override former flags.
+fn former_first(flags: &[GivenFlag]) -> Vec<&GivenFlag> {
+    let mut flags = Vec::from_iter(flags);
+    flags.sort_by_key(|(flag, _)| !flag.is_former());
+    flags
+}
+
+/// Like [`set_flag`], but only warns if the value of a former flag is refused: etcd 3.7 starts with
+/// any such variable or key.
+fn set_unless_outdated(
+    builder: &mut ConfigBuilder,
+    flag: &'static Flag,
+    text: &str,
+) -> Result<(), FlagError> {
+    match set_flag(builder, flag, text) {
+        Err(error) if flag.is_former() => {
+            builder.add_notice(FlagNotice::warn(format!("{error}; the setting is ignored")));
+            Ok(())
+        }
+        result => result,
     }
-    Ok(())
+}
+
+/// Gives the value of the flag `name` to its successor.
+fn set_successor(
+    builder: &mut ConfigBuilder,
+    name: &str,
+    successor: Successor,
+    text: &str,
+) -> Result<(), FlagError> {
+    let (flag, text) = match successor {
+        Successor::Flag(flag) => (flag, text.to_owned()),
+        Successor::Gate(gate) => ("feature-gates", format!("{gate}={text}")),
+    };
+    builder.add_notice(FlagNotice::warn(format!(
+        "--{name} is outdated; use --{flag}={text}, which has the same effect"
+    )));
+    let flag = flags::find(flag).expect("a test checks the successors");
+    set_flag(builder, flag, &text)
 }
 
 /// Stores, ignores or refuses the value of a flag, depending on the flag's [`Support`].
@@ -236,7 +274,7 @@ fn set_flag(builder: &mut ConfigBuilder, flag: &'static Flag, text: &str) -> Res
         Support::Rejected(why) if !flag.is_default(text) => {
             return Err(FlagError(format!("--{name} {why}")));
         }
-
+        Support::Replaced(successor) => return set_successor(builder, name, successor, text),
         Support::Ignored(why) => {
             builder.add_notice(FlagNotice::info(format!("--{name} has no effect: {why}")))
         }

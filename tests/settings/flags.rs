@@ -1,6 +1,7 @@
 //! Command lines and variables in the forms that Go's flag package and etcd read.
 
 use crate::dns::PrivateNetwork;
+use crate::old_etcd::old_etcd;
 use crate::programs::program;
 use crate::reading::{Input, assert_none, difference};
 
@@ -100,4 +101,23 @@ fn flags_and_variables() {
         };
         difference(&etcd, &input, is_valid)
     }));
+}
+
+#[test]
+fn every_flag_of_an_old_etcd_is_known() {
+    let Some(etcd) = old_etcd() else { return };
+    let help = std::process::Command::new(etcd).arg("--help").output();
+    let help = help
+        .map(|it| [it.stdout, it.stderr].concat())
+        .expect("it runs");
+    let help = String::from_utf8(help).expect("text");
+    let flags = help.lines().filter(|line| line.starts_with("  --"));
+    let flags = Vec::from_iter(flags.filter_map(|line| line.split_whitespace().next()));
+    assert!(flags.len() > 60, "{help}");
+    let refusals = flags.iter().filter_map(|flag| {
+        let no_file = |_: &str| Ok(String::new());
+        quoin::config::parse([format!("{flag}=1")], &[], no_file).err()
+    });
+    let unknown = Vec::from_iter(refusals.filter(|refusal| refusal.0.contains("unknown flag")));
+    assert!(unknown.is_empty(), "{unknown:#?}");
 }

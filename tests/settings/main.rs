@@ -9,6 +9,9 @@ mod dns;
 #[path = "../support/programs.rs"]
 mod programs;
 
+#[path = "../support/old_etcd.rs"]
+mod old_etcd;
+
 #[allow(dead_code, reason = "shared with other tests, which use more of it")]
 #[path = "../support/server.rs"]
 mod server;
