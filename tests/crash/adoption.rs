@@ -5,6 +5,7 @@ use crate::member_folder::move_store_out;
 use crate::server::ports::free_address;
 use crate::server::{Server, command, refused};
 use crate::startup::assert_refused;
+use crate::two_users::call;
 use quoin::data_dir::Steps;
 use quoin::data_dir::adoption::adopt;
 use quoin::data_dir::layout::is_marked;
@@ -160,7 +161,8 @@ fn has_old(server: &Server) -> bool {
 fn check_swap(place: &Place) {
     let before = files(&place.path("etcd"));
     let server = place.start("etcd", &[]);
-    assert!(server.start_log.concat().contains("converted the data"));
+    let said = server.start_log.concat();
+    assert!(said.contains("converted the data") && !said.contains("API version 2"));
     assert_eq!(place.etcd.describe(server.address), place.expected);
     assert_eq!(files(&place.path("etcd/etcd.1")), before);
     assert_eq!(server.link().put(b"old", b"x").expect("it serves"), 6);
@@ -179,13 +181,97 @@ fn a_stopped_etcd_is_converted_and_its_files_still_serve() {
 }
 
 #[test]
-fn so_is_etcd_3_4() {
-    let Some(mut etcd) = Etcd::find() else { return };
-    etcd.server = Path::new(env!("CARGO_MANIFEST_DIR")).join("build/etcd-3.4/etcd");
-    match etcd.server.exists() {
-        true => check_swap(&Place::with(etcd)),
-        false => crate::skip::skip("build/etcd-3.4/etcd is missing"),
+fn so_is_an_old_etcd() {
+    if let Some(etcd) = Etcd::find_old() {
+        check_swap(&Place::with(etcd));
     }
+}
+
+/// Its database keeps the member of the old cluster.
+#[test]
+fn etcd_3_4_is_converted_long_after_a_restore_under_another_url() {
+    let Some(etcd) = Etcd::find_old() else { return };
+    let place = Place::with(etcd);
+    let (etcd, own) = (&place.etcd, "http://localhost:1");
+    // Only Debian's etcdctl restores as etcd 3.4 does.
+    place.run(&format!(
+        "/usr/bin/etcdctl snapshot restore etcd.db --data-dir moved --initial-cluster default={own} \
+         --initial-advertise-peer-urls {own}"
+    ));
+    let server = etcd.start(&place.path("moved"), &[]);
+    // etcd logs this change, and then refuses it.
+    let twin = serde_json::json!({"peerURLs": [own], "isLearner": true});
+    call(server.address, "", "cluster/member/add", &twin).expect_err("the URL is in use");
+    // The first file of the WAL ends after 64 MB.
+    let large = serde_json::json!({"key": "bGFyZ2U=", "value": "A".repeat(1_600_000)});
+    for _ in 0..56 {
+        call(server.address, "", "kv/put", &large).expect("it is written");
+    }
+    etcd.ctl(server.address, "put k3 d");
+    let expected = etcd.describe(server.address);
+    server.stop();
+    place.run("cp -r moved grown");
+    assert_eq!(etcd.describe(place.start("moved", &[]).address), expected);
+
+    let server = etcd.start(&place.path("grown"), &[]);
+    etcd.ctl(
+        server.address,
+        "member add b --learner --peer-urls=http://localhost:2",
+    );
+    server.stop();
+    place.assert_left_alone("grown", "one of 2 members", NOT_CONVERTED);
+}
+
+#[test]
+fn the_swap_counts_the_keys_of_api_version_2() {
+    let Some(etcd) = Etcd::find_old() else { return };
+    let place = Place::with(etcd);
+    // The first keys reach a snapshot, and the others only the WAL.
+    for (count, requests) in [
+        (
+            "1",
+            &[
+                "PUT a",
+                "PUT gone/b",
+                "PUT gone/c/d",
+                "PUT gone2",
+                "PUT last",
+            ][..],
+        ),
+        (
+            "100000",
+            &[
+                "PUT a",
+                "POST queue",
+                "PUT _hidden",
+                "DELETE gone?recursive=true",
+            ],
+        ),
+        (
+            "100000",
+            &[
+                "PUT folder?dir=true",
+                "PUT absent?prevExist=true",
+                "DELETE last",
+            ],
+        ),
+    ] {
+        let flags = ["--enable-v2", "--snapshot-count", count];
+        let server = place.etcd.start(&place.path("etcd"), &flags);
+        for request in requests {
+            let request = request.replace(' ', &format!(" {}/v2/keys/", server.address));
+            place.run(&format!(
+                "curl --silent --noproxy * -d value=x -X {request}"
+            ));
+        }
+        server.stop();
+    }
+    let said = place.start("etcd", &[]).start_log.concat();
+    assert!(
+        said.contains("up to 4 keys of etcd's API version 2"),
+        "{said}"
+    );
+    assert!(said.contains("move to etcd/etcd.1"), "{said}");
 }
 
 #[test]
@@ -490,7 +576,7 @@ fn neither_end_of_a_move_is_served() {
     );
     let etcd = place.etcd.start(&place.path("etcd"), &[]);
     let alarm = serde_json::json!({"action": "ACTIVATE", "memberID": "7", "alarm": "CORRUPT"});
-    crate::two_users::call(etcd.address, "", "maintenance/alarm", &alarm).expect("it is raised");
+    call(etcd.address, "", "maintenance/alarm", &alarm).expect("it is raised");
     etcd.stop();
     place.assert_left_alone("etcd", "the alarm CORRUPT", NOT_CONVERTED);
 }

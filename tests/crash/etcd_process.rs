@@ -1,5 +1,6 @@
 //! Runs etcd and its tools, for the tests of data directories that etcd has written.
 
+use crate::old_etcd::old_etcd;
 use crate::programs::program;
 use crate::server::ports::free_address;
 use serde_json::Value;
@@ -36,6 +37,14 @@ impl Etcd {
             server: program("etcd")?,
             etcdctl: program("etcdctl")?,
             etcdutl: program("etcdutl")?,
+        })
+    }
+
+    /// Like [`Etcd::find`], with an old release of the server.
+    pub fn find_old() -> Option<Etcd> {
+        Some(Etcd {
+            server: old_etcd()?,
+            ..Etcd::find()?
         })
     }
 

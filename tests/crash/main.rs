@@ -83,6 +83,9 @@ mod pki;
 #[path = "../support/programs.rs"]
 mod programs;
 
+#[path = "../support/old_etcd.rs"]
+mod old_etcd;
+
 #[allow(
     dead_code,
     reason = "shared with the conformance tests, which use more of it"

@@ -1,5 +1,6 @@
 //! The files of an etcd member: whether it is safe to convert them, and the conversion.
 
+use super::etcd_v2::V2Store;
 use super::etcd_wal::{self, Effect, Wal};
 use crate::data_dir::convert::{NewStore, Progress};
 use crate::data_dir::directory::{data_dir_error, lock_exclusive};
@@ -65,7 +66,10 @@ impl EtcdStore {
             return Err(refusal(dir, "etcd still runs; stop it with SIGTERM"));
         }
         let file = EtcdFile::open(&database).map_err(|error| unreadable(dir, error))?;
-        let wal = Wal::read(&wal_dir, file.summary().consistent_index).map_err(|what| {
+        // From 3.6 on, etcd records the version of its database, and keeps everything there.
+        let has_v2 = file.summary().storage_version.is_none();
+        let v2 = has_v2.then(|| V2Store::read(&member.join(SNAP)));
+        let wal = Wal::read(&wal_dir, file.summary().consistent_index, v2).map_err(|what| {
             refusal(
                 dir,
                 format!("its WAL cannot be read: {what}; {RESTART_ETCD}"),
@@ -104,10 +108,8 @@ impl EtcdStore {
                         start etcd and disarm the alarm";
             return Err(refusal(&self.dir, what));
         }
-        // After a restore, the database of etcd 3.4 still lists the members of the old cluster.
-        let members = self.wal.members().filter(|_| self.wal.is_restored);
-        let members = members.unwrap_or_else(|| self.stored_members());
         let has_never_run = self.wal.is_restored && self.wal.term <= 1;
+        let members = self.members(has_never_run);
         if members.len() > 1 && !has_never_run {
             let what = format!(
                 "it is one of {} members of a cluster, and the others may have newer data; start \
@@ -126,15 +128,33 @@ impl EtcdStore {
         Ok(members)
     }
 
-    fn stored_members(&self) -> Vec<Member> {
-        let stored = self.file.summary().members.iter();
-        let members = stored.map(|member| Member {
+    /// Returns the members that etcd itself would find. Up to 3.5 it takes them from its store of
+    /// version 2: after a restore, the database may list the members of the old cluster, too.
+    fn members(&self, has_never_run: bool) -> Vec<Member> {
+        let summary = self.file.summary();
+        let stored = summary.members.iter().map(|member| Member {
             id: member.id,
             name: member.name.clone(),
             peer_urls: member.peer_urls.clone(),
             ..Member::default()
         });
-        members.collect()
+        let stored: Vec<Member> = stored.collect();
+        let find = |id| stored.iter().find(|member| member.id == id);
+        let logged = self.wal.members(|id| has_never_run || find(id).is_some());
+        match logged {
+            Some(logged) if has_never_run => logged,
+            Some(logged) if summary.storage_version.is_none() && !logged.is_empty() => {
+                // Only the database shows a change of URLs.
+                let newest = |member: Member| find(member.id).cloned().unwrap_or(member);
+                logged.into_iter().map(newest).collect()
+            }
+            _ => stored,
+        }
+    }
+
+    /// Returns the number of keys of API version 2, which a conversion leaves out.
+    pub fn v2_keys(&self) -> usize {
+        self.wal.v2.keys()
     }
 
     /// Checks that the database shows the effect of every entry. Comparing the indexes would refuse

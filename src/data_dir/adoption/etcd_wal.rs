@@ -4,9 +4,11 @@
 //! bytes with the length, a protobuf record, and padding. A length of 0 ends the file. Each record has
 //! the CRC-32C of the data of all records up to it.
 
+use super::etcd_v2::{V2Store, member};
+use super::proto::{bytes, number};
 use crate::data_dir::paths;
 use crate::etcd::Member;
-use crate::etcd::pb::{Fields, Value};
+use crate::etcd::pb::Fields;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
@@ -46,6 +48,8 @@ pub struct Wal {
     pub is_restored: bool,
     /// With their indexes: the changes of members, and the effects of entries that are not applied.
     pub effects: Vec<(u64, Effect)>,
+    /// The store of API version 2, with the requests of the entries that were read.
+    pub v2: V2Store,
 }
 
 /// Returns the names of the log's files in `folder`, in their order, with their first indexes.
@@ -62,13 +66,17 @@ pub fn files(folder: &Path) -> io::Result<Vec<(String, u64)>> {
 }
 
 impl Wal {
-    /// Reads the log in `folder`, from the file with the entry after `applied`. An error names the
-    /// place of the damage.
-    pub fn read(folder: &Path, applied: u64) -> Result<Wal, String> {
+    /// Reads the log in `folder`, from the first entry that the database or `v2` lacks; `applied` is
+    /// the last one in the database. An error names the place of the damage.
+    pub fn read(folder: &Path, applied: u64, v2: Option<V2Store>) -> Result<Wal, String> {
         let files = files(folder).map_err(|error| format!("{}: {error}", folder.display()))?;
-        let is_early = |(_, first): &(String, u64)| first.saturating_sub(1) <= applied;
+        let known = v2.as_ref().map_or(applied, |v2| v2.index.min(applied));
+        let is_early = |(_, first): &(String, u64)| first.saturating_sub(1) <= known;
         let files = &files[files.iter().rposition(is_early).unwrap_or(0)..];
-        let mut wal = Wal::default();
+        let mut wal = Wal {
+            v2: v2.unwrap_or_default(),
+            ..Wal::default()
+        };
         wal.base_index = files.first().map_or(0, |file| file.1.saturating_sub(1));
         wal.last_index = wal.base_index;
         let mut crc = None;
@@ -161,7 +169,11 @@ impl Wal {
         // An entry replaces those from its index on.
         let kept = self.effects.partition_point(|(at, _)| *at < index);
         self.effects.truncate(kept);
-        let effect = match number(entry, 1)? {
+        let kind = number(entry, 1)?;
+        if kind == 0 && index > self.v2.index {
+            self.v2.apply(index, data);
+        }
+        let effect = match kind {
             0 if index <= applied => Effect::Nothing,
             0 => effect_of_request(data)?,
             1 => effect_of_change(data)?,
@@ -173,20 +185,23 @@ impl Wal {
         Some(())
     }
 
-    /// Returns the members after the last entry; `None` if the first entries were not read.
-    pub fn members(&self) -> Option<Vec<Member>> {
-        let mut members: Vec<Member> = Vec::new();
-        for (_, effect) in &self.effects {
+    /// Returns the members after the last entry, as the store of version 2 has them; `None` if entries
+    /// are missing. The log also has the additions that etcd has refused, which `was_added` tells.
+    pub fn members(&self, was_added: impl Fn(u64) -> bool) -> Option<Vec<Member>> {
+        let mut members = self.v2.members.clone();
+        for (_, effect) in self.effects.iter().filter(|(at, _)| *at > self.v2.index) {
             match effect {
                 // Promoting a learner adds it again.
-                Effect::AddsMember(new) if members.iter().all(|old| old.id != new.id) => {
+                Effect::AddsMember(new)
+                    if was_added(new.id) && members.iter().all(|old| old.id != new.id) =>
+                {
                     members.push(Member::clone(new));
                 }
                 Effect::RemovesMember(id) => members.retain(|member| member.id != *id),
                 _ => {}
             }
         }
-        (self.base_index == 0).then_some(members)
+        (self.base_index <= self.v2.index).then_some(members)
     }
 }
 
@@ -218,40 +233,14 @@ fn effect_of_change(change: &[u8]) -> Option<Effect> {
     Some(match number(change, 2)? {
         // A voter or a learner.
         0 | 3 => {
-            let json: serde_json::Value = serde_json::from_slice(bytes(change, 4)?).ok()?;
-            let urls = json["peerURLs"].as_array().into_iter().flatten();
-            let urls = urls.filter_map(|url| url.as_str().map(str::to_owned));
-            Effect::AddsMember(Box::new(Member {
-                id,
-                name: json["name"].as_str().unwrap_or_default().to_owned(),
-                peer_urls: urls.collect(),
-                ..Member::default()
-            }))
+            let json = serde_json::from_slice(bytes(change, 4)?).ok()?;
+            Effect::AddsMember(Box::new(member(id, &json, &json)))
         }
         1 => Effect::RemovesMember(id),
         // New URLs of a member.
         2 => Effect::Nothing,
         _ => Effect::Writes,
     })
-}
-
-/// Returns the value of a field, or `default` if it is missing; `None` if the message is invalid.
-fn find<'a>(message: &'a [u8], wanted: u32, default: Value<'a>) -> Option<Value<'a>> {
-    let (mut fields, mut found) = (Fields::of(message), default);
-    while let Some((field, value)) = fields.field().ok()? {
-        if field == wanted {
-            found = value;
-        }
-    }
-    Some(found)
-}
-
-fn number(message: &[u8], field: u32) -> Option<u64> {
-    find(message, field, Value::Varint(0))?.number()
-}
-
-fn bytes(message: &[u8], field: u32) -> Option<&[u8]> {
-    find(message, field, Value::Bytes(&[]))?.bytes()
 }
 
 #[cfg(test)]
@@ -301,7 +290,7 @@ mod tests {
                 let name = format!("{sequence:016x}-{first:016x}.wal");
                 fs::write(dir.path().join(name), bytes).unwrap();
             }
-            Wal::read(dir.path(), applied)
+            Wal::read(dir.path(), applied, None)
         }
     }
 
@@ -325,7 +314,7 @@ mod tests {
             assert_eq!((wal.member_id, wal.cluster_id), (7, 9));
             assert_eq!((wal.base_index, wal.last_index), (base, 5));
             assert_eq!(wal.effects, effects[first..]);
-            assert_eq!(wal.members().is_some(), base == 0);
+            assert_eq!(wal.members(|_| true).is_some(), base == 0);
         }
     }
 

@@ -2,7 +2,9 @@
 //! of etcd, a store that 0.2.0 has restored, or any store if another one lies beside the folder.
 
 mod etcd_store;
+mod etcd_v2;
 mod etcd_wal;
+mod proto;
 mod staging;
 
 use self::etcd_store::EtcdStore;
@@ -106,6 +108,15 @@ fn adopt_etcd(
         }
     }
     let members = etcd.check()?;
+    if etcd.v2_keys() > 0 {
+        crate::log_warn!(
+            "up to {} keys of etcd's API version 2 are not converted; they stay in etcd's files, which \
+             move to {}, and etcd 3.4 or 3.5 serves them from there with --enable-v2",
+            etcd.v2_keys(),
+            dir.join(format!("etcd.{}", staging.unused_number()))
+                .display()
+        );
+    }
     staging.install(|folder| etcd.convert(folder, &members))
 }
 

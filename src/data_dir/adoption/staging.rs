@@ -95,7 +95,8 @@ impl<'a> Staging<'a> {
         self.steps.rename(&guard, &self.snap)
     }
 
-    fn unused_number(&self) -> u64 {
+    /// Returns the number in the names of the folders to which the next replacement moves old data.
+    pub fn unused_number(&self) -> u64 {
         let is_used = |number: u64| {
             let names = [format!("etcd.{number}"), format!("quoin.{number}")];
             let mut places = self.log_places().into_iter().chain([self.dir.join(MEMBER)]);
