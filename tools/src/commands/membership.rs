@@ -129,7 +129,7 @@ pub fn add_command(endpoint: &str, member: &Member) -> String {
 
 /// Quotes a text if a shell would not read it as one word: operators paste the commands.
 pub fn shell_word(text: &str) -> String {
-    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.,:/".contains(it);
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.,:/=".contains(it);
     match !text.is_empty() && text.chars().all(is_plain) {
         true => text.to_owned(),
         false => format!("'{}'", text.replace('\'', "'\\''")),

@@ -84,6 +84,14 @@ pub fn peek(remote: &Remote, path: &str) -> io::Result<(StatusCode, String)> {
     Ok((status, String::from_utf8_lossy(&start).into_owned()))
 }
 
+/// Returns the status of a page, and its JSON; null if it has none within `bytes_max`.
+pub fn json_page(remote: &Remote, path: &str, bytes_max: u64) -> io::Result<(StatusCode, Value)> {
+    let response = exchange(remote, "GET", path, None, String::new())?;
+    let status = response.status();
+    let json = serde_json::from_reader(BufReader::new(response.into_body().take(bytes_max)));
+    Ok((status, json.unwrap_or_default()))
+}
+
 /// Returns why a call was refused, or `None` if `message` is a normal message. After a stream has
 /// begun, its status can no longer change, so an error arrives as a message.
 fn refusal(message: &Value, is_error: bool) -> Option<String> {

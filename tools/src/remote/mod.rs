@@ -9,7 +9,7 @@ pub mod fields;
 mod http1;
 mod server;
 
-pub use http1::peek;
+pub use http1::{json_page, peek};
 pub use server::Remote;
 
 use crate::error::{CommandError, exit, exit_code, refused};

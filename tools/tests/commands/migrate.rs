@@ -1,9 +1,11 @@
 //! `migrate` and the other commands of docs/operating/migration.md, with real etcd.
 
+mod printed;
+
 use super::ports::free_address;
 use super::server::QUOINCTL;
 use super::terminal::Terminal;
-use super::workplace::{Workplace, etcd_program, sh_blocks};
+use super::workplace::{Workplace, etcd_program, old_etcd, sh_blocks};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -38,7 +40,13 @@ impl Site {
         })
     }
 
-    /// Starts a single etcd on a data directory; returns its number.
+    fn with_old_etcd() -> Option<Site> {
+        let mut site = Site::new()?;
+        site.etcd = old_etcd()?;
+        Some(site)
+    }
+
+    /// Starts a single etcd on a data directory, which flags may follow; returns its number.
     fn start_etcd(&mut self, dir: &str) -> usize {
         let (etcd, at, peer) = (self.etcd.display(), self.address, free_address());
         self.place.serve(&format!(
@@ -273,25 +281,70 @@ fn changes_after_the_snapshot_are_taken_over() {
 }
 
 #[test]
-fn etcd_3_4_is_moved_too() {
-    let (Some(mut site), Some(old)) = (Site::new(), etcd_program("../etcd-3.4/etcd")) else {
+fn an_old_etcd_is_moved_too() {
+    let Some(mut site) = Site::with_old_etcd() else {
         return;
     };
-    site.etcd = old;
     let etcd = site.start_etcd("etcd");
     move_with_late_changes(site, etcd);
+}
+
+/// Runs a move until it has compared the hashes.
+fn compare(site: &mut Site) {
+    let moving = site.start_move("quoinctl migrate --data-dir new --confirm");
+    site.wait_for_move("the hashes are equal", 1);
+    site.signal(moving, "TERM");
+    assert_eq!(site.exit_code(moving), Some(5));
+}
+
+#[test]
+fn a_new_or_old_etcd_is_compared_after_a_compaction_at_0() {
+    for mut site in [Site::new(), Site::with_old_etcd()].into_iter().flatten() {
+        site.start_etcd("etcd");
+        site.place.run("$etcdctl compaction 0 --physical");
+        compare(&mut site);
+        site.place
+            .run("for value in 1 2; do $etcdctl put a $value; done");
+        compare(&mut site);
+        site.place.run("$etcdctl compaction 2 --physical");
+        compare(&mut site);
+    }
+}
+
+#[test]
+fn a_hash_from_etcds_cache_is_not_taken_for_a_difference() {
+    let Some(mut site) = Site::new() else { return };
+    site.start_etcd("etcd");
+    site.place.run(
+        "for value in 1 2; do $etcdctl put a $value; done
+         for revision in 0 3; do $etcdctl compaction $revision --physical; done",
+    );
+    let said = site.place.refusal("quoinctl migrate --data-dir new");
+    assert!(said.contains("Write any key"), "{said}");
+    site.place.run("$etcdctl put b 1");
+    compare(&mut site);
+}
+
+#[test]
+fn a_move_counts_the_keys_of_api_version_2() {
+    let Some(mut site) = Site::with_old_etcd() else {
+        return;
+    };
+    site.start_etcd("etcd --enable-v2");
+    let check = "quoinctl migrate --dry-run";
+    assert!(!site.place.run(check).contains("version 2"));
+    site.place.run(&format!(
+        "for key in a net/b net/c; do curl -sf --noproxy '*' -X PUT {}/v2/keys/$key -d value=; done",
+        site.address
+    ));
+    let said = site.place.run(check);
+    assert!(said.contains("3 keys of API version 2"), "{said}");
 }
 
 /// etcd's hash includes a record of `--bump-revision`, and without keys it follows another rule.
 #[test]
 fn the_hashes_of_unusual_stores_are_equal() {
     let Some(mut site) = Site::new() else { return };
-    let compare = |site: &mut Site| {
-        let moving = site.start_move("quoinctl migrate --data-dir new --confirm");
-        site.wait_for_move("the hashes are equal", 1);
-        site.signal(moving, "TERM");
-        assert_eq!(site.exit_code(moving), Some(5));
-    };
     let etcd = site.start_etcd("etcd");
     site.place.run(
         "for value in 1 2; do $etcdctl put a $value; done; $etcdctl compaction 3 --physical
@@ -306,8 +359,8 @@ fn the_hashes_of_unusual_stores_are_equal() {
     compare(&mut site);
 }
 
-/// Starts three members with TLS and users; returns the flags for TLS.
-fn start_protected_cluster(site: &mut Site) -> &'static str {
+/// Starts three members with TLS and users.
+fn start_protected_cluster(site: &mut Site) {
     let tls = "--cert-file pki/server.crt --key-file pki/server.key --trusted-ca-file pki/ca.crt \
                --client-cert-auth --bcrypt-cost 4";
     site.place.run("quoinctl certs server=127.0.0.1");
@@ -335,13 +388,12 @@ fn start_protected_cluster(site: &mut Site) -> &'static str {
          quoinctl auth enable",
     );
     site.place.exports += " ETCDCTL_USER=root:secret";
-    tls
 }
 
 #[test]
 fn clients_of_a_protected_cluster_keep_their_watch_and_lock() {
     let Some(mut site) = Site::new() else { return };
-    let tls = start_protected_cluster(&mut site);
+    start_protected_cluster(&mut site);
     let said = site
         .place
         .refusal("quoinctl migrate --dry-run --user app:other");
@@ -373,10 +425,7 @@ fn clients_of_a_protected_cluster_keep_their_watch_and_lock() {
     site.place.run("sleep 0.3; test ! -e quoin/member/identity");
     site.place.kill(2);
     assert_eq!(site.exit_code(moving), Some(0));
-    let at = site.address;
-    site.place.serve(&format!(
-        "quoin --data-dir quoin {tls} --listen-client-urls https://{at}"
-    ));
+    printed::start_cluster(&mut site);
     assert_eq!(site.contents(), contents);
     assert!(contents.contains("TTL(600s)"), "{contents}");
 

@@ -21,6 +21,11 @@ pub fn etcd_program(name: &str) -> Option<PathBuf> {
     Some(path)
 }
 
+/// Like [`etcd_program`], for etcd 3.4, or for the release that `tests/migration/run` names.
+pub fn old_etcd() -> Option<PathBuf> {
+    etcd_program(&std::env::var("QUOIN_OLD_ETCD").unwrap_or("../etcd-3.4/etcd".to_owned()))
+}
+
 /// Returns the blocks of shell commands in a page.
 pub fn sh_blocks(page: &str) -> Vec<&str> {
     let blocks = page.split("```sh\n").skip(1);

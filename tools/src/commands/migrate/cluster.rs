@@ -8,6 +8,7 @@ use crate::remote::fields::{header, no_fields, number, text, texts};
 use crate::remote::{Page, Remote};
 use quoin::api::{self, AuthError};
 use serde_json::{Value, json};
+use std::net::{ToSocketAddrs as _, UdpSocket};
 use std::time::Duration;
 
 /// The key of one zero byte, in base64: the first possible key, and as the end of a range, no end.
@@ -19,16 +20,29 @@ pub struct Member {
     pub name: String,
     pub remote: Remote,
     pub is_learner: bool,
+    pub peer_urls: Vec<String>,
+    pub client_urls: Vec<String>,
+}
+
+impl Member {
+    /// Returns whether one of its URLs for peers is an address of this machine.
+    pub fn is_here(&self) -> bool {
+        let hosts = self
+            .peer_urls
+            .iter()
+            .filter_map(|url| url.split_once("://"));
+        let addresses = hosts.flat_map(|(_, host)| host.to_socket_addrs());
+        (addresses.flatten()).any(|address| UdpSocket::bind((address.ip(), 0)).is_ok())
+    }
 }
 
 /// A cluster whose members have all answered.
 #[derive(Debug, Clone)]
 pub struct Cluster {
+    /// The member whose place quoin takes first, the other voters, and the learners.
     pub members: Vec<Member>,
     /// The member that is copied.
     pub source: Remote,
-    /// The peer URLs of the source.
-    pub peer_urls: Vec<String>,
     /// The release of the source.
     pub version: String,
     /// The size of the source's database, with and without its free pages.
@@ -68,20 +82,24 @@ impl Cluster {
         for listed in list["members"].as_array().into_iter().flatten() {
             let member = find(context, first_header.cluster_id, listed)?;
             if number::<u64>(&listed["ID"]) == first_header.member_id {
-                source = Some((member.remote.clone(), texts(&listed["peerURLs"])));
+                source = Some(member.remote.clone());
             }
             members.push(member);
         }
-        let (source, peer_urls) = source.ok_or_else(|| {
+        let source = source.ok_or_else(|| {
             refusal(format_args!(
                 "{} has been removed from its cluster; name a member with --endpoints",
                 first.endpoint
             ))
         })?;
+        // The data directory is on this machine, whichever member the endpoints name.
+        members.sort_by_cached_key(|it| {
+            let is_source = it.remote.address == source.address;
+            (it.is_learner, !it.is_here(), !is_source, it.name.clone())
+        });
         let cluster = Cluster {
             members,
             source,
-            peer_urls,
             version: text(&first_status["version"]),
             file_bytes: number(&first_status["dbSize"]),
             used_bytes: number(&first_status["dbSizeInUse"]),
@@ -111,25 +129,27 @@ impl Cluster {
         Ok(header(&status(&self.source)?).revision)
     }
 
+    /// Returns whether the source has not compacted a revision.
+    pub fn is_readable(&self, revision: i64) -> Result<bool, CommandError> {
+        let request =
+            json!({"key": ZERO_KEY, "revision": revision.to_string(), "serializable": true});
+        match self.source.call("/kv/range", &request) {
+            Ok(_) => Ok(true),
+            Err(error) if error.to_string() == api::Error::Compacted.message() => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Returns the compacted revision, which is between `known` and `revision`. Only `HashKV`
     /// reports it, and that reads the whole store; so this searches for the oldest readable revision.
     pub fn compacted(&self, known: i64, revision: i64) -> Result<i64, CommandError> {
-        let is_readable = |at: i64| {
-            let request =
-                json!({"key": ZERO_KEY, "revision": at.to_string(), "serializable": true});
-            match self.source.call("/kv/range", &request) {
-                Ok(_) => Ok(true),
-                Err(error) if error.to_string() == api::Error::Compacted.message() => Ok(false),
-                Err(error) => Err(error),
-            }
-        };
         let (mut gone, mut readable) = (known.max(1), revision);
-        if is_readable(gone)? {
+        if self.is_readable(gone)? {
             return Ok(known);
         }
         while readable - gone > 1 {
             let middle = gone + (readable - gone) / 2;
-            match is_readable(middle)? {
+            match self.is_readable(middle)? {
                 true => readable = middle,
                 false => gone = middle,
             }
@@ -196,5 +216,7 @@ fn find(context: &Context<'_>, cluster_id: u64, listed: &Value) -> Result<Member
         name,
         remote,
         is_learner: listed["isLearner"] == true,
+        peer_urls: texts(&listed["peerURLs"]),
+        client_urls: urls,
     })
 }

@@ -109,7 +109,7 @@ impl StoreCopy {
     /// Makes the store that of a cluster with one member.
     pub fn complete(self, cluster: &Cluster) -> Result<Converted, CommandError> {
         let options = RestoreOptions {
-            peer_urls: cluster.peer_urls.clone(),
+            peer_urls: cluster.members[0].peer_urls.clone(),
             ..RestoreOptions::default()
         };
         self.store.complete(&options, None).map_err(failed)

@@ -7,10 +7,11 @@ use super::copy::StoreCopy;
 use super::watch::{self, PATIENCE, Watch};
 use crate::error::{CommandError, failed, refusal};
 use crate::remote::Remote;
-use crate::remote::fields::{header, no_fields, number};
+use crate::remote::fields::{header, number};
 use quoin::etcd::hash::{Hasher, change};
 use quoin_storage::mvcc::{self, Revision, View};
 use quoin_storage::tree::{Interval, TreeRead};
+use serde_json::json;
 use std::thread;
 
 /// The number of changes that are hashed between two looks at the signals.
@@ -22,15 +23,11 @@ pub fn compare_history(
     cluster: &Cluster,
     copy: &mut StoreCopy,
 ) -> Result<(), CommandError> {
-    let source = Remote {
-        timeout: cluster.long_timeout,
-        ..cluster.source.clone()
-    };
-    let call = thread::spawn(move || source.call("/maintenance/hashkv", &no_fields()));
-    console.wait(Patience::ENDLESS, || Ok(call.is_finished().then_some(())))?;
-    let response = call.join().expect("the call does not panic")?;
-    let (revision, theirs) = (header(&response).revision, number::<u32>(&response["hash"]));
-    let compacted = number(&response["compact_revision"]);
+    let EtcdHash {
+        hash: theirs,
+        revision,
+        compacted,
+    } = newest_hash(console, cluster)?;
     copy.catch_up(console, revision)?;
     let ours = hash_history(console, copy, compacted, revision)?;
     if ours != theirs {
@@ -43,6 +40,52 @@ pub fn compare_history(
     console.line(format_args!(
         "    the hashes are equal at revision {revision}: {ours}"
     ))
+}
+
+/// A response to `HashKV`.
+struct EtcdHash {
+    hash: u32,
+    revision: i64,
+    compacted: i64,
+}
+
+/// Returns a hash of all that etcd has at this moment. For the revision of one of its last compactions,
+/// etcd answers with a hash that it has kept from then. That includes 0, which should mean the newest.
+fn newest_hash(console: &Console<'_, '_>, cluster: &Cluster) -> Result<EtcdHash, CommandError> {
+    let newest = ask_hash(console, cluster, 0)?;
+    let is_of_nothing = newest.hash == Hasher::default().hash() && newest.compacted < 0;
+    if !is_of_nothing || newest.revision <= 1 {
+        return Ok(newest);
+    }
+    let revision = cluster.revision()?;
+    let named = ask_hash(console, cluster, revision)?;
+    match cluster.is_readable(revision - 1)? {
+        true => Ok(EtcdHash { revision, ..named }),
+        false => Err(refusal(format_args!(
+            "etcd was compacted at revision 0 and at {revision}, its newest, so it computes no hash of \
+             its data; etcd is unchanged. Write any key, and run this command again"
+        ))),
+    }
+}
+
+fn ask_hash(
+    console: &Console<'_, '_>,
+    cluster: &Cluster,
+    revision: i64,
+) -> Result<EtcdHash, CommandError> {
+    let source = Remote {
+        timeout: cluster.long_timeout,
+        ..cluster.source.clone()
+    };
+    let request = json!({"revision": revision.to_string()});
+    let call = thread::spawn(move || source.call("/maintenance/hashkv", &request));
+    console.wait(Patience::ENDLESS, || Ok(call.is_finished().then_some(())))?;
+    let response = call.join().expect("the call does not panic")?;
+    Ok(EtcdHash {
+        hash: number(&response["hash"]),
+        revision: header(&response).revision,
+        compacted: number(&response["compact_revision"]),
+    })
 }
 
 /// Returns the hash that etcd reports at `revision` if it is compacted at `compacted`.

@@ -13,6 +13,8 @@ mod hashes;
 mod leases;
 mod shutdown;
 mod spool;
+mod start;
+mod version_2;
 mod watch;
 
 use crate::context::Context;
@@ -46,6 +48,8 @@ pub struct MigrateArgs {
     abort: bool,
 }
 
+/// The directory in the commands of a dry run that names none.
+const USUAL_DIRECTORY: &str = "/var/lib/quoin";
 /// How often the copy is made, if users or roles keep changing.
 const COPIES_MAX: usize = 3;
 /// Writes stop when a round of catching up had at most this many revisions, or after `ROUNDS_MAX`.
@@ -71,6 +75,17 @@ pub fn migrate(context: &mut Context<'_>, arguments: &MigrateArgs) -> Result<(),
         cluster.version,
         cluster.member_names(),
         megabytes(cluster.used_bytes)
+    ))?;
+    if let Some(warning) = version_2::warning(&cluster) {
+        context.line_now(warning)?;
+    }
+    let commands = start::commands(
+        context,
+        &cluster,
+        path.unwrap_or(Path::new(USUAL_DIRECTORY)),
+    );
+    context.line_now(format_args!(
+        "when the move has ended, these commands start the cluster:\n\n{commands}"
     ))?;
     let Some(path) = path.filter(|_| !arguments.dry_run) else {
         return context.line("nothing was changed");
@@ -222,7 +237,7 @@ fn finish(
     let path = directory.keep();
     let path = path.display();
     console.line(format_args!(
-        "5/5 etcd has stopped: start quoin now with --data-dir {path}, and send the clients there"
+        "5/5 etcd has stopped: start quoin now on {path}, with the commands above"
     ))?;
     console.line(format_args!(
         "    it has revision {}; leases: {}, users: {}, roles: {}",
