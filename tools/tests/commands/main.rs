@@ -10,6 +10,7 @@ mod dns;
 mod etcdctl;
 mod etcdutl;
 mod exports;
+mod guides;
 mod history;
 mod inputs;
 mod keys;

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// Returns the id of a member, as soon as it has published its name.
-fn id_of(place: &Workplace, name: &str) -> String {
+pub fn id_of(place: &Workplace, name: &str) -> String {
     let name = format!(", started, {name}, ");
     let list = place.wait_for("quoinctl member list", &name);
     let id = list.lines().find_map(|line| line.split_once(&name));

@@ -1,0 +1,119 @@
+//! The commands of docs/operating/members.md.
+
+use crate::members::id_of;
+use crate::ports::free_address;
+use crate::workplace::{Workplace, sh_blocks};
+use std::collections::HashMap;
+
+/// The ids in docs/operating/members.md, and the members for which they stand.
+const EXAMPLE_IDS: [(&str, &str); 2] = [("91bc3c398fb3c146", "c"), ("fd422379fda50e48", "replica")];
+
+/// Someone who follows the manual.
+struct Reader {
+    place: Workplace,
+    /// The newest server of each name.
+    servers: HashMap<String, usize>,
+}
+
+impl Reader {
+    /// Runs the commands of a block; returns what the last one has printed.
+    fn follow(&mut self, block: &str) -> String {
+        let mut said = String::new();
+        for line in block.replace("\\\n", " ").lines().map(str::trim) {
+            if let Some(flags) = line.strip_prefix("quoin --name ") {
+                let name = flags.split(' ').next().expect("a name").to_owned();
+                self.servers.insert(name, self.place.serve(line));
+            } else if line.starts_with("export ") {
+                self.place.exports = line.to_owned();
+            } else if !line.is_empty() {
+                let line = match EXAMPLE_IDS.iter().find(|(id, _)| line.contains(id)) {
+                    Some((id, name)) => line.replace(id, &id_of(&self.place, name)),
+                    None => line.to_owned(),
+                };
+                said = match line.contains("member promote") {
+                    true => self.place.wait_for(&line, "promoted"),
+                    false => self.place.run(&line),
+                };
+            }
+        }
+        said
+    }
+
+    fn lose(&mut self, name: &str) {
+        self.place.kill(self.servers[name]);
+        self.place.run(&format!("rm -r {name}.etcd"));
+    }
+}
+
+/// Returns a page whose example ports are replaced by free ones.
+fn with_free_ports(page: &str, ports: &[u16]) -> String {
+    // Two passes, because a free port may be one of the examples.
+    let marked = ports.iter().fold(page.to_owned(), |page, port| {
+        page.replace(&format!(":{port}"), &format!(":<{port}>"))
+    });
+    ports.iter().fold(marked, |page, port| {
+        page.replace(&format!("<{port}>"), &free_address().port().to_string())
+    })
+}
+
+#[test]
+fn the_manual_grows_shrinks_repairs_and_recovers_a_cluster() {
+    let ports = [12379, 12380, 22379, 22380, 32379, 32380, 42379, 42380];
+    let page = with_free_ports(
+        include_str!("../../../../docs/operating/members.md"),
+        &ports,
+    );
+    let blocks = sh_blocks(&page);
+    let [
+        first,
+        second,
+        third,
+        replica,
+        shrink,
+        replace,
+        recover,
+        save,
+        force,
+        regrow,
+    ] = blocks[..]
+    else {
+        panic!("this test must run every block: {blocks:?}");
+    };
+    let mut reader = Reader {
+        place: Workplace::new(),
+        servers: HashMap::new(),
+    };
+    for block in [first, second, third] {
+        reader.follow(block);
+    }
+    assert_eq!(reader.follow(replica), "greeting\nhello\n");
+    reader.follow(shrink);
+    reader.place.wait_for_end(reader.servers["replica"]);
+
+    let old = id_of(&reader.place, "c");
+    reader.lose("c");
+    assert!(reader.follow(replace).contains("ETCD_NAME=\"c\""));
+    assert_ne!(id_of(&reader.place, "c"), old);
+    let hashes = reader.place.run("quoinctl endpoint hashkv --cluster");
+    assert_eq!(hashes.lines().count(), 3, "{hashes}");
+    assert!(reader.follow(recover).contains("No recovery is needed"));
+
+    reader.lose("b");
+    reader.lose("c");
+    let advice = reader.follow(recover);
+    assert!(advice.contains("only 1 of 3 voters"), "{advice}");
+    assert!(advice.contains("Member 'a' ("), "{advice}");
+    for block in [save, regrow] {
+        let command = block.lines().next().expect("a command").trim();
+        assert!(advice.contains(command), "{command}: {advice}");
+    }
+    reader.follow(save);
+    reader.place.kill(reader.servers["a"]);
+    reader.follow(force);
+    reader.follow(regrow);
+    assert_eq!(
+        reader.place.run("quoinctl get greeting"),
+        "greeting\nhello\n"
+    );
+    assert_eq!(reader.place.run("quoinctl member list").lines().count(), 2);
+}
