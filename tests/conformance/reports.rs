@@ -97,7 +97,7 @@ fn may_differ(metric: &str, label: &str) -> bool {
     let value = value.trim_end_matches('"');
     let starts = |starts: &[&str]| starts.iter().any(|start| value.starts_with(start));
     match name {
-        "le" => !metric.starts_with("etcd_disk_"),
+        "le" => !MONITORED.contains(metric),
         "server_id" | "op" => true,
         "grpc_code" => !FAILURES.split(' ').any(|code| code == value),
         "type" => starts(&["Auth", "Cluster", "ReadonlyTxn"]),

@@ -51,7 +51,10 @@ fn put_scrapes(text: &mut String, metrics: &Metrics) {
     let name = "promhttp_metric_handler_requests_total";
     let what = "Requests for the metrics that were answered.";
     family(text, name, "counter", what);
-    let _ = writeln!(text, "{name}{{code=\"200\"}} {ended}");
+    // The page never fails, but a query for the share of failures needs their series.
+    for (code, count) in [(200, ended), (500, 0), (503, 0)] {
+        let _ = writeln!(text, "{name}{{code=\"{code}\"}} {count}");
+    }
 }
 
 /// Appends the checks of `/livez` and `/readyz`, and etcd's feature gates.
