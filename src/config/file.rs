@@ -1,7 +1,8 @@
 //! `--config-file`: YAML or JSON whose keys are the names of flags, as in etcd.
 
 use super::error::FlagError;
-use super::flags::{self, FLAGS, Flag, GivenFlag, ValueType};
+use super::flags::{FLAGS, Flag, GivenFlag, ValueType};
+use super::lookup;
 use super::spelling::nearest;
 use super::value::ITEM_END;
 use super::yaml::{Document, Entry, Node};
@@ -67,10 +68,10 @@ impl Reader<'_> {
             let name = entry.key.to_ascii_lowercase();
             match SECTIONS.iter().find(|(section, _)| *section == name) {
                 Some((section, prefix)) => self.read_section(section, prefix, entry)?,
-                None => match flags::find(&name).filter(|flag| is_key(flag)) {
+                None => match lookup::find(&name).filter(|flag| is_key(flag)) {
                     Some(flag) => match self.read_value(entry.key, flag, entry) {
                         // etcd 3.7 starts whatever such a key holds.
-                        Err(why) if flag.is_former() => {
+                        Err(why) if lookup::is_former(flag) => {
                             let warning = format!("{why}; the setting is ignored");
                             self.contents.ambiguities.push(warning);
                         }
@@ -110,7 +111,7 @@ impl Reader<'_> {
                 "skip-client-san-verification" if prefix.is_empty() => continue,
                 other => format!("{prefix}{other}"),
             };
-            match flags::find(&flag).filter(|flag| is_key(flag) && !flag.is_former()) {
+            match lookup::find(&flag).filter(|flag| is_key(flag) && !lookup::is_former(flag)) {
                 Some(flag) => self.read_value(&displayed_name, flag, entry)?,
                 None => self.handle_unknown_key(&displayed_name, prefix, entry)?,
             }

@@ -7,7 +7,6 @@
 
 use super::builder::{ConfigBuilder, Setter, set};
 use super::error::FlagError;
-use super::former::FORMER_FLAGS;
 use super::spelling::nearest;
 use super::syntax;
 use super::value::boolean;
@@ -344,11 +343,6 @@ impl Flag {
         !["help", "version"].contains(&self.name)
     }
 
-    /// Whether only releases of etcd before 3.7 have the flag.
-    pub fn is_former(&self) -> bool {
-        FORMER_FLAGS.iter().any(|former| former.name == self.name)
-    }
-
     /// Whether a value has the same meaning as leaving the flag out.
     pub fn is_default(&self, value: &str) -> bool {
         match self.value_type {
@@ -370,16 +364,6 @@ const PROGRAMS: &[(&str, &str)] = &[
 /// Returns one of etcd's other programs by name, and what to use instead.
 pub fn program(name: &str) -> Option<(&'static str, &'static str)> {
     PROGRAMS.iter().copied().find(|(known, _)| *known == name)
-}
-
-/// Returns all flags. The former ones come first, so that their successors override them.
-pub fn all() -> impl Iterator<Item = &'static Flag> {
-    FORMER_FLAGS.iter().chain(FLAGS)
-}
-
-/// Returns the flag of that name.
-pub fn find(name: &str) -> Option<&'static Flag> {
-    all().find(|flag| flag.name == name)
 }
 
 /// Returns the error for an unknown flag, with a suggestion.

@@ -5,6 +5,7 @@ use super::builder::ConfigBuilder;
 use super::error::{FlagError, FlagNotice};
 use super::file;
 use super::flags::{self, FLAGS, Flag, GivenFlag, Successor, Support, ValueType};
+use super::lookup;
 use super::settings::Config;
 use super::value::{FlagValue, boolean};
 use std::ffi::OsString;
@@ -129,7 +130,7 @@ fn set_from_environment(
     command_line: &[GivenFlag],
 ) -> Result<(), FlagError> {
     let is_given = |name: &str| command_line.iter().any(|(flag, _)| flag.name == name);
-    for flag in flags::all().filter(|flag| flag.is_setting()) {
+    for flag in lookup::all().filter(|flag| flag.is_setting()) {
         if !is_given(flag.name)
             && let Some(value) = variable(variables, flag.name)
         {
@@ -138,7 +139,7 @@ fn set_from_environment(
         }
     }
     for (key, _) in variables.iter().filter(|(key, _)| key.starts_with(PREFIX)) {
-        let is_flag = flags::all().any(|flag| variable_name(flag.name) == *key);
+        let is_flag = lookup::all().any(|flag| variable_name(flag.name) == *key);
         if !is_flag && !OTHER_VARIABLES.contains(&&**key) {
             builder.add_notice(FlagNotice::warn(format!(
                 "the variable {key} is ignored, because there is no such flag"
@@ -188,7 +189,7 @@ fn read_args(args: impl IntoIterator<Item = String>) -> Result<Args, FlagError> 
             "help" | "h" => return Ok(Args::Prints(Command::Help)),
             _ => {}
         }
-        let flag = flags::find(name).ok_or_else(|| flags::unknown(name))?;
+        let flag = lookup::find(name).ok_or_else(|| flags::unknown(name))?;
         let value = match (flag.value_type, inline) {
             (_, Some(value)) => value,
             (ValueType::Bool, None) => "true".to_owned(),
@@ -216,7 +217,7 @@ fn not_a_flag(arg: &str, before: Option<&GivenFlag>) -> FlagError {
 /// Returns flags in the order in which successors override former flags.
 fn former_first(flags: &[GivenFlag]) -> Vec<&GivenFlag> {
     let mut flags = Vec::from_iter(flags);
-    flags.sort_by_key(|(flag, _)| !flag.is_former());
+    flags.sort_by_key(|(flag, _)| !lookup::is_former(flag));
     flags
 }
 
@@ -228,7 +229,7 @@ fn set_unless_outdated(
     text: &str,
 ) -> Result<(), FlagError> {
     match set_flag(builder, flag, text) {
-        Err(error) if flag.is_former() => {
+        Err(error) if lookup::is_former(flag) => {
             builder.add_notice(FlagNotice::warn(format!("{error}; the setting is ignored")));
             Ok(())
         }
@@ -250,7 +251,7 @@ fn set_successor(
     builder.add_notice(FlagNotice::warn(format!(
         "--{name} is outdated; use --{flag}={text}, which has the same effect"
     )));
-    let flag = flags::find(flag).expect("a test checks the successors");
+    let flag = lookup::find(flag).expect("a test checks the successors");
     set_flag(builder, flag, &text)
 }
 
