@@ -81,9 +81,10 @@ fn metrics_and_http_have_doors_of_their_own_if_asked_for() {
         b""
     );
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-    for address in [server.address, metrics, http] {
+    for address in [server.address, metrics] {
         assert!(!said(address, preface).is_empty());
     }
+    assert_eq!(said(http, preface), b"");
 }
 
 #[test]

@@ -150,13 +150,11 @@ fn every_listener_answers_as_over_http1() {
     ]);
     let server = start();
     run(async {
-        for address in [server.address, http, metrics] {
+        for address in [server.address, metrics] {
             assert_same_answers(address).await;
         }
-        for address in [http, metrics] {
-            let (client, _) = connect(address).await;
-            assert_eq!(call(&client, PUT, put(b"k", b"v")).await.http, 404);
-        }
+        let (client, _) = connect(metrics).await;
+        assert_eq!(call(&client, PUT, put(b"k", b"v")).await.http, 404);
         let (client, _) = connect(apart.address).await;
         assert_eq!(send(&client, to("GET", "/health"), "").await.0, 415);
     });

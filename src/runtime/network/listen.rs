@@ -32,7 +32,7 @@ pub enum ListenerKind {
     AllProtocols,
     /// gRPC and the native protocol; the routes have a listener of their own.
     GrpcAndNative,
-    /// The routes: the JSON gateway and the pages.
+    /// The routes, over HTTP/1.1: the JSON gateway and the pages.
     Http,
     /// The routes for metrics and health only.
     Metrics,

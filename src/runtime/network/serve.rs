@@ -43,6 +43,13 @@ pub fn serve(context: &Rc<FrontContext>, mut accepted: Accepted) {
             return;
         }
         match read_preamble(&handle, &mut transport).await {
+            // Released programs use the gateway only at an address that refuses HTTP/2.
+            Some((SniffedProtocol::Http2, _)) if handle.listener_kind == ListenerKind::Http => {
+                handle.log_refusal(
+                    "HTTP/2 is not served at this address; use HTTP/1.1, or connect to an address \
+                     of --listen-client-urls",
+                );
+            }
             Some((SniffedProtocol::Http2, preamble)) => {
                 http2::serve(handle, transport, preamble).await;
             }

@@ -82,7 +82,8 @@ async fn shake_hands(
 ) -> Option<()> {
     let alpn = match handle.listener_kind {
         ListenerKind::GrpcAndNative => Alpn::Http2,
-        ListenerKind::AllProtocols | ListenerKind::Http | ListenerKind::Metrics => Alpn::Both,
+        ListenerKind::Http => Alpn::Http1,
+        ListenerKind::AllProtocols | ListenerKind::Metrics => Alpn::Both,
     };
     let log = |error: &rustls::Error| handle.log_refusal(explain(error, Side::Clients));
     let (mut handshake, permit) = acceptor.begin(alpn, closer).inspect_err(log).ok()?;
