@@ -113,7 +113,7 @@ impl std::fmt::Display for PeerFailure {
                 f,
                 "it belongs to cluster {:x}, and this member to cluster {:x}: one of them has the data \
                  of an earlier cluster, or they were founded with different values of \
-                 --initial-cluster or --initial-cluster-token, or restored from different backups \
+                 --initial-cluster or --initial-cluster-token, or not both restored from the same backup \
                  (quoin explain 'A member has an old data directory')",
                 other.0, own.0
             ),
