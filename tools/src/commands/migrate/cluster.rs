@@ -8,7 +8,8 @@ use crate::remote::fields::{header, no_fields, number, text, texts};
 use crate::remote::{Page, Remote};
 use quoin::api::{self, AuthError};
 use serde_json::{Value, json};
-use std::net::{ToSocketAddrs as _, UdpSocket};
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::time::Duration;
 
 /// The key of one zero byte, in base64: the first possible key, and as the end of a range, no end.
@@ -32,8 +33,20 @@ impl Member {
             .iter()
             .filter_map(|url| url.split_once("://"));
         let addresses = hosts.flat_map(|(_, host)| host.to_socket_addrs());
-        (addresses.flatten()).any(|address| UdpSocket::bind((address.ip(), 0)).is_ok())
+        (addresses.flatten()).any(|address| is_own(address).unwrap_or(false))
     }
+}
+
+/// Returns whether this machine reaches an address from that same address. Nothing is sent. Binding it
+/// would not tell: with `ip_nonlocal_bind`, every address can be bound.
+fn is_own(address: SocketAddr) -> io::Result<bool> {
+    let socket = UdpSocket::bind(if address.is_ipv4() {
+        "0.0.0.0:0"
+    } else {
+        "[::]:0"
+    })?;
+    socket.connect(address)?;
+    Ok(address.ip().is_loopback() || socket.local_addr()?.ip() == address.ip())
 }
 
 /// A cluster whose members have all answered.

@@ -174,22 +174,17 @@ fn start_command(member: &Member, own: Vec<Flag>, etcds: Vec<Flag>) -> String {
             )
         })
         .collect();
-    let mut script = String::new();
-    let uses_variables = find("data-dir").or(find("listen-client-urls")).is_none();
-    if uses_variables {
-        script += &comment("Set etcd's variables ETCD_... first; etcd does not show them.");
-        script += &format!("{UNSET}\n");
-    }
+    let mut script = comment("If its etcd has variables ETCD_..., set them first.");
+    script += &format!("{UNSET}\n");
     let is_kept =
         |flag: &Flag| !REPLACED.contains(&flag.name()) && !flag.name().starts_with("discovery");
     let flags = Vec::from_iter(own.into_iter().chain(etcds.into_iter().filter(is_kept)));
     let words = flags.iter().flat_map(|flag| flag.0.clone());
     let no_file = |_: &str| Err(std::io::ErrorKind::NotFound.into());
-    match quoin::config::parse(words, &[], no_file) {
-        Err(refusal) if !uses_variables => {
-            script += &comment(&format!("WARNING: correct the flags first: {refusal}"));
-        }
-        _ => {}
+    if let Err(refusal) = quoin::config::parse(words, &[], no_file) {
+        script += &comment(&format!(
+            "WARNING: without variables, this is refused: {refusal}"
+        ));
     }
     script + &wrapped("quoin", flags.iter().map(Flag::quoted).chain(defaults))
 }

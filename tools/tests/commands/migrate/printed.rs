@@ -19,6 +19,9 @@ pub fn start_cluster(site: &mut Site) {
     let mut before = String::new();
     for line in script.lines() {
         if line.starts_with("quoin ") {
+            if line.starts_with("quoin --name b ") {
+                before.insert_str(0, "test ! -e variables || . ./variables\n");
+            }
             let file = place
                 .dir
                 .path()
@@ -29,7 +32,7 @@ pub fn start_cluster(site: &mut Site) {
         } else if line.starts_with("quoinctl ") {
             place.run(&format!("{line} <<<secret"));
         } else if line.starts_with("unset ") {
-            before = format!(". ./variables\n{line}\n");
+            before = format!("{line}\n");
         } else if let Some(copy) = line.strip_prefix("# Copy ") {
             let (file, _) = copy.split_once(' ').expect("a file");
             place.run(&format!("grep -v ^wal-dir {file} >{file}.quoin"));
