@@ -16,7 +16,7 @@ const SECTIONS: [&str; 5] = [
      and runs without the feature.",
     "## Flags of etcd that are refused\n\nUnless such a flag has its default, the server does not start.",
     "## Flags of etcd 3.4 to 3.6 that have a successor\n\nThe server logs a warning, and gives the \
-     value to the successor, unless that is given, too.",
+     value to the successor, unless that is given in the same way, too.",
 ];
 
 /// Returns the index of a flag's section, and its row there.

@@ -201,6 +201,15 @@ impl Wal {
                 _ => {}
             }
         }
+        // A restore writes the names only to its entries.
+        for (_, effect) in &self.effects {
+            if let Effect::AddsMember(added) = effect
+                && let Some(member) = members.iter_mut().find(|it| it.id == added.id)
+                && member.name.is_empty()
+            {
+                member.name.clone_from(&added.name);
+            }
+        }
         (self.base_index <= self.v2.index).then_some(members)
     }
 }
@@ -245,7 +254,7 @@ fn effect_of_change(change: &[u8]) -> Option<Effect> {
 
 #[cfg(test)]
 mod tests {
-    use super::{CHECKSUM, ENTRY, Effect, METADATA, SNAPSHOT, Wal};
+    use super::{CHECKSUM, ENTRY, Effect, METADATA, Member, SNAPSHOT, Wal};
     use crate::etcd::pb::{put_bytes, put_element, put_u64};
     use std::fs;
 
@@ -324,6 +333,20 @@ mod tests {
         log.file(0).entry(1, 3).record(SNAPSHOT, &[8, 20, 16, 2]);
         assert_eq!(log.read(1).unwrap().base_index, 20);
         assert_eq!(log.entry(30, 3).read(1).unwrap().base_index, 29);
+    }
+
+    #[test]
+    fn a_restored_member_has_the_name_in_its_entry() {
+        let member = |name: &str| Member {
+            id: 7,
+            name: name.to_owned(),
+            ..Member::default()
+        };
+        let mut wal = Wal::default();
+        wal.effects
+            .push((1, Effect::AddsMember(Box::new(member("a")))));
+        (wal.v2.index, wal.v2.members) = (1, vec![member("")]);
+        assert_eq!(wal.members(|_| false), Some(vec![member("a")]));
     }
 
     #[test]
