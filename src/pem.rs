@@ -22,11 +22,12 @@ pub struct Block {
 
 impl Block {
     /// Returns the block in the form that every library reads.
+    #[cfg(any(feature = "server", test))]
     pub fn text(&self) -> Vec<u8> {
         self.text_as(&self.label)
     }
 
-    /// Like [`Block::text`], with another label.
+    /// Returns the block with a label, in the form that every library reads.
     pub fn text_as(&self, label: &str) -> Vec<u8> {
         let (label, body) = (label.as_bytes(), &self.body[..]);
         let marker = |start: &[u8]| [start, label, DASHES, b"\n"].concat();

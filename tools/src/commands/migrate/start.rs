@@ -179,13 +179,6 @@ fn start_command(member: &Member, own: Vec<Flag>, etcds: Vec<Flag>) -> String {
     let is_kept =
         |flag: &Flag| !REPLACED.contains(&flag.name()) && !flag.name().starts_with("discovery");
     let flags = Vec::from_iter(own.into_iter().chain(etcds.into_iter().filter(is_kept)));
-    let words = flags.iter().flat_map(|flag| flag.0.clone());
-    let no_file = |_: &str| Err(std::io::ErrorKind::NotFound.into());
-    if let Err(refusal) = quoin::config::parse(words, &[], no_file) {
-        script += &comment(&format!(
-            "WARNING: without variables, this is refused: {refusal}"
-        ));
-    }
     script + &wrapped("quoin", flags.iter().map(Flag::quoted).chain(defaults))
 }
 

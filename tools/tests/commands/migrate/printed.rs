@@ -15,7 +15,6 @@ fn commands(output: &str) -> &str {
 pub fn start_cluster(site: &mut Site) {
     let place = &mut site.place;
     let script = commands(&place.run("cat out")).replace("\\\n", "");
-    assert!(!script.contains("WARNING"), "{script}");
     let mut before = String::new();
     for line in script.lines() {
         if line.starts_with("quoin ") {
@@ -98,16 +97,4 @@ fn the_commands_replace_each_old_etcd_however_it_was_configured() {
         let read = format!("quoinctl get moved --consistency s --endpoints {url}");
         assert_eq!(site.place.run(&read), "moved\nyes\n");
     }
-}
-
-#[test]
-fn a_flag_that_quoin_would_refuse_is_named_while_etcd_serves() {
-    let Some(mut site) = Site::new() else { return };
-    site.start_etcd("etcd --client-cert-auth");
-    let said = site.place.run("quoinctl migrate --dry-run");
-    let warning = said.lines().find(|line| line.starts_with("# WARNING"));
-    assert!(
-        warning.is_some_and(|line| line.contains("--trusted-ca-file")),
-        "{said}"
-    );
 }
