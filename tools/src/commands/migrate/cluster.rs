@@ -23,18 +23,14 @@ pub struct Member {
     pub is_learner: bool,
     pub peer_urls: Vec<String>,
     pub client_urls: Vec<String>,
+    /// Whether one of its URLs for peers is an address of this machine.
+    pub is_local: bool,
 }
 
-impl Member {
-    /// Returns whether one of its URLs for peers is an address of this machine.
-    pub fn is_here(&self) -> bool {
-        let hosts = self
-            .peer_urls
-            .iter()
-            .filter_map(|url| url.split_once("://"));
-        let addresses = hosts.flat_map(|(_, host)| host.to_socket_addrs());
-        (addresses.flatten()).any(|address| is_own(address).unwrap_or(false))
-    }
+fn has_own_address(urls: &[String]) -> bool {
+    let hosts = urls.iter().filter_map(|url| url.split_once("://"));
+    let addresses = hosts.flat_map(|(_, host)| host.to_socket_addrs());
+    (addresses.flatten()).any(|address| is_own(address).unwrap_or(false))
 }
 
 /// Returns whether this machine reaches an address from that same address. Nothing is sent. Binding it
@@ -108,7 +104,7 @@ impl Cluster {
         // The data directory is on this machine, whichever member the endpoints name.
         members.sort_by_cached_key(|it| {
             let is_source = it.remote.address == source.address;
-            (it.is_learner, !it.is_here(), !is_source, it.name.clone())
+            (it.is_learner, !it.is_local, !is_source, it.name.clone())
         });
         let cluster = Cluster {
             members,
@@ -225,11 +221,13 @@ fn find(context: &Context<'_>, cluster_id: u64, listed: &Value) -> Result<Member
             urls.join(", ")
         ))
     })?;
+    let peer_urls = texts(&listed["peerURLs"]);
     Ok(Member {
         name,
         remote,
         is_learner: listed["isLearner"] == true,
-        peer_urls: texts(&listed["peerURLs"]),
+        is_local: has_own_address(&peer_urls),
+        peer_urls,
         client_urls: urls,
     })
 }

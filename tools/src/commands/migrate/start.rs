@@ -81,7 +81,7 @@ pub fn commands(context: &Context<'_>, cluster: &Cluster, dir: &Path) -> String 
         let (name, earlier) = (&member.name, &members[..at]);
         let mut dir = dir.trim_end_matches('/').to_owned();
         if at == 0 {
-            script += &comment(&match member.is_here() {
+            script += &comment(&match member.is_local {
                 true => format!("{name}, on this machine:"),
                 false => format!(
                     "{name}. Its address is not one of this machine: copy {dir} there, or change the \
@@ -107,7 +107,7 @@ pub fn commands(context: &Context<'_>, cluster: &Cluster, dir: &Path) -> String 
 
 fn shares_host(one: &Member, other: &Member) -> bool {
     let host = |member: &Member| Some(member.peer_urls.first()?.rsplit_once(':')?.0.to_owned());
-    one.is_here() && other.is_here() || host(one) == host(other)
+    one.is_local && other.is_local || host(one) == host(other)
 }
 
 /// Returns the arguments that add `member` at `first`. They have no password.
