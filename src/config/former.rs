@@ -6,7 +6,7 @@ use super::flags::{Flag, Successor, Support, ValueType, etcd_flag};
 use super::gates::INITIAL_CORRUPT_CHECK;
 
 /// A flag whose successor has the same name without the prefix.
-macro_rules! graduated {
+macro_rules! experimental {
     ($name:literal, $value_type:expr) => {
         renamed(concat!("experimental-", $name), $value_type, $name)
     };
@@ -30,25 +30,25 @@ const LOG_LEVEL: Support = Support::Ignored("--log-level selects what is logged"
 /// All former flags.
 #[rustfmt::skip]
 pub const FORMER_FLAGS: &[Flag] = &[
-    graduated!("backend-bbolt-freelist-type", Text),
-    graduated!("bootstrap-defrag-threshold-megabytes", Number),
-    graduated!("compact-hash-check-time", Duration),
-    graduated!("compaction-batch-limit", Number),
-    graduated!("compaction-sleep-interval", Duration),
-    graduated!("corrupt-check-time", Duration),
-    graduated!("distributed-tracing-address", Text),
-    graduated!("distributed-tracing-instance-id", Text),
-    graduated!("distributed-tracing-sampling-rate", Number),
-    graduated!("distributed-tracing-service-name", Text),
-    graduated!("downgrade-check-time", Duration),
-    graduated!("enable-distributed-tracing", Bool),
-    graduated!("max-learners", Number),
-    graduated!("memory-mlock", Bool),
-    graduated!("peer-skip-client-san-verification", Bool),
-    graduated!("snapshot-catchup-entries", Number),
-    graduated!("warning-apply-duration", Duration),
-    graduated!("warning-unary-request-duration", Duration),
-    graduated!("watch-progress-notify-interval", Duration),
+    experimental!("backend-bbolt-freelist-type", Text),
+    experimental!("bootstrap-defrag-threshold-megabytes", Number),
+    experimental!("compact-hash-check-time", Duration),
+    experimental!("compaction-batch-limit", Number),
+    experimental!("compaction-sleep-interval", Duration),
+    experimental!("corrupt-check-time", Duration),
+    experimental!("distributed-tracing-address", Text),
+    experimental!("distributed-tracing-instance-id", Text),
+    experimental!("distributed-tracing-sampling-rate", Number),
+    experimental!("distributed-tracing-service-name", Text),
+    experimental!("downgrade-check-time", Duration),
+    experimental!("enable-distributed-tracing", Bool),
+    experimental!("max-learners", Number),
+    experimental!("memory-mlock", Bool),
+    experimental!("peer-skip-client-san-verification", Bool),
+    experimental!("snapshot-catchup-entries", Number),
+    experimental!("warning-apply-duration", Duration),
+    experimental!("warning-unary-request-duration", Duration),
+    experimental!("watch-progress-notify-interval", Duration),
     renamed("log-output", List, "log-outputs"),
     gate("experimental-compact-hash-check-enabled", "CompactHashCheck"),
     gate("experimental-enable-lease-checkpoint", "LeaseCheckpoint"),

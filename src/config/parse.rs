@@ -116,7 +116,7 @@ fn set_from_file(builder: &mut ConfigBuilder, path: &str, text: &str) -> Result<
         builder.add_notice(FlagNotice::warn(ambiguity));
     }
     for (flag, value) in former_first(&contents.flags) {
-        set_unless_outdated(builder, flag, value)?;
+        set_or_ignore_former(builder, flag, value)?;
     }
     builder.config.unmerged_data_dir = contents.unmerged_data_dir.map(Into::into);
     builder.prefer_discovery_to_default_cluster();
@@ -134,7 +134,7 @@ fn set_from_environment(
         if !is_given(flag.name)
             && let Some(value) = variable(variables, flag.name)
         {
-            set_unless_outdated(builder, flag, value)
+            set_or_ignore_former(builder, flag, value)
                 .map_err(|error| FlagError(format!("{}: {error}", variable_name(flag.name))))?;
         }
     }
@@ -223,7 +223,7 @@ fn former_first(flags: &[GivenFlag]) -> Vec<&GivenFlag> {
 
 /// Like [`set_flag`], but only warns if the value of a former flag is refused: etcd 3.7 starts with
 /// any such variable or key.
-fn set_unless_outdated(
+fn set_or_ignore_former(
     builder: &mut ConfigBuilder,
     flag: &'static Flag,
     text: &str,

@@ -93,7 +93,7 @@ pub fn commands(context: &Context<'_>, cluster: &Cluster, dir: &Path) -> String 
                 dir = format!("{dir}-{}", name.replace('/', "-"));
             }
             script += &comment(&format!(
-                "{name}, when the last one serves. On this machine:"
+                "{name}, after the previous member has begun to serve. On this machine:"
             ));
             script += &wrapped("quoinctl", add_flags(context, &members[0], member));
             script += &comment(&format!("On the machine of {name}:"));
