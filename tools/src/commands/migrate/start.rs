@@ -65,11 +65,10 @@ fn group(words: impl IntoIterator<Item = String>) -> Vec<Flag> {
     flags
 }
 
-/// Returns the flags of a member's etcd; none if it does not show them.
-fn flags_of(member: &Member) -> Vec<Flag> {
-    let page = json_page(&member.remote, "/debug/vars", PAGE_BYTES_MAX);
-    let words = page.map(|(_, page)| texts(&page["cmdline"]));
-    group(words.unwrap_or_default().into_iter().skip(1))
+/// Returns the flags of a member's etcd; `None` if it does not show them.
+fn flags_of(member: &Member) -> Option<Vec<Flag>> {
+    let (_, page) = json_page(&member.remote, "/debug/vars", PAGE_BYTES_MAX).ok()?;
+    Some(group(texts(page.get("cmdline")?).into_iter().skip(1)))
 }
 
 /// Returns a script with a paragraph for each member. `dir` is the directory of the move.
@@ -99,7 +98,15 @@ pub fn commands(context: &Context<'_>, cluster: &Cluster, dir: &Path) -> String 
             script += &comment(&format!("On the machine of {name}:"));
         }
         let own = own_flags(&members[..=at], &dir);
-        script += &start_command(member, own, flags_of(member));
+        let flags = flags_of(member);
+        if flags.is_none() {
+            script += &comment(&format!(
+                "WARNING: this etcd does not show its flags at {}. Add them below, except --wal-dir, \
+                 --force-new-cluster, --discovery... and those that are there.",
+                member.remote.address
+            ));
+        }
+        script += &start_command(member, own, flags.unwrap_or_default());
         script.push('\n');
     }
     script

@@ -98,3 +98,16 @@ fn the_commands_replace_each_old_etcd_however_it_was_configured() {
         assert_eq!(site.place.run(&read), "moved\nyes\n");
     }
 }
+
+#[test]
+fn flags_that_etcd_does_not_show_are_asked_for() {
+    let Some(mut site) = Site::new() else { return };
+    let (check, request) = ("quoinctl migrate --dry-run", "does not show its flags");
+    let etcd = site.start_etcd("first");
+    assert!(!site.place.run(check).contains(request));
+    site.place.kill(etcd);
+    let http = free_address();
+    site.start_etcd(&format!("second --listen-client-http-urls http://{http}"));
+    let said = site.place.run(check);
+    assert!(said.contains(request), "{said}");
+}
