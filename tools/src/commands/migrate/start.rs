@@ -2,9 +2,10 @@
 //! the copy is the store of one member, to which the others are added.
 
 use super::cluster::{Cluster, Member};
-use crate::commands::membership::shell_word;
+use crate::commands::membership::{add_command, shell_word};
 use crate::context::Context;
 use crate::login::Proof;
+use crate::output;
 use crate::remote::fields::texts;
 use crate::remote::json_page;
 use std::path::Path;
@@ -94,7 +95,7 @@ pub fn commands(context: &Context<'_>, cluster: &Cluster, dir: &Path) -> String 
             script += &comment(&format!(
                 "{name}, after the previous member has begun to serve. On this machine:"
             ));
-            script += &wrapped("quoinctl", add_flags(context, &members[0], member));
+            script += &addition(context, &members[0], member);
             script += &comment(&format!("On the machine of {name}:"));
         }
         let own = own_flags(&members[..=at], &dir);
@@ -117,14 +118,15 @@ fn shares_host(one: &Member, other: &Member) -> bool {
     one.is_local && other.is_local || host(one) == host(other)
 }
 
-/// Returns the arguments that add `member` at `first`. They have no password.
-fn add_flags(context: &Context<'_>, first: &Member, member: &Member) -> Vec<String> {
-    let tls = &context.flags.tls;
-    let mut flags = vec![
-        Flag(vec!["member".into(), "add".into(), member.name.clone()]),
-        Flag::new("peer-urls", &member.peer_urls.join(",")),
-        Flag::new("endpoints", &first.remote.address),
-    ];
+/// Returns the command that adds `member` at `first`. It has no password.
+fn addition(context: &Context<'_>, first: &Member, member: &Member) -> String {
+    let added = output::Member {
+        name: member.name.clone(),
+        peer_urls: member.peer_urls.clone(),
+        is_learner: member.is_learner,
+        ..output::Member::default()
+    };
+    let (tls, mut flags) = (&context.flags.tls, Vec::new());
     for (name, file) in [
         ("cacert", &tls.cacert),
         ("cert", &tls.cert),
@@ -136,12 +138,11 @@ fn add_flags(context: &Context<'_>, first: &Member, member: &Member) -> Vec<Stri
     if let Some(Proof::Password(user, _)) = context.login.as_ref().map(|login| &login.proof) {
         flags.push(Flag::new("user", user));
     }
-    let switches = [
-        member.is_learner.then_some("--learner"),
-        (tls.insecure_skip_tls_verify).then_some("--insecure-skip-tls-verify"),
-    ];
-    let switches = switches.into_iter().flatten().map(str::to_owned);
-    flags.iter().map(Flag::quoted).chain(switches).collect()
+    if tls.insecure_skip_tls_verify {
+        flags.push(Flag(vec!["--insecure-skip-tls-verify".to_owned()]));
+    }
+    let command = add_command(&first.remote.address, &added);
+    wrapped(&command, flags.iter().map(Flag::quoted))
 }
 
 /// Returns the flags that make a server the last of these members.
@@ -207,8 +208,8 @@ fn comment(text: &str) -> String {
     format!("# {}\n", text.replace(char::is_control, " "))
 }
 
-fn wrapped(program: &str, arguments: impl IntoIterator<Item = String>) -> String {
-    let mut lines = vec![program.to_owned()];
+fn wrapped(command: &str, arguments: impl IntoIterator<Item = String>) -> String {
+    let mut lines = vec![command.to_owned()];
     for argument in arguments {
         match lines.last_mut() {
             Some(line) if line.len() + argument.len() < LINE_WIDTH => {
