@@ -1,0 +1,138 @@
+"""The runtime of `AsyncClient`: all tasks share one connection, one timer and their writes."""
+
+import asyncio
+import math
+import os
+from time import monotonic
+from typing import cast
+
+from ._connection import Call, Connection
+from ._endpoints import Endpoint
+from ._runtime import Runtime
+
+# The timer examines all waiters, so it must not fire for each of them.
+_TIMER_STEP = 0.01
+
+
+class _TransportConnection(Connection, asyncio.Protocol):
+    def __init__(self, endpoint: Endpoint, silence_timeout: float) -> None:
+        super().__init__(endpoint, silence_timeout)
+        self._loop = asyncio.get_running_loop()
+        self._transport: asyncio.Transport | None = None
+        self._waiters: dict[Call, tuple[asyncio.Future[None], float]] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = math.inf
+        self._will_flush = self._is_paused = False
+
+    async def open(self, until: float) -> None:
+        _, host, port, tls = self.endpoint
+        task = asyncio.create_task(self._loop.create_connection(lambda: self, host, port, ssl=tls))
+        try:
+            # Before Python 3.12, wait_for can swallow the caller's cancellation.
+            await asyncio.wait([task], timeout=until - monotonic())
+        finally:
+            is_late = task.cancel()
+        if is_late:
+            raise TimeoutError("timed out")
+        task.result()
+
+    def wait(self, call: Call, until: float) -> asyncio.Future[None]:
+        future = self._loop.create_future()
+        self._waiters[call] = future, until
+        if until < self._timer_at:
+            self._set_timer(until)
+        if self._is_paused and self._transport:
+            self._is_paused = False
+            self._transport.resume_reading()
+        self.flush_soon()
+        return future
+
+    def wake(self, call: Call) -> None:
+        if waiter := self._waiters.pop(call, None):
+            _resolve(waiter[0])
+
+    def flush_soon(self) -> None:
+        # The other tasks that are ready add their requests first, so one system call sends all.
+        if not self._will_flush:
+            self._will_flush = True
+            self._loop.call_soon(self._flush)
+
+    def is_inherited(self) -> bool:
+        return self._loop is not asyncio.get_running_loop() or self.pid != os.getpid()
+
+    def shut(self) -> None:
+        transport, self._transport = self._transport, None
+        # A child shares the loop's epoll instance, and would unregister the parent's socket.
+        if transport and self.pid == os.getpid() and not self._loop.is_closed():
+            transport.abort()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._transport = None
+        self.record_end(exc)
+        if self._timer:
+            self._timer.cancel()
+
+    def eof_received(self) -> None:
+        self.record_end(None)
+
+    def data_received(self, data: bytes) -> None:
+        # The events of a slow consumer stay on the server.
+        if self.messages and self._transport and not self._is_paused:
+            self._is_paused = True
+            self._transport.pause_reading()
+        self.feed(data)
+
+    def _flush(self) -> None:
+        self._will_flush = False
+        output, self.output = self.output, bytearray()
+        if output and self._transport:
+            self._transport.write(output)
+
+    def _set_timer(self, at: float) -> None:
+        if self._timer:
+            self._timer.cancel()
+        self._timer_at = at
+        self._timer = self._loop.call_later(at - monotonic(), self._wake_due)
+
+    def _wake_due(self) -> None:
+        now, self._timer_at = monotonic(), math.inf
+        for call in [call for call, (_, until) in self._waiters.items() if until <= now]:
+            self.wake(call)
+        if self._waiters:
+            earliest = min(until for _, until in self._waiters.values())
+            self._set_timer(max(earliest, now + _TIMER_STEP))
+
+
+class _Signal:
+    def __init__(self) -> None:
+        self._is_set = False
+        self._waiters: dict[asyncio.Future[None], None] = {}
+
+    def set(self) -> None:
+        self._is_set = True
+        for future in self._waiters:
+            _resolve(future)
+
+    async def wait(self, until: float) -> None:
+        if self._is_set:
+            return
+        loop = asyncio.get_running_loop()
+        future = loop.create_future()
+        timer = loop.call_later(until - monotonic(), _resolve, future)
+        self._waiters[future] = None
+        try:
+            await future
+        finally:
+            timer.cancel()
+            del self._waiters[future]
+
+
+def _resolve(future: asyncio.Future[None]) -> None:
+    if not future.done():
+        future.set_result(None)
+
+
+ASYNCIO = Runtime(_TransportConnection, _Signal, asyncio.create_task, shares_connections=True)

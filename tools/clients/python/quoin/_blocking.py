@@ -1,0 +1,191 @@
+"""The blocking classes. Each method runs its asynchronous twin, and has the same signature."""
+
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from functools import wraps
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
+
+from ._blocking_io import BLOCKING, run
+from ._client import AsyncClient, BaseClient
+from ._lease import AsyncLease
+from ._lock import AsyncElection, AsyncLock
+from ._range import AsyncRange
+from ._results import Event, KeyValue
+from ._watch import AsyncWatch
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+P = ParamSpec("P")
+T = TypeVar("T")
+U = TypeVar("U")
+
+
+def _forward(
+    method: Callable[Concatenate[Any, P], T], convert: Callable[[T], U]
+) -> Callable[Concatenate[Any, P], U]:
+    """Returns a method that calls `method` on the object's `_core`, and converts the result."""
+
+    @wraps(method)
+    def forwarded(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> U:
+        return convert(method(self._core, *args, **kwargs))
+
+    return forwarded
+
+
+def _blocking(
+    method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[Any, P], T]:
+    return _forward(method, run)
+
+
+class _Iterator(Iterator[T]):
+    def __init__(self, core: AsyncIterator[T]) -> None:
+        self._core = core
+
+    def __next__(self) -> T:
+        try:
+            return run(cast("Coroutine[Any, Any, T]", self._core.__anext__()))
+        except StopAsyncIteration:
+            raise StopIteration from None
+
+
+class _ContextManager:
+    _core: Any
+
+    def __enter__(self) -> "Self":
+        run(self._core.__aenter__())
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        run(self._core.__aexit__(*exception))
+
+
+class Range(_Iterator[KeyValue]):
+    """An iterator over pairs in the order of their keys, all read at one revision."""
+
+    _core: AsyncRange
+
+    @property
+    def revision(self) -> int:
+        """The revision of the pairs, which is known once the iteration has begun."""
+        return self._core.revision
+
+
+class Watch(_Iterator[Event], _ContextManager):
+    """An iterator over every change of some keys, exactly once and in order, across reconnects.
+
+    It raises `Compacted` rather than skip events, and ends when it is closed.
+    """
+
+    _core: AsyncWatch
+
+    def __init__(self, core: AsyncWatch) -> None:
+        super().__init__(run(core.__aenter__()))
+
+    @property
+    def revision(self) -> int:
+        """The revision up to which all events have been delivered. Resume at the next one."""
+        return self._core.revision
+
+    next = _blocking(AsyncWatch.next)
+    close = _blocking(AsyncWatch.close)
+
+
+class Lease(_ContextManager):
+    """A lease that a thread renews.
+
+    Leaving its block revokes it, and raises `LeaseLost` if it was lost before.
+    """
+
+    def __init__(self, core: AsyncLease) -> None:
+        self._core: AsyncLease = run(core.__aenter__())
+
+    @property
+    def id(self) -> int:
+        """The id, for the argument `lease` of a put."""
+        return self._core.id
+
+    @property
+    def lost(self) -> bool:
+        """Whether the lease may have ended. This is final, and always true in a forked child."""
+        return self._core.lost
+
+    check = _forward(AsyncLease.check, lambda result: result)
+    wait_lost = _blocking(AsyncLease.wait_lost)
+    close = _blocking(AsyncLease.close)
+
+
+class Lock(_ContextManager):
+    """One contender for a fair lock. It is not reentrant; each thread needs its own.
+
+    Leaving its block releases the lock, and raises `LeaseLost` if the lock was lost before.
+    """
+
+    def __init__(self, core: AsyncLock) -> None:
+        self._core: AsyncLock = core
+
+    @property
+    def fence(self) -> int:
+        """A number that is larger for each new holder, for resources outside the store."""
+        return self._core.fence
+
+    @property
+    def lost(self) -> bool:
+        """Whether the lock is not acquired, or its lease may have ended."""
+        return self._core.lost
+
+    held = _forward(AsyncLock.held, lambda result: result)
+    wait_lost = _blocking(AsyncLock.wait_lost)
+    acquire = _blocking(AsyncLock.acquire)
+    release = _blocking(AsyncLock.release)
+
+
+class Election(Lock):
+    """A lock whose holder, the leader, publishes a value. `acquire` campaigns; `release` resigns."""
+
+    proclaim = _blocking(AsyncElection.proclaim)
+    leader = _blocking(AsyncElection.leader)
+    observe = _forward(AsyncElection.observe, _Iterator[KeyValue])
+
+
+class Client(BaseClient):
+    """A blocking client. Threads may share it, and it keeps working after a fork.
+
+    Keys and values are bytes, or text that is encoded as UTF-8. A failed call raises `NotExecuted`
+    or, if it is a write that may have taken place, `OutcomeUnknown`.
+    """
+
+    _runtime = BLOCKING
+
+    @property
+    def _core(self) -> BaseClient:
+        # The methods of AsyncClient use only the pool, which this class has, too.
+        return self
+
+    get = _blocking(AsyncClient.get)
+    put = _blocking(AsyncClient.put)
+    delete = _blocking(AsyncClient.delete)
+    range = _forward(AsyncClient.range, Range)
+    count = _blocking(AsyncClient.count)
+    txn = _blocking(AsyncClient.txn)
+    execute = _blocking(AsyncClient.execute)
+    batch = _blocking(AsyncClient.batch)
+    watch = _forward(AsyncClient.watch, Watch)
+    lease = _forward(AsyncClient.lease, Lease)
+    lock = _forward(AsyncClient.lock, Lock)
+    election = _forward(AsyncClient.election, Election)
+    grant = _blocking(AsyncClient.grant)
+    renew = _blocking(AsyncClient.renew)
+    revoke = _blocking(AsyncClient.revoke)
+    lease_info = _blocking(AsyncClient.lease_info)
+    leases = _blocking(AsyncClient.leases)
+    compact = _blocking(AsyncClient.compact)
+    status = _blocking(AsyncClient.status)
+    alarms = _blocking(AsyncClient.alarms)
+    close = _blocking(AsyncClient.close)
+
+    def __enter__(self) -> "Self":
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()

@@ -1,0 +1,134 @@
+"""A lease that renews itself, and reports its loss no later than the server expires it."""
+
+import os
+from collections.abc import Generator
+from contextlib import suppress
+from time import monotonic
+from typing import TYPE_CHECKING, Any
+
+from . import _requests as requests
+from ._errors import Closed, Error, LeaseLost
+from ._pool import Pool
+from ._runtime import end_of_wait
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+
+class AsyncLease:
+    """A lease that is renewed in the background. `async with` or `await` grants it.
+
+    Leaving the block revokes it, and raises `LeaseLost` if it was lost before.
+    """
+
+    def __init__(self, pool: Pool, ttl: int) -> None:
+        self._pool = pool
+        self._ttl = requests.integer("ttl", ttl, 1)
+        self._id = 0
+        self._pid = os.getpid()
+        self._valid_until = 0.0
+        self._loss = self._last_failure = ""
+        self._is_released = False
+        self._ended = pool.dialer.runtime.signal()
+
+    @property
+    def id(self) -> int:
+        """The id, for the argument `lease` of a put."""
+        if not self._id:
+            raise RuntimeError("the lease has not been granted; use `async with` or `await` first")
+        return self._id
+
+    @property
+    def lost(self) -> bool:
+        """Whether the lease may have ended. This is final, and always true in a forked child."""
+        return bool(self._loss_reason())
+
+    def check(self) -> None:
+        """Raises `LeaseLost`, with the reason, if the lease may have ended."""
+        if reason := self._loss_reason():
+            raise LeaseLost(f"the lease {self._id:x} is lost, because {reason}")
+
+    async def wait_lost(self, timeout: float | None = None) -> bool:
+        """Waits until the lease is lost, at most `timeout` seconds; returns whether it is."""
+        until = end_of_wait(timeout)
+        while not self.lost and monotonic() < until:
+            await self._ended.wait(min(until, self._valid_until))
+        return self.lost
+
+    async def close(self) -> None:
+        """Revokes the lease, which deletes its keys. If that fails, the lease expires instead."""
+        if self._is_released:
+            return
+        self._is_released = True
+        self._pool.on_close.discard(self.close)
+        if self._pid == os.getpid() and self._valid_until:
+            self._end("it has been released")
+            with suppress(Error):
+                timeout = min(self._pool.timeout, self._ttl)
+                await self._pool.call(requests.revoke(self._id).repeatable(), timeout)
+
+    async def __aenter__(self) -> "Self":
+        if self._valid_until or self._is_released:
+            self.check()
+            return self
+        sent_at = monotonic()
+        # An unanswered attempt leaves at most a lease without keys, which expires. With an id of
+        # the client's choice, it could arrive late and revive the lease after its end.
+        self._id, ttl, _, _ = await self._pool.call(requests.grant(self._ttl).repeatable())
+        # A fail-over may have used up the time on which the holder can rely.
+        if monotonic() - sent_at >= ttl / 3:
+            sent_at = monotonic()
+            ttl = (await self._pool.call(requests.keep_alive(self._id))).ttl
+        self._ttl, self._valid_until = max(ttl, 1), sent_at + ttl
+        self.check()
+        self._pool.on_close.add(self.close)
+        # The event loop keeps only a weak reference to a task.
+        self._renewer = self._pool.dialer.runtime.spawn(self._keep_alive())
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        try:
+            if exception[0] is None and not self._is_released and self._pid == os.getpid():
+                self.check()
+        finally:
+            await self.close()
+
+    def __await__(self) -> Generator[Any, None, "AsyncLease"]:
+        return self.__aenter__().__await__()
+
+    def _loss_reason(self) -> str:
+        if self._pid != os.getpid():
+            return "it belongs to the parent process"
+        if not self._valid_until:
+            return "it has not been granted"
+        # The clock decides, so the answer is right even if the renewer cannot run.
+        if not self._loss and monotonic() >= self._valid_until:
+            self._loss = f"no renewal was confirmed for {self._ttl} s{self._last_failure}"
+        return self._loss
+
+    def _end(self, reason: str) -> None:
+        self._loss = self._loss or reason
+        self._ended.set()
+
+    async def _keep_alive(self) -> None:
+        while not await self.wait_lost(self._pause()):
+            # The server's countdown restarts later than this.
+            sent_at = monotonic()
+            try:
+                # The timeout leaves time to try other members.
+                timeout = min(self._ttl / 4, self._pool.timeout)
+                ttl = (await self._pool.call(requests.keep_alive(self._id), timeout)).ttl
+            except Closed:
+                self._end("its client is closed")
+            except Error as error:
+                self._last_failure = f" ({error})"
+            else:
+                if ttl <= 0:
+                    self._end("it has expired or was revoked")
+                elif not self.lost:
+                    self._valid_until, self._last_failure = sent_at + ttl, ""
+        self._pool.on_close.discard(self.close)
+
+    def _pause(self) -> float:
+        """Returns the time until a third of the ttl has passed, or a short one after a failure."""
+        return max(self._valid_until - self._ttl * 2 / 3 - monotonic(), self._ttl / 50)
