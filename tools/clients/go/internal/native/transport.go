@@ -1,0 +1,211 @@
+// Package native diverts the gRPC calls of a clientv3.Client to quoin's native protocol.
+//
+// A Transport intercepts the calls. Each of its links keeps one connection to a healthy member. A
+// call that has no native form, or finds no native connection, continues on gRPC, which then waits
+// or fails exactly as it does without this package.
+package native
+
+import (
+	"context"
+	"sync/atomic"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+
+	"quoin/internal/wire"
+)
+
+// Transport holds the native connections of one client.
+type Transport struct {
+	config  clientv3.Config
+	account account
+	// isAttached becomes 1 when the fields below are set. clientv3.New makes calls before that.
+	isAttached int32
+	client     *clientv3.Client
+	// A long frame delays those after it, so each kind of traffic has a connection of its own.
+	calls, watches, renewals *link
+}
+
+// NewTransport returns a transport that diverts nothing until it is attached.
+func NewTransport(config clientv3.Config) *Transport {
+	return &Transport{config: config, account: account{name: config.Username, password: config.Password}}
+}
+
+// Attach begins to divert the calls of a client, until that is closed.
+func (t *Transport) Attach(client *clientv3.Client) {
+	cc, dialer := client.ActiveConnection(), newDialer(t.config)
+	t.account.attach(client)
+	if len(t.config.DialOptions) > 0 && !dialer.canImitate(cc, t.account.exists()) {
+		client.GetLogger().Info("quoin: using gRPC, because DialOptions set a dialer or credentials")
+		return
+	}
+	// The client's own context may end long before the client is closed.
+	open, closed := context.WithCancel(context.Background())
+	go func() {
+		for state := cc.GetState(); state != connectivity.Shutdown; state = cc.GetState() {
+			cc.WaitForStateChange(open, state)
+		}
+		closed()
+	}()
+	t.client = client
+	t.calls = &link{open: open, client: client, dialer: dialer, prefersLeader: true}
+	t.renewals = &link{open: open, client: client, dialer: dialer}
+	t.watches = &link{open: open, client: client, dialer: dialer}
+	atomic.StoreInt32(&t.isAttached, 1)
+}
+
+// diverts is false for the connections of Client.Dial, which lead to one chosen member.
+func (t *Transport) diverts(cc *grpc.ClientConn) bool {
+	return atomic.LoadInt32(&t.isAttached) == 1 && cc == t.client.ActiveConnection() &&
+		(t.client.Ctx().Err() == nil || cc.GetState() != connectivity.Shutdown)
+}
+
+// IsNative reports whether the next put on a gRPC connection would be diverted.
+func (t *Transport) IsNative(cc *grpc.ClientConn) bool {
+	return t.diverts(cc) && t.calls.connection(context.Background(), true) != nil
+}
+
+// Unary is a grpc.UnaryClientInterceptor.
+func (t *Transport) Unary(ctx context.Context, method string, request, response interface{},
+	cc *grpc.ClientConn, next grpc.UnaryInvoker, given ...grpc.CallOption,
+) error {
+	if method == methodOf(response) && t.diverts(cc) {
+		if options, ok := optionsOf(ctx, given); ok {
+			if err := t.invoke(ctx, request, response, options); err != errNotExecuted {
+				return statusOf(err)
+			}
+		}
+	}
+	err := next(ctx, method, request, response, cc, given...)
+	if err == nil {
+		t.account.observe(request, response)
+	}
+	return err
+}
+
+// methodOf returns the method with this type of response, if it has a native form.
+func methodOf(response interface{}) string {
+	switch response.(type) {
+	case *pb.RangeResponse:
+		return "/etcdserverpb.KV/Range"
+	case *pb.PutResponse:
+		return "/etcdserverpb.KV/Put"
+	case *pb.DeleteRangeResponse:
+		return "/etcdserverpb.KV/DeleteRange"
+	case *pb.TxnResponse:
+		return "/etcdserverpb.KV/Txn"
+	case *pb.CompactionResponse:
+		return "/etcdserverpb.KV/Compact"
+	case *pb.LeaseGrantResponse:
+		return "/etcdserverpb.Lease/LeaseGrant"
+	case *pb.LeaseRevokeResponse:
+		return "/etcdserverpb.Lease/LeaseRevoke"
+	case *pb.LeaseTimeToLiveResponse:
+		return "/etcdserverpb.Lease/LeaseTimeToLive"
+	case *pb.LeaseLeasesResponse:
+		return "/etcdserverpb.Lease/LeaseLeases"
+	}
+	return ""
+}
+
+// attemptsMax is the number of connections that one call tries.
+const attemptsMax = 4
+
+// invoke makes a call, or returns errNotExecuted to leave it to gRPC.
+func (t *Transport) invoke(ctx context.Context, request, response interface{}, options callOptions) error {
+	call := newCall()
+	defer call.recycle()
+	if !call.request.Encode(request) || call.request.Len() > options.sendBytesMax {
+		return errNotExecuted
+	}
+	if options.requiresLeader {
+		call.request.RequireLeader()
+	}
+	for attempt := 0; attempt < attemptsMax; attempt++ {
+		c := t.calls.connection(ctx, false)
+		if c == nil || !c.supports(options) || int64(call.request.Len()) > c.server.FrameBytesMax {
+			break
+		}
+		options.reportPeer(c)
+		err := c.logIn(ctx, t.account.currentToken())
+		if err == nil {
+			err = c.roundTrip(ctx, call, response)
+		}
+		refusal, _ := err.(wire.Refusal)
+		switch code := refusal.Code; {
+		case err == nil:
+			return options.checkResponse(len(call.reply.Body), response)
+		case err == errNotExecuted, code == wire.NoLeader && t.calls.leave(ctx, c):
+			continue
+		case code == wire.Stopped || code == wire.TimedOut:
+			t.calls.reconsider(c, failing)
+		case code == wire.NotImplemented || code >= wire.FirstViolation:
+			return errNotExecuted
+		case call.request.Kind() == wire.Range && (code == wire.ResponseTooLarge || code == wire.TooManyRequests):
+			// Over gRPC, the server sends a long range without holding all of it in memory.
+			return errNotExecuted
+		}
+		return err
+	}
+	return errNotExecuted
+}
+
+// Stream is a grpc.StreamClientInterceptor.
+func (t *Transport) Stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string,
+	next grpc.Streamer, given ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	options, ok := optionsOf(ctx, given)
+	isWatch := method == "/etcdserverpb.Watch/Watch"
+	if !ok || !t.diverts(cc) || !isWatch && method != "/etcdserverpb.Lease/LeaseKeepAlive" {
+		return next(ctx, desc, cc, method, given...)
+	}
+	t.account.readFixedToken()
+	if stream := t.openStream(ctx, isWatch, options); stream != nil {
+		return stream, nil
+	}
+	grpcCtx, cancel := context.WithCancel(ctx)
+	fallback, err := next(grpcCtx, desc, cc, method, given...)
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	// gRPC may have waited for a server to start, and a stream keeps its protocol for long.
+	if stream := t.openStream(ctx, isWatch, options); stream != nil {
+		cancel()
+		return stream, nil
+	}
+	return grpcStream{fallback, cancel}, nil
+}
+
+// openStream returns nil to leave the stream to gRPC.
+func (t *Transport) openStream(ctx context.Context, isWatch bool, options callOptions) grpc.ClientStream {
+	link := t.renewals
+	if isWatch {
+		link = t.watches
+	}
+	c := link.connection(ctx, true)
+	if c == nil || !c.supports(options) || ctx.Err() != nil || c.logIn(ctx, t.account.currentToken()) != nil {
+		return nil
+	}
+	options.reportPeer(c)
+	if isWatch {
+		return newWatchStream(newStream(ctx, c, options, wire.WatchCreate), &t.account)
+	}
+	return newRenewalStream(newStream(ctx, c, options, wire.LeaseKeepAlive))
+}
+
+// grpcStream releases its context when it ends.
+type grpcStream struct {
+	grpc.ClientStream
+	cancel context.CancelFunc
+}
+
+func (s grpcStream) RecvMsg(message interface{}) error {
+	err := s.ClientStream.RecvMsg(message)
+	if err != nil {
+		s.cancel()
+	}
+	return err
+}

@@ -1,0 +1,243 @@
+package native
+
+import (
+	"io"
+	"reflect"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"quoin/internal/wire"
+)
+
+const (
+	// The id of a progress notification for the whole stream.
+	allWatches = -1
+	// Servers send at most 256 MiB of events for one revision.
+	revisionBytesMax = 1 << 30
+	// How long a stream that has to end waits for the progress of its watches.
+	progressWait = time.Second
+)
+
+// watchStream is the call Watch. clientv3 resumes the watches when it ends with Unavailable.
+type watchStream struct {
+	*stream
+	account *account
+	// sending keeps any frame from following the one that closes the stream.
+	sending sync.Mutex
+
+	mu sync.Mutex
+	// The frames that create watches and have no reply yet.
+	creating [][]byte
+
+	// Only the receiving goroutine uses the fields below.
+	live map[int64]bool
+	// Each of the receivers gets all parts, one receiver after the other, because clientv3 joins the
+	// fragments of all watches in one buffer. The first has got those before nextPart.
+	parts      []*pb.WatchResponse
+	partsBytes int
+	receivers  []int64
+	nextPart   int
+	// Whether the oldest unanswered creation is a repetition.
+	hasRepeated bool
+	// The status with which the stream is about to end, because a watch has lost its user.
+	denial error
+	// The result of RecvMsg after an error. Later frames must stay unread.
+	failure error
+}
+
+func newWatchStream(base *stream, account *account) *watchStream {
+	s := &watchStream{stream: base, account: account, live: map[int64]bool{}}
+	go func() {
+		<-s.ctx.Done()
+		s.sending.Lock()
+		defer s.sending.Unlock()
+		s.connection.mu.Lock()
+		defer s.connection.mu.Unlock()
+		s.connection.queue(wire.NewRequest(wire.WatchClose).Seal(s.id))
+	}()
+	return s
+}
+
+func (s *watchStream) SendMsg(message interface{}) error {
+	if _, ok := message.(*pb.WatchRequest); !ok {
+		return s.end(status.Errorf(codes.Internal, "quoin: %T is no request of a watch stream", message))
+	}
+	var request wire.Request
+	if !request.Encode(message) {
+		// Servers ignore an empty message.
+		return nil
+	}
+	if size := protobufBytes(message); size > s.options.sendBytesMax || int64(request.Len()) > s.connection.server.FrameBytesMax {
+		return s.end(status.Errorf(codes.ResourceExhausted, "quoin: the keys of the watch are too long (%d bytes)", size))
+	}
+	if request.Kind() != wire.WatchCreate {
+		return s.send(request.Seal(s.id), false)
+	}
+	if s.options.requiresLeader {
+		request.RequireLeader()
+	}
+	return s.send(request.Seal(s.id), true)
+}
+
+func (s *watchStream) send(frame []byte, creates bool) error {
+	s.sending.Lock()
+	defer s.sending.Unlock()
+	if creates {
+		s.mu.Lock()
+		s.creating = append(s.creating, frame)
+		s.mu.Unlock()
+	}
+	if s.connection.send(s.ctx, frame, nil) != nil {
+		// As in gRPC, RecvMsg reports the cause.
+		return io.EOF
+	}
+	return nil
+}
+
+// CloseSend does nothing, because watches outlive the last request.
+func (s *watchStream) CloseSend() error { return nil }
+
+func (s *watchStream) RecvMsg(message interface{}) error {
+	if s.failure == nil {
+		if err := s.receive(message); err != nil {
+			s.failure = s.end(err)
+		}
+	}
+	return s.failure
+}
+
+func (s *watchStream) receive(message interface{}) error {
+	m, ok := message.(*pb.WatchResponse)
+	if !ok {
+		return status.Errorf(codes.Internal, "quoin: %T is no response of a watch stream", message)
+	}
+	for len(s.receivers) == 0 {
+		if s.denial != nil && len(s.live) == 0 {
+			return s.denial
+		}
+		if err := s.readParts(); err != nil {
+			return err
+		}
+		s.followWatches(s.parts[0])
+	}
+	part := s.parts[s.nextPart]
+	m.WatchId, m.Header, m.Events, m.Fragment = s.receivers[0], part.Header, part.Events, part.Fragment
+	m.Created, m.Canceled, m.CancelReason, m.CompactRevision = part.Created, part.Canceled, part.CancelReason, part.CompactRevision
+	if len(s.receivers) > 1 {
+		unshare(m)
+	}
+	if s.nextPart++; s.nextPart == len(s.parts) {
+		s.receivers, s.nextPart = s.receivers[1:], 0
+	}
+	return s.options.checkResponse(s.partsBytes, m)
+}
+
+// readParts reads one frame, or all fragments of a revision.
+func (s *watchStream) readParts() error {
+	for s.parts, s.partsBytes = nil, 0; ; {
+		frame, ok := s.inbox.take(s.ctx.Done())
+		if !ok || s.caller.Err() != nil {
+			<-s.ctx.Done()
+			return contextStatus(s.ctx)
+		}
+		var reply wire.WatchReply
+		if err := frame.Decode(&reply); err != nil {
+			return err
+		}
+		continues := frame.Kind == wire.Events && s.partsBytes < revisionBytesMax
+		if len(s.parts) > 0 && !(continues && reflect.DeepEqual(reply.Watches, s.receivers)) {
+			return wire.ErrMalformed
+		}
+		s.parts, s.partsBytes, s.receivers = append(s.parts, reply.Response), s.partsBytes+len(frame.Body), reply.Watches
+		if !reply.Response.Fragment {
+			return nil
+		}
+	}
+}
+
+// followWatches records which watches exist, and adapts the responses that concern their user.
+func (s *watchStream) followWatches(m *pb.WatchResponse) {
+	watch := s.receivers[0]
+	refusal, isDenied := wire.Denial(m.CancelReason)
+	switch {
+	case m.Created:
+		if s.repeatCreation(refusal.NeedsLogin()) {
+			s.receivers = nil
+		} else if isDenied {
+			m.CancelReason = refusal.Status().Error()
+		} else if !m.Canceled {
+			s.live[watch] = true
+		}
+	case m.Canceled:
+		delete(s.live, watch)
+		if isDenied {
+			s.receivers = nil
+			s.beginToEnd(refusal)
+		}
+	case watch == allWatches && len(m.Events) == 0 && s.denial != nil:
+		// The denied watches have not reached this revision.
+		s.receivers = nil
+		for id := range s.live {
+			s.receivers = append(s.receivers, id)
+			delete(s.live, id)
+		}
+	}
+}
+
+// repeatCreation notes the reply to the oldest creation. If only a new token is missing, it gets one
+// and creates the watch again, unless that would change the order of replies.
+func (s *watchStream) repeatCreation(needsLogin bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hasRepeated = needsLogin && !s.hasRepeated && len(s.creating) == 1 && s.account.hasPassword() && s.denial == nil
+	if s.hasRepeated {
+		go func(frame []byte) {
+			// If these fail, the second refusal reaches the caller.
+			if s.account.renewToken(s.ctx) {
+				_ = s.connection.logIn(s.ctx, s.account.currentToken())
+			}
+			_ = s.send(frame, false)
+		}(s.creating[0])
+	} else if len(s.creating) > 0 {
+		s.creating = s.creating[1:]
+	}
+	// A stream that is about to end leaves the watch to the next one.
+	return s.hasRepeated || needsLogin && s.denial != nil
+}
+
+// beginToEnd ends the whole stream, as the server does over gRPC: clientv3 would close the channel of
+// a cancelled watch without an error, while on a new stream it logs in and reports refusals. The other
+// watches get their progress first, because the revision of their last event may be compacted.
+func (s *watchStream) beginToEnd(refusal wire.Refusal) {
+	if s.denial == nil {
+		denial := status.Error(codes.Unavailable, refusal.Message)
+		s.denial = denial
+		time.AfterFunc(progressWait, func() { s.end(denial) })
+		_ = s.send(wire.NewRequest(wire.WatchProgress).Seal(s.id), false)
+	}
+}
+
+// unshare copies the contents of a response, because its receiver may change them.
+func unshare(m *pb.WatchResponse) {
+	h := m.Header
+	m.Header = &pb.ResponseHeader{ClusterId: h.ClusterId, MemberId: h.MemberId, Revision: h.Revision, RaftTerm: h.RaftTerm}
+	m.Events = append([]*mvccpb.Event(nil), m.Events...)
+	for i, event := range m.Events {
+		m.Events[i] = &mvccpb.Event{Type: event.Type, Kv: copyPair(event.Kv), PrevKv: copyPair(event.PrevKv)}
+	}
+}
+
+func copyPair(kv *mvccpb.KeyValue) *mvccpb.KeyValue {
+	if kv == nil {
+		return nil
+	}
+	return &mvccpb.KeyValue{
+		Key: append([]byte(nil), kv.Key...), Value: append([]byte(nil), kv.Value...),
+		CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version, Lease: kv.Lease,
+	}
+}

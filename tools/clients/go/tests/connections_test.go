@@ -1,0 +1,151 @@
+package tests
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"net"
+	"os"
+	"os/exec"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+
+	"quoin"
+)
+
+func TestGRPCIsUsedWhileNothingElsePasses(t *testing.T) {
+	ctx, s := begin(t), startServer(t)
+	p := startProxy(t, s)
+	p.onlyGRPC.Store(true)
+	client := connect(t, p.config, quoin.GRPC)
+	useEverything(t, ctx, client)
+	eventually(t, func() bool { return s.grpcMessages() > 0 })
+	p.onlyGRPC.Store(false)
+	eventually(t, func() bool {
+		must(client.Get(ctx, "k"))
+		return s.metric("quoin_native_requests_total") > 10
+	})
+}
+
+func TestAWatchIsNativeAgainAfterAnOutage(t *testing.T) {
+	ctx, s := begin(t), startServer(t)
+	client := connect(t, configOf(s), quoin.Native)
+	changes := watch(t, ctx, client, "k")
+	s.stop(syscall.SIGKILL)
+	eventually(t, func() bool { return quoin.ProtocolOf(client) == quoin.GRPC })
+	s.start()
+	eventually(t, func() bool { return quoin.ProtocolOf(client) == quoin.Native })
+	must(client.Put(ctx, "k", "back"))
+	equal(t, string((<-changes).Events[0].Kv.Value), "back")
+	eventually(t, func() bool { return s.metric("etcd_debugging_mvcc_watcher_total") == 1 })
+	equal(t, s.grpcMessages(), 0)
+}
+
+func TestARollingRestartFailsAndDoublesNoWrite(t *testing.T) {
+	ctx, members := begin(t), startCluster(t, 3, "")
+	client := connect(t, configOf(members...), quoin.Native)
+	var puts atomic.Int64
+	var isOver atomic.Bool
+	var writers sync.WaitGroup
+	for range 8 {
+		writers.Go(func() {
+			for ; !isOver.Load(); puts.Add(1) {
+				must(client.Put(ctx, "k", ""))
+			}
+		})
+	}
+	for _, s := range members {
+		enough := puts.Load() + 100
+		eventually(t, func() bool { return puts.Load() > enough })
+		s.stop(syscall.SIGTERM)
+		s.start()
+		s.awaitHealth()
+	}
+	isOver.Store(true)
+	writers.Wait()
+	equal(t, must(client.Get(ctx, "k")).Kvs[0].Version, puts.Load())
+}
+
+type fixedToken string
+
+func (token fixedToken) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{"token": string(token)}, nil
+}
+
+func (fixedToken) RequireTransportSecurity() bool { return false }
+
+func TestCallsGoWhereTheProgramSendsThem(t *testing.T) {
+	ctx, socket := begin(t), t.TempDir()+"/s"
+	first, second := startServer(t), startCluster(t, 1, ",unix://"+socket)[0]
+	client := connect(t, configOf(first), quoin.Native)
+	must(client.Put(ctx, "k", "only on the first"))
+	client.SetEndpoints("unix://" + socket)
+	equal(t, must(client.Get(ctx, "k")).Count, 0)
+	equal(t, quoin.ProtocolOf(client), quoin.Native)
+
+	with := func(option grpc.DialOption, protocol quoin.Protocol) *clientv3.Client {
+		config := configOf(first)
+		config.DialOptions = []grpc.DialOption{option}
+		return connect(t, config, protocol)
+	}
+	tunnel := func(context.Context, string) (net.Conn, error) { return net.Dial("tcp", second.address) }
+	equal(t, must(with(grpc.WithContextDialer(tunnel), quoin.GRPC).Get(ctx, "k")).Count, 0)
+	with(grpc.WithPerRPCCredentials(fixedToken("t")), quoin.GRPC)
+	with(grpc.WithUserAgent("harmless"), quoin.Native)
+	config := configOf(first)
+	config.DialOptions = []grpc.DialOption{grpc.WithTransportCredentials(credentials.NewTLS(nil))}
+	// Early versions of gRPC refuse this option beside those of clientv3.
+	if client, err := quoin.New(config); err == nil {
+		equal(t, quoin.ProtocolOf(client), quoin.GRPC)
+		client.Close()
+	}
+}
+
+func TestCertificatesPasswordsAndExpiringTokens(t *testing.T) {
+	ctx, dir, secure := begin(t), t.TempDir(), freeAddress()
+	host, _, _ := net.SplitHostPort(secure)
+	must(exec.Command(program("quoinctl"), "certs", "--dir", dir, "--client=guest", "member="+host).Output())
+	s := startCluster(t, 1, ",https://"+secure, "--auth-token-ttl=3", "--client-cert-auth",
+		"--trusted-ca-file", dir+"/ca.crt", "--cert-file", dir+"/member.crt", "--key-file", dir+"/member.key")[0]
+	config := configOf(&server{address: "https://" + secure})
+	config.TLS = &tls.Config{Certificates: []tls.Certificate{must(tls.LoadX509KeyPair(dir+"/guest.crt", dir+"/guest.key"))}}
+	connect(t, config, quoin.GRPC).Close() // It does not trust the server.
+	config.TLS = config.TLS.Clone()
+	config.TLS.RootCAs = x509.NewCertPool()
+	config.TLS.RootCAs.AppendCertsFromPEM(must(os.ReadFile(dir + "/ca.crt")))
+	guest := connect(t, config, quoin.Native)
+	for _, name := range []string{"root", "guest"} {
+		must(guest.UserAdd(ctx, name, "secret"))
+		must(guest.RoleAdd(ctx, name))
+		must(guest.UserGrantRole(ctx, name, name))
+	}
+	must(guest.RoleGrantPermission(ctx, "guest", "open", "", clientv3.PermissionType(clientv3.PermReadWrite)))
+	must(guest.AuthEnable(ctx))
+	must(guest.Put(ctx, "open", ""))
+
+	config.Username, config.Password = "root", "secret"
+	root := connect(t, config, quoin.Native)
+	old := watch(t, ctx, root, "k")
+	time.Sleep(5 * time.Second)
+	// A token for somebody else must not become that of the client.
+	must(root.Authenticate(ctx, "guest", "secret"))
+	must(root.Get(ctx, "k"))
+	recent := watch(t, ctx, root, "k")
+	must(root.Put(ctx, "k", ""))
+	equal(t, len((<-old).Events)+len((<-recent).Events), 2)
+	useEverything(t, ctx, root)
+	equal(t, s.grpcMessages(), 0)
+
+	token := must(guest.Authenticate(ctx, "root", "secret")).Token
+	must(guest.Get(metadata.AppendToOutgoingContext(ctx, "token", token), "k"))
+	equal(t, errorOf(guest.Get(ctx, "k")), rpctypes.ErrPermissionDenied)
+}
