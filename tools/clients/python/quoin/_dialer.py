@@ -100,11 +100,8 @@ class Dialer:
                 self._token = b""
             connection.retire(error)
             return True
-        # Members of earlier releases report a missing leader as a change of the leader.
-        is_earlier = not connection.features & frames.HAS_LOGIN
-        if error.code in errors.NEEDS_OTHER_MEMBER or (
-            is_earlier and error.code == errors.LEADER_CHANGED
-        ):
+        if error.code in errors.NEEDS_OTHER_MEMBER:
+            # The advice for this request does not apply to the others.
             connection.retire(Unavailable(str(error).partition(";")[0]))
         return isinstance(error, Unavailable)
 
