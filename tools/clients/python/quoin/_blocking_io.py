@@ -1,12 +1,11 @@
 """The runtime of `Client`: each thread does its own I/O, on a connection that it has borrowed."""
 
-import selectors
+import select
 import socket
 import ssl
 import threading
 from collections.abc import Coroutine
 from contextlib import suppress
-from selectors import EVENT_READ, EVENT_WRITE
 from time import monotonic
 from typing import Any, TypeVar
 
@@ -16,10 +15,10 @@ from ._runtime import Runtime
 
 T = TypeVar("T")
 
-# Unlike epoll, these have no state in the kernel that a forked child would share.
-_Selector = getattr(selectors, "PollSelector", selectors.SelectSelector)
+# POLLIN, and that with POLLOUT. Not every system has these names.
+_READ, _READ_OR_WRITE = 1, 5
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
-# More than a TLS record, so that no decrypted bytes stay where the selector cannot see them.
+# More than a TLS record, so that no decrypted bytes stay where poll cannot see them.
 _READ_BYTES = 1 << 16
 # The system calls refuse very long timeouts.
 _WAIT_MAX = 86_400
@@ -35,12 +34,23 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
     raise RuntimeError("a call of the blocking client has tried to suspend")
 
 
+class _SelectPoll:
+    """Replaces `select.poll` where it is missing. The module `selectors` would slow every call."""
+
+    def register(self, descriptor: int, events: int) -> None:
+        self._read, self._write = [descriptor], [] if events == _READ else [descriptor]
+
+    def poll(self, timeout_ms: float) -> bool:
+        return any(select.select(self._read, self._write, [], timeout_ms / 1000))
+
+
 class _SocketConnection(Connection):
     def __init__(self, endpoint: Endpoint, silence_timeout: float) -> None:
         super().__init__(endpoint, silence_timeout)
         self._socket: socket.socket | None = None
-        self._selector = _Selector()
-        self._events = EVENT_READ
+        # Unlike epoll, poll has no state in the kernel that a forked child would share.
+        self._poller = getattr(select, "poll", _SelectPoll)()
+        self._events = _READ
         self._is_shut = self._is_waiting = False
 
     async def open(self, until: float) -> None:
@@ -51,14 +61,14 @@ class _SocketConnection(Connection):
         if tls:
             self._socket = tls.wrap_socket(self._socket, server_hostname=host)
         self._socket.setblocking(False)
-        self._selector.register(self._socket.fileno(), self._events)
+        self._poller.register(self._socket.fileno(), self._events)
 
     async def wait(self, call: Call, until: float) -> None:
         while not call.done:
             left = until - monotonic()
-            self._transfer(min(left, _WAIT_MAX))
             if left <= 0:
-                return
+                return self.poll()
+            self._transfer(min(_WAIT_MAX, left))
 
     def poll(self) -> None:
         self._transfer(0)
@@ -84,7 +94,7 @@ class _SocketConnection(Connection):
                 return
             if self.output:
                 self._write(self._socket)
-            if self._selector.select(timeout):
+            if self._poller.poll(timeout * 1000):
                 if data := self._socket.recv(_READ_BYTES):
                     self.feed(data)
                 else:
@@ -110,10 +120,10 @@ class _SocketConnection(Connection):
         except (ConnectionError, ssl.SSLEOFError):
             # The bytes that have already arrived may still show which writes were executed.
             self.output.clear()
-        events = EVENT_READ | EVENT_WRITE if self.output else EVENT_READ
+        events = _READ_OR_WRITE if self.output else _READ
         if events != self._events:
             self._events = events
-            self._selector.modify(sock.fileno(), events)
+            self._poller.register(sock.fileno(), events)
 
 
 class _Signal:

@@ -86,7 +86,7 @@ class AsyncClient(BaseClient):
         timeout: float | None = None,
     ) -> KeyValue | None:
         """Returns a key's pair, or `None` if it is missing. A `serializable` read may be stale."""
-        request = Get(key, revision=revision, serializable=serializable)
+        request = requests.get(key, revision, serializable)
         pairs = (await self._pool.call(request, timeout)).pairs
         return pairs[0] if pairs else None
 

@@ -199,7 +199,7 @@ class Connection(ABC):
     def _send(self, call: Call) -> None:
         left = call.deadline - monotonic()
         has_timeout = left < 65 and self.features & frames.HAS_TIMEOUTS
-        timeout_ms = max(1, int(left * 1000)) if has_timeout else 0
+        timeout_ms = (int(left * 1000) if left > 0.001 else 1) if has_timeout else 0
         self._in_flight[call.id] = call
         self.output += frames.frame(call.request.kind, call.id, call.request.body, timeout_ms)
 

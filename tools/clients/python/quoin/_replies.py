@@ -36,12 +36,8 @@ _MISPLACED = "a reply has a vector in the wrong place"
 
 def decode(kind: int, body: bytes) -> Any:
     """Returns the result in a reply's body, or raises `Malformed`."""
-    if kind == frames.LOGIN | frames.REPLY and len(body) >= 32:
-        return body[32:]
-    if kind == frames.NEGOTIATE | frames.REPLY:
-        body = body[:40]
     if kind not in _RESULTS:
-        raise Malformed(f"a reply has the unexpected kind {kind:#x}")
+        return _decode_other(kind, body)
     layout, read = _RESULTS[kind]
     at = len(body) - layout.size
     if at < 32:
@@ -51,6 +47,15 @@ def decode(kind: int, body: bytes) -> Any:
     if reader.next != at - 32:
         raise Malformed(_MISPLACED)
     return result
+
+
+def _decode_other(kind: int, body: bytes) -> bytes | int:
+    """Decodes the replies that do not end with their struct."""
+    if kind == frames.LOGIN | frames.REPLY and len(body) >= 32:
+        return body[32:]
+    if kind == frames.NEGOTIATE | frames.REPLY and len(body) >= 40:
+        return int.from_bytes(body[32:40], "little")
+    raise Malformed(f"a reply of the kind {kind:#x} is unknown or too short")
 
 
 class _Reader:
@@ -94,10 +99,24 @@ class _Reader:
         return [fields[0] for _, fields in self.structs(_NUMBER, at, offset, count)]
 
     def pair(self, at: int, fields: tuple[int, ...]) -> KeyValue:
-        key = self.data(at, fields[0], fields[1])
-        return KeyValue(key, self.data(at + 8, fields[2], fields[3]), *fields[4:8])
+        key_offset, key_length, value_offset, value_length = fields[:4]
+        start = self.next
+        middle = start + key_length
+        self.next = end = middle + value_length
+        if at + key_offset != start or at + 8 + value_offset != middle or end > at:
+            raise Malformed(_MISPLACED)
+        body = self.body
+        return tuple.__new__(KeyValue, (body[start:middle], body[middle:end]) + fields[4:8])
 
     def pairs(self, at: int, offset: int, count: int) -> list[KeyValue]:
+        start = at + offset
+        # The reply to a get needs no generator.
+        if count == 1 and 0 <= start <= at - _PAIR.size:
+            pair = self.pair(start, _PAIR.unpack_from(self.body, start))
+            if self.next != start:
+                raise Malformed(_MISPLACED)
+            self.next += _PAIR.size
+            return [pair]
         return [self.pair(*struct) for struct in self.structs(_PAIR, at, offset, count)]
 
     def previous(self, at: int, offset: int, count: int) -> KeyValue | None:
@@ -187,7 +206,6 @@ _LAYOUTS: dict[int, tuple[str, Callable[..., Any]]] = {
     frames.PING: ("", _Reader.nothing),
     frames.STATUS: ("iI", _Reader.status),
     frames.ALARM: ("iI", _Reader.alarms),
-    frames.NEGOTIATE: ("Q", _Reader.number),
     frames.GRANT: ("qq", _Reader.granted),
     frames.REVOKE: ("", _Reader.nothing),
     frames.KEEP_ALIVE: ("qq", _Reader.granted),

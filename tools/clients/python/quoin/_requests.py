@@ -15,6 +15,7 @@ PAGE = -(1 << 63)
 """The limit with which the server ends a reply after about 1 MiB."""
 
 _RANGE = Struct("<iIiI6q3B")
+_PLAIN_RANGE = Struct("<iIi55x")
 _PUT = Struct("<iIiIqB")
 _DELETE = Struct("<iIiIB")
 _VECTOR = Struct("<iI")
@@ -163,9 +164,8 @@ class Get(Operation[GetResult]):
             min_create_revision,
             max_create_revision,
         )
-        if numbers != (0, 0, 0, 0, 0):
-            for number in numbers:
-                integer("a revision", number)
+        for number in numbers:
+            integer("a revision", number)
         if limit != PAGE:
             integer("limit", limit)
         order = 2 if descending else 1 if target else 0
@@ -260,6 +260,14 @@ class Txn(Operation[TxnResult]):
         for start, count in vectors:
             body += _VECTOR.pack(start - len(body), count)
         super().__init__(frames.TXN, bytes(body), any(op.writes for op in then + otherwise))
+
+
+def get(key: Data, revision: int, serializable: bool) -> Request[GetResult]:
+    """Reads one key like `Get`, but skips the options in the usual case."""
+    key = to_bytes("key", key)
+    if revision != 0 or serializable or not key:
+        return Get(key, revision=revision, serializable=serializable)
+    return Request(frames.RANGE, key + _PLAIN_RANGE.pack(-len(key), len(key), -8))
 
 
 def compact(revision: int, physical: bool) -> Request[None]:
