@@ -32,6 +32,8 @@ impl Features {
     pub const GOING_AWAY: Features = Features(1 << 3);
     /// The client may log in.
     pub const LOGIN: Features = Features(1 << 4);
+    /// A request or a watch stream may [require a leader](super::require_leader).
+    pub const REQUIRE_LEADER: Features = Features(1 << 5);
     /// The features of clients and servers that do not negotiate. Each of them supports either all
     /// of these or none, so this set never changes.
     pub const IMPLIED: Features = Features::TIMEOUTS
@@ -39,7 +41,9 @@ impl Features {
         .union(Features::LEADER)
         .union(Features::GOING_AWAY);
     /// The features that this version supports.
-    pub const SUPPORTED: Features = Features::IMPLIED.union(Features::LOGIN);
+    pub const SUPPORTED: Features = Features::IMPLIED
+        .union(Features::LOGIN)
+        .union(Features::REQUIRE_LEADER);
 
     /// Returns whether this set has every feature of `other`.
     pub const fn contains(self, other: Features) -> bool {

@@ -9,6 +9,9 @@ use super::layout::{
     BODY_BYTES_MAX, CRC_AT, FLAGS_AT, FRAME_HEADER_BYTES, ID_AT, KIND_AT, LENGTH_AT, TIMEOUT_AT,
 };
 
+/// The flag of a request that requires a leader.
+const REQUIRE_LEADER: u8 = 1;
+
 /// A frame found in a buffer; its checksum is correct.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Frame<'a> {
@@ -56,6 +59,7 @@ pub enum Decoded<'a> {
 pub struct FrameDecoder {
     replies: bool,
     frame_bytes_max: usize,
+    allowed_flags: u8,
 }
 
 impl FrameDecoder {
@@ -74,6 +78,16 @@ impl FrameDecoder {
         FrameDecoder {
             replies,
             frame_bytes_max: frame_bytes_max.min(BODY_BYTES_MAX + FRAME_HEADER_BYTES),
+            allowed_flags: 0,
+        }
+    }
+
+    /// Returns a decoder that also accepts requests that require a leader. The caller has to check
+    /// each of them with [`requires_leader`].
+    pub fn with_leader_flag(self) -> Self {
+        FrameDecoder {
+            allowed_flags: REQUIRE_LEADER,
+            ..self
         }
     }
 
@@ -107,7 +121,7 @@ impl FrameDecoder {
             Some(kind) if kind.is_reply() == self.replies => kind,
             _ => return self.unsupported(header, total, Malformed::UnknownKind(number)),
         };
-        if header[FLAGS_AT] != 0 {
+        if header[FLAGS_AT] & !self.allowed_flags != 0 {
             let flags = Malformed::UnknownFlags(u16::from(header[FLAGS_AT]));
             return self.unsupported(header, total, flags);
         }
@@ -161,6 +175,25 @@ pub fn peek_requests(bytes: &[u8], kind: Kind) -> impl Iterator<Item = &[u8]> {
     })
 }
 
+/// Makes an encoded request require a leader. The connection needs
+/// [`Features::REQUIRE_LEADER`](super::Features::REQUIRE_LEADER).
+///
+/// # Panics
+/// If `frame`, which must be exactly one frame, is shorter than a header.
+pub fn require_leader(frame: &mut [u8]) {
+    assert!(frame.len() >= FRAME_HEADER_BYTES, "a frame has a header");
+    frame[FLAGS_AT] |= REQUIRE_LEADER;
+    write_crc(frame);
+}
+
+/// Returns whether the request at the beginning of `bytes` requires a leader.
+#[inline]
+pub fn requires_leader(bytes: &[u8]) -> bool {
+    bytes
+        .get(FLAGS_AT)
+        .is_some_and(|flags| flags & REQUIRE_LEADER != 0)
+}
+
 fn u32_at(header: &[u8; FRAME_HEADER_BYTES], at: usize) -> u32 {
     u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]])
 }
@@ -207,6 +240,11 @@ pub(super) fn seal(frame: &mut [u8], kind: u8, id: u64) {
     frame[LENGTH_AT..KIND_AT].copy_from_slice(&(length as u32).to_le_bytes());
     frame[KIND_AT] = kind;
     frame[ID_AT..FRAME_HEADER_BYTES].copy_from_slice(&id.to_le_bytes());
+    write_crc(frame);
+}
+
+#[inline]
+fn write_crc(frame: &mut [u8]) {
     let crc = crc32fast::hash(&frame[LENGTH_AT..]);
     frame[CRC_AT..LENGTH_AT].copy_from_slice(&crc.to_le_bytes());
 }

@@ -42,7 +42,7 @@ pub use deprecated::*;
 pub use features::{
     Features, decode_negotiate, decode_negotiate_reply, encode_negotiate, encode_negotiate_reply,
 };
-pub use frame::{Decoded, Frame, FrameDecoder, peek_requests};
+pub use frame::{Decoded, Frame, FrameDecoder, peek_requests, require_leader, requires_leader};
 pub use kind::Kind;
 pub use layout::{
     BODY_BYTES_MAX, CLIENT_PREAMBLE_BYTES, FRAME_HEADER_BYTES, MAGIC, SERVER_PREAMBLE_BYTES,

@@ -20,6 +20,7 @@ ALARM, CANCEL, NEGOTIATE, LEADER = 0x12, 0x13, 0x14, 0x40
 LOGIN = 0x15
 FEATURES = 0b1111
 FEATURE_LOGIN = 0b10000
+FLAG_REQUIRE_LEADER = 1
 GET, ACTIVATE, DEACTIVATE = range(3)
 NO_ALARM, NO_SPACE, CORRUPT = range(3)
 WATCH_CREATE, WATCH_CANCEL, WATCH_PROGRESS, WATCH_CLOSE = range(0x20, 0x24)
@@ -514,14 +515,14 @@ def write_ops(archive, ops):
     return (start, len(ops))
 
 
-def frame(kind, request_id, body, timeout_ms=0):
-    rest = FRAME_HEADER.pack(0, len(body), kind, 0, timeout_ms, request_id)[4:] + body
+def frame(kind, request_id, body, timeout_ms=0, flags=0):
+    rest = FRAME_HEADER.pack(0, len(body), kind, flags, timeout_ms, request_id)[4:] + body
     return struct.pack("<I", zlib.crc32(rest)) + rest
 
 
-def request_frame(request, request_id, timeout_ms=0):
+def request_frame(request, request_id, timeout_ms=0, flags=0):
     kind, body = body_of(request)
-    return frame(kind, request_id, body, timeout_ms)
+    return frame(kind, request_id, body, timeout_ms, flags)
 
 
 def client_preamble():

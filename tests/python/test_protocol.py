@@ -182,7 +182,7 @@ class Vectors(unittest.TestCase):
         self.page = vectors()
 
     def test_every_vector_is_used(self):
-        alone = {"client-preamble", "server-preamble", "range-with-timeout"}
+        alone = {"client-preamble", "server-preamble", "range-with-timeout", "ping-requiring-leader"}
         used = {*alone, *REQUESTS, *REPLIES}
         self.assertEqual(set(self.page), used)
 
@@ -194,6 +194,10 @@ class Vectors(unittest.TestCase):
     def test_a_timeout_is_in_the_header(self):
         data = quoin.request_frame(Range(b"a"), 2, timeout_ms=1500)
         self.assertEqual(data, self.page["range-with-timeout"])
+
+    def test_a_flag_is_in_the_header(self):
+        data = quoin.request_frame(Ping(), 6, flags=quoin.FLAG_REQUIRE_LEADER)
+        self.assertEqual(data, self.page["ping-requiring-leader"])
 
     def test_replies(self):
         for name, (request_id, result) in REPLIES.items():

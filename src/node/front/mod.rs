@@ -344,6 +344,9 @@ impl Front {
             if is_leaderless && calls.is_some_and(|calls| calls.requires_leader) {
                 client.mark_changed();
             }
+            if is_leaderless {
+                router.watches.end_without_leader(client);
+            }
             client.check_permit();
             // A long response may have waited for memory that other clients have freed since.
             router.reads.streams.queue(client);

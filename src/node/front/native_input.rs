@@ -184,7 +184,7 @@ impl FrontConnection<'_> {
     /// Serves the complete frames at the start of `bytes`, within the limits of a turn; returns the
     /// number of bytes used.
     fn serve_frames(&mut self, bytes: &[u8]) -> usize {
-        let decoder = self.decoder();
+        let mut decoder = self.decoder();
         let mut turn = TurnContext::new(self.reader, self.client.shared.now_ns);
         let (mut used, mut warmed) = (0, 0);
         while self.client.connection.phase == Phase::Serving && used < bytes.len() {
@@ -214,13 +214,20 @@ impl FrontConnection<'_> {
                     break;
                 }
                 Ok(Decoded::Frame { frame, consumed }) => {
-                    (self.serve_frame(&frame, consumed, &mut turn), consumed)
+                    let served = match wire::requires_leader(&bytes[used..]) {
+                        true => self.serve_with_leader(&frame, consumed, &mut turn),
+                        false => self.serve_frame(&frame, consumed, &mut turn),
+                    };
+                    (served, consumed)
                 }
                 Ok(Decoded::NeedMore { .. }) => break,
                 Ok(Decoded::Unsupported { id, consumed, what }) => {
                     turn.cost += 1 + consumed / 4096;
                     let frame = &bytes[used..][..consumed];
-                    (self.serve_unsupported(id, what, frame, &mut turn), consumed)
+                    let served = self.serve_unsupported(id, what, frame, &mut turn);
+                    // The frame may have negotiated a flag.
+                    decoder = self.decoder();
+                    (served, consumed)
                 }
                 Err(malformed) => {
                     self.router.refuse_malformed(&mut self.client, malformed);
@@ -260,6 +267,33 @@ impl FrontConnection<'_> {
         (self.router).serve_frame(&mut self.client, frame, freshness, turn)
     }
 
+    /// Like [`Self::serve_frame`], for a frame that requires a leader.
+    fn serve_with_leader(
+        &mut self,
+        frame: &wire::Frame<'_>,
+        bytes: usize,
+        turn: &mut TurnContext<'_>,
+    ) -> Served {
+        // An error with the id of an earlier request or stream would be taken as the end of that one.
+        let has_new_id = match frame.kind {
+            Kind::WatchCreate => self.client.connection.stream(frame.id).is_none(),
+            kind => kind != Kind::Cancel && !wire::is_watch(kind),
+        };
+        if has_new_id && !self.has_leader() {
+            turn.cost += 1 + bytes / 4096;
+            self.client.refuse(frame.id, api::Error::NoLeader);
+            return Served::Yes;
+        }
+        let served = self.serve_frame(frame, bytes, turn);
+        if has_new_id
+            && frame.kind == Kind::WatchCreate
+            && let Some(stream) = self.client.connection.streams.get_mut(&frame.id)
+        {
+            stream.requires_leader = true;
+        }
+        served
+    }
+
     /// Answers a frame that the frame decoder refuses because of `what`, which includes the frames that
     /// negotiate and log in.
     #[cold]
@@ -273,8 +307,7 @@ impl FrontConnection<'_> {
         let (client, unknown) = (&mut self.client, |error| {
             matches!(error, Malformed::UnknownKind(_))
         });
-        let may_log_in =
-            (client.connection.features).is_some_and(|agreed| agreed.contains(Features::LOGIN));
+        let may_log_in = client.connection.has_feature(Features::LOGIN);
         match (wire::decode_negotiate(frame), wire::decode_login(frame)) {
             (Ok(offered), _) => {
                 let (agreed, header) = (
@@ -328,7 +361,11 @@ impl FrontConnection<'_> {
     }
 
     fn decoder(&self) -> FrameDecoder {
-        FrameDecoder::requests(frame_bytes_max(&self.client))
+        let decoder = FrameDecoder::requests(frame_bytes_max(&self.client));
+        match self.client.connection.has_feature(Features::REQUIRE_LEADER) {
+            true => decoder.with_leader_flag(),
+            false => decoder,
+        }
     }
 }
 

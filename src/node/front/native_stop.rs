@@ -97,8 +97,7 @@ impl Router {
 }
 
 fn supports_notice(client: &Client<'_>) -> bool {
-    let features = client.connection.features.unwrap_or(Features::NONE);
-    features.contains(Features::GOING_AWAY)
+    client.connection.has_feature(Features::GOING_AWAY)
 }
 
 /// Returns whether a client must not repeat this request while its outcome is unknown.

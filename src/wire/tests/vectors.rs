@@ -262,6 +262,10 @@ fn ours() -> BTreeMap<String, Vec<u8>> {
         wire::encode_negotiate_reply(&HEADER, wire::Features::IMPLIED, 16, out)
     });
     add("ping", &|out| wire::encode_ping(6, out));
+    add("ping-requiring-leader", &|out| {
+        wire::encode_ping(6, out);
+        wire::require_leader(out)
+    });
     add("cancel", &|out| wire::encode_cancel(2, out));
     add("range-with-timeout", &|out| {
         let range = RangeRequest::new(b"a", b"");

@@ -88,6 +88,9 @@ pub struct WatchStream {
     /// Whether the front ends this call of etcd's API for its user. The client's further messages are
     /// ignored: it would apply their responses to watches that have missed events.
     pub is_ending: bool,
+    /// Whether this native stream ends when the cluster has no leader. For etcd's API, see
+    /// [`HttpCalls::requires_leader`].
+    pub requires_leader: bool,
 }
 
 /// One connection.
@@ -170,6 +173,11 @@ impl Connection {
             watch_blocked: false,
             abandoned: false,
         }
+    }
+
+    /// Returns whether the connection may use this feature of the native protocol.
+    pub fn has_feature(&self, feature: Features) -> bool {
+        self.features.is_some_and(|agreed| agreed.contains(feature))
     }
 
     /// Returns whether the connection has reached one of its limits.

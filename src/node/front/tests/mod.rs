@@ -14,6 +14,7 @@ mod members;
 mod native_input;
 mod parts;
 mod prefixes;
+mod required_leader;
 mod response_stream;
 mod shares;
 mod shortcuts;

@@ -5,7 +5,7 @@ use super::*;
 use proptest::prelude::*;
 
 /// Returns a frame with this kind, flags and body.
-fn frame(kind: u8, flags: u8, id: u8, body: &[u8]) -> Vec<u8> {
+pub(super) fn frame(kind: u8, flags: u8, id: u8, body: &[u8]) -> Vec<u8> {
     let mut frame = vec![0; wire::FRAME_HEADER_BYTES];
     frame[4] = body.len() as u8;
     (frame[8], frame[9], frame[12]) = (kind, flags, id);

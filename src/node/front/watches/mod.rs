@@ -197,6 +197,7 @@ impl FrontWatches {
                         permitted_at,
                         stalled: false,
                         is_ending: false,
+                        requires_leader: false,
                     },
                 );
                 if owner.lock_workflow.is_some() {
@@ -232,6 +233,16 @@ impl FrontWatches {
     pub fn close_all(&mut self, connection: &mut Connection) {
         for stream in std::mem::take(&mut connection.streams).into_values() {
             self.registry.close(stream.id);
+        }
+    }
+
+    /// Ends the native streams of a connection that require a leader, each with an error.
+    pub fn end_without_leader(&mut self, client: &mut Client<'_>) {
+        let streams = client.connection.streams.iter();
+        let ending = streams.filter(|(_, stream)| stream.requires_leader);
+        for number in ending.map(|(number, _)| *number).collect::<Vec<_>>() {
+            self.close(client.connection, number);
+            client.refuse(number, api::Error::NoLeader);
         }
     }
 
