@@ -447,6 +447,21 @@ impl Connection {
         wire::encode_watch(request, stream, &mut self.out)
     }
 
+    /// Like [`Connection::watch`]. If the request opens the stream, and the server supports it, the
+    /// stream requires a leader.
+    pub(super) fn watch_with_leader(
+        &mut self,
+        request: &WatchRequest<'_>,
+        stream: u64,
+    ) -> Result<(), Unencodable> {
+        let start = self.out.len();
+        self.watch(request, stream)?;
+        if self.features().contains(Features::REQUIRE_LEADER) {
+            wire::require_leader(&mut self.out[start..]);
+        }
+        Ok(())
+    }
+
     /// The bytes that wait to be sent.
     #[inline]
     pub fn to_send(&self) -> &[u8] {

@@ -85,7 +85,9 @@ impl Peer {
     /// connection.
     fn frame<T>(&mut self, read: impl Fn(&Frame<'_>) -> T) -> Option<T> {
         loop {
-            let decoded = FrameDecoder::requests(1 << 20).decode(&self.input);
+            let decoded = FrameDecoder::requests(1 << 20)
+                .with_leader_flag()
+                .decode(&self.input);
             if let Decoded::Frame { frame, consumed } = decoded.expect("clients break no rule") {
                 let found = read(&frame);
                 self.input.drain(..consumed);
@@ -187,7 +189,7 @@ fn options() -> ClientOptions {
 
 /// Runs one call through both clients, each against its own server with the same script.
 fn both<T>(
-    script: fn() -> Vec<Script>,
+    script: impl Fn() -> Vec<Script>,
     options: &ClientOptions,
     blocking: impl Fn(&BlockingClient) -> T,
     asynchronous: impl AsyncFn(&Client) -> T,

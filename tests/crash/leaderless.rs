@@ -7,6 +7,8 @@ use crate::raw::{
 };
 use crate::server::open_tcp;
 use h2::Reason;
+use quoin::api::{Error, RangeRequest, Request, WatchCreate};
+use quoin::client::{BlockingClient, ClientError, ClientOptions, WatchMessage};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::pin::Pin;
@@ -122,6 +124,55 @@ fn calls_through_the_gateway_can_require_a_leader() {
     other.set_nonblocking(true).expect("a socket");
     let read = other.read_to_end(&mut Vec::new());
     assert!(read.is_err(), "a watch that requires no leader stays open");
+}
+
+#[test]
+fn native_requests_and_watches_can_require_a_leader() {
+    const PATIENCE: Duration = Duration::from_secs(60);
+    let is_no_leader =
+        |error: ClientError| matches!(error.root(), ClientError::Refused(Error::NoLeader));
+    let mut cluster = Cluster::start(3);
+    cluster.put(0, "key", "old");
+    // The stream never checks for the leader itself.
+    let options = ClientOptions {
+        deadline: 60 * PATIENCE,
+        ..ClientOptions::default()
+    };
+    let address = cluster.members[0].as_ref().expect("it runs").address;
+    let client = BlockingClient::new([address.to_string()], options);
+    let strict = client.with_required_leader().with_deadline(PATIENCE);
+    let read = Request::Range(RangeRequest {
+        serializable: true,
+        ..RangeRequest::new(b"key", b"")
+    });
+    let mut stream = client.watch_stream();
+    stream.watch(&WatchCreate {
+        key: b"key",
+        ..WatchCreate::default()
+    });
+    stream.next(PATIENCE).expect("no error").expect("created");
+
+    let since = Instant::now();
+    (1..3).for_each(|at| cluster.kill(at));
+    for what in ["the stream ends", "the next stream is refused"] {
+        wait_until(what, || {
+            assert_eq!(stream.next(Duration::ZERO).expect("no error"), None);
+            stream.take_failure().is_some_and(is_no_leader)
+        });
+        assert!(since.elapsed() >= LEADERLESS, "{:?}", since.elapsed());
+    }
+    client.request(&read).expect("it requires no leader");
+    let refused = strict.submit(&read).expect("it is queued").wait();
+    assert!(refused.is_err_and(is_no_leader));
+
+    cluster.restart(1);
+    cluster.put(0, "key", "new");
+    strict.request(&read).expect("there is a leader");
+    let message = stream.next(PATIENCE).expect("no error");
+    let Some(WatchMessage::Events { events, .. }) = message else {
+        panic!("{message:?}");
+    };
+    assert_eq!(events[0].kv.value, b"new");
 }
 
 /// After a change of the leader, a member may repeat a lost write, but only if its client still

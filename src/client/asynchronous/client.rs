@@ -29,6 +29,7 @@ use crate::sync::lock;
 pub struct Client {
     pool: Arc<Pool<SharedSlot>>,
     deadline: Duration,
+    requires_leader: bool,
 }
 
 impl Client {

@@ -20,8 +20,9 @@ use crate::transport::{AsyncStream, Connector};
 /// reads from the socket no more than it needs. The future that it returns may be dropped at any
 /// await, as in a `select!`, without losing events.
 ///
-/// Once in every [`ClientOptions::deadline`], the stream checks that its server has a leader. If
-/// not, it changes to the next server.
+/// The stream requires a leader: it changes to the next server when its own has had none for three
+/// election timeouts, and new streams wait for a server that has one. It also checks its server once in
+/// every [`ClientOptions::deadline`], which is the only way with servers of earlier releases.
 ///
 /// A watch continues when the client's token expires. If its user loses the permission to read its keys, or
 /// gets another password, it ends with a reason that [`crate::client::WatchEnd::auth_error`] returns.

@@ -23,6 +23,7 @@ use crate::sync::lock;
 pub struct BlockingClient {
     pool: Arc<Pool<SharedSlot>>,
     deadline: Duration,
+    requires_leader: bool,
 }
 
 impl BlockingClient {
@@ -41,7 +42,7 @@ impl BlockingClient {
     /// If the client leaves a server that fails, a request may take effect before those that were
     /// submitted earlier and are still in flight.
     pub fn submit(&self, request: &api::Request<'_>) -> Result<PendingRequest, ClientError> {
-        let call = Call::Request(request);
+        let call = self.call_for(request);
         let deadline = time_after(Instant::now(), self.deadline);
         loop {
             // A submitted request has only one attempt, so it avoids a server that has refused

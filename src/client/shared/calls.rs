@@ -31,6 +31,8 @@ impl<T> ClientResponse<T> {
 #[derive(Debug, Clone, Copy)]
 pub enum Call<'a> {
     Request(&'a Request<'a>),
+    /// A request that a server without a leader refuses at once, if it supports that.
+    RequiringLeader(&'a Request<'a>),
     Ping,
     Status,
     Leader,
@@ -40,7 +42,7 @@ impl Call<'_> {
     /// Appends the request's frame to `out`; the client waits `timeout_ms` for the reply.
     pub fn encode(&self, id: u64, timeout_ms: u16, out: &mut Vec<u8>) -> Result<(), Unencodable> {
         match self {
-            Call::Request(request) => {
+            Call::Request(request) | Call::RequiringLeader(request) => {
                 return wire::encode_request_within(request, id, timeout_ms, out);
             }
             Call::Ping => wire::encode_ping(id, out),
@@ -62,6 +64,7 @@ impl Call<'_> {
             ) => false,
             Call::Request(Request::Alarm(alarm)) => alarm.action != AlarmAction::Get,
             Call::Request(_) => true,
+            Call::RequiringLeader(request) => Call::Request(request).is_write(),
         }
     }
 }

@@ -1,5 +1,9 @@
 //! Checks that the server of a watch stream has a leader. Watches receive nothing from a server that is cut
 //! off from it.
+//!
+//! A server that lets the stream require a leader usually ends it before a check fails. It gets the checks
+//! anyway, because they also detect a dead connection, and a read fails on a member that has a leader but
+//! cannot follow it.
 
 use std::time::Duration;
 

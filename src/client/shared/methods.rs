@@ -37,6 +37,7 @@ macro_rules! client_methods {
             let account = security.account();
             $Client {
                 deadline: options.deadline,
+                requires_leader: false,
                 pool: Arc::new(Pool::new(endpoints, options, security.into(), account)),
             }
         }
@@ -53,8 +54,29 @@ macro_rules! client_methods {
         /// request.
         pub fn with_deadline(&self, deadline: Duration) -> $Client {
             $Client {
-                pool: self.pool.clone(),
                 deadline,
+                ..self.clone()
+            }
+        }
+
+        /// Returns a client that shares these connections, and whose requests require a leader, as
+        /// with etcd's `WithRequireLeader`. A server that has had no leader for an election timeout
+        /// refuses them at once, even serializable reads, and the client tries the other servers
+        /// until its deadline.
+        ///
+        /// This has no effect on `ping` and `status`, or on servers without
+        /// [the feature](crate::wire::Features::REQUIRE_LEADER). Watches always require a leader.
+        pub fn with_required_leader(&self) -> $Client {
+            $Client {
+                requires_leader: true,
+                ..self.clone()
+            }
+        }
+
+        fn call_for<'a>(&self, request: &'a api::Request<'a>) -> Call<'a> {
+            match self.requires_leader {
+                true => Call::RequiringLeader(request),
+                false => Call::Request(request),
             }
         }
 
@@ -128,7 +150,7 @@ macro_rules! client_methods {
             &self,
             request: &api::Request<'_>,
         ) -> Result<ClientResponse<api::Response>, ClientError> {
-            let response = self.send(Call::Request(request))$($await)*?;
+            let response = self.send(self.call_for(request))$($await)*?;
             response.convert(content!(ResponseBody::Response))
         }
 

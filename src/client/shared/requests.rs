@@ -328,6 +328,15 @@ fn request_id(generation: u32, slot: u32) -> u64 {
     u64::from(generation) << 32 | u64::from(slot)
 }
 
+/// Returns the timeout for a frame's header. 0 stands for no timeout, and is also sent if the time is too
+/// long for the field.
+fn timeout_field(features: Features, time: Duration) -> u16 {
+    match features.contains(Features::TIMEOUTS) {
+        true => u16::try_from(time.as_millis() + 1).unwrap_or(0),
+        false => 0,
+    }
+}
+
 impl<W> Pending<W> {
     /// The number of requests without a response.
     pub fn in_flight(&self) -> usize {
@@ -393,7 +402,8 @@ impl<W> Pending<W> {
         if matches!(call, Call::Leader) && !self.features.contains(Features::LEADER) {
             return Err(ClientError::Refused(Error::Unimplemented));
         }
-        if let (Call::Request(_), Some(login)) = (call, &mut self.login) {
+        if let (Call::Request(_) | Call::RequiringLeader(_), Some(login)) = (call, &mut self.login)
+        {
             login.send_if_due(now, |login| {
                 wire::encode_login(login, LOGIN_ID, &mut self.out)
             })?;
@@ -415,12 +425,7 @@ impl<W> Pending<W> {
         entry.generation = entry.generation.wrapping_add(1).max(1);
         let id = request_id(entry.generation, slot);
         let start = self.out.len();
-        let time = deadline.saturating_duration_since(now);
-        // 0 stands for no timeout, and is also sent if the timeout is too long for the field.
-        let timeout_ms = match self.features.contains(Features::TIMEOUTS) {
-            true => u16::try_from(time.as_millis() + 1).unwrap_or(0),
-            false => 0,
-        };
+        let timeout_ms = timeout_field(self.features, deadline.saturating_duration_since(now));
         let encoded = call.encode(id, timeout_ms, &mut self.out).and_then(|()| {
             match self.out.len() - start <= self.frame_bytes_max {
                 true => Ok(()),
@@ -432,10 +437,14 @@ impl<W> Pending<W> {
         });
         match encoded {
             Ok(()) => {
-                let write = call.is_write();
+                if matches!(call, Call::RequiringLeader(_))
+                    && self.features.contains(Features::REQUIRE_LEADER)
+                {
+                    wire::require_leader(&mut self.out[start..]);
+                }
                 entry.waiting = Some(Waiting {
                     waiter,
-                    write,
+                    write: call.is_write(),
                     batch: self.batch,
                     bytes: self.out.len() - start,
                     cancelled: false,

@@ -9,8 +9,9 @@
 //! delivered completely: no event is lost or repeated. If the next events have been compacted, the
 //! watch ends with [`crate::client::WatchEnd::Compacted`].
 //!
-//! From time to time the stream checks that its server has a leader. If not, it changes to the next
-//! server: a server that is cut off from the leader keeps the connection open but sends no events.
+//! A server that is cut off from the leader has no events to send. So the stream requires a leader,
+//! and changes to the next server when it is refused or ended. It also checks its server from time to
+//! time, which is the only way with servers of earlier releases.
 
 use std::io;
 use std::sync::Arc;

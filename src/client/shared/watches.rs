@@ -223,7 +223,7 @@ impl Watches {
                 ..entry.create
             };
             self.requested.push_back(id);
-            connection.watch(&WatchRequest::Create(create), STREAM)?;
+            connection.watch_with_leader(&WatchRequest::Create(create), STREAM)?;
         }
         for watch_id in self.to_cancel.drain(..) {
             connection.watch(&WatchRequest::Cancel { watch_id }, STREAM)?;
@@ -260,7 +260,7 @@ impl Watches {
     }
 
     /// Processes received replies until there is a message to deliver; returns whether there was
-    /// any reply.
+    /// any reply other than that to a login.
     pub fn take(
         &mut self,
         connection: &mut Connection,
@@ -271,7 +271,9 @@ impl Watches {
         while !self.has_message()
             && let Some(reply) = connection.next_reply()?
         {
-            received = true;
+            // A server without a leader accepts the login and refuses the stream. If that counted as
+            // being served, the client would reconnect without pauses.
+            received |= reply.id != LOGIN_ID;
             match (reply.id, &mut self.login) {
                 (LOGIN_ID, Some(login)) => {
                     let token = match &reply.body {

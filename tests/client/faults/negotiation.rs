@@ -1,6 +1,8 @@
 //! The clients use only those additions to the protocol that the server supports.
 
 use super::*;
+use quoin::api::WatchCreate;
+use quoin::client::WatchMessage;
 use quoin::wire::{Features, Malformed};
 
 /// Answers puts, and reports in the revision whether each had a timeout: 1 if so, and 0 if not.
@@ -151,4 +153,58 @@ fn a_server_without_users_receives_no_login() {
     let client = BlockingClient::with_security([address.to_string()], options(), &security);
     let written = client.put("k", "v").expect("a write");
     assert_eq!(written.header.revision, 1);
+}
+
+#[test]
+fn a_leader_is_required_only_of_servers_that_support_it() {
+    for features in [Features::IMPLIED, Features::SUPPORTED] {
+        let is_supported = features == Features::SUPPORTED;
+        // Reports in the revision whether the first request has the flag: 1 if so, and 0 if not.
+        let report_flag = move |peer: &mut Peer| {
+            answer_offer(peer, |header, id, out| {
+                wire::encode_negotiate_reply(header, features, id, out);
+            });
+            peer.input = vec![0; wire::FRAME_HEADER_BYTES];
+            peer.stream.read_exact(&mut peer.input).expect("a header");
+            let header = Header {
+                revision: i64::from(wire::requires_leader(&peer.input)),
+                ..Header::default()
+            };
+            let mut out = Vec::new();
+            match peer.request().expect("a request") {
+                (Kind::Put, id) => wire::encode_put_reply(&header, id, &mut out),
+                (_, id) => wire::encode_watch_created(&header, 1, "", id, &mut out),
+            }
+            peer.send(&out);
+            while peer.request().is_some() {}
+        };
+        let script = || -> Vec<Script> { vec![Box::new(report_flag)] };
+        both(
+            script,
+            &options(),
+            |client| client.with_required_leader().put("k", "v"),
+            async |client| client.with_required_leader().put("k", "v").await,
+            |put, _| assert_eq!(put.expect("a write").header.revision == 1, is_supported),
+        );
+        both(
+            script,
+            &options(),
+            |client| {
+                let mut stream = client.watch_stream();
+                stream.watch(&WatchCreate::default());
+                stream.next(Duration::from_secs(30))
+            },
+            async |client| {
+                let mut stream = client.watch_stream();
+                stream.watch(&WatchCreate::default());
+                stream.next().await.map(Some)
+            },
+            |message, _| {
+                let Ok(Some(WatchMessage::Created { revision, .. })) = message else {
+                    panic!("{message:?}");
+                };
+                assert_eq!(revision == 1, is_supported);
+            },
+        );
+    }
 }
