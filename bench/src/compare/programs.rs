@@ -20,6 +20,9 @@ pub struct Programs {
     pub redis: Option<PathBuf>,
     /// Redis' own load tool.
     pub redis_benchmark: Option<PathBuf>,
+    /// The programs in `bench/clients`.
+    pub go_load: Option<PathBuf>,
+    pub python_load: Option<PathBuf>,
 }
 
 impl Programs {
@@ -50,6 +53,8 @@ impl Programs {
             etcdctl: find("etcdctl"),
             redis: find("redis-server"),
             redis_benchmark: find("redis-benchmark"),
+            go_load: find("quoin-go-load"),
+            python_load: find("quoin-python-load"),
         }
     }
 

@@ -5,7 +5,7 @@
 //! here.
 
 use super::experiments::{
-    Experiment, backup::BACKUP, checkpoint::CHECKPOINT, cold, command_line::COMMAND_LINE,
+    Experiment, backup::BACKUP, checkpoint::CHECKPOINT, clients, cold, command_line::COMMAND_LINE,
     compaction::COMPACTION, compaction::COMPACTION_LARGE, conversion::CONVERSION,
     conversion::CONVERSION_LARGE, dashboard::DASHBOARD, epoll::EPOLL_GRPC, epoll::EPOLL_PUT,
     expiry::EXPIRY, failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
@@ -196,6 +196,7 @@ const ROWS: &[Row] = {
     const BASELINE: Peer = Peer::Side(Side::Release);
     const ON_EPOLL: Peer = Peer::Side(Side::Epoll);
     const ECHO: Peer = Peer::Side(Side::Echo);
+    const OVER_GRPC: Peer = Undisturbed("gRPC on quoin");
     const WARM: Peer = Undisturbed("warm");
     const WRITTEN: Peer = Limit("limit 2.3 B/B", 2.3);
     const FIRST: Peer = Undisturbed("first 5 minutes");
@@ -313,6 +314,22 @@ const ROWS: &[Row] = {
         // The puts of a neighbour while 200 clients log in.
         row("logins",                 run(users::LOGINS),       P99,     ETCD,                         Some(2.0)),
 
+        // quoin's clients against the usual ones. The names end with the number of concurrent callers.
+        row("go-put-1000",            run(clients::GO_PUT_1000),   Rate, OVER_GRPC, Some(3.0)),
+        row("go-put-1000",            run(clients::GO_PUT_1000),   Rate, ETCD,      Some(8.0)),
+        row("go-get-1000",            run(clients::GO_GET_1000),   Rate, OVER_GRPC, Some(3.0)),
+        row("go-get-1000",            run(clients::GO_GET_1000),   Rate, ETCD,      Some(8.0)),
+        row("go-put-64",              run(clients::GO_PUT_64),     Rate, OVER_GRPC, Some(2.5)),
+        row("go-put-64",              run(clients::GO_PUT_64),     Rate, ETCD,      Some(6.0)),
+        row("go-get-64",              run(clients::GO_GET_64),     Rate, OVER_GRPC, Some(2.5)),
+        row("go-get-64",              run(clients::GO_GET_64),     Rate, ETCD,      Some(6.0)),
+        row("go-get-1",               run(clients::GO_GET_1),      Rate, OVER_GRPC, Some(1.5)),
+        row("go-get-1",               run(clients::GO_GET_1),      Rate, ETCD,      Some(3.0)),
+        row("python-get-1",           run(clients::PYTHON_GET_1),  Rate, OVER_GRPC, Some(3.0)),
+        row("python-get-1",           run(clients::PYTHON_GET_1),  Rate, ETCD,      Some(5.0)),
+        row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, OVER_GRPC, Some(3.0)),
+        row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, ETCD,      Some(5.0)),
+
         // Processor time per request. The busiest thread limits the puts on a machine of any size.
         row("put-cpu",                run(processor::PUT),      BusiestThread, BASELINE,          Some(1.0 / 0.6)),
         row("h2load-cpu",             run(processor::GRPC_PUT), ProcessorTime, BASELINE,          None),
@@ -414,6 +431,7 @@ mod tests {
         assert_eq!(count(&["new-member"]), 2);
         assert_eq!(count(&["neighbour"]), 14);
         assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 4));
+        assert_eq!((count(&["go"]), count(&["python"])), (2 * 5, 2 * 2));
         assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
         let short = select(None).unwrap();
         let named = |name| short.iter().any(|row| row.name == name);

@@ -3,6 +3,7 @@
 
 pub mod backup;
 pub mod checkpoint;
+pub mod clients;
 pub mod cold;
 pub mod command_line;
 pub mod compaction;
