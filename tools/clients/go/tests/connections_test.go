@@ -122,6 +122,10 @@ func TestCertificatesPasswordsAndExpiringTokens(t *testing.T) {
 	config.TLS = config.TLS.Clone()
 	config.TLS.RootCAs = x509.NewCertPool()
 	config.TLS.RootCAs.AppendCertsFromPEM(must(os.ReadFile(dir + "/ca.crt")))
+	// With these options, gRPC would not present the certificate.
+	config.DialOptions = []grpc.DialOption{grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{RootCAs: config.TLS.RootCAs}))}
+	connect(t, config, quoin.GRPC).Close()
+	config.DialOptions = []grpc.DialOption{grpc.WithUserAgent("harmless")}
 	guest := connect(t, config, quoin.Native)
 	for _, name := range []string{"root", "guest"} {
 		must(guest.UserAdd(ctx, name, "secret"))

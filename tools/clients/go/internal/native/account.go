@@ -32,9 +32,8 @@ func (a *account) currentToken() string {
 
 // readFixedToken reads Client.Token, which only 3.7 has. clientv3 does so for each new stream.
 func (a *account) readFixedToken() {
-	field := reflect.ValueOf(a.client.Load()).Elem().FieldByName("Token")
-	if field.Kind() == reflect.String && field.String() != "" {
-		a.token.Store(field.String())
+	if token := field(reflect.ValueOf(a.client.Load()), "Token"); token.Kind() == reflect.String && token.Len() > 0 {
+		a.token.Store(token.String())
 	}
 }
 

@@ -72,24 +72,42 @@ func newDialer(config clientv3.Config) dialer {
 // reach another server, act as another user, or lack encryption. Dial options are opaque, so this
 // reads their effect from gRPC's private fields, and reports false if these are not as expected.
 func (d dialer) canImitate(cc *grpc.ClientConn, hasAccount bool) bool {
-	field := func(name string, kind reflect.Kind) (value reflect.Value, ok bool) {
-		value = reflect.ValueOf(cc).Elem()
-		for _, name := range []string{"dopts", "copts", name} {
-			if value.Kind() != reflect.Struct {
-				return value, false
-			}
-			value = value.FieldByName(name)
+	options := field(field(reflect.ValueOf(cc), "dopts"), "copts")
+	dial, tokens, security := field(options, "Dialer"), field(options, "PerRPCCredentials"), field(options, "TransportCredentials")
+	if dial.Kind() != reflect.Func || tokens.Kind() != reflect.Slice || security.Kind() != reflect.Interface {
+		return false
+	}
+	if !dial.IsNil() || tokens.Len() > 1 || tokens.Len() == 1 && !hasAccount {
+		return false
+	}
+	if d.tls == nil {
+		return security.IsNil() || security.Elem().Type() == reflect.TypeOf(insecure.NewCredentials())
+	}
+	// clientv3 3.5 wraps the credentials, which hold a shallow copy of their configuration.
+	if wrapped := field(security, "gtc"); wrapped.IsValid() {
+		security = wrapped
+	}
+	theirs, ours := field(security, "config"), reflect.ValueOf(d.tls)
+	if !theirs.IsValid() || theirs.Type() != ours.Type() || theirs.IsNil() {
+		return false
+	}
+	for _, name := range []string{"Certificates", "GetClientCertificate", "RootCAs", "VerifyPeerCertificate", "VerifyConnection"} {
+		if field(theirs, name).Pointer() != field(ours, name).Pointer() {
+			return false
 		}
-		return value, value.Kind() == kind
 	}
-	if dial, ok := field("Dialer", reflect.Func); !ok || !dial.IsNil() {
-		return false
+	return field(theirs, "ServerName").String() == d.tls.ServerName && field(theirs, "InsecureSkipVerify").Bool() == d.tls.InsecureSkipVerify
+}
+
+// field returns a field of the struct that a value is or points to; an invalid value if there is none.
+func field(value reflect.Value, name string) reflect.Value {
+	for value.Kind() == reflect.Ptr || value.Kind() == reflect.Interface {
+		value = value.Elem()
 	}
-	if tokens, ok := field("PerRPCCredentials", reflect.Slice); !ok || tokens.Len() > 1 || tokens.Len() == 1 && !hasAccount {
-		return false
+	if value.Kind() != reflect.Struct {
+		return reflect.Value{}
 	}
-	security, ok := field("TransportCredentials", reflect.Interface)
-	return ok && (d.tls != nil || security.IsNil() || security.Elem().Type() == reflect.TypeOf(insecure.NewCredentials()))
+	return value.FieldByName(name)
 }
 
 // dial returns a connection that is ready for start.

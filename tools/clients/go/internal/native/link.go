@@ -87,6 +87,10 @@ func (l *link) isGRPCConnected() bool {
 // connection returns nil if the caller should use gRPC. Once a search has failed, only patient
 // callers wait for further ones.
 func (l *link) connection(ctx context.Context, isPatient bool) *connection {
+	// Closing the client also frees the writes that were sent, and these must find no connection.
+	if isClosed(l.open.Done()) {
+		return nil
+	}
 	if c := l.usable(); c != nil {
 		return c
 	}

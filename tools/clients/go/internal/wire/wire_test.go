@@ -66,6 +66,10 @@ func TestRequestsAreTheGoldenFrames(t *testing.T) {
 			t.Errorf("%s: % x", name, encoded)
 		}
 	}
+	ping, flagged := NewRequest(Kind(0x10)), frames["ping-requiring-leader"]
+	if ping.RequireLeader(); !bytes.Equal(ping.Seal(le.Uint64(flagged[12:])), flagged) {
+		t.Errorf("the flag: % x", ping.bytes)
+	}
 	if !bytes.Equal(ClientPreamble(), frames["client-preamble"]) {
 		t.Errorf("preamble: % x", ClientPreamble())
 	}
