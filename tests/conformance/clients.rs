@@ -3,7 +3,7 @@
 
 use super::{start, start_with};
 use crate::pki::Files;
-use crate::programs::program;
+use crate::programs::{go_clients, program};
 use crate::server::ports::free_address;
 use crate::skip::skip;
 use std::net::SocketAddr;
@@ -42,13 +42,12 @@ fn assert_same(asked_of_etcd: &str, asked_of_quoin: &str) {
 
 #[test]
 fn etcds_client_hears_from_quoin_what_it_heard_from_etcd() {
-    let Some(client) = program("conformance") else {
-        return;
-    };
-    let server = start();
-    let answers = ask(&client, server.address, &["script"]);
-    assert!(answers.lines().count() > 90, "{answers}");
-    assert_same(ETCD_RESPONSES, &answers);
+    for client in go_clients() {
+        let server = start();
+        let answers = ask(&client, server.address, &["script"]);
+        assert!(answers.lines().count() > 90, "{answers}");
+        assert_same(ETCD_RESPONSES, &answers);
+    }
 }
 
 /// An etcd server started by the test.
@@ -217,63 +216,60 @@ fn on_the_path(name: &str) -> Option<PathBuf> {
 
 #[test]
 fn the_packages_of_etcds_client_work() {
-    let Some(conformance) = program("conformance") else {
-        return;
-    };
-    // The client connects to the advertised address, so this address has to be correct.
-    let url = format!("http://{}", free_address());
-    let flags = [
-        "--listen-client-urls",
-        &url,
-        "--advertise-client-urls",
-        &url,
-    ];
-    let server = start_with(&flags);
-    let said = ask(&conformance, server.address, &["packages"]);
-    assert_eq!(
-        said.lines().filter(|line| line.starts_with("ok ")).count(),
-        15,
-        "{said}"
-    );
+    for conformance in go_clients() {
+        // The client connects to the advertised address, so this address has to be correct.
+        let url = format!("http://{}", free_address());
+        let flags = [
+            "--listen-client-urls",
+            &url,
+            "--advertise-client-urls",
+            &url,
+        ];
+        let server = start_with(&flags);
+        let said = ask(&conformance, server.address, &["packages"]);
+        assert_eq!(
+            said.lines().filter(|line| line.starts_with("ok ")).count(),
+            15,
+            "{said}"
+        );
+    }
 }
 
 #[test]
 fn what_kube_apiserver_does_with_its_storage_works() {
-    let Some(conformance) = program("conformance") else {
-        return;
-    };
-    // The flags that kubeadm uses.
-    let flags = [
-        "--watch-progress-notify-interval=5s",
-        "--snapshot-count=10000",
-    ];
-    let server = start_with(&flags);
-    let said = ask(&conformance, server.address, &["apiserver"]);
-    println!("{said}");
-    let steps = said.lines().filter(|line| line.starts_with("ok ")).count();
-    assert_eq!(steps, 5, "{said}");
+    for conformance in go_clients() {
+        // The flags that kubeadm uses.
+        let flags = [
+            "--watch-progress-notify-interval=5s",
+            "--snapshot-count=10000",
+        ];
+        let server = start_with(&flags);
+        let said = ask(&conformance, server.address, &["apiserver"]);
+        println!("{said}");
+        let steps = said.lines().filter(|line| line.starts_with("ok ")).count();
+        assert_eq!(steps, 5, "{said}");
+    }
 }
 
 #[test]
 fn etcds_client_works_with_mutual_tls() {
-    let Some(conformance) = program("conformance") else {
-        return;
-    };
-    let files = Files::new();
-    let server = files.start("--watch-progress-notify-interval=5s");
-    let mut command = Command::new(conformance);
-    command.env("CERTIFICATES", files.dir.path());
-    let output = command
-        .args([&server.address.to_string(), "apiserver"])
-        .output();
-    let output = output.expect("the client starts");
-    assert!(output.status.success(), "{output:?}");
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert_eq!(
-        said.lines().filter(|line| line.starts_with("ok ")).count(),
-        5,
-        "{said}"
-    );
+    for conformance in go_clients() {
+        let files = Files::new();
+        let server = files.start("--watch-progress-notify-interval=5s");
+        let mut command = Command::new(conformance);
+        command.env("CERTIFICATES", files.dir.path());
+        let output = command
+            .args([&server.address.to_string(), "apiserver"])
+            .output();
+        let output = output.expect("the client starts");
+        assert!(output.status.success(), "{output:?}");
+        let said = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(
+            said.lines().filter(|line| line.starts_with("ok ")).count(),
+            5,
+            "{said}"
+        );
+    }
 }
 
 fn etcdctl(program: &Path) {

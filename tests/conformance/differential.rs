@@ -15,8 +15,8 @@ use crate::server::{Server, from_env};
 const FLAGS: &str = "--bcrypt-cost=4 --auth-token-ttl=86400";
 
 /// Runs a command of the program; returns its last totals, and the number of calls that it was to make.
-fn compare(command: &str) -> Option<(String, u64)> {
-    let (client, etcd_program) = (program("conformance")?, program("etcd")?);
+fn compare(client: &str, command: &str) -> Option<(String, u64)> {
+    let (client, etcd_program) = (program(client)?, program("etcd")?);
     let calls = from_env("QUOIN_ALIKE_CALLS", 3000);
     let seed = from_env("QUOIN_ALIKE_SEED", 20_261_122);
     println!("QUOIN_ALIKE_SEED={seed} QUOIN_ALIKE_CALLS={calls}");
@@ -53,7 +53,7 @@ fn compare(command: &str) -> Option<(String, u64)> {
 
 #[test]
 fn random_histories_are_alike_with_users_and_roles() {
-    let Some((said, calls)) = compare("users") else {
+    let Some((said, calls)) = compare("conformance", "users") else {
         return;
     };
     for name in ["changes", "served", "denied"] {
@@ -63,7 +63,17 @@ fn random_histories_are_alike_with_users_and_roles() {
 
 #[test]
 fn random_histories_are_alike_on_etcd_and_on_quoin() {
-    let Some((said, calls)) = compare("alike") else {
+    histories_are_alike("conformance");
+}
+
+/// quoin's Go client uses gRPC for etcd.
+#[test]
+fn random_histories_are_alike_over_the_native_protocol() {
+    histories_are_alike("conformance-native");
+}
+
+fn histories_are_alike(client: &str) {
+    let Some((said, calls)) = compare(client, "alike") else {
         return;
     };
     let count = |name: &str| number(&said, name);

@@ -2,7 +2,7 @@
 //! (`tests/conformance/go/kubeadm.go`), with mutual TLS for clients and between members.
 
 use crate::pki::{Files, MUTUAL};
-use crate::programs::{ClientProcess, number, program};
+use crate::programs::{ClientProcess, go_clients, number};
 use crate::server::ports::free_address;
 use crate::server::{Server, command};
 use std::path::Path;
@@ -56,22 +56,21 @@ impl Node {
 
 #[test]
 fn a_running_server_grows_to_three_and_leaves_without_a_lost_write() {
-    let Some(client) = program("conformance") else {
-        return;
-    };
-    let files = Files::new();
-    let [first, second, third] = ["first", "second", "third"].map(Node::new);
-    let founder = first.start(&files, &format!("first={}", first.peer_url), "new");
-    let certificates = format!("CERTIFICATES={}", files.dir.path().display());
-    let client = client.to_str().expect("text");
-    let arguments = [&certificates, client, &first.client_url, "kubeadm"];
-    let mut kubeadm = ClientProcess::start(Path::new("env"), &arguments);
-    let _joined = [second, third].map(|node| node.join(&files, &mut kubeadm));
-    kubeadm.command("leave");
-    let (code, log) = founder.ended();
-    assert_eq!(code, Some(0), "{log:#?}");
-    let said = kubeadm.command("verify");
-    kubeadm.end();
-    println!("{said}");
-    assert!(number(&said, "acknowledged") >= 1000, "{said}");
+    for client in go_clients() {
+        let files = Files::new();
+        let [first, second, third] = ["first", "second", "third"].map(Node::new);
+        let founder = first.start(&files, &format!("first={}", first.peer_url), "new");
+        let certificates = format!("CERTIFICATES={}", files.dir.path().display());
+        let client = client.to_str().expect("text");
+        let arguments = [&certificates, client, &first.client_url, "kubeadm"];
+        let mut kubeadm = ClientProcess::start(Path::new("env"), &arguments);
+        let _joined = [second, third].map(|node| node.join(&files, &mut kubeadm));
+        kubeadm.command("leave");
+        let (code, log) = founder.ended();
+        assert_eq!(code, Some(0), "{log:#?}");
+        let said = kubeadm.command("verify");
+        kubeadm.end();
+        println!("{said}");
+        assert!(number(&said, "acknowledged") >= 1000, "{said}");
+    }
 }

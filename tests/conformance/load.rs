@@ -2,23 +2,22 @@
 //! fails (`tests/conformance/go/load.go`).
 
 use crate::abuse::{take_turn, with_peak_memory};
-use crate::programs::{ClientProcess, number, program};
+use crate::programs::{ClientProcess, go_clients, number};
 use crate::server::Server;
 use crate::{container, start_with};
 
 /// Runs loads of the form "KIND CLIENTS CALLS BYTES"; the server must stay below `memory_kib`.
 fn run(server: &Server, memory_kib: u64, loads: &[&str]) {
-    let Some(client) = program("conformance") else {
-        return;
-    };
-    let mut client = ClientProcess::start(&client, &[&server.address.to_string(), "load"]);
-    for load in loads {
-        let (result, most_kib) = with_peak_memory(server, || client.command(load));
-        println!("{load}: {} MiB, {}", most_kib >> 10, result.trim());
-        assert_eq!(number(&result, "failed"), 0, "{load}: {result}");
-        assert!(most_kib < memory_kib, "{load}: {} MiB", most_kib >> 10);
+    for client in go_clients() {
+        let mut client = ClientProcess::start(&client, &[&server.address.to_string(), "load"]);
+        for load in loads {
+            let (result, most_kib) = with_peak_memory(server, || client.command(load));
+            println!("{load}: {} MiB, {}", most_kib >> 10, result.trim());
+            assert_eq!(number(&result, "failed"), 0, "{load}: {result}");
+            assert!(most_kib < memory_kib, "{load}: {} MiB", most_kib >> 10);
+        }
+        client.end();
     }
-    client.end();
 }
 
 /// On a busy machine, the disk may need longer for the accepted writes than requests wait by default.

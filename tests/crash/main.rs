@@ -11,6 +11,8 @@ mod server;
 
 mod journal;
 
+mod journals;
+
 mod abuse;
 
 mod adoption;

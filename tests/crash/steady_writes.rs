@@ -2,7 +2,7 @@
 //! Like kube-apiserver, it does not repeat a write, so no write may fail.
 
 use crate::cluster::{Cluster, wait_until};
-use crate::programs::{ClientProcess, number, program};
+use crate::programs::{ClientProcess, go_clients, number};
 
 /// Waits until the client has written `count` more times.
 fn wait_for_puts(client: &mut ClientProcess, count: u64) {
@@ -13,36 +13,35 @@ fn wait_for_puts(client: &mut ClientProcess, count: u64) {
 
 #[test]
 fn no_write_fails_when_a_follower_stops_and_then_needs_a_snapshot() {
-    let Some(program) = program("conformance") else {
-        return;
-    };
-    // With these flags, the log keeps no old entries for members that are behind. Only the newest
-    // 16 MiB stay in memory, and the puts below write more than that.
-    let flags = &["--catch-up-log-bytes=0", "--snapshot-count=100"];
-    let mut cluster = Cluster::start_with(3, flags);
-    let follower = cluster.follower();
-    let endpoints = cluster.endpoints(0).join(",");
-    let mut client = ClientProcess::start(&program, &[&endpoints, "steady"]);
-    wait_for_puts(&mut client, 100);
-    cluster.members[follower]
-        .take()
-        .expect("it runs")
-        .terminate();
-    wait_for_puts(&mut client, 100);
+    for program in go_clients() {
+        // With these flags, the log keeps no old entries for members that are behind. Only the newest
+        // 16 MiB stay in memory, and the puts below write more than that.
+        let flags = &["--catch-up-log-bytes=0", "--snapshot-count=100"];
+        let mut cluster = Cluster::start_with(3, flags);
+        let follower = cluster.follower();
+        let endpoints = cluster.endpoints(0).join(",");
+        let mut client = ClientProcess::start(&program, &[&endpoints, "steady"]);
+        wait_for_puts(&mut client, 100);
+        cluster.members[follower]
+            .take()
+            .expect("it runs")
+            .terminate();
+        wait_for_puts(&mut client, 100);
 
-    let value = "v".repeat(120_000);
-    for key in 0..160 {
-        cluster.put((follower + 1) % 3, &key.to_string(), &value);
+        let value = "v".repeat(120_000);
+        for key in 0..160 {
+            cluster.put((follower + 1) % 3, &key.to_string(), &value);
+        }
+        cluster.restart(follower);
+        let log = &cluster.members[follower]
+            .as_ref()
+            .expect("it runs")
+            .start_log;
+        assert!(
+            log.iter()
+                .any(|line| line.contains("installed the snapshot")),
+            "{log:?}"
+        );
+        wait_for_puts(&mut client, 300);
     }
-    cluster.restart(follower);
-    let log = &cluster.members[follower]
-        .as_ref()
-        .expect("it runs")
-        .start_log;
-    assert!(
-        log.iter()
-            .any(|line| line.contains("installed the snapshot")),
-        "{log:?}"
-    );
-    wait_for_puts(&mut client, 300);
 }

@@ -14,10 +14,17 @@ pub fn program(name: &str) -> Option<PathBuf> {
         crate::skip::skip(&format!("build/bin/{name} is missing"));
         return None;
     }
-    if name == "conformance" {
+    if name.starts_with("conformance") {
         assert_current();
     }
     Some(path)
+}
+
+/// Returns the program `conformance` with each constructor: etcd's, and that of quoin's Go client.
+pub fn go_clients() -> impl Iterator<Item = PathBuf> {
+    ["conformance", "conformance-native"]
+        .into_iter()
+        .filter_map(program)
 }
 
 /// Fails if the program that uses etcd's client was not built from the current sources: it might

@@ -93,16 +93,16 @@ go_program() {
     echo "$stamp" >"$work/built"
 }
 
-# go_client: builds tests/conformance/go, which uses etcd's own client, into build/bin.
+# go_client: builds tests/conformance/go, which uses etcd's own client, and the journal of quoin's Go
+# client into build/bin.
 go_client() {
     local source=tests/conformance/go work=build/peers/conformance stamp
     stamp=$(cat "$source"/go.mod "$source"/go.sum "$source"/*.go | sha256sum)
-    if [ -x build/bin/conformance ] && [ "$(cat "$work/built" 2>/dev/null)" = "$stamp" ]; then
-        return 0
-    fi
     say "building the programs over etcd's own client" >&2
     mkdir -p build/bin "$work"
-    (cd "$source" && go build -buildvcs=false -o ../../../build/bin/conformance .) \
+    (cd "$source" && go build -buildvcs=false -o ../../../build/bin/conformance . &&
+        cd ../../.. && ln -sf conformance build/bin/conformance-native &&
+        go -C tools/clients/go/tests build -race -buildvcs=false -o "$PWD/build/bin" ./journal) \
         >"$work/build.log" 2>&1 || {
         tail -n 5 "$work/build.log" >&2
         return 1

@@ -8,7 +8,10 @@ require (
 	go.uber.org/zap v1.27.1
 	google.golang.org/grpc v1.83.2
 	google.golang.org/protobuf v1.36.11
+	quoin v0.0.0
 )
+
+replace quoin => ../../../tools/clients/go
 
 require (
 	github.com/coreos/go-semver v0.3.1 // indirect

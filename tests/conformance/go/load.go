@@ -104,7 +104,7 @@ func runAtOnce(endpoint string, clients, calls int, call loadCall, value []byte)
 	var results sync.Mutex
 	start := make(chan struct{})
 	for range clients {
-		client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop()})
+		client, err := newClient(clientv3.Config{Endpoints: []string{endpoint}, Logger: zap.NewNop()})
 		if err != nil {
 			fault("no client: %v", err)
 		}

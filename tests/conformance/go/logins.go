@@ -16,7 +16,7 @@ import (
 // Uses etcd's client as a user. tests/conformance/users/clients.rs describes the variable LOGIN.
 
 func connectAs(endpoints, name, password string) (*clientv3.Client, error) {
-	return clientv3.New(clientv3.Config{Endpoints: strings.Split(endpoints, ","), TLS: certificates(), DialTimeout: hurry,
+	return newClient(clientv3.Config{Endpoints: strings.Split(endpoints, ","), TLS: certificates(), DialTimeout: hurry,
 		Logger: zap.NewNop(), Username: name, Password: password})
 }
 
@@ -50,9 +50,12 @@ func (u *user) outlivesToken() {
 	time.Sleep(time.Duration(number(os.Getenv("PAUSE_SECONDS"))) * time.Second)
 	must(u.client.Put(u.ctx, "go/late", "1"))
 	same("event", string(u.event(watch).Kv.Value), "1")
-	// A further watch joins the stream of the first, whose token the client cannot replace.
-	refusal := <-u.client.Watch(u.ctx, "go/a")
-	same("second watch", refusal.Canceled && strings.Contains(refusal.Err().Error(), "invalid auth token"), true)
+	// A further watch joins the stream of the first, whose token gRPC cannot replace.
+	if first := <-u.client.Watch(u.ctx, "go/a", clientv3.WithCreatedNotify()); isNative(u.client) {
+		same("second watch", first.Created && !first.Canceled, true)
+	} else {
+		same("second watch", first.Canceled && strings.Contains(first.Err().Error(), "invalid auth token"), true)
+	}
 	for range 2 {
 		same("renewal", <-renewals != nil, true)
 	}
@@ -73,7 +76,7 @@ func logins(endpoints string) {
 		step("clientv3: after the token has expired", u.outlivesToken)
 	case "root":
 		step("clientv3: after a change of roles", func() {
-			must(must(connectAs(endpoints, "root", "root-password")).RoleAdd(ctx, "another"))
+			must(must(connectAs(endpoints, "root", "root-password")).RoleAdd(ctx, os.Args[0]))
 			u.usesOwnKeys()
 		})
 	default:

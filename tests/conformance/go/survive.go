@@ -89,7 +89,7 @@ func quick(endpoints ...string) *clientv3.Client {
 	// The server is down only for moments, so reconnect quickly.
 	again := grpc.ConnectParams{MinConnectTimeout: time.Second,
 		Backoff: backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.2, MaxDelay: 50 * time.Millisecond}}
-	client, err := clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: certificates(), DialTimeout: 20 * time.Second, Logger: zap.NewNop(),
+	client, err := newClient(clientv3.Config{Endpoints: endpoints, TLS: certificates(), DialTimeout: 20 * time.Second, Logger: zap.NewNop(),
 		// A message with much history can exceed gRPC's default limit.
 		DialOptions: []grpc.DialOption{grpc.WithConnectParams(again), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1 << 30))}})
 	if err != nil {

@@ -4,7 +4,7 @@ use super::deployment::{Deployment, credentials, prefix, wait_until};
 use super::protocols::{INVALID_TOKEN, Protocol, key};
 use crate::clients::run_client;
 use crate::pki::{Files, MUTUAL};
-use crate::programs::program;
+use crate::programs::go_clients;
 use quoin::api::AuthError;
 use quoin::etcd::Method;
 use serde_json::json;
@@ -14,23 +14,22 @@ use std::thread;
 /// Runs tests/conformance/go/changes.go, which describes `login`. With a `common_name`, the client has a
 /// certificate.
 fn run_go_client(size: usize, flags: &str, login: &str, common_name: Option<&str>) {
-    let Some(conformance) = program("conformance") else {
-        return;
-    };
-    let deployment = Deployment::start_with(size, (Files::new(), flags), &["go/", "r/"]);
-    let (mut command, own) = (Command::new("bash"), Files::new());
-    command.args(["-c", r#"exec "$0" "$1" changes"#]);
-    command.arg(conformance).env("LOGIN", login);
-    let mut addresses: Vec<_> = deployment.members.iter().map(|it| it.address).collect();
-    if let Some(name) = common_name {
-        own.write("ca", &deployment.files.authority.pem);
-        own.write_identity("", &deployment.files.authority.issue(name));
-        command.env("CERTIFICATES", own.dir.path());
-        addresses.clone_from(&deployment.secure);
+    for conformance in go_clients() {
+        let deployment = Deployment::start_with(size, (Files::new(), flags), &["go/", "r/"]);
+        let (mut command, own) = (Command::new("bash"), Files::new());
+        command.args(["-c", r#"exec "$0" "$1" changes"#]);
+        command.arg(conformance).env("LOGIN", login);
+        let mut addresses: Vec<_> = deployment.members.iter().map(|it| it.address).collect();
+        if let Some(name) = common_name {
+            own.write("ca", &deployment.files.authority.pem);
+            own.write_identity("", &deployment.files.authority.issue(name));
+            command.env("CERTIFICATES", own.dir.path());
+            addresses.clone_from(&deployment.secure);
+        }
+        let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
+        let steps = if login == "certificate" { 7 } else { 8 };
+        run_client(&mut command, addresses.join(","), steps);
     }
-    let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-    let steps = if login == "certificate" { 7 } else { 8 };
-    run_client(&mut command, addresses.join(","), steps);
 }
 
 #[test]

@@ -49,12 +49,9 @@ fn commands(login: &str) -> Vec<(Command, usize)> {
         add("bash", &[&script("etcdctl.sh"), &text(&etcdctl)], 2);
     }
     if let Some(conformance) = program("conformance") {
-        // This program expects the addresses first.
-        add(
-            "bash",
-            &["-c", r#"exec "$0" "$1" logins"#, &text(&conformance)],
-            2,
-        );
+        // These programs expect the addresses first, and use the same keys.
+        let both = r#""$0" "$1" logins && exec "$0-native" "$1" logins"#;
+        add("bash", &["-c", both, &text(&conformance)], 4);
     }
     if login == "root" {
         return commands;

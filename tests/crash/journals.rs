@@ -1,0 +1,73 @@
+//! The clients for Go and Python write, watch and lock while members are killed, paused and cut off.
+//!
+//! Each program keeps a journal. It answers the command `progress` when all its workers have advanced.
+//! At `check` it verifies that no acknowledged write is missing, no write is doubled, no watch has a
+//! gap and no lock had two holders, and prints its totals.
+
+use crate::cluster::{Cluster, wait_until};
+use crate::programs::{ClientProcess, number, program};
+use crate::server::rounds_and_seed;
+use std::path::Path;
+
+fn leader(cluster: &Cluster) -> usize {
+    let leads = |at: &usize| (cluster.status(*at)).is_some_and(|of| of.leader == of.member);
+    let mut leader = None;
+    wait_until("a member leads", || {
+        leader = cluster.running().find(leads);
+        leader.is_some()
+    });
+    leader.expect("the wait has ended")
+}
+
+fn survives_faults(program: &Path, arguments: &[&str]) {
+    let mut cluster = Cluster::start(3);
+    let endpoints = cluster.endpoints(0).join(",");
+    let mut client = ClientProcess::start(program, &[arguments, &[&endpoints]].concat());
+    client.command("progress");
+    for round in 0..(rounds_and_seed().0 as usize / 4).max(6) {
+        // Each fault meets the leader, and then a follower. It lasts until the client has got past it.
+        let at = (leader(&cluster) + round / 3) % 3;
+        match round % 3 {
+            0 => {
+                cluster.kill(at);
+                client.command("progress");
+                cluster.restart(at);
+            }
+            1 => {
+                let server = cluster.members[at].as_ref().expect("it runs");
+                server.pause();
+                client.command("progress");
+                server.signal(libc::SIGCONT);
+            }
+            _ => {
+                cluster.isolate(at);
+                client.command("progress");
+                cluster.cut(&[]);
+            }
+        }
+        cluster.put(at, "recovered", "");
+        client.command("progress");
+    }
+    let totals = client.command("check");
+    client.end();
+    println!("{totals}");
+    for name in ["acknowledged", "events", "locks"] {
+        assert!(number(&totals, name) > 12, "{totals}");
+    }
+}
+
+#[test]
+fn the_go_client_keeps_its_journal() {
+    if let Some(journal) = program("journal") {
+        survives_faults(&journal, &[]);
+    }
+}
+
+#[test]
+fn the_python_client_keeps_its_journal() {
+    let journal = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tools/clients/python/tests/journal.py"
+    );
+    survives_faults(Path::new("python3"), &[journal]);
+}
