@@ -47,13 +47,17 @@ func (c *connection) begin(ctx context.Context, k *call) error {
 // that of the context, which callers expect.
 func (c *connection) finish(ctx context.Context, k *call, response interface{}) error {
 	var err error
-	select {
-	case err = <-k.done:
-	case <-ctx.Done():
-		if c.cancel(k) {
-			return contextStatus(ctx)
-		}
+	if ended := ctx.Done(); ended == nil {
 		err = <-k.done
+	} else {
+		select {
+		case err = <-k.done:
+		case <-ended:
+			if c.cancel(k) {
+				return contextStatus(ctx)
+			}
+			err = <-k.done
+		}
 	}
 	if err != nil {
 		return err

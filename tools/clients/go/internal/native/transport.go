@@ -53,6 +53,10 @@ func (t *Transport) Attach(client *clientv3.Client) {
 	t.calls = &link{open: open, client: client, dialer: dialer, prefersLeader: true}
 	t.renewals = &link{open: open, client: client, dialer: dialer}
 	t.watches = &link{open: open, client: client, dialer: dialer}
+	// Options may contain interceptors, which must see every call.
+	if len(t.config.DialOptions) == 0 {
+		client.KV = clientv3.NewKVFromKVClient(directKV{clientv3.RetryKVClient(client), t}, client)
+	}
 	atomic.StoreInt32(&t.isAttached, 1)
 }
 
@@ -71,11 +75,13 @@ func (t *Transport) IsNative(cc *grpc.ClientConn) bool {
 func (t *Transport) Unary(ctx context.Context, method string, request, response interface{},
 	cc *grpc.ClientConn, next grpc.UnaryInvoker, given ...grpc.CallOption,
 ) error {
-	if method == methodOf(response) && t.diverts(cc) {
-		if options, ok := optionsOf(ctx, given); ok {
-			if err := t.invoke(ctx, request, response, options); err != errNotExecuted {
-				return statusOf(err)
-			}
+	if method == methodOf(response) {
+		err := takeFirstFailure(ctx)
+		if err == nil {
+			err = t.invoke(ctx, cc, request, response, given)
+		}
+		if err != errNotExecuted {
+			return statusOf(err)
 		}
 	}
 	err := next(ctx, method, request, response, cc, given...)
@@ -114,7 +120,11 @@ func methodOf(response interface{}) string {
 const attemptsMax = 4
 
 // invoke makes a call, or returns errNotExecuted to leave it to gRPC.
-func (t *Transport) invoke(ctx context.Context, request, response interface{}, options callOptions) error {
+func (t *Transport) invoke(ctx context.Context, cc *grpc.ClientConn, request, response interface{}, given []grpc.CallOption) error {
+	options, ok := optionsOf(ctx, given)
+	if !ok || !t.diverts(cc) {
+		return errNotExecuted
+	}
 	call := newCall()
 	defer call.recycle()
 	if !call.request.Encode(request) || call.request.Len() > options.sendBytesMax {
