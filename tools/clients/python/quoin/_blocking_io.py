@@ -71,7 +71,9 @@ class _SocketConnection(Connection):
             self._transfer(min(_WAIT_MAX, left))
 
     def poll(self) -> None:
-        self._transfer(0)
+        # A busy watch may never run out of bytes.
+        while self._transfer(0) and not self.messages:
+            pass
 
     def shut(self) -> None:
         self._is_shut = True
@@ -85,20 +87,20 @@ class _SocketConnection(Connection):
         if not self._is_waiting or self.is_inherited():
             self._socket.close()
 
-    def _transfer(self, timeout: float) -> None:
-        """Sends what the socket accepts, and then reads once."""
+    def _transfer(self, timeout: float) -> bool:
+        """Sends what the socket accepts, and then reads once; returns whether it got bytes."""
         self._is_waiting = True
         try:
             if self._is_shut or self._socket is None:
                 self.record_end(None)
-                return
+                return False
             if self.output:
                 self._write(self._socket)
             if self._poller.poll(timeout * 1000):
                 if data := self._socket.recv(_READ_BYTES):
                     self.feed(data)
-                else:
-                    self.record_end(None)
+                    return True
+                self.record_end(None)
         except _WOULD_BLOCK:
             pass
         except BaseException as error:
@@ -111,6 +113,7 @@ class _SocketConnection(Connection):
             self._is_waiting = False
             if self._is_shut:
                 self.shut()
+        return False
 
     def _write(self, sock: socket.socket) -> None:
         try:

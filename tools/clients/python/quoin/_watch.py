@@ -171,6 +171,9 @@ class AsyncWatch:
                 await connection.wait(stream, min(until, monotonic() + connection.probe_interval))
             finally:
                 connection.check_member()
+            # The time for a probe's answer is running, and the next call may be far away.
+            if connection.output:
+                connection.poll()
         while connection.messages and not self._events:
             # A message is removed only afterwards, so that a KeyboardInterrupt leaves no gap.
             self._apply(connection, *connection.messages[0])

@@ -2,6 +2,8 @@
 
 import signal
 import threading
+import time
+from unittest import mock
 
 from servers import PATIENCE
 from shells import Asyncio, Case, background, wait_until
@@ -72,3 +74,17 @@ class Failover(Case):
 
 class AsyncioFailover(Asyncio, Failover):
     pass
+
+
+class Polling(Case):
+    def test_a_watch_that_is_polled_rarely_keeps_its_connection_and_reads_all(self):
+        (member,) = self.cluster().members
+        watch = self.connect(member.address, silence_timeout=2.1).watch("a")
+        with mock.patch("socket.create_connection", side_effect=AssertionError("it reconnects")):
+            for _ in range(4):
+                time.sleep(1.5)
+                self.assertIsNone(watch.next(0))
+        self.connect(member.address).put("a", "v" * 1_000_000)
+        # One read for each poll would need sixteen of them.
+        polls = (time.sleep(1) or watch.next(0) for _ in range(12))
+        self.assertTrue(any(polls))
