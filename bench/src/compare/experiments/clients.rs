@@ -6,6 +6,7 @@ use std::process::Command;
 
 use super::{Experiment, Round};
 use crate::compare::figure::{Figure, Sample};
+use crate::compare::launch::Mode;
 use crate::compare::load::{DataSet, Side};
 use crate::compare::setup::Setup;
 use crate::compare::tools::load_tool::{output, unreadable_output};
@@ -71,10 +72,11 @@ fn prepare<'a>(
     callers: usize,
 ) -> Result<Round<'a>, String> {
     let data = DataSet::SMALL;
-    let saved = setup.save(side.target().ok_or("this side has no server")?, data)?;
-    // Each client gets a server of its own, so that it does not pay for the writes of the other.
+    let target = side.target().ok_or("this side has no server")?;
+    // A restarted server would read its pages from the disk, which hides the clients' cost.
+    let server = setup.start_with(target, Mode::Usual, data)?;
+    server.settle()?;
     let rate = move |client: &str| -> Result<f64, String> {
-        let server = saved.start()?;
         let text = output(Command::new(program).args([
             format!("--endpoint={}", server.address()),
             format!("--client={client}"),
