@@ -200,8 +200,8 @@ impl Denial {
         }
         let workflow = client.connection.lock_workflows.get(&number).copied();
         // The client resumes after the last revision that it has heard of, which may be compacted.
-        let may_resume = workflow.is_none() && (is_ending || error.needs_login());
-        if let Some(revision) = progress.filter(|_| may_resume && is_compacted) {
+        // A login may help even against a missing permission: that of a certificate's user.
+        if let Some(revision) = progress.filter(|_| workflow.is_none() && is_compacted) {
             let header = client.shared.header_at(revision);
             client.write(|to| respond::watch_progress(to, &header, number, &[watch]));
         }
