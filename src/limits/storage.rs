@@ -10,6 +10,8 @@ pub const UNFLUSHED_BYTES_CHECKPOINT: u64 = 32 * MIB as u64;
 pub const UNFLUSHED_BYTES_PAUSE: u64 = 112 * MIB as u64;
 /// Bytes of unflushed pages above which a transaction writes its own pages to the file.
 pub const UNFLUSHED_BYTES_MAX: u64 = 192 * MIB as u64;
+/// Leaves whose buffered values one turn merges before a checkpoint; each takes a few microseconds.
+pub const MERGED_LEAVES_PER_TURN: u64 = 256;
 /// Bytes of pages that the purge of compacted history may change between the starts of two
 /// checkpoints. Up to twice this amount is in memory at a time.
 pub const PURGE_BYTES_PER_CHECKPOINT: u64 = 24 * MIB as u64;

@@ -548,6 +548,7 @@ impl Replica {
             || (self.proposals).can_be_checked(log_full, &self.raft, &self.applier);
         NextTurn {
             now: has_work && !self.applier.must_wait() && !self.applier.waits_for_pages()
+                || self.applier.is_merging()
                 || self.local_reads.can_propose(&self.raft),
             at_ns: at_ns.max(now_ns),
             notice_ns: self.commit_notice.due_ns(),

@@ -5,12 +5,49 @@
 //! compares eight bytes of each key as a number, and chooses the next half without a jump.
 #![forbid(unsafe_code)]
 
+use super::cast::prefetch;
 use super::format::KEY_RUN;
 use super::layout::{Page, u16_at};
 use super::pointer::Run;
 use super::search::word;
 use std::cmp::Ordering;
 use std::hint::select_unpredictable;
+
+/// Finds in each page the last cell whose key is not above the page's key in `keys`, or else its first
+/// cell. The searches advance in turns, so that they wait for memory together. The results are only
+/// hints, because long keys are not read.
+#[inline(always)]
+pub fn bisect_together<const N: usize>(pages: &[&Page], keys: &[&[u8]]) -> [usize; N] {
+    let (mut low, mut len, mut skipped, mut wanted) = ([0; N], [0; N], [0; N], [0; N]);
+    for (page, len) in pages.iter().zip(&mut len) {
+        *len = page.count();
+        for cell in [usize::from(!page.is_leaf()), *len / 2, *len - 1] {
+            prefetch(page.cell_to_end(cell).as_ptr());
+        }
+    }
+    for (at, (page, key)) in pages.iter().zip(keys).enumerate() {
+        if len[at] > 1 {
+            skipped[at] = page.shared_prefix_len(usize::from(!page.is_leaf()), key);
+            wanted[at] = word(key, skipped[at]);
+        }
+    }
+    while len.iter().any(|len| *len > 1) {
+        for (at, (page, key)) in pages.iter().zip(keys).enumerate() {
+            let middle = low[at] + len[at] / 2;
+            let found = page.key_word(middle, skipped[at]).unwrap_or(0);
+            let mut is_above = found > wanted[at];
+            if key.len() >= skipped[at] + 8 && found == wanted[at] {
+                is_above = page.stored_key(middle) > *key;
+            }
+            low[at] = select_unpredictable(is_above, low[at], middle);
+            len[at] -= len[at] / 2;
+            let next = page.cell_to_end(low[at] + len[at] / 2).as_ptr();
+            prefetch(next);
+            prefetch(next.wrapping_add(page.cell_header() + skipped[at] + 7));
+        }
+    }
+    low
+}
 
 impl Page {
     /// Like [`Page::find`], but faster if the whole page is in the processor's cache.

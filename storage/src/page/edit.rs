@@ -3,8 +3,8 @@
 
 use super::cast::{as_bytes, page_mut, page_ref};
 use super::format::{
-    BRANCH, BRANCH_CELL_HEADER, KEY_RUN, LEAF, PAGE_BODY, PAGE_HEADER, PAGE_SIZE, PageBytes,
-    RUN_BYTES,
+    BRANCH, BRANCH_CELL_HEADER, KEY_RUN, LEAF, LEAF_CELL_HEADER, PAGE_BODY, PAGE_HEADER, PAGE_SIZE,
+    PageBytes, RUN_BYTES,
 };
 use super::id::PageId;
 use super::layout::Page;
@@ -106,6 +106,27 @@ impl Page {
         }
         self.heap = (heap as u16).into();
         self.dead = 0.into();
+    }
+
+    /// Makes this page a copy of a leaf, in which cells have the values that `new_value` returns for
+    /// their indexes. These must fit, and replace no long values.
+    pub fn copy_leaf<'v>(&mut self, leaf: &'v Page, new_value: impl Fn(usize) -> Option<&'v [u8]>) {
+        self.init(leaf.id(), leaf.txn(), 0);
+        let mut heap = PAGE_SIZE;
+        for index in 0..leaf.count() {
+            let head = LEAF_CELL_HEADER + leaf.stored_key(index).len();
+            let (head, old_value) = leaf.cell(index).split_at(head);
+            let value = new_value(index).unwrap_or(old_value);
+            heap -= head.len() + value.len();
+            let cell = &mut self.body[heap - PAGE_HEADER..];
+            cell[..head.len()].copy_from_slice(head);
+            cell[3..LEAF_CELL_HEADER].copy_from_slice(&(value.len() as u16).to_le_bytes());
+            cell[head.len()..][..value.len()].copy_from_slice(value);
+            self.set_slot(index, heap);
+        }
+        assert!(PAGE_HEADER + 2 * leaf.count() <= heap, "the values fit");
+        self.count = leaf.count;
+        self.heap = (heap as u16).into();
     }
 
     /// Replaces the pointer to the long value of a leaf's cell.

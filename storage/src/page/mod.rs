@@ -19,6 +19,7 @@ mod pointer;
 mod search;
 mod verify;
 
+pub use bisect::bisect_together;
 pub use cast::{as_bytes, page_mut, page_ref, prefetch};
 pub use cell::{CellBuf, StoredKey, StoredValue};
 pub use format::{

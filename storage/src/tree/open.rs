@@ -179,6 +179,7 @@ pub(super) fn open_shared(
     let loaded = load(&frames)?;
     let readers = Arc::new(ReaderTable::new(PublishedRoot {
         version: Version(1),
+        txn: loaded.newest.meta.txn,
         roots: loaded.newest.meta.roots,
         user_data: loaded.newest.meta.user_data.clone(),
     }));

@@ -46,6 +46,32 @@ fn descend<'a>(
     Some(leaves)
 }
 
+/// Calls `found` with the leaf and the cell of each of these keys that exists, in their order.
+#[inline(always)]
+fn find_cells(
+    source: &impl PageSource,
+    root: &Root,
+    keys: &[&[u8]],
+    mut found: impl FnMut(Link, usize),
+) {
+    let Some(leaves) = descend(source, root, keys) else {
+        return;
+    };
+    let mut buffers = [None; WARM_KEYS];
+    for (at, ((leaf, key_bounds, link), key)) in leaves.into_iter().zip(keys).enumerate() {
+        if let Ok(Ok(cell)) = leaf.find(key, key_bounds, &|run| source.run(leaf, run)) {
+            found(link, cell);
+            if let Some(buffer) = source.frames().buffer_of(leaf) {
+                buffer.prefetch_cell(cell);
+                buffers[at] = Some((buffer, cell));
+            }
+        }
+    }
+    for (buffer, cell) in buffers.into_iter().flatten() {
+        buffer.prefetch_records(cell);
+    }
+}
+
 /// The leaves of the keys that the writer is about to change, in the order of the changes.
 ///
 /// A change copies its whole leaf, which is rarely in the processor's cache. So each change
@@ -139,16 +165,11 @@ impl PrefetchedKeys {
         self.count.set(0);
         self.next.set(0);
         let keys = &keys[..keys.len().min(WARM_KEYS)];
-        let Some(leaves) = descend(source, root, keys) else {
-            return;
-        };
         let mut count = 0;
-        for ((leaf, key_bounds, link), key) in leaves.into_iter().zip(keys) {
-            if let Ok(Ok(index)) = leaf.find(key, key_bounds, &|run| source.run(leaf, run)) {
-                self.found[count].set(Some((link, index)));
-                count += 1;
-            }
-        }
+        find_cells(source, root, keys, |link, cell| {
+            self.found[count].set(Some((link, cell)));
+            count += 1;
+        });
         self.count.set(count);
     }
 

@@ -137,6 +137,11 @@ impl PageSource for Probe<'_> {
         self.pages.page(link, level)
     }
 
+    #[inline(always)]
+    fn txn(&self) -> u64 {
+        self.pages.txn()
+    }
+
     fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError> {
         self.check(run.pages())?;
         self.pages.run(holder, run)

@@ -19,6 +19,7 @@ pub struct Txn<'w> {
     writer: &'w mut Writer,
     use_reserve: bool,
     keep: bool,
+    may_buffer: bool,
     /// The maximum number of pages that the transaction may allocate.
     pages_max: u64,
 }
@@ -29,6 +30,7 @@ impl Writer {
         self.open_txn();
         self.editor.owner.trim_copies();
         Txn {
+            may_buffer: self.may_buffer(),
             writer: self,
             use_reserve: false,
             keep: false,
@@ -47,6 +49,7 @@ impl Txn<'_> {
     /// Limits the transaction: once its changes have made `new_bytes` bytes of new pages, further
     /// changes fail with [`TreeError::NoSpace`].
     pub fn limit(&mut self, new_bytes: u64) {
+        self.may_buffer = false;
         self.pages_max = new_bytes / PAGE_SIZE as u64;
     }
 
@@ -66,7 +69,7 @@ impl Txn<'_> {
     }
 
     /// Leaves the transaction open; the next [`Writer::begin`] continues it. Until then nothing of
-    /// it is visible, and checkpoints may begin and finish.
+    /// it is visible, and checkpoints may finish and, unless [`Writer::is_checkpoint_blocked`], begin.
     pub fn suspend(mut self) {
         self.keep = true;
     }
@@ -88,7 +91,7 @@ impl Txn<'_> {
         } = &mut *self.writer;
         editor.owner.trim_copies();
         let over = editor.taken_pages() + pages > self.pages_max;
-        if over || editor.allocator.available() < PAGES_LEFT_MIN + pages {
+        if over || editor.allocator.available() < PAGES_LEFT_MIN + pages + editor.merge_pages() {
             return Err(TreeError::NoSpace);
         }
         let reserve_file = use_reserve.then_some(reserve_file);
@@ -127,8 +130,7 @@ impl TreeRead for Txn<'_> {
     }
 
     fn warm(&self, tree: TreeId, keys: &[&[u8]]) {
-        let (owner, root) = self.tree(tree);
-        self.writer.editor.next_leaves.find(owner, root, keys);
+        self.writer.editor.warm(tree, keys);
     }
 }
 
@@ -147,6 +149,11 @@ impl TreeWrite for Txn<'_> {
         // Separators take space, too: each may need as many pages as the longest key that it
         // separates.
         self.check_space(((len + 3 * key.len()) / PAGE_SIZE) as u64)?;
+        if let (TreeId::Key, true, [value]) = (tree, self.may_buffer, value)
+            && self.writer.editor.try_buffer(key, value, counted)?
+        {
+            return Ok(());
+        }
         self.writer.editor.insert(tree, key, value, counted)
     }
 

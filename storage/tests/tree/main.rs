@@ -1,5 +1,6 @@
 //! Tests the tree on the simulated disk. `tests/tree_memory.rs` measures its memory on a real one.
 
+mod buffers;
 mod changing_bytes;
 mod crash;
 mod damage;

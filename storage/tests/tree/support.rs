@@ -108,6 +108,9 @@ pub fn step(
         map.insert(key, (value, true));
         return Ok(());
     }
+    if tree == TreeId::Key && rng.happens(30) {
+        return overwrite(txn, map, shape, rng);
+    }
     if rng.happens(shape.removes) {
         let key = match rng.below(3) {
             0 => shape.key(rng),
@@ -129,6 +132,31 @@ pub fn step(
     let half = value.len() / 2;
     txn.insert(tree, &key, &[&value[..half], &value[half..]], counted)?;
     map.insert(key, (value, counted));
+    Ok(())
+}
+
+/// Overwrites a few keys as the MVCC engine does, with values of a similar length. These are buffered
+/// where that is possible.
+pub fn overwrite(
+    txn: &mut Txn<'_>,
+    map: &mut Map,
+    shape: &Shape,
+    rng: &mut Rng,
+) -> Result<(), TreeError> {
+    let existing = (0..4).filter_map(|_| map.range(shape.key(rng)..).next());
+    let keys: Vec<Vec<u8>> = existing.map(|(key, _)| key.clone()).collect();
+    txn.warm(
+        TreeId::Key,
+        &keys.iter().map(|key| &key[..]).collect::<Vec<_>>(),
+    );
+    for key in &keys {
+        let (value, counted) = map.get_mut(key).expect("it exists");
+        assert_eq!(txn.get_for_update(TreeId::Key, key)?, Some(&value[..]));
+        let len = (value.len() + rng.below(21) as usize).saturating_sub(10);
+        let new = vec![rng.next_u64() as u8; len];
+        txn.insert(TreeId::Key, key, &[&new], *counted)?;
+        *value = new;
+    }
     Ok(())
 }
 

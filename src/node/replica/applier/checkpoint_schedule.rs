@@ -1,5 +1,6 @@
 //! Decides when the next checkpoint begins.
 
+use crate::limits;
 use crate::node::replica::config::CheckpointConfig;
 use quoin_storage::tree::Writer;
 
@@ -16,6 +17,8 @@ pub struct CheckpointSchedule {
     bytes: u64,
     /// Whether a write waits for the space that a checkpoint frees.
     requested: bool,
+    /// Whether a long command has delayed the checkpoint that is due. No further one may do so.
+    pub was_blocked: bool,
 }
 
 impl CheckpointSchedule {
@@ -27,6 +30,7 @@ impl CheckpointSchedule {
             entries: 0,
             bytes: 0,
             requested: false,
+            was_blocked: false,
         }
     }
 
@@ -82,6 +86,12 @@ impl CheckpointSchedule {
         (self.began_ns.saturating_add(after_ns)).max(self.not_before_ns)
     }
 
+    /// Returns how many leaves a turn merges: fewer where checkpoints are small.
+    pub fn merged_leaves(&self) -> u64 {
+        let share = limits::UNFLUSHED_BYTES_CHECKPOINT / limits::MERGED_LEAVES_PER_TURN;
+        (self.config.unflushed_bytes / share).clamp(1, limits::MERGED_LEAVES_PER_TURN)
+    }
+
     /// Returns when the last checkpoint began.
     pub fn began_ns(&self) -> u64 {
         self.began_ns
@@ -92,6 +102,7 @@ impl CheckpointSchedule {
         self.began_ns = now_ns;
         (self.entries, self.bytes) = (0, 0);
         self.requested = false;
+        self.was_blocked = false;
     }
 
     /// Records that the checkpoint found no space.
@@ -113,9 +124,12 @@ impl CheckpointSchedule {
     /// there are too many unflushed pages, or for the next one if the reserve might be too small
     /// for more unflushed pages. Writes then wait until that checkpoint has ended.
     pub fn must_pause_applier(&self, store: &Writer) -> bool {
-        let behind = store.is_checkpointing()
+        let can_begin = store.changed() && !store.is_checkpoint_blocked();
+        let behind = (store.is_checkpointing() || store.is_merging() && can_begin)
             && store.unflushed_bytes() >= self.config.unflushed_bytes_pause;
-        behind || (self.is_reserve_low(store) && (store.changed() || store.is_checkpointing()))
+        behind
+            || (self.was_blocked && can_begin)
+            || (self.is_reserve_low(store) && (can_begin || store.is_checkpointing()))
     }
 
     /// Returns whether less of the reserve is left than compaction needs.

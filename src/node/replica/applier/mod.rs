@@ -312,6 +312,7 @@ impl Applier {
             || relief
             || is_due_unchanged
             || store.is_withholding()
+            || store.is_merging()
             || now_ns >= self.purge_checkpoint_ns()
             || self.checkpoints.due(now_ns, store);
         if !is_due || !self.checkpoints.is_allowed(now_ns) {
@@ -319,6 +320,16 @@ impl Applier {
         }
         if !store.changed() {
             self.recommit();
+        }
+        // A server that stops has no clients to give way to.
+        let leaves_max = if is_last {
+            u64::MAX
+        } else {
+            self.checkpoints.merged_leaves()
+        };
+        if !self.machine.store_mut().prepare_checkpoint(leaves_max) {
+            self.checkpoints.was_blocked |= self.machine.store().is_checkpoint_blocked();
+            return;
         }
         // On a full disk, the log and the reserve need the freed space. With a physical compaction,
         // an operator asks for it.
@@ -332,6 +343,12 @@ impl Applier {
             self.purge.checkpoint_begins();
             out.push(ReplicaOutput::Checkpoint(Box::new(job)));
         }
+    }
+
+    /// Returns whether the next turn continues to prepare a checkpoint.
+    pub fn is_merging(&self) -> bool {
+        let store = self.machine.store();
+        store.is_merging() && !store.is_checkpoint_blocked()
     }
 
     /// Returns when a checkpoint should be made although nothing has changed; `u64::MAX` if there is
@@ -411,7 +428,7 @@ impl Applier {
     /// [`Applier::checkpoint`].
     pub fn next_checkpoint_ns(&self, is_last: bool) -> u64 {
         let store = self.machine.store();
-        if store.is_checkpointing() {
+        if store.is_checkpointing() || store.is_checkpoint_blocked() {
             return u64::MAX;
         }
         let due_ns = match store.changed() {

@@ -60,10 +60,14 @@ impl Disks {
         // On a full disk, writes of checkpoints are no progress: the checkpoints fail, and are
         // repeated.
         let needs_checkpoint = (applier.must_wait() || has_writes) && !self.is_full(applier);
+        // A checkpoint that waits for a long command says nothing about the disk.
+        let store = machine.store();
+        let needs_checkpoint =
+            needs_checkpoint && (store.is_checkpointing() || !store.is_checkpoint_blocked());
         let (is_waiting, progress) = match needs_checkpoint {
             true => (
                 has_entries || has_writes,
-                Progress::CheckpointWrites(machine.store().checkpoint_writes()),
+                Progress::CheckpointWrites(store.checkpoint_writes()),
             ),
             // A command that takes several turns is progress, too.
             false => (

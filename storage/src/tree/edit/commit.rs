@@ -49,6 +49,7 @@ impl TreeEditor {
     pub fn close(&mut self, version: Version, generation: u64) -> usize {
         let retired = self.freed.len();
         for &pages in &self.freed {
+            self.buffering.leaves.remove(pages.start);
             self.allocator.retire(pages, version, generation);
         }
         self.clear();
@@ -57,6 +58,7 @@ impl TreeEditor {
 
     /// Ends the transaction and discards its changes.
     pub fn abort(&mut self) {
+        self.owner.undo_buffered();
         if !self.taken.is_empty() {
             self.owner.end_runs();
         }
@@ -79,6 +81,7 @@ impl TreeEditor {
         self.taken_pages = 0;
         self.reuse.iter_mut().for_each(Vec::clear);
         self.freed.clear();
+        self.buffering.found.get_mut().clear();
     }
 }
 

@@ -7,7 +7,8 @@ use crate::tree::api::{TREES, TreeError, TreeId};
 use crate::tree::memory::FrameOwner;
 use crate::tree::page_source::{PageSource, value_of};
 use crate::tree::prefetch::NextLeaves;
-use crate::tree::space::{PageAllocator, PageUse};
+use crate::tree::space::{PageAllocator, PageSet, PageUse};
+use std::cell::{Cell, RefCell};
 
 /// Changes the trees for the open transaction.
 ///
@@ -38,10 +39,28 @@ pub struct TreeEditor {
     /// For each tree, where its last look-up ended.
     pub(super) lookup: [LookupPosition; TREES],
     /// The leaves that the next changes need.
-    pub next_leaves: NextLeaves,
+    pub(super) next_leaves: NextLeaves,
+    pub buffering: Buffering,
     pub(super) leaf_plan: LeafPlan,
     /// Bytes of pages in memory after the last spill; see [`TreeEditor::spill_if_full`].
     pub(super) spill_floor: u64,
+}
+
+/// The editor's state for buffers.
+#[derive(Default)]
+pub struct Buffering {
+    /// The leaves of the committed tree that have a buffer.
+    pub(super) leaves: PageSet,
+    /// The last transaction that a checkpoint has taken.
+    pub checkpointed_txn: u64,
+    /// The leaves and cells of the keys that are about to change.
+    pub(super) found: RefCell<Vec<(PageId, usize)>>,
+    /// The index in `found` of the key that has changed last.
+    pub(super) current: Cell<usize>,
+    /// The length of the editor's `freed` at that look-up.
+    pub(super) freed_before: Cell<usize>,
+    /// The number of values that were buffered since the last look-up ahead.
+    pub(super) recent_values: Cell<usize>,
 }
 
 impl TreeEditor {
@@ -60,6 +79,7 @@ impl TreeEditor {
             separator: Vec::new(),
             lookup: Default::default(),
             next_leaves: NextLeaves::default(),
+            buffering: Buffering::default(),
             leaf_plan: LeafPlan::default(),
             spill_floor: 0,
         }
@@ -88,6 +108,11 @@ impl TreeEditor {
     /// Returns the value of `key`, and remembers its position for the change that follows.
     pub fn get_for_update(&mut self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
         self.owner.trim_copies();
+        if tree == TreeId::Key
+            && let Some((id, cell)) = self.found_cell(key)
+        {
+            return value_of(&self.owner, self.owner.own_page(id, 0)?, cell).map(Some);
+        }
         let lookup = &mut self.lookup[tree as usize];
         let position = lookup.seek(&self.owner, &self.roots[tree as usize], key)?;
         self.next_leaves.prefetch_next(&self.owner);
@@ -179,7 +204,7 @@ impl TreeEditor {
     }
 
     /// Copies a published page and frees it; a page of the open transaction stays the same.
-    fn copy_if_published(
+    pub(super) fn copy_if_published(
         &mut self,
         page: PagePointer,
         level: u8,

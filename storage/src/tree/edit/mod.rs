@@ -4,6 +4,7 @@
 //! before it changes the entry, then splits or merges pages as needed.
 #![forbid(unsafe_code)]
 
+mod buffering;
 mod commit;
 mod editor;
 mod insert;

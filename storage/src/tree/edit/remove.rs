@@ -3,7 +3,7 @@
 use super::editor::TreeEditor;
 use super::lookup::Path;
 use super::repack::{FILL_MAX, SPARSE};
-use crate::page::{COUNTED, PageBytes, PageId, Root, StoredKey, as_bytes, page_ref};
+use crate::page::{COUNTED, PAGE_SIZE, PageId, Root, StoredKey, page_ref};
 use crate::tree::api::{TreeError, TreeId};
 use crate::tree::page_source::{PageSource, child_page, key_of};
 use crate::tree::space::PageUse;
@@ -167,7 +167,7 @@ impl TreeEditor {
             } else {
                 parent.stored_key(right).len()
             };
-            if used + page.used() + separator <= FILL_MAX {
+            if used + self.owner.used_merged(page) + separator <= FILL_MAX {
                 self.merge_into_left(branch, right)?;
                 return Ok(true);
             }
@@ -184,7 +184,8 @@ impl TreeEditor {
         let separator_run = parent.key_run(right);
         self.separator.clear();
         self.separator.extend_from_slice(parent.stored_key(right));
-        let right_page: PageBytes = *as_bytes(child_page(&self.owner, parent, right)?);
+        let mut right_page = [0; PAGE_SIZE];
+        (self.owner).copy_merged(child_page(&self.owner, parent, right)?, &mut right_page);
         let right_page = page_ref(&right_page);
         let left = self.owner.page_mut(left.id);
         if right_page.is_leaf() {

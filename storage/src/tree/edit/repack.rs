@@ -10,8 +10,8 @@
 use super::editor::TreeEditor;
 use super::leaf_plan::{CellRef, LeafPlan, PACK_LEAVES, Target, find_window, separator};
 use crate::page::{
-    BRANCH_CELL_HEADER, Child, KEY_INLINE_MAX, KEY_RUN, LEAF_CELL_HEADER, PAGE_BODY, PageId,
-    PagePointer, Run, StoredKey, as_bytes, page_ref,
+    BRANCH_CELL_HEADER, Child, KEY_INLINE_MAX, KEY_RUN, LEAF_CELL_HEADER, PAGE_BODY, PAGE_SIZE,
+    PageId, PagePointer, Run, StoredKey, page_ref,
 };
 use crate::tree::api::{TreeError, TreeId};
 use crate::tree::page_source::{child_page, key_of};
@@ -167,7 +167,9 @@ impl TreeEditor {
         }
         for at in window.clone() {
             let leaf = child_page(&self.owner, parent, at)?;
-            plan.pages.push(*as_bytes(leaf));
+            plan.pages.push([0; PAGE_SIZE]);
+            self.owner
+                .copy_merged(leaf, &mut plan.pages[at - window.start]);
         }
         if target.new.is_some() {
             plan.cell.extend_from_slice(self.cell.bytes());

@@ -2,6 +2,7 @@
 //!
 //! The safety comments refer to the numbered rules of the [parent module](super).
 
+use super::leaf_buffer::{BufferTable, LeafBuffer};
 use super::page_table::{PageTable, is_frame};
 use crate::disk::{AlignedBuf, BLOCK_SIZE, MemoryMap, PageFile};
 use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, Run};
@@ -73,6 +74,7 @@ pub struct Frames {
     /// The map of `file`, kept here to save an indirection.
     map: MemoryMap,
     table: PageTable,
+    pub(super) buffers: BufferTable,
     /// The number of the page after the file's last one: reading the map below it cannot fault.
     file_end: AtomicU64,
     /// Chunks of frames, and runs that outlived the writer.
@@ -96,6 +98,7 @@ impl Frames {
             file,
             map,
             table,
+            buffers: BufferTable::new(),
             file_end: AtomicU64::new(file_end.number()),
             memory: Mutex::new(Vec::new()),
             prepared: Mutex::new(Vec::new()),
@@ -116,6 +119,15 @@ impl Frames {
     pub fn is_mapped(&self, page: &Page) -> bool {
         let offset = std::ptr::from_ref(page).addr();
         offset.wrapping_sub(self.map.address()) < self.map.address_space()
+    }
+
+    /// Returns the buffer of a leaf, if it has one.
+    #[inline(always)]
+    pub fn buffer_of<'p>(&'p self, leaf: &'p Page) -> Option<&'p LeafBuffer> {
+        match self.is_mapped(leaf) {
+            true => None,
+            false => self.buffers.get(leaf),
+        }
     }
 
     /// Returns the table of pages.

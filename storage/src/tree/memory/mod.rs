@@ -11,7 +11,8 @@
 //!    bytes after that run may be written, because no reader can reach these bytes.
 //! 2. A frame is freed only when no reader can hold a reference to it. An unpublished frame can be
 //!    freed at once. A published frame is freed when no pinned reader can reach its page or, if the
-//!    page has moved to the file, when every pinned reader has pinned after the move.
+//!    page has moved to the file, when every pinned reader has pinned after the move. The buffer of a
+//!    leaf is freed together with the leaf's frame.
 //! 3. The file's bytes of a page are written only while no reader can reach that page, or while it
 //!    has a frame.
 //! 4. A page that is read in place may be damaged, so its pointers never lead to a frame: they are
@@ -23,6 +24,7 @@ mod file_pages;
 mod file_state;
 mod frame_owner;
 mod frames;
+mod leaf_buffer;
 mod page_table;
 mod pinned_pages;
 mod readers;

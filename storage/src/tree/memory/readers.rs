@@ -26,6 +26,8 @@ struct Slot {
 /// One published state.
 pub struct PublishedRoot {
     pub version: Version,
+    /// The newest transaction that the state includes.
+    pub txn: u64,
     pub roots: [Root; 3],
     pub user_data: Vec<u8>,
 }

@@ -65,11 +65,12 @@ impl Reader {
         self.pins.set(pins + 1);
         // SAFETY: pinned above, and unpinned only when the last snapshot is dropped.
         unsafe {
+            let root = root.unwrap_or_else(|| self.readers.root());
             Snapshot {
                 reader: self,
-                root: root.unwrap_or_else(|| self.readers.root()),
-                data: PinnedPages::new(&self.frames, now_ms),
-                state: PinnedPages::new(&self.frames, None),
+                root,
+                data: PinnedPages::new(&self.frames, root.txn, now_ms),
+                state: PinnedPages::new(&self.frames, root.txn, None),
                 last_leaf: Default::default(),
             }
         }
