@@ -123,6 +123,7 @@ impl CheckpointSchedule {
     /// Returns whether the applier should wait for a checkpoint. It waits for the running one if
     /// there are too many unflushed pages, or for the next one if the reserve might be too small
     /// for more unflushed pages. Writes then wait until that checkpoint has ended.
+    /// It also waits while the buffers are merged for a checkpoint that a long command has delayed.
     pub fn must_pause_applier(&self, store: &Writer) -> bool {
         let can_begin = store.changed() && !store.is_checkpoint_blocked();
         let behind = (store.is_checkpointing() || store.is_merging() && can_begin)
