@@ -76,7 +76,7 @@ impl CompactionHash {
         self.next.main > compacted
     }
 
-    /// Hashes up to `events_max` more changes.
+    /// Hashes up to `events_max` more changes, and stores the result.
     pub fn step<T: TreeWrite>(
         mut self,
         tree: &mut T,
@@ -84,8 +84,18 @@ impl CompactionHash {
         events_max: usize,
         hash: HashChange,
     ) -> Result<(), Error> {
-        let view = View::new(&*tree, horizon);
-        let mut read = 0;
+        self.advance(&View::new(&*tree, horizon), events_max, hash)?;
+        self.store(tree)
+    }
+
+    /// Hashes up to `events_max` more changes.
+    pub fn advance<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        events_max: usize,
+        hash: HashChange,
+    ) -> Result<(), Error> {
+        let (horizon, mut read) = (view.horizon(), 0);
         let rest = view.history_part(self.next, horizon.compacted, events_max, &mut |event| {
             if read >= STEP_BYTES {
                 return Ok(false);
@@ -97,7 +107,7 @@ impl CompactionHash {
             Ok(true)
         })?;
         self.next = rest.unwrap_or(Revision::first(horizon.compacted + 1));
-        self.store(tree)
+        Ok(())
     }
 
     fn encode(&self) -> [u8; RECORD_BYTES] {

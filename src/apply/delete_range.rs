@@ -2,7 +2,7 @@
 
 use super::failure::Failure;
 use super::intervals::{interval_end, is_empty};
-use super::progress::{BYTES_PER_STEP, CommandProgress, CommandStatus};
+use super::progress::{BYTES_PER_STEP, CommandProgress, CommandStatus, RemainingKeys};
 use super::range::api_pair;
 use crate::api::{DeleteRangeRequest, DeleteRangeResponse, Response};
 use quoin_storage::mvcc::WriteTxn;
@@ -78,6 +78,11 @@ pub(super) fn delete_range<T: TreeWrite>(
             return Ok(Some(response));
         }
         if *steps == 0 {
+            progress.remaining = Some(Box::new(RemainingKeys::Interval {
+                from: from.clone(),
+                range_end: request.range_end.to_vec(),
+                with_values: request.prev_kv && !response_limit.is_exceeded(),
+            }));
             progress.deletion = Some((from, response));
             return Ok(None);
         }

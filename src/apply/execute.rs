@@ -37,7 +37,10 @@ pub fn execute<T: TreeWrite>(
     steps: &mut u64,
 ) -> Result<Option<Outcome>, Failure> {
     let mut progress = match unfinished.take() {
-        Some(progress) => progress,
+        Some(progress) => CommandProgress {
+            remaining: None,
+            ..progress
+        },
         None => {
             // Alarms are replicated state, so this check has the same result on every member, even
             // if one has a full disk.

@@ -6,7 +6,7 @@
 //! granted later with the same id.
 
 use super::failure::Failure;
-use super::progress::{CommandProgress, CommandStatus};
+use super::progress::{CommandProgress, CommandStatus, RemainingKeys};
 use super::replicated_limits::LEASE_TTL_MAX_S;
 use crate::api::{
     Error, GrantedLease, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
@@ -156,6 +156,8 @@ fn remove_lease<T: TreeWrite>(
         }
         if *steps == 0 {
             progress.next = Some(store.pause());
+            let from = lease::first_key(tree, id, b"")?.unwrap_or_default();
+            progress.remaining = Some(Box::new(RemainingKeys::Lease { id, from }));
             return Ok(false);
         }
     }

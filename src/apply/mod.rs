@@ -54,7 +54,7 @@ pub use lease::LeaseChange;
 pub use lease_reader::LeaseReader;
 pub use member::{RosterChange, member_record, roster_record, version_floor};
 pub use outcome::Outcome;
-pub use progress::CommandProgress;
+pub use progress::{CommandProgress, RemainingKeys};
 pub use range::{PairSize, RangeReader, RangeWalk, StopReason, key_only, range};
 pub use restore::{
     RestoreError, RestorePurpose, check_state, check_store, finish_restore, restore_batch,

@@ -23,6 +23,29 @@ pub struct CommandProgress {
     pub(super) deletion: Option<(Vec<u8>, DeleteRangeResponse)>,
     /// The number of leases that the command has ended.
     pub(super) leases_ended: usize,
+    /// What the command deletes first in its next turn.
+    pub(super) remaining: Option<Box<RemainingKeys>>,
+}
+
+/// The keys that a suspended command has yet to delete.
+#[derive(Debug)]
+pub enum RemainingKeys {
+    /// The rest of an interval.
+    Interval {
+        /// The next key.
+        from: Vec<u8>,
+        /// As in the request.
+        range_end: Vec<u8>,
+        /// Whether the values are read.
+        with_values: bool,
+    },
+    /// The rest of the keys of a lease.
+    Lease {
+        /// The lease.
+        id: i64,
+        /// The next key.
+        from: Vec<u8>,
+    },
 }
 
 impl CommandProgress {
@@ -34,6 +57,7 @@ impl CommandProgress {
             done: Vec::new(),
             deletion: None,
             leases_ended: 0,
+            remaining: None,
         }
     }
 

@@ -63,7 +63,7 @@ fn large_changes_of_txn<'r>(txn: &TxnRequest<'r>, found: &mut Vec<LargeChange<'r
 }
 
 /// An estimate of the space that several large changes need together. It may take several turns.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct SpaceEstimate {
     /// An upper bound on the bytes of new pages that the changes examined so far create.
     pub bytes: u64,
@@ -78,7 +78,7 @@ impl SpaceEstimate {
     /// are applied before them may write values of up to `pending_len` bytes. Reads at most `steps`
     /// entries, and reduces `steps` by the number of entries read. Returns whether the estimate is
     /// complete.
-    pub(super) fn advance(
+    pub fn advance(
         &mut self,
         tree: &impl TreeRead,
         changes: &[LargeChange<'_>],

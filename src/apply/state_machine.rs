@@ -11,7 +11,7 @@ use super::failure::Failure;
 use super::lease::{LeaseChange, append_changes, append_failures};
 use super::member::{self, RosterChange};
 use super::outcome::Outcome;
-use super::progress::CommandProgress;
+use super::progress::{CommandProgress, RemainingKeys};
 use super::space_estimate::{LargeChange, SpaceEstimate};
 use super::store::{Store, StoreTxn};
 use super::users::change_users;
@@ -19,7 +19,7 @@ use crate::api::{Error, GrantedLease, Request};
 use crate::audit::ChangeRecorder;
 use crate::auth::RightsCache;
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
-use quoin_storage::mvcc::{self, Meta, Purger};
+use quoin_storage::mvcc::{self, Meta, PurgeReads, Purger};
 use quoin_storage::page::{self, CACHE_LINE};
 use quoin_storage::tree::{TreeRead, WARM_KEYS};
 
@@ -319,6 +319,16 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         self.open.is_some()
     }
 
+    /// Returns the keys that a suspended command deletes next.
+    pub fn remaining_keys(&self) -> Option<&RemainingKeys> {
+        self.open
+            .as_ref()?
+            .unfinished
+            .as_ref()?
+            .remaining
+            .as_deref()
+    }
+
     /// Returns how many of the entries, at least one, share the next transaction of the tree.
     fn batch_len(&self, entries: &[Entry<'_, W>]) -> usize {
         let (mut commands, mut bytes) = (0, 0);
@@ -454,6 +464,11 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         self.purger.is_pending(&self.meta)
     }
 
+    /// Returns what [`StateMachine::continue_purge`] reads next, once the history is hashed.
+    pub fn purge_reads(&mut self, events: usize) -> PurgeReads {
+        self.purger.next_reads(&self.meta, events)
+    }
+
     /// Purges history that compactions have made unreadable: hashes, reads or removes at most
     /// `events` events, in a transaction of its own. Call this between batches while
     /// [`StateMachine::has_purge_work`]. Returns the number of removed revisions. When nothing is
@@ -501,7 +516,9 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             txn.commit(&self.meta.encode())?;
             return Ok(0);
         }
-        if !self.purger.gather(&txn, &self.meta, events)? {
+        // The removal begins in a step of its own, because only then is it known what it reads.
+        let had_batch = self.purger.has_batch();
+        if !self.purger.gather(&txn, &self.meta, events)? || !had_batch {
             return Ok(0);
         }
         let removed = self.purger.remove(&mut txn, &mut self.meta, events)?;

@@ -244,7 +244,8 @@ fn a_physical_compaction_is_answered_when_the_purge_is_done() {
         slices += 1;
     }
     assert_eq!(
-        slices, 7,
+        slices,
+        3 + 3 + 2,
         "five events are hashed and read, and four removed, two at a time"
     );
     let done = Outcome::Done {

@@ -61,10 +61,10 @@ impl Loading {
         &mut self,
         wait: &mut PageWait,
         (reader, now_ns): (&Reader, u64),
-        probe: impl Fn(&View<'_, Probe<'_>>),
+        mut probe: impl FnMut(&View<'_, Probe<'_>>),
     ) -> bool {
         self.visits = 0;
-        let must_wait = self.is_due(now_ns) && self.probe(wait, reader, now_ns, &probe);
+        let must_wait = self.is_due(now_ns) && self.probe(wait, reader, now_ns, &mut probe);
         if !must_wait {
             *wait = PageWait::default();
         }
@@ -81,7 +81,7 @@ impl Loading {
         wait: &mut PageWait,
         reader: &Reader,
         now_ns: u64,
-        look_up: &dyn Fn(&View<'_, Probe<'_>>),
+        look_up: &mut dyn FnMut(&View<'_, Probe<'_>>),
     ) -> bool {
         // If pages are evicted as fast as they are read, blocking is the only way to make progress.
         if wait.loads == limits::LOADS_PER_WAIT {
@@ -132,6 +132,11 @@ impl Loading {
     /// Returns whether the pages that work has waited for were read. It may need others, too.
     pub fn has_ended(&self, wait: PageWait) -> bool {
         self.ended >= wait.load
+    }
+
+    /// Returns the number of loads that have ended.
+    pub fn ended(&self) -> u64 {
+        self.ended
     }
 
     /// Returns the pages to read next, in ascending order and without overlaps; `None` if there are

@@ -4,12 +4,17 @@
 //! pages.
 
 use crate::api::{CompareTarget, RangeRequest, Request, RequestOp, TxnRequest};
-use crate::apply::{Entry, RangeReader, RangeWalk};
+use crate::apply::{CompactionHash, Entry, RangeReader, RangeWalk, RemainingKeys};
 use crate::limits;
-use quoin_storage::mvcc::{Revision, View, lease};
+use quoin_storage::mvcc::{PurgeReads, Revision, View, lease};
 use quoin_storage::tree::Probe;
 
 type ProbeView<'v, 's> = View<'v, Probe<'s>>;
+
+/// The most keys that a turn deletes, and the one at which it stops.
+const DELETED_KEYS: usize = limits::APPLY_STEPS_PER_TURN as usize + 1;
+/// About as many bytes as such a turn copies at most.
+const DELETED_BYTES: usize = 16 * limits::MIB;
 
 /// Looks up what the commands of log entries change first.
 pub fn entries<W>(view: &ProbeView<'_, '_>, entries: &[Entry<'_, W>]) {
@@ -31,11 +36,13 @@ pub fn request(view: &ProbeView<'_, '_>, request: &Request<'_>) {
                 let _ = lease::keys(view.tree(), put.lease, put.key, &mut |_| false);
             }
         }
-        Request::DeleteRange(delete) => keys(view, delete.key, delete.range_end, delete.prev_kv),
+        Request::DeleteRange(delete) => {
+            deletion(view, delete.key, delete.range_end, delete.prev_kv)
+        }
         Request::Txn(request) => txn(view, request),
-        Request::LeaseRevoke(revoke) => keys_of_lease(view, revoke.id),
+        Request::LeaseRevoke(revoke) => keys_of_lease(view, revoke.id, b""),
         Request::LeaseExpire(expire) => {
-            (expire.leases.iter()).for_each(|lease| keys_of_lease(view, lease.id));
+            (expire.leases.iter()).for_each(|lease| keys_of_lease(view, lease.id, b""));
         }
         Request::LeaseGrant(grant) => drop(lease::get(view.tree(), grant.id)),
         Request::Compact(_)
@@ -59,7 +66,7 @@ fn txn(view: &ProbeView<'_, '_>, request: &TxnRequest<'_>) {
             RequestOp::Range(request) => range(view, request),
             RequestOp::Put(put) => keys(view, put.key, b"", put.prev_kv || put.ignore_value),
             RequestOp::DeleteRange(delete) => {
-                keys(view, delete.key, delete.range_end, delete.prev_kv);
+                deletion(view, delete.key, delete.range_end, delete.prev_kv);
             }
             RequestOp::Txn(nested) => txn(view, nested),
         }
@@ -79,14 +86,74 @@ fn keys(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values: boo
     }
 }
 
-fn keys_of_lease(view: &ProbeView<'_, '_>, id: i64) {
-    let mut left = limits::SLICE_ENTRIES;
-    let _ = lease::get(view.tree(), id);
-    let _ = lease::keys(view.tree(), id, b"", &mut |key| {
-        let _ = view.latest(key);
-        left -= 1;
-        left > 0
+/// Looks up what a suspended command deletes in its next turn.
+pub fn remaining(view: &ProbeView<'_, '_>, keys: &RemainingKeys) {
+    match keys {
+        RemainingKeys::Interval {
+            from,
+            range_end,
+            with_values,
+        } => deletion(view, from, range_end, *with_values),
+        RemainingKeys::Lease { id, from } => {
+            let _ = view.latest(from);
+            keys_of_lease(view, *id, from);
+        }
+    }
+}
+
+/// Looks up the keys that a delete reaches in one turn.
+fn deletion(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values: bool) {
+    if range_end.is_empty() {
+        return keys(view, key, range_end, with_values);
+    }
+    let request = RangeRequest {
+        key,
+        range_end,
+        ..RangeRequest::default()
+    };
+    let Ok(mut walk) = RangeWalk::new(view, &request) else {
+        return;
+    };
+    let (mut leased, mut bytes) = (Vec::new(), 0);
+    let _ = walk.clone().step(view, DELETED_KEYS, &mut |item| {
+        // Otherwise each of many deletes would get the time of a whole turn. A sample has too few
+        // visits for that, and would never get past its first leaf.
+        view.tree()
+            .spend(u64::from(view.tree().visits_left() > limits::SAMPLE_VISITS));
+        if with_values {
+            let _ = item.value();
+            bytes += item.latest.value_len as usize;
+        }
+        if item.latest.lease != 0 {
+            leased.push((item.latest.lease, item.key.to_vec()));
+            bytes += item.key.len();
+        }
+        Ok(bytes <= DELETED_BYTES)
     });
+    lease::probe_detach(view.tree(), &leased);
+    let _ = walk.count(view, limits::SLICE_ENTRIES as u64);
+}
+
+fn keys_of_lease(view: &ProbeView<'_, '_>, id: i64, after: &[u8]) {
+    let (mut leased, mut bytes) = (Vec::new(), 0);
+    let _ = lease::get(view.tree(), id);
+    let _ = lease::keys(view.tree(), id, after, &mut |key| {
+        let _ = view.latest(key);
+        leased.push((id, key.to_vec()));
+        bytes += key.len();
+        leased.len() < DELETED_KEYS && bytes <= DELETED_BYTES
+    });
+    lease::probe_detach(view.tree(), &leased);
+}
+
+/// Looks up the next slice of the purge, which has at most this many events.
+pub fn purge(view: &ProbeView<'_, '_>, reads: &PurgeReads, events: usize) {
+    match CompactionHash::load(view.tree()) {
+        Ok(Some(mut hash)) if !hash.is_complete(view.horizon().compacted) => {
+            let _ = hash.advance(view, events, |_, crc| (crc, 0));
+        }
+        _ => reads.probe(view.tree()),
+    }
 }
 
 fn range(view: &ProbeView<'_, '_>, request: &RangeRequest<'_>) {

@@ -74,7 +74,7 @@ impl Replica {
                 self.applier.responses.received(front, bytes);
             }
             ReplicaInput::Tick => {}
-            ReplicaInput::PagesLoaded(is_read) => self.applier.loading.end_load(is_read, now_ns),
+            ReplicaInput::PagesLoaded(is_read) => self.applier.pages.end_load(is_read, now_ns),
             ReplicaInput::Abandon => self.drain.abandon(now_ns),
             ReplicaInput::Drain => self.drain.begin(now_ns),
         }

@@ -541,11 +541,12 @@ impl Replica {
         }
         let applied = self.applier.meta().applied_index;
         at_ns = at_ns.min(self.corruption_check.next_ns(applied));
+        let checks_space = self.leader_tasks.expiry_check.is_counting(now_ns)
+            || (self.proposals).can_be_checked(log_full, &self.raft, &self.applier);
         let has_work = self.applicable() > 0
             || !self.applier.entries.is_empty()
             || purge_ns <= now_ns
-            || self.leader_tasks.expiry_check.is_counting(now_ns)
-            || (self.proposals).can_be_checked(log_full, &self.raft, &self.applier);
+            || checks_space && !self.applier.estimate_waits();
         NextTurn {
             now: has_work && !self.applier.must_wait() && !self.applier.waits_for_pages()
                 || self.applier.is_merging()
@@ -558,7 +559,7 @@ impl Replica {
     /// Makes entries wait for pages that are not in memory. The caller then has to carry out
     /// [`Replica::begin_load`].
     pub fn probe_with(&mut self, reader: quoin_storage::tree::Reader) {
-        self.applier.reader = Some(reader);
+        self.applier.pages.reader = Some(reader);
     }
 
     /// Records changes for the audit log. The caller then has to call [`Replica::take_audit_records`] after
@@ -574,7 +575,7 @@ impl Replica {
 
     /// Returns pages to read into memory; [`ReplicaInput::PagesLoaded`] reports the end.
     pub fn begin_load(&mut self) -> Option<Vec<quoin_storage::page::PageRange>> {
-        self.applier.loading.begin_load()
+        self.applier.pages.loading.begin_load()
     }
 
     /// Returns the most expensive request that the last turn applied, formatted as in etcd's log;

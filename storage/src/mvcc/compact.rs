@@ -23,7 +23,7 @@ use super::record::EventView;
 use super::state::{self, StateKind};
 use super::write::event_bytes;
 use super::{Error, Meta, Revision};
-use crate::tree::{TreeId, TreeRead, TreeWrite};
+use crate::tree::{Probe, TreeId, TreeRead, TreeWrite};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
@@ -77,6 +77,38 @@ impl SupersededEvent {
     }
 }
 
+/// What a step of a [`Purger`] is about to read.
+#[derive(Debug)]
+pub struct PurgeReads {
+    /// The first event that it gathers.
+    gathered: Option<Revision>,
+    compacted: i64,
+    events: usize,
+    removed: Vec<SupersededEvent>,
+}
+
+impl PurgeReads {
+    /// Makes the look-ups of the step.
+    pub fn probe(&self, tree: &Probe<'_>) {
+        let _ = Purger::open(tree);
+        if let Some(from) = self.gathered {
+            let _ = Purger::default().gather_from(tree, from, self.compacted, self.events);
+        }
+        let positions = self.removed.iter().map(|dead| dead.revision().to_key());
+        let positions: Vec<_> = positions.collect();
+        let positions: Vec<&[u8]> = positions.iter().map(|key| &key[..]).collect();
+        tree.removal(TreeId::Revision, &positions);
+        let deletes = self.removed.iter().filter(|dead| dead.bytes == 0);
+        let key_of = |dead: &SupersededEvent| {
+            let event = tree.get(TreeId::Revision, &dead.revision().to_key());
+            Some(EventView::decode(dead.revision(), event.ok()??).ok()?.key)
+        };
+        let mut keys: Vec<&[u8]> = deletes.take(DELETES_MAX).filter_map(key_of).collect();
+        keys.sort_unstable();
+        tree.removal(TreeId::Key, &keys);
+    }
+}
+
 /// Removes the events that compactions have made unreadable.
 ///
 /// [`Purger::gather`] and [`Purger::remove`] are called in turn, with a limit on the work of each
@@ -114,6 +146,38 @@ impl Purger {
         start.max(Revision::first(1))
     }
 
+    /// Returns the event with which [`Purger::gather`] continues.
+    fn next_gathered(&self, meta: &Meta) -> Revision {
+        match self.gathered {
+            Some((next, compacted)) if compacted == meta.compacted => next,
+            // There was another compaction since the last call, so deletes at the previous
+            // compacted revision can be removed now.
+            Some((next, compacted)) => next.min(Revision::first(compacted.max(0))),
+            None => self.start(meta),
+        }
+    }
+
+    /// Returns whether the last call of [`Purger::gather`] has completed a batch that is not removed
+    /// yet.
+    pub fn has_batch(&self) -> bool {
+        let is_at_end = |(next, compacted): (Revision, i64)| next.main > compacted;
+        self.removing.is_some() || self.dead.len() >= BATCH || self.gathered.is_some_and(is_at_end)
+    }
+
+    /// Returns what the next step with this many events reads.
+    pub fn next_reads(&mut self, meta: &Meta, events: usize) -> PurgeReads {
+        let count = if self.has_batch() { events } else { 0 };
+        // A heap shows its order only to those who take from it.
+        let removed: Vec<_> = (0..count).map_while(|_| Some(self.dead.pop()?.0)).collect();
+        self.dead.extend(removed.iter().copied().map(Reverse));
+        PurgeReads {
+            gathered: (self.removing.is_none()).then(|| self.next_gathered(meta)),
+            compacted: meta.compacted,
+            events,
+            removed,
+        }
+    }
+
     /// Reads up to `events` events to find what they superseded. Returns whether the batch is
     /// complete: then call [`Purger::remove`] next, with the same `meta`.
     pub fn gather(
@@ -125,16 +189,10 @@ impl Purger {
         if self.removing.is_some() {
             return Ok(true);
         }
-        let from = match self.gathered {
-            Some((next, compacted)) if compacted == meta.compacted => next,
-            // There was another compaction since the last call, so deletes at the previous
-            // compacted revision can be removed now.
-            Some((next, compacted)) => next.min(Revision::first(compacted.max(0))),
-            None => self.start(meta),
-        };
+        let from = self.next_gathered(meta);
         let next = self.gather_from(tree, from, meta.compacted, events)?;
         self.gathered = Some((next, meta.compacted));
-        Ok(next.main > meta.compacted || self.dead.len() >= BATCH)
+        Ok(self.has_batch())
     }
 
     /// Reads the next events of the batch; returns where to continue.

@@ -11,7 +11,7 @@ mod tests;
 use super::error::Error;
 use super::meta::Meta;
 use super::state::{self, StateKind};
-use crate::tree::{TreeId, TreeRead, TreeWrite};
+use crate::tree::{Probe, TreeId, TreeRead, TreeWrite};
 use rkyv::rancor::Failure;
 
 /// The bytes that a lease adds to [`Meta::live_bytes`].
@@ -196,6 +196,15 @@ pub fn keys(
         &prefix,
         &mut |name, _| visit(&name[prefix.len()..]),
     )
+}
+
+/// Makes the look-ups of detaching these keys, each from the lease with its id.
+pub fn probe_detach(tree: &Probe<'_>, keys: &[(i64, Vec<u8>)]) {
+    let name = |(id, key): &(i64, Vec<u8>)| StateKind::LEASE_KEY.key(&key_name(*id, key));
+    let mut names: Vec<_> = keys.iter().map(name).collect();
+    names.sort_unstable();
+    let names: Vec<&[u8]> = names.iter().map(Vec::as_slice).collect();
+    tree.removal(TreeId::State, &names);
 }
 
 /// Returns the first key of a lease that is not before `from`.

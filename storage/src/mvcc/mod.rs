@@ -37,7 +37,7 @@ mod varint;
 mod write;
 
 pub use check::check;
-pub use compact::{Purger, compact, compact_step};
+pub use compact::{PurgeReads, Purger, compact, compact_step};
 pub use count::KeyCounter;
 pub use error::Error;
 pub use event::{Event, KeyMetadata, KeyValue};

@@ -6,10 +6,11 @@
 #![forbid(unsafe_code)]
 
 use super::api::{Interval, ScanMode, TreeError, TreeId, TreeRead};
+use super::edit::{MOVED_LEN_MAX, PACK_LEAVES};
 use super::memory::{Frames, PinnedPages, Snapshot};
-use super::page_source::{Link, PageSource};
+use super::page_source::{Link, PageSource, child_page, root_page};
 use super::read;
-use crate::page::{Page, PageId, PageRange, Run};
+use crate::page::{KeyBounds, Page, PageId, PageRange, Run};
 use std::cell::{Cell, RefCell};
 
 /// How many missing pages a scan records: the one at which it has failed, and those that follow.
@@ -23,6 +24,9 @@ const fn pages_ahead(tree: TreeId) -> u64 {
 
 /// How many pages a scan looks at to find these.
 const VISITS_AHEAD: u64 = 2048;
+
+/// How many pages the probe of a removal looks at.
+const REMOVAL_VISITS: u64 = 1024;
 
 /// A probe ends when it has found this many missing pages, so that one load stays short.
 const MISSING_PAGES_MAX: u64 = 1024;
@@ -85,6 +89,12 @@ impl<'s> Probe<'s> {
         self.visits_left.get()
     }
 
+    /// Counts other work of the caller as this many looks at a page.
+    pub fn spend(&self, visits: u64) {
+        self.visits_left
+            .set(self.visits_left().saturating_sub(visits));
+    }
+
     /// Returns how often the kernel was asked whether pages are in memory.
     pub fn questions(&self) -> u64 {
         self.questions.get()
@@ -93,6 +103,48 @@ impl<'s> Probe<'s> {
     /// Returns the pages that are not in memory; some may be listed several times.
     pub fn into_missing(self) -> Vec<PageRange> {
         self.missing.into_inner()
+    }
+
+    /// Looks at what the removal of these ascending keys may read: their paths, the neighbours with
+    /// which these pages may merge, and the long values that may move. Leaves out the last keys if they
+    /// are scattered over more pages than one turn changes.
+    pub fn removal(&self, tree: TreeId, keys: &[&[u8]]) {
+        if let Ok(Some(top)) = root_page(self, &self.snapshot.roots()[tree as usize]) {
+            let kept = self.visits_left().saturating_sub(REMOVAL_VISITS);
+            self.spend(kept);
+            self.removal_below(top, keys);
+            self.visits_left.set(self.visits_left() + kept);
+        }
+    }
+
+    /// Recursion is bounded by the level, which falls with each step.
+    fn removal_below(&self, page: &Page, keys: &[&[u8]]) {
+        let (load, bounds) = (|run| self.run(page, run), KeyBounds::default());
+        let around = |at: usize, reach| at.saturating_sub(reach)..page.count().min(at + reach + 1);
+        if page.is_leaf() {
+            let cells = (keys.iter()).filter_map(|key| page.find(key, bounds, &load).ok()?.ok());
+            cells
+                .flat_map(|cell| around(cell, 1))
+                .filter(|cell| keys.binary_search(&page.stored_key(*cell)).is_err())
+                .filter_map(|cell| page.value_run(cell))
+                .filter(|run| run.len <= MOVED_LEN_MAX)
+                .for_each(|run| drop(self.check(run.pages())));
+            return;
+        }
+        let slot_of = |key: &[u8]| page.find_child(key, bounds, &load).unwrap_or(0);
+        let reach = if page.level() == 1 { PACK_LEAVES } else { 1 };
+        let mut unseen = 0;
+        for keys in keys.chunk_by(|left, right| slot_of(left) == slot_of(right)) {
+            let slot = slot_of(keys[0]);
+            let neighbours = around(slot, reach);
+            for at in neighbours.start.max(unseen)..neighbours.end {
+                let _ = self.check(PageRange::new(page.child(at).page.id, 1));
+            }
+            unseen = neighbours.end;
+            if let Ok(child) = child_page(self, page, slot) {
+                self.removal_below(child, keys);
+            }
+        }
     }
 
     fn check(&self, pages: PageRange) -> Result<(), TreeError> {

@@ -5,6 +5,7 @@ mod checkpoint_schedule;
 mod entry_queue;
 mod expected_growth;
 mod front_readers;
+mod page_waits;
 mod purge_throttle;
 mod reply_target;
 mod responses;
@@ -17,26 +18,27 @@ use self::checkpoint_schedule::CheckpointSchedule;
 use self::entry_queue::EntryQueue;
 use self::expected_growth::ExpectedGrowth;
 use self::front_readers::FrontReaders;
+use self::page_waits::{PageWaits, Work};
 use self::purge_throttle::PurgeThrottle;
 use self::reply_target::ReplyTarget;
 use self::responses::Responses;
 use self::trial::FittingCommands;
 use super::config::ReplicaConfig;
 use crate::api::Error;
-use crate::apply::{Outcome, RosterChange, Store};
+use crate::apply::{LargeChange, Outcome, RosterChange, SpaceEstimate, Store};
 use crate::auth::AuthState;
 use crate::consensus::{Committed, RaftCore, RecoveredLog};
 use crate::limits;
 use crate::node::fatal::Fatal;
 use crate::node::history::hash_change;
-use crate::node::loading::{Loading, PageWait, probes};
+use crate::node::loading::probes;
 use crate::node::messages::{FrontId, LogRetention, ReplicaOutput};
 use crate::propose::command::Batch;
 use bytes::Bytes;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::CheckpointDone;
-use quoin_storage::tree::{Probe, Reader};
+use quoin_storage::tree::Probe;
 use std::collections::VecDeque;
 
 /// The applier; see the module.
@@ -51,11 +53,7 @@ pub struct Applier {
     pub readers: FrontReaders,
     pub checkpoints: CheckpointSchedule,
     growth: ExpectedGrowth,
-    /// Reads the store for probes; without it nothing is probed.
-    pub reader: Option<Reader>,
-    pub loading: Loading,
-    /// The pages that the queued entries wait for.
-    wait: PageWait,
+    pub pages: PageWaits,
     /// The last entry of the log at the start. An earlier process may have applied it.
     recovered_index: u64,
     /// The index up to which the log was last asked to drop entries.
@@ -76,9 +74,7 @@ impl Applier {
         Applier {
             growth: ExpectedGrowth::new(machine.meta().compacted),
             machine,
-            reader: None,
-            loading: Loading::default(),
-            wait: PageWait::default(),
+            pages: PageWaits::default(),
             entries: EntryQueue::new(config),
             outcomes: Vec::new(),
             responses: Responses::new(config.fronts),
@@ -128,15 +124,17 @@ impl Applier {
             return Ok(false);
         }
         let entries = self.entries.decode()?;
-        // A command that takes several turns has changes that a probe does not see, and its responses
-        // are kept until its last turn.
+        // A probe does not see the changes of a suspended command, but these are in memory.
+        let probe = |view: &View<'_, Probe<'_>>| match self.machine.remaining_keys() {
+            Some(keys) => probes::remaining(view, keys),
+            None if self.machine.is_paused() => {}
+            None => probes::entries(view, &entries),
+        };
+        if self.pages.must_wait(Work::Entries, now_ns, probe) {
+            return Ok(false);
+        }
+        // The responses of a suspended command are kept until its last turn.
         if !self.machine.is_paused() {
-            let probe = |view: &View<'_, Probe<'_>>| probes::entries(view, &entries);
-            if let Some(reader) = &self.reader
-                && (self.loading).must_wait(&mut self.wait, (reader, now_ns), probe)
-            {
-                return Ok(false);
-            }
             self.responses.begin_turn();
         }
         self.machine
@@ -166,7 +164,7 @@ impl Applier {
 
     /// Returns whether the queued entries wait for pages that are not in memory.
     pub fn waits_for_pages(&self) -> bool {
-        !self.loading.has_ended(self.wait)
+        self.pages.waits(Work::Entries)
     }
 
     // ---- responses
@@ -223,6 +221,13 @@ impl Applier {
             self.purge.writes_in_flight(now_ns);
         }
         while self.next_purge_ns(log_full, raft) <= now_ns {
+            let (machine, events) = (&mut self.machine, self.purge.events);
+            let probe = |view: &View<'_, Probe<'_>>| {
+                probes::purge(view, &machine.purge_reads(events), events);
+            };
+            if self.pages.must_wait(Work::Purge, now_ns, probe) {
+                break;
+            }
             self.purge.run(&mut self.machine, now_ns)?;
             if !self.purge.is_paced(log_full || self.is_full()) {
                 break;
@@ -236,7 +241,8 @@ impl Applier {
     pub fn next_purge_ns(&self, log_full: bool, raft: &RaftCore) -> u64 {
         // On a full disk, entries in the log rely on the space that was free when they were
         // admitted, so the purge must not use any before they are applied.
-        match self.machine.has_purge_work() && !self.needs_last_space(raft) {
+        let waits = self.needs_last_space(raft) || self.pages.waits(Work::Purge);
+        match self.machine.has_purge_work() && !waits {
             true => (self.purge.next_ns(log_full || self.is_full())).unwrap_or(u64::MAX),
             false => u64::MAX,
         }
@@ -274,6 +280,32 @@ impl Applier {
             self.recommit();
         }
         self.checkpoints.request();
+    }
+
+    /// Like [`crate::apply::StateMachine::estimate_space`], but makes no progress until the pages are
+    /// in memory.
+    pub fn estimate_space(
+        &mut self,
+        changes: &[LargeChange<'_>],
+        pending_len: usize,
+        estimate: &mut SpaceEstimate,
+        steps: &mut u64,
+        now_ns: u64,
+    ) -> Result<bool, Fatal> {
+        let probe = |view: &View<'_, Probe<'_>>| {
+            let (mut estimate, mut steps) = (estimate.clone(), *steps);
+            let _ = estimate.advance(view.tree(), changes, pending_len, &mut steps);
+        };
+        if self.pages.must_wait(Work::Estimate, now_ns, probe) {
+            return Ok(false);
+        }
+        let is_complete = (self.machine).estimate_space(changes, pending_len, estimate, steps);
+        is_complete.map_err(Fatal::Store)
+    }
+
+    /// Returns whether such an estimate waits for pages.
+    pub fn estimate_waits(&self) -> bool {
+        self.pages.waits(Work::Estimate)
     }
 
     /// Returns how many of these batches can be applied without using the part of the reserve that

@@ -21,7 +21,7 @@ use crate::node::replica::config::ReplicaConfig;
 #[derive(Debug, Default)]
 pub struct PurgeThrottle {
     /// The maximum number of events that one slice removes.
-    events: usize,
+    pub events: usize,
     /// The time to wait after a slice that found no space.
     retry_after_ns: u64,
     /// Bytes of pages that the purge has changed since the last checkpoint began.

@@ -118,9 +118,8 @@ impl ExpiryCheck {
     ) -> Result<(), Fatal> {
         let keys = [LargeChange::RevokeLease(lease.id)];
         let mut steps = limits::APPLY_STEPS_PER_TURN;
-        let is_complete = (applier.machine)
-            .estimate_space(&keys, 0, &mut self.estimate, &mut steps)
-            .map_err(Fatal::Store)?;
+        let is_complete =
+            applier.estimate_space(&keys, 0, &mut self.estimate, &mut steps, now_ns)?;
         self.estimated_ns = is_complete.then_some(now_ns);
         Ok(())
     }

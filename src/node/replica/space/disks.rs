@@ -64,11 +64,13 @@ impl Disks {
         let store = machine.store();
         let needs_checkpoint =
             needs_checkpoint && (store.is_checkpointing() || !store.is_checkpoint_blocked());
+        let needs_pages = applier.waits_for_pages() || applier.estimate_waits();
         let (is_waiting, progress) = match needs_checkpoint {
             true => (
                 has_entries || has_writes,
                 Progress::CheckpointWrites(store.checkpoint_writes()),
             ),
+            false if needs_pages => (true, Progress::Loads(applier.pages.loading.ended())),
             // A command that takes several turns is progress, too.
             false => (
                 has_entries && !machine.is_paused(),
@@ -77,6 +79,6 @@ impl Disks {
         };
         self.stall
             .review(is_waiting, progress, config.tick_ns, now_ns);
-        (needs_checkpoint || applier.waits_for_pages()) && self.has_stalled(config.election_ns())
+        (needs_checkpoint || needs_pages) && self.has_stalled(config.election_ns())
     }
 }

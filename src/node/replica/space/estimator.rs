@@ -26,6 +26,7 @@ impl SpaceEstimator {
         longest_command: usize,
         applier: &mut Applier,
         steps: &mut u64,
+        now_ns: u64,
     ) -> Result<Option<u64>, Fatal> {
         let id = Some(batch.id);
         if self.batch != id {
@@ -36,7 +37,8 @@ impl SpaceEstimator {
             };
         }
         if !self.is_complete {
-            self.is_complete = self.continue_with(batch, longest_command, applier, steps)?;
+            self.is_complete =
+                self.continue_with(batch, longest_command, applier, steps, now_ns)?;
         }
         Ok(self.is_complete.then_some(self.estimate.bytes))
     }
@@ -52,6 +54,7 @@ impl SpaceEstimator {
         longest_command: usize,
         applier: &mut Applier,
         steps: &mut u64,
+        now_ns: u64,
     ) -> Result<bool, Fatal> {
         // A command that cannot be decoded is reported when it is applied.
         let decoded = Batch::decode(&batch.bytes).ok();
@@ -68,9 +71,7 @@ impl SpaceEstimator {
             return Ok(false);
         }
         // A value is never longer than the command that contains it.
-        (applier.machine)
-            .estimate_space(&changes, longest_command, &mut self.estimate, steps)
-            .map_err(Fatal::Store)
+        applier.estimate_space(&changes, longest_command, &mut self.estimate, steps, now_ns)
     }
 }
 

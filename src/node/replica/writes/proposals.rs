@@ -291,7 +291,7 @@ impl Proposals {
         let count = if log_full || applier.is_full() {
             self.count_freeing(raft, applier)?
         } else {
-            let count = self.count_fitting_reserve(raft, applier)?;
+            let count = self.count_fitting_reserve(raft, applier, now_ns)?;
             if count > 0 {
                 self.space_wait = SpaceWait::Off;
             }

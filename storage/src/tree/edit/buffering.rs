@@ -40,7 +40,7 @@ impl TreeEditor {
         }
         state.current.set(0);
         state.freed_before.set(self.freed.len());
-        self.find_cells(keys, &mut found);
+        self.find_bufferable(keys, &mut found);
         let buffers = found.iter().filter_map(|&(id, cell)| {
             Some((self.owner.frames().buffer_of(self.recent(id)?)?, cell))
         });
@@ -51,7 +51,7 @@ impl TreeEditor {
     }
 
     /// Finds the cells of those keys whose leaves may get a buffer. It reads only pages in memory.
-    fn find_cells(&self, keys: &[&[u8]], found: &mut Vec<(PageId, usize)>) {
+    fn find_bufferable(&self, keys: &[&[u8]], found: &mut Vec<(PageId, usize)>) {
         let root = &self.roots[KEYS];
         let Some(top) = root.page.and_then(|top| self.recent(top.id)) else {
             return;

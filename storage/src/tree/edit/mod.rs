@@ -16,3 +16,5 @@ mod runs;
 mod spill;
 
 pub use editor::TreeEditor;
+pub(super) use leaf_plan::PACK_LEAVES;
+pub(super) use runs::MOVED_LEN_MAX;

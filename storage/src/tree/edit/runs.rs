@@ -22,7 +22,7 @@ use std::ops::Range;
 const SHARED_LEN_MAX: usize = 32 << 10;
 /// Values longer than this are not moved after the removal of their neighbours, because they leave
 /// little of their pages unused.
-const MOVED_LEN_MAX: u32 = 16 << 10;
+pub const MOVED_LEN_MAX: u32 = 16 << 10;
 /// Number of pages that must still be available after a long key or value is written. The rest of
 /// the change needs them to copy and split the pages of a path, and must not fail.
 const PATH_PAGES: u64 = 64;

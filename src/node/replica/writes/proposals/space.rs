@@ -126,6 +126,7 @@ impl Proposals {
         &mut self,
         raft: &RaftCore,
         applier: &mut Applier,
+        now_ns: u64,
     ) -> Result<usize, Fatal> {
         if self.space_wait == SpaceWait::Checkpoint {
             return Ok(0);
@@ -146,7 +147,8 @@ impl Proposals {
         for batch in self.in_flight.queued() {
             let longest_command = self.longest_command.max(batch.longest_command);
             let estimator = &mut self.space_estimator;
-            let estimate = estimator.estimate(batch, longest_command, applier, &mut steps)?;
+            let estimate =
+                estimator.estimate(batch, longest_command, applier, &mut steps, now_ns)?;
             let Some(large_change_bytes) = estimate else {
                 return Ok(fit);
             };

@@ -1,0 +1,50 @@
+//! The applier's work that waits for pages that are not in memory.
+
+use crate::node::loading::{Loading, PageWait};
+use quoin_storage::mvcc::View;
+use quoin_storage::tree::{Probe, Reader};
+
+/// The kinds of work. Each goes on while another one waits.
+#[derive(Debug, Clone, Copy)]
+pub enum Work {
+    /// Applying the queued entries.
+    Entries,
+    /// Estimating the space for a large change.
+    Estimate,
+    Purge,
+}
+
+/// What each kind of work waits for.
+#[derive(Default)]
+pub struct PageWaits {
+    /// Reads the store for probes; without it nothing is probed.
+    pub reader: Option<Reader>,
+    pub loading: Loading,
+    waits: [PageWait; 3],
+}
+
+impl PageWaits {
+    /// See [`Loading::end_load`].
+    pub fn end_load(&mut self, is_read: bool, now_ns: u64) {
+        self.loading.end_load(is_read, now_ns);
+    }
+
+    /// Returns whether the work waits for a load that has not ended.
+    pub fn waits(&self, work: Work) -> bool {
+        !self.loading.has_ended(self.waits[work as usize])
+    }
+
+    /// Returns whether the work has to wait. `probe` makes its look-ups.
+    pub fn must_wait(
+        &mut self,
+        work: Work,
+        now_ns: u64,
+        probe: impl FnMut(&View<'_, Probe<'_>>),
+    ) -> bool {
+        self.waits(work)
+            || self.reader.as_ref().is_some_and(|reader| {
+                let wait = &mut self.waits[work as usize];
+                self.loading.must_wait(wait, (reader, now_ns), probe)
+            })
+    }
+}
