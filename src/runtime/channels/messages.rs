@@ -34,10 +34,6 @@ pub enum WorkerInput {
     Replica(ReplicaInput),
     /// For the front.
     Front(FrontInput),
-    /// A clock tick. Each worker receives one every [`limits::TICK_MS`].
-    ///
-    /// [`limits::TICK_MS`]: crate::limits::TICK_MS
-    Tick,
     /// Accept connections from these listeners and distribute them among the fronts.
     Listen(Vec<Listener>),
     /// A new connection, assigned to this front.

@@ -32,8 +32,6 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::thread;
-use std::time::Duration;
 
 /// The running threads, as the main thread uses them.
 pub struct RunningThreads {
@@ -95,7 +93,6 @@ pub fn start(
     let audit = node.audit.map(start_audit).transpose()?;
     let records = audit.as_ref().map(|audit| Arc::clone(&audit.records));
     starter.start_tree_threads(receivers.checkpoints, records.clone())?;
-    let mut running = Vec::new();
     let mut replica = node.replica;
     replica.probe_with(node.tree.reader().expect("the first readers have slots"));
     let mut replica = Some(replica);
@@ -117,9 +114,7 @@ pub fn start(
             clock,
         };
         start_worker(executor, parts)?;
-        running.push(sender);
     }
-    start_thread("quoin-clock", &[], move || send_ticks(&running))?;
     Ok(RunningThreads {
         events: receivers.events,
         replica: senders.replica,
@@ -294,17 +289,6 @@ impl Starter<'_> {
         start_thread("quoin-scrub", &self.placement.background_cores, move || {
             thread.run();
         })
-    }
-}
-
-/// Sends a tick to all workers, for the life of the process.
-fn send_ticks(inboxes: &[Sender<WorkerInput>]) {
-    loop {
-        thread::sleep(Duration::from_millis(limits::TICK_MS));
-        for inbox in inboxes {
-            // A worker whose inbox is full has enough ticks waiting.
-            let _ = inbox.try_send(WorkerInput::Tick);
-        }
     }
 }
 

@@ -17,6 +17,10 @@ use std::time::{Duration, Instant};
 /// The rate is higher while pages change faster: see [`write_rate`] and [`Pacing`].
 const BYTES_PER_SECOND: u64 = 32 << 20;
 
+/// With fewer bytes of changed pages, the prepared memory is checked only after [`IDLE_PAUSE`].
+const IDLE_BYTES: u64 = 1 << 20;
+const IDLE_PAUSE: Duration = Duration::from_millis(250);
+
 /// The thread and its queues.
 pub struct CheckpointThread {
     pub jobs: Receiver<Box<CheckpointJob>>,
@@ -34,8 +38,11 @@ impl CheckpointThread {
         let mut jobs = Vec::new();
         let mut last: Option<Instant> = None;
         loop {
-            self.tree.prepare_memory();
-            let wait = Duration::from_millis(limits::TICK_MS);
+            let was_short = self.tree.prepare_memory();
+            let wait = match self.metrics.replica().unflushed_bytes < IDLE_BYTES && !was_short {
+                true => IDLE_PAUSE,
+                false => Duration::from_millis(limits::TICK_MS),
+            };
             self.jobs.wait_take(&mut jobs, Some(wait));
             for job in jobs.drain(..) {
                 let since_last = last.map_or(Duration::MAX, |last| last.elapsed());

@@ -47,6 +47,8 @@ use std::time::Duration;
 // members, and each snapshot for another member.
 const _: () = assert!(READERS_MAX >= 2 * limits::FRONTS_MAX as usize);
 
+const TICK_NS: u64 = limits::TICK_MS * 1_000_000;
+
 /// The parts from which a worker is created, on its own thread.
 pub struct WorkerParts {
     /// The settings of the front, if the worker has one.
@@ -98,8 +100,7 @@ pub struct Worker {
     lone_writer: LoneWriter,
     /// Whether this turn has sent an append to the log, and has no output for any connection.
     awaits_log: bool,
-    tick_due: bool,
-    last_tick_ns: u64,
+    last_tick_ns: Option<u64>,
     has_stopped: bool,
 }
 
@@ -156,8 +157,7 @@ impl Worker {
             local_reads_ended: 0,
             lone_writer: LoneWriter::default(),
             awaits_log: false,
-            tick_due: false,
-            last_tick_ns: 0,
+            last_tick_ns: None,
             has_stopped: false,
         };
         if let (Some(context), Some(_)) = (&worker.front, &worker.audit) {
@@ -194,13 +194,18 @@ impl Worker {
         // and clients would wait for all background work that fits in that time. So the replica's
         // next turn comes after such a poll, and clients wait for one slice of that work.
         let mut next_replica_turn = WakeAfterPoll::default();
+        let mut next_tick = WakeAfterPoll::default();
         poll_fn(|cx| {
             if let Some(context) = &self.front {
                 context.signal.begin_turn(cx);
             }
             socket::submit_writes();
             self.inbox.take(&mut inputs);
+            let last_tick_ns = self.last_tick_ns;
             let unfinished = self.turn(&mut inputs);
+            if self.last_tick_ns != last_tick_ns {
+                next_tick.request(cx, Duration::from_nanos(TICK_NS));
+            }
             match unfinished.replica {
                 Some(delay) => next_replica_turn.request(cx, delay),
                 None => next_replica_turn.cancel(),
@@ -226,7 +231,10 @@ impl Worker {
             self.handle(input, now_ns);
         }
         // After a stall, several ticks count as one.
-        if std::mem::take(&mut self.tick_due) {
+        if self
+            .last_tick_ns
+            .is_none_or(|last_ns| now_ns >= last_ns + TICK_NS)
+        {
             self.tick(now_ns);
         }
         self.send_requests(now_ns);
@@ -256,7 +264,6 @@ impl Worker {
         match input {
             WorkerInput::Replica(input) => self.replica.send(input, now_ns),
             WorkerInput::Front(input) => self.step_front(input, now_ns),
-            WorkerInput::Tick => self.tick_due = true,
             WorkerInput::Connection(accepted) => serve::serve(self.own_front(), accepted),
             WorkerInput::Listen(listeners) => self.accept_connections(listeners),
             WorkerInput::Stop => {
@@ -508,9 +515,9 @@ impl Worker {
     }
 
     fn tick(&mut self, now_ns: u64) {
-        let last_ns = std::mem::replace(&mut self.last_tick_ns, now_ns);
+        let last_ns = self.last_tick_ns.replace(now_ns).unwrap_or(0);
         if last_ns != 0 {
-            let late_ns = (now_ns - last_ns).saturating_sub(limits::TICK_MS * 1_000_000);
+            let late_ns = (now_ns - last_ns).saturating_sub(TICK_NS);
             self.counters.tick_delay.record(late_ns);
             if late_ns > limits::LATE_TICK_MS * 1_000_000 {
                 crate::log_warn!(

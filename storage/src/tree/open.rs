@@ -43,9 +43,10 @@ impl TreeHandle {
 
     /// Prepares some memory for the pages that the writer will change, unless enough is prepared.
     /// The first access to new memory can take milliseconds, above all in a virtual machine, so a
-    /// thread other than the writer's should call this from time to time.
-    pub fn prepare_memory(&self) {
-        self.frames.prepare_chunk();
+    /// thread other than the writer's should call this from time to time. Returns whether there was too
+    /// little.
+    pub fn prepare_memory(&self) -> bool {
+        self.frames.prepare_chunk()
     }
 }
 

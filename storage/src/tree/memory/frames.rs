@@ -140,12 +140,14 @@ impl Frames {
         lock(&self.memory).extend(memory);
     }
 
-    /// Prepares a chunk of frames, unless there are enough.
-    pub fn prepare_chunk(&self) {
-        if lock(&self.prepared).len() < PREPARED_CHUNKS {
+    /// Prepares a chunk of frames, unless there are enough; returns whether it has.
+    pub fn prepare_chunk(&self) -> bool {
+        let is_short = lock(&self.prepared).len() < PREPARED_CHUNKS;
+        if is_short {
             let chunk = Memory::chunk();
             lock(&self.prepared).push(chunk);
         }
+        is_short
     }
 
     /// Returns a chunk of frames, which is allocated now if none was prepared.
