@@ -126,6 +126,10 @@ pub struct Config {
     /// The number of workers with fronts, in addition to the worker of the replica; 0 means one
     /// worker for both. `None` chooses by the number of cores.
     pub fronts: Option<u16>,
+    /// Whether workers poll for work instead of sleeping.
+    pub polls: bool,
+    /// Whether the tree file is locked in memory.
+    pub locks_memory: bool,
     /// How to access sockets and the log; `None` chooses io_uring if this process may use it.
     pub io_backend: Option<IoBackend>,
     /// Messages about the flags, for the log.

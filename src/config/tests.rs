@@ -113,7 +113,7 @@ fn flags_without_effect_are_accepted_and_logged_once() {
 fn unsupported_flags_cause_a_warning() {
     let config = config(&[
         "--enable-pprof",
-        "--memory-mlock=false",
+        "--enable-log-rotation=false",
         "--unsafe-no-fsync",
     ]);
     let told = notices(&config);

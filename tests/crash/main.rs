@@ -26,6 +26,8 @@ mod two_users;
 
 mod stored_users;
 
+mod bare_metal;
+
 mod cluster;
 
 mod changed_pages;

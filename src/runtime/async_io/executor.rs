@@ -1,6 +1,6 @@
 //! Starts executors: threads that run tasks, each usually pinned to a core.
 
-use super::reactor::Reactor;
+use super::reactor::{POLLS_PER_YIELD, Reactor};
 use super::{BACKEND, IoBackend};
 use crate::runtime::async_io::ring::Ring;
 use crate::runtime::machine::os;
@@ -34,6 +34,8 @@ pub struct ExecutorSettings {
     /// How long the executor runs ready tasks before it polls its sockets and the messages of other
     /// threads. The epoll executor counts the tasks instead.
     pub preempt: Duration,
+    /// Whether the thread polls instead of sleeping when no task is ready.
+    pub polls: bool,
 }
 
 /// Creates the first task of an executor, on its thread.
@@ -117,10 +119,17 @@ impl Runtime {
         match backend {
             IoBackend::IoUring => {
                 let executor = new_glommio()?;
-                let reactor = Reactor::install(Ring::new()?, settings.preempt, helper_cores)?;
+                let mut reactor = Reactor::install(Ring::new()?, settings.preempt, helper_cores)?;
+                reactor.polls = settings.polls;
                 Ok(Runtime::IoUring(executor, reactor))
             }
-            IoBackend::Epoll => new_tokio(helper_cores).map(Runtime::Epoll),
+            IoBackend::Epoll => {
+                let runtime = new_tokio(helper_cores)?;
+                if settings.polls {
+                    runtime.spawn_local(stay_awake());
+                }
+                Ok(Runtime::Epoll(runtime))
+            }
         }
     }
 
@@ -132,6 +141,16 @@ impl Runtime {
             Runtime::Epoll(runtime) => runtime.block_on(runtime.spawn_local(main()))?,
         }
         Ok(())
+    }
+}
+
+/// Keeps the epoll executor from sleeping: before it continues a task that yields, it only polls.
+async fn stay_awake() {
+    loop {
+        for _ in 0..POLLS_PER_YIELD {
+            tokio::task::yield_now().await;
+        }
+        thread::yield_now();
     }
 }
 
@@ -174,6 +193,7 @@ where
         name: "test",
         core: Some(os::allowed_cores().unwrap()[0]),
         preempt: Duration::from_millis(2),
+        polls: false,
     };
     let (sender, result) = mpsc::channel();
     let main = move || async move { sender.send(main().await).unwrap() };

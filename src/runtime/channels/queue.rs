@@ -12,7 +12,7 @@ use crate::runtime::async_io::task::store_waker;
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 struct Inner<T> {
     items: VecDeque<T>,
@@ -47,6 +47,7 @@ pub struct Sender<T> {
 /// The receiving end of a queue.
 pub struct Receiver<T> {
     shared: Arc<Shared<T>>,
+    polls: bool,
 }
 
 /// The queue is full; contains the rejected item.
@@ -106,7 +107,13 @@ pub fn bounded<T>(bounds: QueueBounds) -> (Sender<T>, Receiver<T>) {
     let sender = Sender {
         shared: Arc::clone(&shared),
     };
-    (sender, Receiver { shared })
+    (
+        sender,
+        Receiver {
+            shared,
+            polls: false,
+        },
+    )
 }
 
 impl<T> Clone for Sender<T> {
@@ -177,6 +184,17 @@ impl<T> Sender<T> {
 }
 
 impl<T> Receiver<T> {
+    /// Sets whether [`Receiver::wait_take`] polls instead of sleeping.
+    pub fn polling(mut self, polls: bool) -> Receiver<T> {
+        self.polls = polls;
+        self
+    }
+
+    /// Returns whether it does.
+    pub fn polls(&self) -> bool {
+        self.polls
+    }
+
     /// Moves all waiting items to the end of `into`; returns whether there were any.
     pub fn take(&self, into: &mut Vec<T>) -> bool {
         self.shared.lock().drain(into)
@@ -196,6 +214,16 @@ impl<T> Receiver<T> {
     /// Blocks until an item arrives, or for at most `timeout`, and takes all of them; returns
     /// whether there were any.
     pub fn wait_take(&self, into: &mut Vec<T>, timeout: Option<Duration>) -> bool {
+        if self.polls {
+            let began = Instant::now();
+            while !self.take(into) {
+                if timeout.is_some_and(|timeout| began.elapsed() >= timeout) {
+                    return false;
+                }
+                std::thread::yield_now();
+            }
+            return true;
+        }
         let (mut inner, arrived) = (self.shared.lock(), &self.shared.arrived);
         inner.sleeping = true;
         let is_empty = |inner: &mut Inner<T>| inner.items.is_empty();
@@ -295,7 +323,12 @@ mod tests {
 
     #[test]
     fn a_thread_takes_everything_in_order() {
+        [false, true].into_iter().for_each(take_in_order);
+    }
+
+    fn take_in_order(polls: bool) {
         let (sender, receiver) = bounded(QueueBounds::items(0, 10_000));
+        let receiver = receiver.polling(polls);
         let thread = std::thread::spawn(move || {
             let mut got = Vec::new();
             while got.len() < 10_000 {

@@ -37,6 +37,14 @@ pub fn fronts_max() -> u16 {
     MemoryPlan::fronts_max(limit().0)
 }
 
+/// Returns how much of the tree file may be locked. With more, the kernel could have to end the
+/// process to find memory for requests.
+pub fn lockable_bytes() -> u64 {
+    // This raises the kernel's own limit as far as possible. A lock that fails is reported.
+    let _ = os::locked_memory_limit();
+    limit().0 / 2
+}
+
 /// Logs the memory and the budgets.
 pub fn log_plan(plan: &MemoryPlan) {
     let ((bytes, source), front) = (limit(), &plan.front);

@@ -59,7 +59,12 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
         check_first_start(config)?;
     }
     let auth = settings::auth(config, tokens::open(&config.auth)?)?;
-    let (placement, core_claim) = choose_placement(config, CgroupLimits::read().cores())?;
+    let cgroup = CgroupLimits::read();
+    let (mut placement, core_claim) = choose_placement(config, cgroup.cores())?;
+    if config.polls {
+        placement.start_polling();
+        requirements::warn_if_polling_harms(&placement, cgroup.cpu_millis);
+    }
     let addresses = [
         &config.listen_client,
         &config.listen_http,
@@ -84,8 +89,9 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     let listeners = listen::open(config, acceptor.as_ref())?;
     let disk = open_disk(&directories.data)?;
     let log_disk = directories.log.as_ref().map(open_disk).transpose()?;
+    let ring = io.ring.map(|ring| ring.polling(placement.log_polls()));
     let disks = Disks {
-        log: for_log(log_disk.unwrap_or_else(|| disk.clone()), io.ring),
+        log: for_log(log_disk.unwrap_or_else(|| disk.clone()), ring),
         data: Arc::new(disk),
     };
     let prepared = Prepared {
@@ -284,6 +290,10 @@ impl Node {
         directories.prepare_log(&mut member.identity, Steps::ALL)?;
         let store = Store::open(config, dir, disks, &mut member)?;
         guard(dir, member.identity.log_id);
+        if config.locks_memory {
+            let file = store.tree.page_file();
+            file.keep_in_memory(memory::lockable_bytes(), requirements::warn_of_unlocked);
+        }
         let (audit, recorder) = settings::open_audit(config, &member, &store)?.unzip();
         let boot = ids::random()?;
         let settings = settings::replica(config, &member, &store, boot, prepared.fronts);

@@ -5,6 +5,7 @@ use crate::data_dir::DataDir;
 use crate::limits::{DESCRIPTORS_RESERVED, MIB};
 use crate::runtime::async_io::executor::{ExecutorSettings, IdleExecutor};
 use crate::runtime::machine::os;
+use crate::runtime::threads::placement::Placement;
 use crate::start_error::{KERNEL_OLDEST, StartError};
 use quoin_storage::disk::{Feature, Ring, RingRefused};
 use quoin_storage::tree::TreeOptions;
@@ -135,6 +136,33 @@ pub fn warn_if_not_private(dir: &DataDir) -> Result<(), StartError> {
         );
     }
     Ok(())
+}
+
+/// Warns if threads that poll would take their time from others.
+pub fn warn_if_polling_harms(placement: &Placement, cpu_millis: Option<u64>) {
+    if let Some(harm) = placement.polling_harm(cpu_millis) {
+        crate::log_warn!(
+            "--poll may raise the latency, because {harm}; give the server more cores of its own with \
+             --cores, lower --fronts, or remove --poll"
+        );
+    }
+}
+
+/// Warns that only the first `bytes` of the tree file are locked. Without a `refusal` of the kernel,
+/// the server's own limit is reached.
+pub fn warn_of_unlocked(bytes: u64, refusal: Option<io::Error>) {
+    let reason = match refusal {
+        Some(error) => format!(
+            "the kernel refuses more (mlock2: {error}); allow it with 'ulimit -l unlimited' or \
+             LimitMEMLOCK=infinity"
+        ),
+        None => "that is half of the server's memory; give it more".to_owned(),
+    };
+    crate::log_warn!(
+        "--memory-mlock keeps only the first {} MiB of the tree file in memory, because {reason}, and \
+         restart the server",
+        bytes / MIB as u64
+    );
 }
 
 /// Warns if the disk is nearly full.

@@ -112,6 +112,7 @@ pub fn start(
             senders: senders.clone(),
             audit: audit.clone(),
             clock,
+            polls: placement.polls,
         };
         start_worker(executor, parts)?;
     }
@@ -233,7 +234,7 @@ impl Starter<'_> {
         let used = Arc::clone(&segment_bytes_used);
         let thread = LogThread::new(
             writer,
-            tasks,
+            tasks.polling(self.placement.log_polls()),
             replica,
             job_sender,
             used,

@@ -127,7 +127,7 @@ impl LogThread {
                 break requests;
             }
             let wait = Duration::from_nanos(wait_ns);
-            if self.group.is_settled() {
+            if self.group.is_settled() || self.work.polls() {
                 self.work.wait_take(work, Some(wait));
             } else {
                 // Sleep for the whole time: waking for each request would cost as much as the wait

@@ -52,6 +52,8 @@ pub struct Placement {
     pub workers: Vec<WorkerPlacement>,
     /// Whether the workers and the log thread stay on their cores.
     pub is_pinned: bool,
+    /// Whether the workers poll instead of sleeping.
+    pub polls: bool,
     /// The core of the log thread.
     pub log_core: usize,
     /// The cores for the threads that write checkpoints, prepare the log's segments, and check the
@@ -114,6 +116,7 @@ impl Placement {
         Placement {
             workers,
             is_pinned: true,
+            polls: false,
             log_core,
             background_cores,
         }
@@ -135,6 +138,49 @@ impl Placement {
         }
     }
 
+    /// Lets the workers poll. If they leave two cores, the log thread gets one for itself.
+    pub fn start_polling(&mut self) {
+        self.polls = true;
+        if let [_, .., last] = self.background_cores[..]
+            && self.is_pinned
+            && !self.has_worker(last)
+        {
+            self.log_core = last;
+            self.background_cores.pop();
+        }
+    }
+
+    fn has_worker(&self, core: usize) -> bool {
+        self.workers.iter().any(|worker| worker.core == core)
+    }
+
+    /// Returns whether the log thread polls, too: only on a core of its own.
+    pub fn log_polls(&self) -> bool {
+        let core = self.log_core;
+        self.polls && !self.has_worker(core) && !self.background_cores.contains(&core)
+    }
+
+    /// Returns why polling may do harm, if it may. `cpu_millis` is the limit of the control group, in
+    /// thousandths of a core.
+    pub fn polling_harm(&self, cpu_millis: Option<u64>) -> Option<&'static str> {
+        let polling = (self.workers.len() + usize::from(self.log_polls())) as u64;
+        if cpu_millis.is_some_and(|millis| millis < (polling + 1) * 1_000) {
+            Some(
+                "the control group limits the processor time, and stops all threads when it is used up",
+            )
+        } else if !self.is_pinned {
+            Some("the workers are not pinned, and share their cores with other programs")
+        } else if self
+            .background_cores
+            .iter()
+            .any(|core| self.has_worker(*core))
+        {
+            Some("no core is left for checkpoints and other threads")
+        } else {
+            None
+        }
+    }
+
     /// Returns the settings of the workers' executors, in the order of the workers.
     pub fn executors(&self) -> Vec<ExecutorSettings> {
         let settings = |(at, worker): (usize, &WorkerPlacement)| ExecutorSettings {
@@ -145,6 +191,7 @@ impl Placement {
             },
             core: self.is_pinned.then_some(worker.core),
             preempt: Duration::from_micros(limits::PREEMPT_US),
+            polls: self.polls,
         };
         self.workers.iter().enumerate().map(settings).collect()
     }
@@ -189,6 +236,24 @@ mod tests {
             [4, 4, 4, 7, 8]
         );
         assert_eq!(log_core(5, Some(4)), 4);
+    }
+
+    #[test]
+    fn the_log_thread_polls_only_on_a_core_of_its_own() {
+        let polling = |count, fronts| {
+            let mut placement = Placement::new(&[0, 1, 2, 3, 4][..count], fronts);
+            assert!(!placement.log_polls());
+            placement.start_polling();
+            placement
+        };
+        assert!((1..=5).all(|count| !polling(count, None).log_polls()));
+        let roomy = polling(5, Some(2));
+        assert!(roomy.log_polls());
+        assert_eq!((roomy.log_core, &roomy.background_cores[..]), (4, &[3][..]));
+        let harms = [1, 2, 3, 4].map(|count| polling(count, None).polling_harm(None).is_some());
+        assert_eq!(harms, [true, false, true, false]);
+        assert!(roomy.polling_harm(Some(4_500)).is_some());
+        assert!(roomy.polling_harm(Some(5_000)).is_none());
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! one message to each other worker, one wake-up to each connection that has something to send.
 
 use super::audit_threads::AuditThreads;
+use super::core_share::CoreShare;
 use super::senders::ThreadSenders;
 use crate::auth::passwords::PasswordJob;
 use crate::limits;
@@ -66,6 +67,8 @@ pub struct WorkerParts {
     pub helpers: Helpers,
     pub audit: Option<AuditThreads>,
     pub clock: Clock,
+    /// Whether its executor never sleeps.
+    pub polls: bool,
 }
 
 /// The queues of the threads that help the parts of a worker.
@@ -98,6 +101,8 @@ pub struct Worker {
     /// How many statuses without local reads the front has processed and not yet confirmed.
     local_reads_ended: u32,
     lone_writer: LoneWriter,
+    /// Present if the worker polls.
+    core_share: Option<CoreShare>,
     /// Whether this turn has sent an append to the log, and has no output for any connection.
     awaits_log: bool,
     last_tick_ns: Option<u64>,
@@ -156,6 +161,7 @@ impl Worker {
             accept_tasks: Vec::new(),
             local_reads_ended: 0,
             lone_writer: LoneWriter::default(),
+            core_share: parts.polls.then(CoreShare::default),
             awaits_log: false,
             last_tick_ns: None,
             has_stopped: false,
@@ -211,7 +217,7 @@ impl Worker {
                 None => next_replica_turn.cancel(),
             }
             let is_idle = !unfinished.front && unfinished.replica.is_none();
-            if std::mem::take(&mut self.awaits_log) && is_idle {
+            if std::mem::take(&mut self.awaits_log) && is_idle && self.core_share.is_none() {
                 self.lone_writer.wait(&self.inbox, &mut inputs);
             }
             let has_inputs = self.inbox.poll_take(cx, &mut inputs).is_ready() || !inputs.is_empty();
@@ -530,6 +536,9 @@ impl Worker {
         if begins_second {
             self.log_limit.begin_second();
             self.send_stats();
+            if let Some(share) = &mut self.core_share {
+                share.review(now_ns);
+            }
         }
         if let Some(context) = &self.front {
             context.tasks.tick(now_ns);

@@ -110,6 +110,11 @@ pub trait PageFile: Send + Sync {
     /// Bytes that are not written yet stay.
     fn evict(&self, _offset: u64, _len: u64) {}
 
+    /// Reads the file into memory and keeps it there as it grows, but only its first `bytes_max`
+    /// bytes. If some part is left out, `report` is called once: with the bytes that are kept, and
+    /// with the kernel's refusal if that is the reason.
+    fn keep_in_memory(&self, _bytes_max: u64, _report: fn(u64, Option<std::io::Error>)) {}
+
     /// Returns whether a read of the range through the map would not wait for the device; `true` if
     /// that is unknown.
     fn is_cached(&self, offset: u64, len: u64) -> bool;

@@ -156,6 +156,22 @@ impl Mapping {
         self.advise(offset, len, libc::MADV_DONTNEED);
     }
 
+    /// Sets whether the pages of a range stay in memory once they are mapped.
+    pub(super) fn set_locked(&self, offset: u64, len: u64, is_locked: bool) -> io::Result<()> {
+        let (start, len) = (self.whole_pages(offset, len)).ok_or(io::ErrorKind::InvalidInput)?;
+        let call = if is_locked {
+            libc::SYS_mlock2
+        } else {
+            libc::SYS_munlock
+        };
+        // SAFETY: the range lies inside the mapping, and neither call changes data. `munlock` has no
+        // third argument, and ignores it.
+        match unsafe { libc::syscall(call, start, len, libc::MLOCK_ONFAULT) } {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        }
+    }
+
     /// Gives advice that changes no data; returns whether the kernel has accepted it.
     fn advise(&self, offset: u64, len: u64, advice: i32) -> bool {
         // SAFETY: the range lies inside the mapping, and the advice changes no data.

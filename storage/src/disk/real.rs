@@ -6,6 +6,7 @@ mod address_space;
 mod direct_file;
 mod file_system;
 mod log_file;
+mod memory_lock;
 mod page_file;
 mod spare_file;
 #[cfg(test)]

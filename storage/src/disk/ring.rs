@@ -37,6 +37,7 @@ pub struct Ring {
     /// `None` while a write is in flight, and for good if the kernel did not report its end. So a
     /// completion always belongs to the write that waits for it.
     idle: Option<IoUring>,
+    polls: bool,
 }
 
 impl Ring {
@@ -49,10 +50,18 @@ impl Ring {
         ring.submit().map_err(refused("io_uring_enter"))?;
         let probed = ring.submitter().register_probe(&mut Probe::new());
         probed.map_err(refused("io_uring_register"))?;
-        Ok(Ring { idle: Some(ring) })
+        Ok(Ring {
+            idle: Some(ring),
+            polls: false,
+        })
     }
 
-    /// Writes `bytes` at `offset`, syncs them, and sleeps until both have ended.
+    /// Sets whether a write polls for its end instead of sleeping.
+    pub fn polling(self, polls: bool) -> Ring {
+        Ring { polls, ..self }
+    }
+
+    /// Writes `bytes` at `offset`, syncs them, and waits until both have ended.
     pub(super) fn write_durable(
         &mut self,
         file: &File,
@@ -79,7 +88,7 @@ impl Ring {
         // `bytes` alive. It only reads them, and the caller treats the written range as undefined.
         let pushed = unsafe { ring.submission().push_multiple(operations) };
         pushed.expect("the queue is empty between writes");
-        let written = complete(&mut ring, operations.len())?;
+        let written = complete(&mut ring, operations.len(), self.polls)?;
         self.idle = Some(ring);
         written
     }
@@ -87,16 +96,20 @@ impl Ring {
 
 /// Submits the `count` operations in the queue: a write, and perhaps its sync. The outer error is that
 /// of the ring, and the inner one that of the write.
-fn complete(ring: &mut IoUring, count: usize) -> io::Result<io::Result<Written>> {
+fn complete(ring: &mut IoUring, count: usize, polls: bool) -> io::Result<io::Result<Written>> {
     let (mut results, mut missing, mut is_linked) = ([0; 2], count, true);
     while missing > 0 {
-        match ring.submit_and_wait(missing) {
+        match ring.submit_and_wait(if polls { 0 } else { missing }) {
             // If the kernel accepts only the write, the sync follows in the next call, and no
             // longer waits for the write.
             Ok(submitted) => is_linked &= submitted == 0 || submitted == count,
             // A signal has arrived, or the kernel was short of memory.
             Err(e) if matches!(e.raw_os_error(), Some(libc::EINTR | libc::EAGAIN)) => {}
             Err(e) => return Err(io::Error::other(format!("io_uring_enter: {e}"))),
+        }
+        if polls {
+            // The kernel's thread that completes the write may need this core.
+            std::thread::yield_now();
         }
         for completion in ring.completion() {
             results[completion.user_data() as usize] = completion.result();
@@ -124,7 +137,12 @@ mod tests {
 
     #[test]
     fn a_write_is_synced_only_if_its_linked_sync_has_succeeded() {
-        let mut ring = Ring::new().unwrap();
+        for polls in [false, true] {
+            check_writes(Ring::new().unwrap().polling(polls));
+        }
+    }
+
+    fn check_writes(mut ring: Ring) {
         let read_only = File::open("/dev/null").unwrap();
         let error = write(&mut ring, &read_only, b"text").unwrap_err();
         assert_eq!(error.raw_os_error(), Some(libc::EBADF));

@@ -29,6 +29,8 @@ const MAILBOX: u32 = u32::MAX;
 const FULL_BATCH: usize = 20;
 /// The calls in a row with which the reactor collects completions before the tasks run.
 const BATCHES_MAX: usize = 16;
+/// A reactor that never sleeps offers its core to other threads after this many empty polls.
+pub const POLLS_PER_YIELD: u32 = 8;
 
 /// See the module.
 pub struct Reactor {
@@ -37,6 +39,9 @@ pub struct Reactor {
     /// How long tasks may run before the sockets are polled.
     preempt: Duration,
     polled_at: Cell<Instant>,
+    /// Whether the reactor never sleeps.
+    pub polls: bool,
+    empty_polls: Cell<u32>,
 }
 
 impl Reactor {
@@ -54,6 +59,8 @@ impl Reactor {
             mailbox,
             preempt,
             polled_at: Cell::new(Instant::now()),
+            polls: false,
+            empty_polls: Cell::new(0),
         })
     }
 
@@ -89,7 +96,7 @@ impl Reactor {
         if !is_idle && !ring.has_work() && self.polled_at.get().elapsed() < self.preempt {
             return;
         }
-        let mut collected = if is_idle && self.mailbox.begin_sleep() {
+        let mut collected = if is_idle && !self.polls && self.mailbox.begin_sleep() {
             let collected = ring.enter(timers::time_to_next());
             self.mailbox.end_sleep();
             collected
@@ -103,6 +110,15 @@ impl Reactor {
             collected = ring.enter(Some(Duration::ZERO));
         }
         ring.take_completions(completions);
+        if self.polls && is_idle && completions.is_empty() {
+            // The log thread, or the kernel's thread that completes its write, may need this core.
+            // Offering it takes longer than a poll, and a request would wait for that.
+            self.empty_polls
+                .set((self.empty_polls.get() + 1) % POLLS_PER_YIELD);
+            if self.empty_polls.get() == 0 {
+                std::thread::yield_now();
+            }
+        }
         for completion in completions.drain(..) {
             match completion.token {
                 MAILBOX if completion.is_last => {

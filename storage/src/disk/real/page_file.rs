@@ -4,16 +4,17 @@
 
 use super::direct_file::DirectFile;
 use super::file_system::{Feature, FileSystem, allocated_bytes};
+use super::memory_lock::MemoryLock;
 use super::write::allocate;
 use crate::disk::aligned::{AlignedBuf, BLOCK_SIZE, assert_block_aligned};
 use crate::disk::api::PageFile;
 use crate::disk::error::{DiskError, DiskErrorKind, check_poisoned};
 use crate::disk::mmap::{self, Mapping, MemoryMap};
-use rustix::fs::{Advice, fadvise, fdatasync};
+use rustix::fs::{Advice, SeekFrom, fadvise, fdatasync, seek};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// The maximum number of bytes of pages in one write. Newer kernels cache the data of one write as
 /// a single folio, and the larger a folio is, the longer each later write to one of its pages
@@ -24,12 +25,16 @@ const PIECE_BYTES: usize = 4 * BLOCK_SIZE;
 /// longer requests, and the kernel issues at most one request per call.
 const READ_BYTES: usize = 32 * BLOCK_SIZE;
 
+/// A file that is kept in memory is read in parts of this size.
+const LOAD_BYTES: usize = 8 << 20;
+
 pub(super) struct RealPageFile {
     name: String,
     file: File,
     /// The same file, open for direct reads.
     direct: DirectFile,
     mapping: Mapping,
+    memory_lock: OnceLock<MemoryLock>,
     /// Whether a write or a sync has failed, so that the state of the file is unknown. Locked while
     /// the file is changed.
     poisoned: Mutex<bool>,
@@ -48,6 +53,7 @@ impl RealPageFile {
             file,
             direct,
             mapping,
+            memory_lock: OnceLock::new(),
             poisoned: Mutex::new(false),
         }
     }
@@ -133,6 +139,11 @@ impl PageFile for RealPageFile {
                 error
             })?;
         }
+        if let Some(lock) = self.memory_lock.get() {
+            let len = bytes.len() as u64;
+            lock.grow(&self.mapping, offset + len);
+            self.mapping.populate(offset, lock.covered(offset, len));
+        }
         Ok(())
     }
 
@@ -161,6 +172,27 @@ impl PageFile for RealPageFile {
         let _ = fadvise(&self.file, offset, len.try_into().ok(), Advice::DontNeed);
     }
 
+    fn keep_in_memory(&self, bytes_max: u64, report: fn(u64, Option<io::Error>)) {
+        let _no_changes = self.lock("lock");
+        let lock = self
+            .memory_lock
+            .get_or_init(|| MemoryLock::new(bytes_max, report));
+        let mut end = 0;
+        while let Ok(start) = seek(&self.file, SeekFrom::Data(end))
+            && let Ok(hole) = seek(&self.file, SeekFrom::Hole(start))
+            && hole > end
+        {
+            end = hole;
+            lock.grow(&self.mapping, end);
+            for offset in (start..end).step_by(LOAD_BYTES) {
+                let len = lock.covered(offset, (end - offset).min(LOAD_BYTES as u64));
+                self.will_need(offset, len);
+                // Whoever needs a page that cannot be read reports it.
+                self.mapping.populate(offset, len);
+            }
+        }
+    }
+
     fn is_cached(&self, offset: u64, len: u64) -> bool {
         self.mapping.is_cached(offset, len)
     }
@@ -174,10 +206,23 @@ impl PageFile for RealPageFile {
 
     fn read_device(&self, offset: u64, into: &mut AlignedBuf) -> Result<(), DiskError> {
         assert_block_aligned(offset, into.len() as u64);
-        if !self.file_system().has(Feature::DirectIo) {
-            self.evict(offset, into.len() as u64);
+        if self.file_system().has(Feature::DirectIo) {
+            return self.direct.read(offset, into);
         }
-        self.direct.read(offset, into)
+        // The kernel evicts no page that is locked. If it refuses to change the lock, only the
+        // scrub's view of these pages, or their place in memory, is at stake.
+        let len = into.len() as u64;
+        let locked = self.memory_lock.get().map(|lock| lock.covered(offset, len));
+        let unlocked =
+            locked.filter(|len| *len > 0 && self.mapping.set_locked(offset, *len, false).is_ok());
+        self.evict(offset, len);
+        let read = self.direct.read(offset, into);
+        if let Some(len) = unlocked
+            && self.mapping.set_locked(offset, len, true).is_ok()
+        {
+            self.mapping.populate(offset, len);
+        }
+        read
     }
 
     fn sync(&self) -> Result<(), DiskError> {
