@@ -79,17 +79,18 @@ pub fn main(args: &FloorArgs) -> Result<(), String> {
         duration,
     )?);
     println!(
-        "{:<22} {:>10} {:>10} {:>10} {:>12}",
-        "", "p50", "p99", "max", "serial rate"
+        "{:<22} {:>10} {:>10} {:>10} {:>12} {:>10}",
+        "", "p50", "p99", "max", "serial rate", "p99.9"
     );
     for measurement in &measurements {
         println!(
-            "{:<22} {:>10} {:>10} {:>10} {:>10}/s",
+            "{:<22} {:>10} {:>10} {:>10} {:>10}/s {:>10}",
             measurement.name,
             time(measurement.median()),
             time(measurement.latencies.value_at_quantile(0.99)),
             time(measurement.latencies.max()),
-            format_count(measurement.rate)
+            format_count(measurement.rate),
+            time(measurement.latencies.value_at_quantile(0.999))
         );
     }
     println!(
@@ -111,6 +112,7 @@ fn to_json(measurements: &[Measurement]) -> Value {
             "rate": measurement.rate,
             "p50_us": micros(measurement.median()),
             "p99_us": micros(measurement.latencies.value_at_quantile(0.99)),
+            "p999_us": micros(measurement.latencies.value_at_quantile(0.999)),
             "max_us": micros(measurement.latencies.max()),
         })
     });
@@ -124,7 +126,7 @@ pub fn synced_write(dir: &Path, block: usize, duration: Duration) -> Result<Meas
 }
 
 /// Repeats an operation for a duration, and measures each repetition.
-fn repeat<E>(
+pub fn repeat<E>(
     name: &'static str,
     duration: Duration,
     mut operation: impl FnMut() -> Result<(), E>,
@@ -228,7 +230,7 @@ fn write_zeros(path: &Path, block: usize, blocks: usize) -> io::Result<()> {
 /// Sends one byte back and forth over loopback TCP between two blocking threads. `cores` are those
 /// of the client and of the server, if they are to be pinned. If there is a `file`, the server
 /// writes a block of it before each response.
-fn round_trip(
+pub fn round_trip(
     name: &'static str,
     cores: Option<(usize, usize)>,
     file: Option<SyncedFile>,

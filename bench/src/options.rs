@@ -161,6 +161,8 @@ pub struct Options {
     pub value_size: usize,
     /// The number of keys that a range returns; in a registry, the instances of a service.
     pub range_keys: u64,
+    /// Whether ranges leave the values out.
+    pub keys_only: bool,
     /// The prefix of every key.
     pub prefix: String,
     /// Whether each value begins with the start time of its request.
@@ -332,6 +334,7 @@ impl Options {
             key_size: 24,
             value_size: 256,
             range_keys: 100,
+            keys_only: false,
             prefix: String::new(),
             timestamped: false,
             leases: Leases::default(),

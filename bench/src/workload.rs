@@ -57,6 +57,8 @@ pub enum Op<'a> {
         limit: u64,
         /// Whether an empty result is correct: all instances of a service may have withdrawn.
         may_be_empty: bool,
+        /// Whether the values are left out.
+        keys_only: bool,
         /// Whether the read is serializable, answered without contacting other members.
         serializable: bool,
     },
@@ -78,6 +80,7 @@ pub struct Generator {
     serializable: bool,
     keys: u64,
     range_keys: u64,
+    keys_only: bool,
     leases: Leases,
     /// The length of the prefix of every key.
     prefix: usize,
@@ -139,6 +142,7 @@ impl Generator {
             serializable: options.serializable,
             keys: options.keys,
             range_keys: options.range_keys,
+            keys_only: options.keys_only,
             leases: options.leases,
             prefix: prefix.len(),
             key,
@@ -234,6 +238,7 @@ impl Generator {
             key: &self.key,
             end: &self.end,
             limit: self.range_keys,
+            keys_only: self.keys_only,
             may_be_empty: self.workload == Workload::Registry,
             serializable: self.serializable,
         }

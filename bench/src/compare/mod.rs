@@ -64,7 +64,7 @@ pub struct CompareArgs {
     /// accepts a commit, and builds it
     #[arg(long, value_name = "PROGRAM")]
     release: Option<PathBuf>,
-    /// Release 7a8a845a of quoin, the peer of the rows 'cold-get', 'put-cpu' and 'h2load-cpu'; tools/compare
+    /// Release 0.2.0 of quoin, the peer of the rows 'cold-get', 'cpu' and 'range'; tools/compare
     /// builds it
     #[arg(long, value_name = "PROGRAM")]
     baseline: Option<PathBuf>,
@@ -122,9 +122,7 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
         let program = args.release.as_ref().or(args.baseline.as_ref());
         setup = setup.with_release(program.ok_or_else(|| {
             let name = row.name;
-            format!(
-                "the row {name} compares with release 7a8a845a; name its program with --baseline"
-            )
+            format!("the row {name} compares with release 0.2.0; name its program with --baseline")
         })?)?;
     }
     print_programs(&setup, args.release.is_none());

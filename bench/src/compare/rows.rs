@@ -11,9 +11,9 @@ use super::experiments::{
     expiry::EXPIRY, failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
     kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY,
     live_move::LIVE_MOVE, neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE,
-    processor, restart::RESTART, scraped::SCRAPED, stalled_watches::STALLED_WATCHES,
-    storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE, tls::TLS_CLUSTER,
-    tls::TLS_CONNECTIONS, tls::TLS_PUT, users,
+    one_client, processor, ranges, restart::RESTART, scraped::SCRAPED,
+    stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE,
+    tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, users,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -184,7 +184,7 @@ const ROWS: &[Row] = {
     use Call::{FanOut, Get, KeepAlive, Put};
     use Figure::{ByteRate, DeviceBytes, DiskSpace, GetRate, Max, Memory, MemoryEach};
     use Figure::{BusiestThread, ProcessorTime};
-    use Figure::{P50, P99, P99Of, Rate, Seconds, SyncP99};
+    use Figure::{P50, P99, P999, P99Of, Rate, Seconds, SyncP99};
     use Measurement::Experiment as run;
     use Peer::{Limit, Undisturbed};
     use Tool::{Benchmark, Grpc, H2load};
@@ -207,7 +207,7 @@ const ROWS: &[Row] = {
         // name                  measurement                      figure   compared with  bar
         row("put-50x32",         load(Put, 50, 32),               Rate,    ETCD,          Some(10.0)),
         row("put-50x32",         load(Put, 50, 32),               Rate,    H2LOAD,        None),
-        row("put-50x32",         load(Put, 50, 32),               Rate,    REDIS,         Some(1.25)),
+        row("put-50x32",         load(Put, 50, 32),               Rate,    REDIS,         Some(1.4)),
         row("put-64x1",          load(Put, 64, 1),                Rate,    ETCD,          Some(3.0)),
         row("put-64x1-p99",      load(Put, 64, 1),                P99,     ETCD,          Some(3.0)),
         row("put-1x1",           load(Put, 1, 1),                 Rate,    ETCD,          Some(1.8)),
@@ -245,7 +245,7 @@ const ROWS: &[Row] = {
         row("benchmark-range-1000", by(Benchmark, Get, 100, 10),     Rate, ETCD, Some(1.3)),
         row("benchmark-fan-out",    by(Benchmark, FanOut, 100, 100), Rate, ETCD, Some(1.5)),
         row("h2load-put-64x1",      by(H2load, Put, 64, 1),          Rate, ETCD, Some(2.0)),
-        row("h2load-put-50x32",     by(H2load, Put, 50, 32),         Rate, ETCD, Some(5.5)),
+        row("h2load-put-50x32",     by(H2load, Put, 50, 32),         Rate, ETCD, Some(7.0)),
         row("h2load-range-64x1",    by(H2load, Get, 64, 1),          Rate, ETCD, Some(1.5)),
         row("h2load-range-50x32",   by(H2load, Get, 50, 32),         Rate, ETCD, Some(1.5)),
         row("grpc-put-64x1",        by(Grpc, Put, 64, 1),            Rate, ETCD, None),
@@ -331,17 +331,26 @@ const ROWS: &[Row] = {
         row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, ETCD,      Some(5.0)),
 
         // Processor time per request. The busiest thread limits the puts on a machine of any size.
-        row("put-cpu",                run(processor::PUT),      BusiestThread, BASELINE,          Some(1.0 / 0.6)),
+        row("put-cpu",                run(processor::PUT),      BusiestThread, BASELINE,          Some(1.0 / 0.5)),
+        row("put-cpu-10m",            run(processor::PUT_LARGE), BusiestThread, BASELINE,         Some(1.0 / 0.75)),
+        row("put-cpu-new",            run(processor::PUT_NEW),  BusiestThread, BASELINE,          Some(1.0 / 0.75)),
         row("h2load-cpu",             run(processor::GRPC_PUT), ProcessorTime, BASELINE,          None),
         row("get-cpu",                run(processor::GET),      ProcessorTime, ON_EPOLL,          Some(1.0)),
         row("get-cpu",                run(processor::GET),      ProcessorTime, ECHO,              Some(1.0 / 1.4)),
+        row("idle-cpu",               run(processor::IDLE),     ProcessorTime, ETCD,              Some(1.0)),
+
+        row("poll-get",               run(one_client::POLLED_GET), P50,  Undisturbed("blocking echo"), Some(1.0)),
+        row("lone-get",               run(one_client::GET),     P50,     Undisturbed("blocking echo"), None),
+        row("lone-put",               run(one_client::PUT),     P999,    Undisturbed("floor"),    Some(0.5)),
+        row("range-values",           run(ranges::VALUES),      Rate,    BASELINE,                Some(0.9)),
+        row("range-keys",             run(ranges::KEYS),        Rate,    BASELINE,                Some(0.9)),
 
         // A neighbour's gets of one key, while others read keys that are not in memory. The row of
         // the cluster fails if there is an election, or if a lease expires.
         row("cold-evicted",           run(cold::EVICTED),       P99,     WARM,                    Some(0.25)),
         row("cold-evicted",           run(cold::EVICTED),       P99,     ETCD,                    Some(1.0)),
         row("cold-start",             run(cold::START),         P99,     WARM,                    Some(0.25)),
-        row("cold-get",               run(cold::START),         Rate,    BASELINE,                Some(3.0)),
+        row("cold-get",               run(cold::START),         Rate,    BASELINE,                Some(0.9)),
         row("cold-cluster",           run(cold::CLUSTER),       P99,     WARM,                    None),
 
         // The time without writes after the leader of three is killed.
@@ -430,7 +439,7 @@ mod tests {
         assert_eq!((count(&["steady"]), count(&["users"])), (2, 4));
         assert_eq!(count(&["new-member"]), 2);
         assert_eq!(count(&["neighbour"]), 14);
-        assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 4));
+        assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 6));
         assert_eq!((count(&["go"]), count(&["python"])), (2 * 5, 2 * 2));
         assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
         let short = select(None).unwrap();

@@ -365,10 +365,14 @@ impl Call {
                 end,
                 limit,
                 may_be_empty,
+                keys_only,
                 serializable,
             } => {
                 let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-                let options = read(serializable).with_range(end).with_limit(limit);
+                let mut options = read(serializable).with_range(end).with_limit(limit);
+                if keys_only {
+                    options = options.with_keys_only();
+                }
                 match may_be_empty {
                     true => Call::List(key.to_vec(), options),
                     false => Call::Get(key.to_vec(), options),

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod blocking;
 #[cfg(feature = "etcd")]
 pub mod etcd;
 mod quoin;

@@ -57,12 +57,14 @@ impl NativeCodec {
                 end,
                 limit,
                 may_be_empty,
+                keys_only,
                 serializable,
             } => {
                 self.may_be_empty = may_be_empty;
                 Request::Range(RangeRequest {
                     limit: i64::try_from(limit).unwrap_or(i64::MAX),
                     serializable,
+                    keys_only,
                     ..RangeRequest::new(key, end)
                 })
             }
@@ -221,6 +223,7 @@ mod tests {
                 key: b"a",
                 end: b"b",
                 limit: 7,
+                keys_only: false,
                 may_be_empty: false,
                 serializable: false,
             },

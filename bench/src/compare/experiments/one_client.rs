@@ -1,0 +1,69 @@
+//! The latency of one client that waits for each response, against that of a server that does nothing.
+
+use std::thread;
+
+use super::{Experiment, Round};
+use crate::compare::figure::{Figure, Sample};
+use crate::compare::launch::Mode;
+use crate::compare::load::{DataSet, Side};
+use crate::compare::setup::Setup;
+use crate::compare::tools::ours;
+use crate::driver::blocking::BlockingConnection;
+use crate::floor::{SyncedFile, repeat, round_trip};
+use crate::options::{Options, Stop, Target, Workload};
+use crate::os::{cores, pin};
+use crate::report::micros;
+use crate::workload::{Generator, Phase};
+
+/// Gets from a server that polls, and a blocking echo; server and client have a core each.
+pub const POLLED_GET: Experiment =
+    Experiment::alone("poll-get", |setup| gets(setup, &["--fronts=0", "--poll"]));
+
+/// The same from a server that sleeps.
+pub const GET: Experiment = Experiment::alone("lone-get", |setup| gets(setup, &["--fronts=0"]));
+
+/// Puts, and synced writes over loopback.
+pub const PUT: Experiment = Experiment::prepared("lone-put", prepare_puts);
+
+fn gets(setup: &Setup, flags: &'static [&'static str]) -> Result<Sample, String> {
+    let [server_core, client_core, ..] = cores()[..] else {
+        return Err("the row needs two cores".into());
+    };
+    let server = setup.start_with(Target::Quoin, Mode::Flags(flags), DataSet::SMALL)?;
+    let (address, span) = (server.address(), setup.span);
+    let options = Options {
+        workload: Workload::Get,
+        ..server.puts(DataSet::SMALL, 1, 1)
+    };
+    let client = thread::spawn(move || {
+        pin(client_core)?;
+        let mut connection = BlockingConnection::open(address, options.timeout)?;
+        let mut requests = Generator::new(&options, Phase::Load, 0);
+        repeat("get", span, || connection.call(&requests.next(0)))
+    });
+    let found = client.join().map_err(|_| "the client has panicked")?;
+    let own = micros(found.map_err(|error| format!("get: {error}"))?.median());
+    // A server that polls would take the echo's core.
+    drop(server);
+    let echo = round_trip("echo", Some((client_core, server_core)), None, span)?;
+    let load = format!("gets 1x1 over a blocking socket, with {}", flags.join(" "));
+    Ok(Sample::of(load).compared(Figure::P50, own, micros(echo.median())))
+}
+
+fn prepare_puts(setup: &Setup, _: Side) -> Result<Round<'_>, String> {
+    let server = setup.start_with(Target::Quoin, Mode::Usual, DataSet::SMALL)?;
+    Ok(Box::new(move || {
+        let file = SyncedFile::create(&setup.data, 4096)?;
+        // This also lets the last checkpoint end, which would delay the floor.
+        server.settle()?;
+        // Long enough for a checkpoint and a new segment of the log.
+        let span = setup.span.max(std::time::Duration::from_secs(8));
+        let floor = round_trip("write over loopback", None, Some(file), span)?;
+        let found = ours::run(&Options {
+            stop: Stop::After(span),
+            ..server.puts(DataSet::SMALL, 1, 1)
+        })?;
+        let floor = micros(floor.latencies.value_at_quantile(0.999));
+        Ok(Sample::of("puts 1x1").compared(Figure::P999, found.figures[&Figure::P999], floor))
+    }))
+}

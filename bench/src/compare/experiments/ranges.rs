@@ -1,0 +1,42 @@
+//! Ranges over keys that are being overwritten, so that many leaves have changes in their buffers.
+
+use super::{Experiment, Round};
+use crate::compare::background::while_running;
+use crate::compare::figure::Sample;
+use crate::compare::launch::Mode;
+use crate::compare::load::DataSet;
+use crate::compare::setup::Setup;
+use crate::compare::tools::ours;
+use crate::options::{Options, Stop, Target, Workload};
+
+/// Ranges with their values.
+pub const VALUES: Experiment =
+    Experiment::prepared("range-values", |setup, _| prepare(setup, false)).in_group("range");
+
+/// Ranges of keys alone.
+pub const KEYS: Experiment =
+    Experiment::prepared("range-keys", |setup, _| prepare(setup, true)).in_group("range");
+
+fn prepare(setup: &Setup, keys_only: bool) -> Result<Round<'_>, String> {
+    let server = setup.start_with(Target::Quoin, Mode::Usual, DataSet::SMALL)?;
+    server.settle()?;
+    Ok(Box::new(move || {
+        let base = Options {
+            stop: Stop::After(setup.span),
+            ..server.puts(DataSet::SMALL, 4, 4)
+        };
+        let puts = Options {
+            rate: Some(10_000.0),
+            in_flight: 64,
+            ..base.clone()
+        };
+        let ranges = Options {
+            workload: Workload::Range,
+            range_keys: 100,
+            keys_only,
+            ..base
+        };
+        let (found, _) = while_running(|_| ours::run(&puts), || ours::run(&ranges))?;
+        Ok(Sample::of("ranges of 100 keys 4x4, beside 10 000 puts/s").with_all(found.figures))
+    }))
+}
