@@ -31,7 +31,7 @@ pub use id::{PageId, PageRange};
 pub use layout::Page;
 pub use meta::{MetaPage, MetaPageError, Root, TREE_FORMAT_VERSION, USER_DATA_MAX};
 pub use pointer::{Child, PagePointer, Run};
-pub use search::{CACHE_LINE, KeyBounds};
+pub use search::{CACHE_LINE, KeyBounds, RoughBounds};
 pub use verify::{fuzz_page, verify};
 
 #[cfg(test)]

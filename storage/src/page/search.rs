@@ -39,6 +39,32 @@ pub struct KeyBounds<'a> {
     high: Option<&'a [u8]>,
 }
 
+impl KeyBounds<'_> {
+    /// Returns bounds that borrow no page.
+    #[inline(always)]
+    pub fn rough(self) -> RoughBounds {
+        RoughBounds {
+            low: self.low.map_or(0, |low| word(low, 0)),
+            high: self.high.map_or(u64::MAX, |high| word(high, 0)),
+        }
+    }
+}
+
+/// The first eight bytes of [`KeyBounds`].
+#[derive(Debug, Clone, Copy)]
+pub struct RoughBounds {
+    low: u64,
+    high: u64,
+}
+
+impl RoughBounds {
+    /// Returns `false` only if the key lies outside the page.
+    #[inline(always)]
+    pub fn may_contain(self, key: &[u8]) -> bool {
+        (self.low..=self.high).contains(&word(key, 0))
+    }
+}
+
 /// The bounds as numbers: the eight bytes that follow the common prefix of all keys of the page.
 #[derive(Debug, Clone, Copy)]
 struct Scale {

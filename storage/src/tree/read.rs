@@ -3,7 +3,7 @@
 
 use super::api::{Interval, ScanMode, TreeError};
 use super::page_source::{Link, PageSource, child_link, child_page, key_of, root_page, value_of};
-use crate::page::{KeyBounds, Page, Root};
+use crate::page::{KeyBounds, Page, Root, RoughBounds};
 use std::cell::Cell;
 
 /// Returns the leaf where `key` belongs, the bounds of the leaf's keys, and the pointer to the
@@ -56,16 +56,24 @@ pub(super) fn get<'a>(
     }
 }
 
+/// The leaf in which a look-up has ended.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LastLeaf {
+    link: Link,
+    keys: RoughBounds,
+}
+
 /// Like [`get`], but first searches the leaf in which the last look-up ended, kept in `last_leaf`.
 pub(super) fn get_near<'a>(
     source: &'a impl PageSource,
     root: &Root,
     key: &[u8],
-    last_leaf: &Cell<Option<Link>>,
+    last_leaf: &Cell<Option<LastLeaf>>,
 ) -> Result<Option<&'a [u8]>, TreeError> {
     // Damage in that leaf may not concern this key.
     if let Some(last) = last_leaf.get()
-        && let Ok(leaf) = source.page(last, 0)
+        && last.keys.may_contain(key)
+        && let Ok(leaf) = source.page(last.link, 0)
         && let Ok(Some(value)) = find_value(source, leaf, key, KeyBounds::default())
     {
         return Ok(Some(value));
@@ -74,7 +82,8 @@ pub(super) fn get_near<'a>(
     let Some((leaf, key_bounds, link)) = found else {
         return Ok(None);
     };
-    last_leaf.set(Some(link));
+    let keys = key_bounds.rough();
+    last_leaf.set(Some(LastLeaf { link, keys }));
     find_value(source, leaf, key, key_bounds)
 }
 

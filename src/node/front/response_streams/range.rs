@@ -258,7 +258,7 @@ impl StreamedRange {
 /// Reserves space for this many bytes plus the pair that exceeds them. One reservation avoids
 /// copying the output each time it grows.
 fn reserve_output(out: &mut Vec<u8>, bytes: usize) {
-    let capacity = bytes + 2 * limits::KIB;
+    let capacity = bytes + (bytes / 8).max(2 * limits::KIB);
     if out.is_empty() && out.capacity() < capacity {
         *out = Vec::with_capacity(capacity);
     } else {

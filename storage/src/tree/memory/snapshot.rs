@@ -5,7 +5,6 @@ use super::pinned_pages::PinnedPages;
 use super::readers::{PublishedRoot, ReaderTable};
 use crate::page::Root;
 use crate::tree::api::{Interval, ScanMode, TREES, TreeError, TreeId, TreeRead};
-use crate::tree::page_source::Link;
 use crate::tree::prefetch::{PrefetchedKeys, get_prefetched};
 use crate::tree::read;
 use std::cell::Cell;
@@ -92,7 +91,7 @@ pub struct Snapshot<'r> {
     /// The state tree is never read in place: callers keep its users, keys and members for long.
     state: PinnedPages<'r>,
     /// For each tree, the leaf in which a key was looked up last.
-    last_leaf: [Cell<Option<Link>>; TREES],
+    last_leaf: [Cell<Option<read::LastLeaf>>; TREES],
 }
 
 impl<'r> Snapshot<'r> {
