@@ -20,7 +20,7 @@ impl CallToken {
     /// Reads the headers of a gRPC call.
     pub fn of_grpc(headers: &HeaderMap) -> CallToken {
         let token = headers
-            .get("token")
+            .get(const { header::HeaderName::from_static("token") })
             .or_else(|| headers.get(header::AUTHORIZATION));
         token.map_or(CallToken::Absent, CallToken::copy)
     }

@@ -15,6 +15,7 @@ use std::task::{Context, Poll, Waker};
 
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
+const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 /// A longer content type is not repeated in the response.
 const CONTENT_TYPE_BYTES_MAX: usize = 32;
@@ -83,7 +84,7 @@ pub fn read_head(head: &request::Parts, has_leader: bool) -> Result<CallHeaders,
         })
     };
     // Of several headers, the last one counts.
-    let timeout = head.headers.get_all("grpc-timeout").iter().next_back();
+    let timeout = head.headers.get_all(GRPC_TIMEOUT).iter().next_back();
     let timeout = timeout.map(|value| timeout::parse_grpc_timeout(value.as_bytes()));
     let timeout_ns = match timeout.transpose() {
         Ok(timeout_ns) => timeout_ns,
@@ -129,7 +130,11 @@ fn content_type(content_header: &[u8]) -> Option<ContentType> {
 
 /// Reads the headers of a gRPC call, except its time limit and its content type.
 fn read_call(head: &request::Parts, has_leader: bool) -> Result<CallHeaders, Status> {
-    let header = |name: &str| head.headers.get(name).map(HeaderValue::as_bytes);
+    // A call has few headers. Comparing their names costs less than checking and hashing this one.
+    let header = |name: &str| {
+        let found = head.headers.keys().find(|key| key.as_str() == name)?;
+        head.headers.get(found).map(HeaderValue::as_bytes)
+    };
     let method = Method::from_path(head.uri.path())?;
     let gzip = match header("grpc-encoding").unwrap_or_default() {
         b"" | b"identity" => false,
