@@ -22,6 +22,7 @@ pub fn entries<W>(view: &ProbeView<'_, '_>, entries: &[Entry<'_, W>]) {
     let _ = view.event(Revision::first(view.horizon().revision + 1));
     let commands = entries.iter().flat_map(|entry| &entry.commands);
     let requests = commands.filter_map(|command| command.action.request());
+    let requests = requests.take_while(|_| view.tree().visits_left() > 0);
     requests.for_each(|of| request(view, of));
 }
 

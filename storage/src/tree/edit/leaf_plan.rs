@@ -60,6 +60,8 @@ pub struct LeafPlan {
     pub pages: Vec<PageBytes>,
     /// The cell to insert.
     pub cell: Vec<u8>,
+    /// All cells, in order.
+    pub cells: Vec<CellRef>,
     /// For each new leaf, the index of its first cell.
     pub starts: Vec<usize>,
 }
@@ -78,21 +80,18 @@ impl LeafPlan {
         self.starts.clear();
     }
 
-    /// Iterates over the cells in order. `new` is the position of the cell to insert: the page's
-    /// index and the index in it.
-    pub fn cell_refs(&self, new: Option<(usize, usize)>) -> impl Iterator<Item = CellRef> + '_ {
-        self.pages
-            .iter()
-            .enumerate()
-            .flat_map(move |(page, bytes)| {
-                let count = page_ref(bytes).count();
-                let new_at = new.filter(|&(at, _)| at == page).map(|(_, index)| index);
-                (0..=count).flat_map(move |index| {
-                    let new = (new_at == Some(index)).then_some(CellRef::New);
-                    let old = (index < count).then_some(CellRef::Old { page, index });
-                    new.into_iter().chain(old)
-                })
-            })
+    /// Lists the cells in order. `new` is the position of the cell to insert: the page's index and the
+    /// index in it.
+    fn list_cells(&mut self, new: Option<(usize, usize)>) {
+        self.cells.clear();
+        for (page, bytes) in self.pages.iter().enumerate() {
+            let (first, count) = (self.cells.len(), page_ref(bytes).count());
+            self.cells
+                .extend((0..count).map(|index| CellRef::Old { page, index }));
+            if let Some((_, index)) = new.filter(|&(at, _)| at == page) {
+                self.cells.insert(first + index, CellRef::New);
+            }
+        }
     }
 
     pub fn cell_at(&self, cell_ref: CellRef) -> &[u8] {
@@ -110,13 +109,14 @@ impl LeafPlan {
             fill_max,
             balanced,
         } = target;
+        self.list_cells(new);
         let mut starts = std::mem::take(&mut self.starts);
         starts.clear();
         starts.push(0);
         let size = |cell_ref| self.cell_at(cell_ref).len() + 2;
-        let total: usize = self.cell_refs(new).map(size).sum();
+        let total: usize = self.cells.iter().copied().map(size).sum();
         let (mut used, mut before) = (0, 0);
-        for (at, cell_ref) in self.cell_refs(new).enumerate() {
+        for (at, cell_ref) in self.cells.iter().copied().enumerate() {
             let size = size(cell_ref);
             // If the ideal border between two leaves lies inside a cell, the cell goes to the side
             // that has most of it.

@@ -177,10 +177,10 @@ impl TreeEditor {
         if !plan.distribute(target) {
             return Ok(false);
         }
-        let Some(separators) = self.separators(plan, branch, &window, target.new)? else {
+        let Some(separators) = self.separators(plan, branch, &window)? else {
             return Ok(false);
         };
-        self.replace_children(plan, &separators, branch, window, target.new);
+        self.replace_children(plan, &separators, branch, window);
         Ok(true)
     }
 
@@ -190,21 +190,19 @@ impl TreeEditor {
         plan: &LeafPlan,
         branch: PageId,
         window: &Range<usize>,
-        new: Option<(usize, usize)>,
     ) -> Result<Option<Vec<Vec<u8>>>, TreeError> {
         let parent = self.owner.own_branch(branch);
         let mut free_space = parent.free_space();
         for at in window.clone().skip(1) {
             free_space += parent.cell(at).len() + 2;
         }
-        let cell_refs: Vec<CellRef> = plan.cell_refs(new).collect();
         let key = |cell_ref: CellRef| match cell_ref {
             CellRef::Old { page, index } => key_of(&self.owner, page_ref(&plan.pages[page]), index),
             CellRef::New => self.new_key(&plan.cell),
         };
         let mut separators = Vec::new();
         for &start in &plan.starts[1..] {
-            let separator = separator(key(cell_refs[start - 1])?, key(cell_refs[start])?);
+            let separator = separator(key(plan.cells[start - 1])?, key(plan.cells[start])?);
             let needed = BRANCH_CELL_HEADER + separator.len() + 2;
             if separator.len() > KEY_INLINE_MAX || needed > free_space {
                 return Ok(None);
@@ -232,7 +230,6 @@ impl TreeEditor {
         separators: &[Vec<u8>],
         branch: PageId,
         window: Range<usize>,
-        new: Option<(usize, usize)>,
     ) {
         for at in window.clone() {
             let child = self.owner.page_mut(branch).child(at);
@@ -241,7 +238,7 @@ impl TreeEditor {
         for at in window.clone().skip(1).rev() {
             self.owner.page_mut(branch).remove(at);
         }
-        let mut cell_refs = plan.cell_refs(new);
+        let mut cell_refs = plan.cells.iter().copied();
         for (number, &start) in plan.starts.iter().enumerate() {
             let end = plan.starts.get(number + 1).copied();
             let id = self.take_page(PageUse::Change);
