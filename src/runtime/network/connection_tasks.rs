@@ -100,11 +100,16 @@ impl ConnectionTasks {
         self.timers.borrow_mut().set(id.slot(), at_ns);
     }
 
-    /// The number of clock ticks so far, one every [`limits::TICK_MS`] while the executor runs.
+    /// The number of clock ticks so far, one every [`limits::TICK_MS`] unless the worker is idle.
     ///
     /// [`limits::TICK_MS`]: crate::limits::TICK_MS
     pub fn tick_count(&self) -> u64 {
         self.ticks.get()
+    }
+
+    /// Returns when the first task needs a tick; `u64::MAX` if none does.
+    pub fn next_due_ns(&self) -> u64 {
+        self.timers.borrow().next_ns()
     }
 
     /// Handles a clock tick: wakes the tasks that are due.

@@ -11,6 +11,11 @@ pub struct WakeTimers {
 }
 
 impl WakeTimers {
+    /// Returns the earliest time; `u64::MAX` if there is none.
+    pub fn next_ns(&self) -> u64 {
+        self.times.first().map_or(u64::MAX, |(at_ns, _)| *at_ns)
+    }
+
     /// Wakes a connection at `at_ns`, instead of any time set before.
     pub fn set(&mut self, slot: usize, at_ns: u64) {
         if self.by_slot.len() <= slot {

@@ -18,4 +18,5 @@ pub mod placement;
 mod replica_link;
 pub mod scrub_thread;
 pub mod senders;
+mod ticks;
 pub mod worker;

@@ -9,6 +9,7 @@
 use super::audit_threads::AuditThreads;
 use super::core_share::CoreShare;
 use super::senders::ThreadSenders;
+use super::ticks::{Tick, Ticks};
 use crate::auth::passwords::PasswordJob;
 use crate::limits;
 use crate::logger;
@@ -47,8 +48,6 @@ use std::time::Duration;
 // Each front has a slot for a reader, and so have the replica, the scrub thread, the thread that follows the
 // members, and each snapshot for another member.
 const _: () = assert!(READERS_MAX >= 2 * limits::FRONTS_MAX as usize);
-
-const TICK_NS: u64 = limits::TICK_MS * 1_000_000;
 
 /// The parts from which a worker is created, on its own thread.
 pub struct WorkerParts {
@@ -105,7 +104,9 @@ pub struct Worker {
     core_share: Option<CoreShare>,
     /// Whether this turn has sent an append to the log, and has no output for any connection.
     awaits_log: bool,
-    last_tick_ns: Option<u64>,
+    ticks: Ticks,
+    /// When the replica needs its next turn at the latest.
+    replica_due_ns: u64,
     has_stopped: bool,
 }
 
@@ -163,7 +164,8 @@ impl Worker {
             lone_writer: LoneWriter::default(),
             core_share: parts.polls.then(CoreShare::default),
             awaits_log: false,
-            last_tick_ns: None,
+            ticks: Ticks::default(),
+            replica_due_ns: u64::MAX,
             has_stopped: false,
         };
         if let (Some(context), Some(_)) = (&worker.front, &worker.audit) {
@@ -207,10 +209,14 @@ impl Worker {
             }
             socket::submit_writes();
             self.inbox.take(&mut inputs);
-            let last_tick_ns = self.last_tick_ns;
             let unfinished = self.turn(&mut inputs);
-            if self.last_tick_ns != last_tick_ns {
-                next_tick.request(cx, Duration::from_nanos(TICK_NS));
+            let tasks_ns = self
+                .front
+                .as_ref()
+                .map_or(u64::MAX, |context| context.tasks.next_due_ns());
+            if let Some(at_ns) = self.ticks.end_turn(self.replica_due_ns.min(tasks_ns)) {
+                let delay_ns = at_ns.saturating_sub(self.clock.now_ns());
+                next_tick.request(cx, Duration::from_nanos(delay_ns));
             }
             match unfinished.replica {
                 Some(delay) => next_replica_turn.request(cx, delay),
@@ -236,12 +242,8 @@ impl Worker {
         for input in inputs.drain(..) {
             self.handle(input, now_ns);
         }
-        // After a stall, several ticks count as one.
-        if self
-            .last_tick_ns
-            .is_none_or(|last_ns| now_ns >= last_ns + TICK_NS)
-        {
-            self.tick(now_ns);
+        if let Some(tick) = self.ticks.begin_turn(now_ns) {
+            self.tick(&tick, now_ns);
         }
         self.send_requests(now_ns);
         let replica = self.run_replica(now_ns);
@@ -370,6 +372,7 @@ impl Worker {
             // Keeps the memory for the next turn.
             *empty = outputs;
         }
+        self.replica_due_ns = next.at_ns;
         let wait_ns = match next.now {
             true => Some(0),
             false => next.notice_ns.map(|at_ns| at_ns.saturating_sub(now_ns)),
@@ -520,20 +523,15 @@ impl Worker {
         }
     }
 
-    fn tick(&mut self, now_ns: u64) {
-        let last_ns = self.last_tick_ns.replace(now_ns).unwrap_or(0);
-        if last_ns != 0 {
-            let late_ns = (now_ns - last_ns).saturating_sub(TICK_NS);
-            self.counters.tick_delay.record(late_ns);
-            if late_ns > limits::LATE_TICK_MS * 1_000_000 {
-                crate::log_warn!(
-                    "a worker's event loop stood still for {} ms (quoin explain 'Slow responses')",
-                    (now_ns - last_ns) / 1_000_000
-                );
-            }
+    fn tick(&mut self, tick: &Tick, now_ns: u64) {
+        self.counters.tick_delay.record(tick.late_ns);
+        if tick.late_ns > limits::LATE_TICK_MS * 1_000_000 {
+            crate::log_warn!(
+                "a worker's event loop stood still for {} ms (quoin explain 'Slow responses')",
+                tick.late_ns / 1_000_000 + limits::TICK_MS
+            );
         }
-        let begins_second = now_ns / 1_000_000_000 != last_ns / 1_000_000_000;
-        if begins_second {
+        if tick.begins_second {
             self.log_limit.begin_second();
             self.send_stats();
             if let Some(share) = &mut self.core_share {

@@ -275,6 +275,8 @@ impl Http2Connection {
             self.pong_since = Some(since);
             if self.last_wake_tick.replace(tick_count) != Some(tick_count) {
                 tasks.wake_at_next_tick(self.handle.id);
+                // An idle worker ticks too seldom.
+                self.handle.context.request_turn();
             }
         }
     }
@@ -395,6 +397,8 @@ impl Http2Connection {
         if self.deadline_ns != NO_DEADLINE_NS {
             let at_ns = self.deadline_ns.max(self.next_scan_ns);
             self.handle.context.tasks.wake_at(self.handle.id, at_ns);
+            // An idle worker has to set its timer again.
+            self.handle.context.request_turn();
         }
     }
 
