@@ -108,6 +108,8 @@ struct Cluster {
     changes: Option<(Operator, Transfers)>,
     /// The loads of pages for which entries have waited; pages are evicted only in some runs.
     loads: u64,
+    /// The turns after which a checkpoint still waited for buffers of the key tree.
+    merges: u64,
     trace: u64,
 }
 
@@ -126,6 +128,7 @@ struct Totals {
     /// The events that watches have received.
     events: u64,
     loads: u64,
+    merges: u64,
     /// Acknowledged changes of the members, stored snapshots, repairs, and disasters.
     changes: [u64; 4],
 }
@@ -141,6 +144,7 @@ impl Totals {
         self.comparisons += other.comparisons;
         self.events += other.events;
         self.loads += other.loads;
+        self.merges += other.merges;
         self.changes = [0, 1, 2, 3].map(|at| self.changes[at] + other.changes[at]);
     }
 }
@@ -164,6 +168,7 @@ impl Cluster {
             changes: None,
             now_ns: SECOND,
             loads: 0,
+            merges: 0,
             trace: 0,
             rng,
         }
@@ -216,6 +221,10 @@ impl Cluster {
         }
         let outputs = member.run(self.now_ns, passed_ns, &mut self.rng);
         self.loads += outputs.loads;
+        if let Some(node) = &member.node {
+            let store = node.replica.state_machine().store();
+            self.merges += u64::from(store.is_merging() && store.buffered_leaves() > 0);
+        }
         // Like `PeerSenders`, drops messages for which the queue to another member has no space.
         let mut sent = BTreeMap::<u64, usize>::new();
         for message in outputs.messages {
@@ -441,6 +450,7 @@ fn run(seed: u64) -> (u64, Totals) {
         ],
         simulated_ns: cluster.now_ns,
         loads: cluster.loads,
+        merges: cluster.merges,
         operations: operations.len(),
         acknowledged: cluster.clients.acknowledged(),
         faults: cluster.faults.count(),
@@ -503,7 +513,7 @@ fn clusters_keep_their_promises() {
         }
     });
     assert!(!has_failed.into_inner(), "a seed has failed");
-    assert!(all.events > 0 && all.loads > 0, "{all:?}");
+    assert!(all.events > 0 && all.loads > 0 && all.merges > 0, "{all:?}");
     let next = next.into_inner();
     println!(
         "{} clusters on {cores} cores, {:.2} hours: {} calls, {} of them acknowledged, {} faults, \
