@@ -47,11 +47,13 @@ impl ScrubThread {
             };
             thread::sleep(pause(steps).min(longest));
             so_far += 1;
-            let began = Instant::now();
+            let (began, waited_before) = (Instant::now(), process::waited_for_core());
             if self.step(&mut scrub) {
                 (steps, so_far) = (so_far, 0);
             }
-            took = began.elapsed();
+            // On a busy machine this thread mostly waits for a core, which says nothing about the disk.
+            let waited = process::waited_for_core().saturating_sub(waited_before);
+            took = began.elapsed().saturating_sub(waited);
         }
     }
 
