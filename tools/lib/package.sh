@@ -1,7 +1,8 @@
 # The functions of tools/package, which sources this file after need.sh.
 #
 # They read two variables: $out, the directory for packages, and $programs, the directory of
-# programs that are already built. If $programs is empty, the functions build the programs.
+# programs that are already built. If $programs is empty, the functions build the programs, and the
+# server with the file $profile, unless that is empty.
 
 workspace_version() {
     sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"$/\1/p' Cargo.toml
@@ -10,7 +11,7 @@ workspace_version() {
 # build_programs KIND [FLAG]...: builds the programs into $out/KIND, with these flags for rustc;
 # prints their directory.
 build_programs() {
-    local pair kind=$1 bin=$out/$1
+    local pair host kind=$1 bin=$out/$1
     shift
     if [ -n "$programs" ]; then
         echo "$programs"
@@ -20,6 +21,14 @@ build_programs() {
     say "building $kind programs" >&2
     mkdir -p "$bin"
     for pair in quoin=quoin quoinctl=quoin-tools; do
+        if [ "$pair" = quoin=quoin ] && [ -n "$profile" ]; then
+            host=$(rustc -vV | sed -n 's/^host: //p')
+            # Unlike RUSTFLAGS, this variable allows spaces in the path.
+            CARGO_ENCODED_RUSTFLAGS=$(for flag in ${RUSTFLAGS:-}; do printf '%s\x1f' "$flag"; done)-Cprofile-use=$profile \
+                cargo rustc --release --quiet --target "$host" --bin quoin -- "$@" >&2
+            cp "${CARGO_TARGET_DIR:-target}/$host/release/quoin" "$bin"
+            continue
+        fi
         # Only the last step, which links the program, gets the flags. So the libraries are built
         # once.
         cargo rustc --release --quiet -p "${pair#*=}" --bin "${pair%%=*}" -- "$@" >&2
