@@ -36,6 +36,8 @@ rm -rf "$work"
 export LLVM_PROFILE_FILE=$work/%p.profraw
 
 say "recording the profile"
+# These could point the servers, and so the load, at a real data directory.
+unset "${!ETCD_@}"
 # An address of its own on the loopback interface keeps the ports apart from those of other programs.
 address=127.$((1 + RANDOM % 250)).$((RANDOM % 250)).1 port=$((20000 + RANDOM % 10000))
 peer_url() { echo "http://$address:$((port + $1))"; }
