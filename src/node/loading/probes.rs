@@ -117,10 +117,11 @@ fn deletion(view: &ProbeView<'_, '_>, key: &[u8], range_end: &[u8], with_values:
     };
     let (mut leased, mut bytes) = (Vec::new(), 0);
     let _ = walk.clone().step(view, DELETED_KEYS, &mut |item| {
-        // Otherwise each of many deletes would get the time of a whole turn. A sample has too few
-        // visits for that, and would never get past its first leaf.
-        view.tree()
-            .spend(u64::from(view.tree().visits_left() > limits::SAMPLE_VISITS));
+        // Each key costs a visit, so that many deletes share one budget. The last visits are free of
+        // this cost, or a sample would end in its first leaf.
+        if view.tree().visits_left() > limits::SAMPLE_VISITS {
+            view.tree().spend(1);
+        }
         if with_values {
             let _ = item.value();
             bytes += item.latest.value_len as usize;

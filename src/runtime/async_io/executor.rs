@@ -144,7 +144,7 @@ impl Runtime {
     }
 }
 
-/// Keeps the epoll executor from sleeping: before it continues a task that yields, it only polls.
+/// Keeps the epoll executor awake: it never sleeps while a task has yielded.
 async fn stay_awake() {
     loop {
         for _ in 0..POLLS_PER_YIELD {

@@ -190,7 +190,7 @@ impl<T> Receiver<T> {
         self
     }
 
-    /// Returns whether it does.
+    /// Returns whether [`Receiver::wait_take`] polls.
     pub fn polls(&self) -> bool {
         self.polls
     }
