@@ -22,12 +22,13 @@ use std::time::{Duration, Instant};
 const FORGETFUL: &[&str] = &["--catch-up-log-bytes=0", "--snapshot-count=50"];
 
 const VALUE_BYTES: usize = 256 << 10;
+const VALUE_BYTE: u8 = 0xa5;
 
 /// Writes large values, to keys that the load does not use.
 fn fill(cluster: &Cluster, at: usize, count: u8) {
     let client = cluster.client(at);
     for number in 0..count {
-        retry(|| client.put([LEASED, number], vec![0; VALUE_BYTES]));
+        retry(|| client.put([LEASED, number], vec![VALUE_BYTE; VALUE_BYTES]));
     }
 }
 
@@ -136,11 +137,13 @@ fn flipped_bytes_in_the_tree_file_of_a_running_member_are_healed() {
             cluster.data_dir(at).join("member/tree"),
             format!("quoin_repairs_total {}\n", round / 3 + 1),
         );
-        // Most of the file is in the large values, once a checkpoint has written them.
+        // Most of the file is in the large values. Its length does not show that they are written: a
+        // checkpoint extends the file first, and would overwrite the damage.
         let mut bytes = 0;
         wait_until("a checkpoint", || {
-            bytes = fs::metadata(&tree).map_or(0, |file| file.len());
-            bytes > 16 * VALUE_BYTES as u64
+            let file = fs::read(&tree).unwrap_or_default();
+            bytes = file.len() as u64;
+            file.iter().filter(|byte| **byte == VALUE_BYTE).count() >= 16 * VALUE_BYTES
         });
         (0..30).for_each(|_| flip(&tree, rng.below(bytes), 1));
         wait_until("the member is repaired", || {
