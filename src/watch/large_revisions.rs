@@ -235,6 +235,12 @@ impl<O: Copy> Watches<O> {
             _ => sink.send_encoded(owner, &ids, revision),
         };
         let Ok(sent) = sent else {
+            // Only in this way can a client learn which revision it has to skip.
+            for watch in laggards.iter().map(|watch| self.watch(*watch)) {
+                if watch.progress {
+                    sink.send_progress(owner, &[watch.id], encoding.revision - 1);
+                }
+            }
             return self.end_watches(stream, laggards, WatchRefusal::TooLarge, sink);
         };
         for watch in &laggards[..sent] {
