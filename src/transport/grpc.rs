@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use h2::client::{Builder, SendRequest};
-use h2::{Ping, RecvStream};
+use h2::{Ping, RecvStream, SendStream};
 use http::{HeaderMap, HeaderValue};
 use tokio::runtime::{self, Runtime};
+use tokio::task::AbortHandle;
 use tokio::time::{timeout, timeout_at};
 
 use super::{AsyncStream, Connector, Endpoint, Location, Protocol, TlsRefusal};
@@ -52,6 +53,8 @@ pub struct Channel {
     /// Runs only while a call waits.
     runtime: Runtime,
     requests: SendRequest<Bytes>,
+    /// The task that owns the socket.
+    task: AbortHandle,
     /// The scheme and the authority of the requests.
     origin: String,
 }
@@ -71,14 +74,14 @@ impl Channel {
         };
         let runtime = runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(CallError::NotConnected)?;
-        let requests = runtime.block_on(async {
+        let (requests, task) = runtime.block_on(async {
             let stream = AsyncStream::open(endpoint, connector, Protocol::Http2, limit).await;
             let stream = stream.map_err(|error| match error.kind() {
                 io::ErrorKind::Unsupported => CallError::NotHttp2(error),
                 _ => CallError::NotConnected(error),
             })?;
             match timeout_at(limit.into(), greet(stream)).await {
-                Ok(Ok(requests)) => Ok(requests),
+                Ok(Ok(greeted)) => Ok(greeted),
                 Ok(Err(error)) => match to_io(error) {
                     // With TLS 1.3, a client learns only now that its certificate is refused. The codec
                     // keeps the kind and the text of that error.
@@ -93,8 +96,14 @@ impl Channel {
         Ok(Channel {
             runtime,
             requests,
+            task,
             origin,
         })
+    }
+
+    /// Closes the connection, so that the calls of all threads fail.
+    pub fn close(&self) {
+        self.task.abort();
     }
 
     /// Sends one message to a method, such as `/etcdserverpb.KV/Range`, and returns the response.
@@ -136,6 +145,18 @@ impl Channel {
         request: &[u8],
         patience: Duration,
     ) -> Result<Responses<'_>, CallError> {
+        self.begin(token, method, request, patience, true)
+    }
+
+    /// Like [`Channel::stream_as`]. Unless the request `is_last`, [`Responses::send`] adds others.
+    pub fn begin(
+        &self,
+        token: Option<&HeaderValue>,
+        method: &str,
+        request: &[u8],
+        patience: Duration,
+        is_last: bool,
+    ) -> Result<Responses<'_>, CallError> {
         let mut head = http::Request::post(format!("{}{method}", self.origin))
             .header("content-type", "application/grpc")
             .header("te", "trailers");
@@ -144,21 +165,18 @@ impl Channel {
         }
         let head = head.body(());
         let head = head.map_err(|error| CallError::NotConnected(io::Error::other(error)))?;
-        let mut framed = Vec::with_capacity(PREFIX_BYTES + request.len());
-        let start = message::begin(&mut framed);
-        framed.extend_from_slice(request);
-        message::finish(&mut framed, start);
-        let response = self.wait(patience, async {
+        let (response, requests) = self.wait(patience, async {
             let mut requests = self.requests.clone().ready().await?;
             let (response, mut body) = requests.send_request(head, false)?;
             // A server may refuse the call before it has read the message; its response says why.
-            let _ = body.send_data(framed.into(), true);
-            response.await
+            let _ = body.send_data(framed(request), is_last);
+            Ok((response.await?, body))
         })?;
         let (head, body) = response.into_parts();
         Ok(Responses {
             channel: self,
             patience,
+            requests,
             headers: head.headers,
             body,
             received: BytesMut::new(),
@@ -176,7 +194,15 @@ impl Channel {
     }
 }
 
-async fn greet(stream: AsyncStream) -> Result<SendRequest<Bytes>, h2::Error> {
+fn framed(request: &[u8]) -> Bytes {
+    let mut framed = Vec::with_capacity(PREFIX_BYTES + request.len());
+    let start = message::begin(&mut framed);
+    framed.extend_from_slice(request);
+    message::finish(&mut framed, start);
+    framed.into()
+}
+
+async fn greet(stream: AsyncStream) -> Result<(SendRequest<Bytes>, AbortHandle), h2::Error> {
     let (requests, mut connection) = Builder::new()
         .initial_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
@@ -191,21 +217,27 @@ async fn greet(stream: AsyncStream) -> Result<SendRequest<Bytes>, h2::Error> {
         answer = pings.ping(Ping::opaque()) => answer?,
     };
     // This task ends with the runtime.
-    tokio::spawn(connection);
-    Ok(requests)
+    Ok((requests, tokio::spawn(connection).abort_handle()))
 }
 
 /// The messages of a response.
 #[derive(Debug)]
 pub struct Responses<'c> {
     channel: &'c Channel,
-    patience: Duration,
+    /// The longest wait for more bytes. After a wait has timed out, the call can go on.
+    pub patience: Duration,
+    requests: SendStream<Bytes>,
     headers: HeaderMap,
     body: RecvStream,
     received: BytesMut,
 }
 
 impl Responses<'_> {
+    /// Sends another request. If the call has ended, [`Responses::receive`] says why.
+    pub fn send(&mut self, request: &[u8]) {
+        let _ = self.requests.send_data(framed(request), false);
+    }
+
     /// Returns the next message; `None` after the last one of a call that has succeeded.
     pub fn receive(&mut self) -> Result<Option<Bytes>, CallError> {
         loop {
