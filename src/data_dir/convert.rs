@@ -1,10 +1,10 @@
-//! Creates a data directory from a database of etcd. Its alarms and members are left out, because
-//! they belong to the old cluster.
+//! Creates a data directory from a database of etcd, or from single changes. Alarms and members are
+//! left out, because they belong to the old cluster.
 
 use super::convert_state;
 use super::restore::{self, RestoreError, RestoreOptions};
 use super::unfinished::{self, NewDirectory, NewFiles, NewTree};
-use crate::apply;
+use crate::apply::{self, replicated_limits::LEASE_TTL_MAX_S};
 use crate::auth::AuthState;
 use crate::data_dir::DataDir;
 use crate::etcd_file::{EtcdFile, FileError, Users};
@@ -13,7 +13,7 @@ use crate::start_error::StartError;
 use quoin_storage::disk::{Disk, RealDisk};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::state::{self, StateKind};
-use quoin_storage::mvcc::{self, Event, REVISION_MAX, Revision, View, restore_event};
+use quoin_storage::mvcc::{self, Event, Purger, REVISION_MAX, Revision, View, restore_event};
 use quoin_storage::tree::{TreeId, Txn};
 use std::path::Path;
 use std::sync::Arc;
@@ -22,6 +22,8 @@ use std::sync::Arc;
 const PROGRESS_BYTES: u64 = 4 * limits::MIB as u64;
 /// The number of bump records that are remembered, the newest ones. Each compaction leaves only one.
 const BUMP_RECORDS_MAX: usize = 64;
+/// The changes that one step of a purge processes; a checkpoint can follow each.
+const PURGE_EVENTS: usize = 4_096;
 
 /// How much of etcd's file has been converted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,7 +80,7 @@ pub fn check(file: &EtcdFile, scratch: &Path) -> Result<Converted, RestoreError>
     Ok(contents.report)
 }
 
-/// A store with etcd's data that no server accepts yet. If it is dropped before it is completed,
+/// A store that no server accepts yet. If it is dropped before it is completed,
 /// which the caller must do after any error, the directory is left as it was.
 pub struct NewStore {
     // The fields are dropped in this order: the files are closed, then removed, then unlocked.
@@ -88,6 +90,19 @@ pub struct NewStore {
 }
 
 impl NewStore {
+    /// Creates an empty store for a history that is compacted at `compacted`. One that is not
+    /// `for_server` reserves no disk space.
+    pub fn create(path: &Path, compacted: i64, for_server: bool) -> Result<NewStore, RestoreError> {
+        let directory = unfinished::open_directory(path)?;
+        let disk = Arc::new(directory.0.disk()?);
+        let files = NewFiles::begin(&directory.0, disk)?.ok_or(RestoreError::NotEmpty)?;
+        Ok(NewStore {
+            contents: Contents::new(NewTree::create(&files.disk, compacted, for_server)?),
+            files,
+            directory,
+        })
+    }
+
     /// Copies the history, leases, users and roles of a file into a directory, which must not hold a
     /// store. The caller checks the file's SHA-256.
     pub fn import(
@@ -155,6 +170,58 @@ impl NewStore {
         Ok(())
     }
 
+    /// Adds a change. The caller has checked that it has a key, and comes after all others.
+    pub fn add(&mut self, event: &Event<'_>) -> Result<(), RestoreError> {
+        Ok(self.contents.add(event)?)
+    }
+
+    /// Makes `revision` the newest one, unless a newer one is.
+    pub fn advance(&mut self, revision: i64) {
+        self.contents.tree.meta.revision = revision.max(self.revision());
+    }
+
+    /// Removes the compacted history, which would count against the quota at the server's start.
+    pub fn purge(&mut self) -> Result<(), RestoreError> {
+        let (tree, mut purger) = (&mut self.contents.tree, Purger::default());
+        while purger.is_pending(&tree.meta) {
+            tree.edit(
+                |txn, meta| match purger.gather(&*txn, meta, PURGE_EVENTS)? {
+                    true => purger.remove(txn, meta, PURGE_EVENTS),
+                    false => Ok(0),
+                },
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Grants the leases that keys have and the store lacks, each with the seconds that `ttl_of` returns.
+    pub fn grant_missing_leases(
+        &mut self,
+        ttl_of: impl FnMut(i64) -> i64,
+    ) -> Result<(), RestoreError> {
+        let tree = &mut self.contents.tree;
+        tree.edit(|txn, meta| convert_state::grant_missing_leases(txn, meta, ttl_of))?;
+        Ok(())
+    }
+
+    /// Gives a store without users those of a snapshot: their summary, and the name and value of each
+    /// record. [`NewStore::complete`] checks them.
+    pub fn add_users(
+        &mut self,
+        summary: AuthState,
+        records: &[(Vec<u8>, Vec<u8>)],
+    ) -> Result<(), RestoreError> {
+        self.contents.tree.edit(|txn, meta| {
+            if summary != AuthState::default() {
+                summary.store(meta);
+            }
+            for (name, value) in records {
+                state::put(txn, StateKind::AUTH, name, value)?;
+            }
+            Ok(())
+        })
+    }
+
     /// Makes `revision` the oldest readable one, unless a newer one is.
     pub fn compact(&mut self, revision: i64) -> Result<(), RestoreError> {
         if revision > self.compacted() {
@@ -217,6 +284,14 @@ struct Contents {
 }
 
 impl Contents {
+    fn new(tree: NewTree) -> Contents {
+        Contents {
+            tree,
+            report: Converted::default(),
+            history_crc: crc32fast::Hasher::new(),
+        }
+    }
+
     /// Copies a file into a new tree. A tree that is not `for_server` gets empty values.
     fn read(
         file: &EtcdFile,
@@ -225,11 +300,7 @@ impl Contents {
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Contents, RestoreError> {
         let (summary, users) = (file.summary(), file.users()?);
-        let mut contents = Contents {
-            tree: NewTree::create(disk, summary.compacted, for_server)?,
-            report: Converted::default(),
-            history_crc: crc32fast::Hasher::new(),
-        };
+        let mut contents = Contents::new(NewTree::create(disk, summary.compacted, for_server)?);
         contents.set_users(&users)?;
         file.try_leases(|id, record| {
             let tree = &mut contents.tree;
@@ -292,7 +363,9 @@ impl Contents {
     fn finish(&mut self, options: &RestoreOptions) -> Result<(), RestoreError> {
         let report = &mut self.report;
         self.tree.edit(|txn, meta| {
-            report.granted_leases = convert_state::grant_missing_leases(txn, meta)?;
+            // etcd keeps the keys of a missing lease for ever.
+            report.granted_leases =
+                convert_state::grant_missing_leases(txn, meta, |_| LEASE_TTL_MAX_S)?;
             report.leases = lease::count(&*txn)?;
             apply::check_state(&*txn, meta)?;
             let (from, changes) = (

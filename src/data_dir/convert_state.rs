@@ -37,17 +37,12 @@ pub(super) fn remove_leases(tree: &mut impl TreeWrite, meta: &mut Meta) -> Resul
     (ids.into_iter()).try_for_each(|id| lease::remove(tree, meta, id).map(drop))
 }
 
-/// Grants the leases to which keys are attached although they do not exist; returns their ids. etcd
-/// keeps such keys for ever, so the leases get the longest TTL.
+/// Grants the leases to which keys are attached although they do not exist; returns their ids.
 pub(super) fn grant_missing_leases(
     tree: &mut impl TreeWrite,
     meta: &mut Meta,
+    mut ttl_of: impl FnMut(i64) -> i64,
 ) -> Result<Vec<i64>, Error> {
-    let longest = LeaseRecord {
-        ttl: LEASE_TTL_MAX_S,
-        remaining: 0,
-        granted_at: 0,
-    };
     let (mut granted, mut next) = (Vec::new(), Some(Vec::new()));
     while let Some(from) = next.take() {
         // Looks at only one key of each lease.
@@ -58,7 +53,12 @@ pub(super) fn grant_missing_leases(
         })?;
         let Some(id) = found else { break };
         if lease::get(tree, id)?.is_none() {
-            lease::grant(tree, meta, id, &longest)?;
+            let times = LeaseRecord {
+                ttl: ttl_of(id),
+                remaining: 0,
+                granted_at: 0,
+            };
+            put_lease(tree, meta, id, times)?;
             granted.push(id);
         }
         next = state::prefix_end(&id.to_be_bytes());
