@@ -1,5 +1,6 @@
 //! The command line: the names and flags of all commands.
 
+use crate::archive::ArchiveCommand;
 use crate::certs::CertsArgs;
 use crate::commands::admin::{AuthCommand, DowngradeCommand};
 use crate::commands::audit::AuditArgs;
@@ -16,6 +17,7 @@ use crate::commands::snapshot::SnapshotCommand;
 use crate::commands::top::TopArgs;
 use crate::commands::transfer::{ExportArgs, ImportArgs, MirrorArgs};
 use crate::commands::txn::TxnArgs;
+use crate::commands::undo::UndoArgs;
 use crate::commands::usage::Grouping;
 use crate::commands::user::UserCommand;
 use crate::commands::watch::WatchArgs;
@@ -60,6 +62,9 @@ pub enum Command {
     /// Saves, checks and restores backups
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
+    /// Keeps a continuous backup, and restores any moment from it
+    #[command(subcommand)]
+    Archive(ArchiveCommand),
     /// Checks and shows the data directory of a stopped server
     ///
     /// Except for 'save' and 'move', the word 'data' may be left out, as in 'quoinctl check DIR'. The exit code is 0
@@ -156,8 +161,13 @@ pub enum ServerCommand {
     Export(ExportArgs),
     /// Writes the keys and values that 'export' has printed
     Import(ImportArgs),
-    /// Shows the versions of a key, and what each has changed
+    /// Shows the versions of a key, or the revisions under a prefix, and what each has changed
     History(HistoryArgs),
+    /// Reverses the last change of a key, or the changes of revisions
+    ///
+    /// Shows its plan, and asks. Keys that have changed since, or whose lease has ended, are skipped and
+    /// listed. 'history PREFIX --prefix' finds the revision.
+    Undo(UndoArgs),
     /// Shows who has changed or deleted a key, the newest change first
     ///
     /// Searches the audit log of a server that was started with --audit-log, and warns where it may

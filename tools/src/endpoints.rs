@@ -10,7 +10,7 @@ use quoin::transport::{Endpoint, Location, split_endpoints};
 pub struct EndpointFlags {
     /// The servers, separated by commas: HOST:PORT, :PORT, http://…, https://…, unix:PATH or unixs:PATH
     #[arg(long, global = true, value_name = "ADDRESSES")]
-    #[arg(default_value = "127.0.0.1:2379")]
+    #[arg(default_value = DEFAULT)]
     endpoints: Vec<String>,
     /// Use the servers in the SRV records of this domain, instead of --endpoints
     #[arg(long, short = 'd', global = true, value_name = "DOMAIN")]
@@ -31,7 +31,14 @@ pub struct EndpointFlags {
     insecure_discovery: bool,
 }
 
+const DEFAULT: &str = "127.0.0.1:2379";
+
 impl EndpointFlags {
+    /// Returns whether the flags name no other server than the default.
+    pub fn is_default(&self) -> bool {
+        self.endpoints == [DEFAULT] && self.discovery_srv.is_empty()
+    }
+
     /// Returns the items of `--endpoints`. etcdctl reads them as CSV, so they may have quotes.
     pub fn listed(&self) -> Vec<String> {
         let lists = self.endpoints.iter().map(|list| list.replace('"', ""));

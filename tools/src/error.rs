@@ -2,6 +2,7 @@
 
 use quoin::api::{self, AuthError};
 use quoin::client::{ClientError, recipes::RecipeError};
+use quoin::etcd::pb::Malformed;
 use std::fmt::{self, Display};
 use std::io;
 
@@ -280,6 +281,12 @@ fn tried_servers(error: &ClientError) -> Vec<String> {
         _ => None,
     };
     causes(error).into_iter().filter_map(endpoint).collect()
+}
+
+impl From<Malformed> for CommandError {
+    fn from(why: Malformed) -> CommandError {
+        refusal(format_args!("a message is malformed: {why}"))
+    }
 }
 
 impl From<RecipeError> for CommandError {

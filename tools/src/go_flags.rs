@@ -11,9 +11,9 @@ use std::os::unix::ffi::OsStrExt;
 
 /// The commands that etcdctl lacks. They give way if an abbreviation is ambiguous, so that `p`
 /// means `put`.
-const OWN_COMMANDS: [&str; 11] = [
-    "audit", "certs", "data", "du", "export", "manual", "ping", "recover", "shell", "top",
-    "history",
+const OWN_COMMANDS: [&str; 13] = [
+    "archive", "undo", "audit", "certs", "data", "du", "export", "manual", "ping", "recover",
+    "shell", "top", "history",
 ];
 
 /// A command line, taken apart.

@@ -4,6 +4,7 @@
 #[macro_use]
 mod screen;
 
+mod archive;
 mod certs;
 mod cli;
 mod commands;
@@ -22,6 +23,7 @@ mod login;
 mod new_cluster;
 mod output;
 mod password;
+mod progress;
 mod protection;
 #[cfg(test)]
 mod reference_tests;
@@ -29,7 +31,9 @@ mod remote;
 mod run;
 mod shell;
 mod short_forms;
+mod signals;
 mod sizes;
+mod spool;
 
 use clap::error::ErrorKind;
 use std::io::{self, Write};

@@ -1,11 +1,12 @@
 //! Runs a command.
 
+use crate::archive;
 use crate::certs;
 use crate::cli::{Cli, Command, ServerCommand};
 use crate::commands::audit;
 use crate::commands::{
     admin, check, cluster, history, kv, lease, lock, member, migrate, recover, role, snapshot, top,
-    transfer, txn, usage, user, watch,
+    transfer, txn, undo, usage, user, watch,
 };
 use crate::context::{self, Context};
 use crate::data;
@@ -24,6 +25,7 @@ pub fn run(cli: Cli, out: &mut dyn Write) -> Result<(), CommandError> {
     match cli.command {
         Command::Data(command) => data::run(&command, out),
         Command::Snapshot(command) => snapshot::snapshot(cli.flags, &command, out),
+        Command::Archive(command) => archive::archive(cli.flags, &command, out),
         Command::Certs(arguments) => certs::certs(&arguments, out),
         Command::Shell => shell::shell(&cli.flags, out, run),
         Command::Completion { shell } => {
@@ -83,6 +85,7 @@ fn run_on_server(context: &mut Context<'_>, command: ServerCommand) -> Result<()
         ServerCommand::Export(arguments) => transfer::export(context, &arguments),
         ServerCommand::Import(arguments) => transfer::import(context, &arguments),
         ServerCommand::History(arguments) => history::history(context, &arguments),
+        ServerCommand::Undo(arguments) => undo::undo(context, &arguments),
         ServerCommand::Audit(arguments) => audit::audit(context, &arguments),
         ServerCommand::Du(grouping) => usage::du(context, &grouping),
         ServerCommand::Top(arguments) => top::top(context, &arguments),

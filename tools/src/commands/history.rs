@@ -1,5 +1,7 @@
 //! `history`: the versions of a key, and what each has changed.
 
+use super::kv::Interval;
+use super::revisions;
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
 use crate::go_text::lease_id;
@@ -19,9 +21,15 @@ const PAUSE: Duration = Duration::from_millis(20);
 pub struct HistoryArgs {
     /// The key
     key: OsString,
-    /// Show only the newest versions
-    #[arg(long, value_name = "N", default_value_t = usize::MAX, hide_default_value = true)]
-    limit: usize,
+    /// Show the revisions that have changed keys with this prefix, and who made them if they are audited
+    #[arg(long)]
+    prefix: bool,
+    /// Show only what was deleted
+    #[arg(long, requires = "prefix")]
+    deletes: bool,
+    /// Show only the newest versions [default: all; with --prefix, 50 revisions]
+    #[arg(long, value_name = "N")]
+    limit: Option<usize>,
 }
 
 /// Returns all changes of a key that are not compacted, the oldest first. If the key existed at the
@@ -107,15 +115,24 @@ fn version_before(
 }
 
 pub fn history(context: &mut Context<'_>, arguments: &HistoryArgs) -> Result<(), CommandError> {
-    let client = context.client();
+    if arguments.prefix {
+        let keys = Interval::prefix(arguments.key.as_bytes());
+        return revisions::list(
+            context,
+            &keys,
+            arguments.deletes,
+            arguments.limit.unwrap_or(50),
+        );
+    }
+    let (client, limit) = (context.client(), arguments.limit.unwrap_or(usize::MAX));
     let patience = context.flags.command_timeout();
     let (changes, begins) = changes(&client, arguments.key.as_bytes(), patience)?;
-    if begins > 1 && changes.len() < arguments.limit {
+    if begins > 1 && changes.len() < limit {
         eprintln!(
             "The history before revision {begins} is compacted, so older versions may be missing."
         );
     }
-    let first = changes.len().saturating_sub(arguments.limit);
+    let first = changes.len().saturating_sub(limit);
     if context.output.format != Format::Simple {
         return context.output.print(&WatchReport {
             header: client.ping()?,

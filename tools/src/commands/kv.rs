@@ -30,6 +30,14 @@ impl Interval {
         RangeRequest::new(&self.key, &self.end)
     }
 
+    /// Returns whether a key lies in the interval.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        match &self.end[..] {
+            [] => key == self.key,
+            end => key >= &self.key[..] && (end == [0] || key < end),
+        }
+    }
+
     /// Returns the interval of all keys with a prefix.
     pub fn prefix(prefix: &[u8]) -> Interval {
         match prefix {

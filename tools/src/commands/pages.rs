@@ -2,8 +2,10 @@
 //! memory.
 
 use crate::error::{CommandError, exit, exit_code};
-use quoin::api::{Error, RangeRequest, RangeResponse};
+use quoin::api::{Error, OwnedKeyValue, RangeRequest, RangeResponse};
 use quoin::client::{BlockingClient, ClientError, ClientResponse, RangePages};
+use std::cmp::Ordering;
+use std::collections::VecDeque;
 
 /// The error if a compaction has removed what a command had not read yet.
 pub fn compacted_too_early() -> CommandError {
@@ -30,4 +32,76 @@ pub fn read_pages(
             Err(error) => return Err(error.into()),
         }
     }
+}
+
+/// The pairs of a page; `None` after the last one.
+type NextPage = Result<Option<Vec<OwnedKeyValue>>, CommandError>;
+
+/// The pairs of a range, in the order of their keys.
+pub struct Pairs<'a> {
+    next_page: Box<dyn FnMut() -> NextPage + 'a>,
+    page: VecDeque<OwnedKeyValue>,
+}
+
+impl<'a> Pairs<'a> {
+    /// Reads the pages that a function returns.
+    pub fn new(next_page: impl FnMut() -> NextPage + 'a) -> Pairs<'a> {
+        Pairs {
+            next_page: Box::new(next_page),
+            page: VecDeque::new(),
+        }
+    }
+
+    /// Reads a range from a server, as it was at a revision.
+    pub fn at(client: &'a BlockingClient, range: RangeRequest<'a>, revision: i64) -> Pairs<'a> {
+        let mut pages = RangePages::new(RangeRequest { revision, ..range });
+        Pairs::new(move || match client.next_page(&mut pages) {
+            Err(ClientError::Refused(Error::Compacted)) => Err(compacted_too_early()),
+            page => Ok(page?.map(|page| page.body.kvs)),
+        })
+    }
+
+    fn next_key(&mut self) -> Result<Option<&[u8]>, CommandError> {
+        while self.page.is_empty()
+            && let Some(page) = (self.next_page)()?
+        {
+            self.page = page.into();
+        }
+        Ok(self.page.front().map(|kv| &kv.key[..]))
+    }
+
+    /// Returns the pair of a key, and passes over all before it.
+    pub fn seek(&mut self, key: &[u8]) -> Result<Option<OwnedKeyValue>, CommandError> {
+        loop {
+            match self.next_key()?.map(|next| next.cmp(key)) {
+                Some(Ordering::Less) => drop(self.page.pop_front()),
+                Some(Ordering::Equal) => return Ok(self.page.pop_front()),
+                _ => return Ok(None),
+            }
+        }
+    }
+
+    /// Returns the next key that has another version in `later`.
+    pub fn next_difference(
+        &mut self,
+        later: &mut Pairs<'_>,
+    ) -> Result<Option<Difference>, CommandError> {
+        loop {
+            let keys = self.next_key()?.into_iter().chain(later.next_key()?);
+            let Some(key) = keys.min().map(<[u8]>::to_vec) else {
+                return Ok(None);
+            };
+            let (before, after) = (self.seek(&key)?, later.seek(&key)?);
+            if before != after {
+                return Ok(Some(Difference { key, before, after }));
+            }
+        }
+    }
+}
+
+/// The versions of a key at two revisions; `None` where it does not exist.
+pub struct Difference {
+    pub key: Vec<u8>,
+    pub before: Option<OwnedKeyValue>,
+    pub after: Option<OwnedKeyValue>,
 }

@@ -4,12 +4,14 @@
 use super::etcd_snapshots::{EtcdSnapshot, file_error, seekable};
 use super::file_kind;
 use crate::error::{CommandError, failed};
+use crate::remote::watch::Visit;
 use quoin::etcd_file::layout::is_bolt;
 use quoin::etcd_file::{FileError, SupplementedFile};
-use quoin_storage::snapshot::{HEADER_BYTES, SnapshotError, SnapshotReader};
+use quoin_storage::snapshot::{HEADER_BYTES, SnapshotError, SnapshotReader, SnapshotRecord};
 use sha2::{Digest as _, Sha256};
 use std::fs::File;
 use std::io::{self, BufReader, Cursor, PipeReader, Read, Seek};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -52,6 +54,48 @@ pub fn open(path: &Path) -> Result<Backup, CommandError> {
     };
     let conversion = Conversion::new(path.to_owned(), file, pages.into());
     Ok(Backup::Own(OwnInput::Converted(conversion).into()))
+}
+
+/// Visits the changes of a backup in order, and then compares the file with its SHA-256.
+pub fn read_changes(path: &Path, visit: &mut Visit<'_>) -> Result<(), CommandError> {
+    let mut reader = match open(path)? {
+        Backup::Own(input) => input.reader(path).map_err(|error| naming(path, error))?,
+        Backup::Etcd(snapshot) => return snapshot.changes(visit),
+    };
+    while let Some(record) = reader
+        .next_record()
+        .map_err(|error| naming(path, snapshot_error(error)))?
+    {
+        if let SnapshotRecord::Event(event) = record {
+            visit(&event)?;
+        }
+    }
+    reader
+        .into_inner()
+        .check_sum()
+        .map(drop)
+        .map_err(|error| naming(path, error))
+}
+
+/// Returns the revisions of a backup from the compacted one, which may be -1, to the newest.
+pub fn read_revisions(path: &Path) -> Result<RangeInclusive<i64>, CommandError> {
+    match open(path)? {
+        Backup::Own(input) => {
+            let reader = input.reader(path).map_err(|error| naming(path, error))?;
+            Ok(reader.header().compacted..=reader.header().revision)
+        }
+        Backup::Etcd(snapshot) => Ok(snapshot.revisions()),
+    }
+}
+
+/// Makes sure that the error of a backup names its file.
+fn naming(path: &Path, error: CommandError) -> CommandError {
+    let (path, text) = (path.display().to_string(), error.to_string());
+    match error {
+        _ if text.starts_with(&path) => error,
+        CommandError::Damaged(_) => CommandError::Damaged(format!("{path}: {text}")),
+        _ => failed(format_args!("{path}: {text}")),
+    }
 }
 
 impl OwnInput {

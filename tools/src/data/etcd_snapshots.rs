@@ -3,6 +3,7 @@
 use super::show::describe_auth;
 use crate::error::{CommandError, failed};
 use crate::output::SnapshotStatus;
+use crate::remote::watch::Visit;
 use quoin::auth::AuthState;
 use quoin::data_dir::convert::{self, Converted, NewStore};
 use quoin::data_dir::restore::{RestoreError, RestoreOptions};
@@ -11,6 +12,7 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::thread;
 
@@ -91,6 +93,24 @@ impl EtcdSnapshot {
             let found = found.and_then(|()| file.events(&mut |_| ()));
             self.error(found.err().unwrap_or(mismatch))
         })
+    }
+
+    /// Returns the revisions from the compacted one, which is -1 without a compaction, to the newest.
+    pub fn revisions(&self) -> RangeInclusive<i64> {
+        self.file.summary().compacted..=self.file.summary().revision
+    }
+
+    /// Checks the file's SHA-256, and visits its changes in order.
+    pub fn changes(&self, visit: &mut Visit<'_>) -> Result<(), CommandError> {
+        self.check_sum()?;
+        let mut visited = Ok(());
+        let read = self.file.events(&mut |event| {
+            // A record without a key only raises the revision.
+            if visited.is_ok() && !event.key.is_empty() {
+                visited = visit(event);
+            }
+        });
+        read.map_err(|error| self.error(error)).and(visited)
     }
 
     /// Shows the state of the store, without reading its history.

@@ -1,6 +1,6 @@
 //! The commands for the files of a stopped server, and for snapshots.
 
-mod backup_file;
+pub mod backup_file;
 mod check;
 mod etcd_snapshots;
 pub mod export;
@@ -9,8 +9,10 @@ mod node;
 pub mod part_file;
 mod relocate;
 mod save;
+pub mod scratch;
 mod show;
 pub mod snapshots;
+pub mod store_hash;
 #[cfg(test)]
 mod tests;
 

@@ -1,6 +1,7 @@
 //! Snapshots: shows and checks them, and restores data directories from them.
 
 use super::backup_file::{Backup, OwnInput, open, snapshot_error};
+use super::scratch::private_directory;
 use super::show::describe_auth;
 use crate::error::{CommandError, failed};
 use crate::go_text::parse_integer;
@@ -15,13 +16,13 @@ use quoin_storage::snapshot::{SnapshotHeader, SnapshotReader, SnapshotRecord};
 use sha2::{Digest as _, Sha256};
 use std::collections::HashSet;
 use std::ffi::OsString;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use tempfile::{NamedTempFile, TempDir};
+use tempfile::NamedTempFile;
 
-fn auth_state(header: &SnapshotHeader) -> Result<AuthState, CommandError> {
+/// Returns the summary of a snapshot's users and roles.
+pub fn auth_state(header: &SnapshotHeader) -> Result<AuthState, CommandError> {
     let damaged = "the snapshot is damaged: the header's summary of users and roles is invalid";
     AuthState::decode(header.extra()).map_err(|_| CommandError::Damaged(damaged.to_owned()))
 }
@@ -83,12 +84,7 @@ pub fn status(path: &Path) -> Result<SnapshotStatus, CommandError> {
 /// Reads a whole snapshot and checks it as `restore` would.
 pub fn check(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
     let snapshot = open(path)?;
-    let scratch = private_directory();
-    let scratch = scratch.map_err(|e| {
-        failed(format_args!(
-            "no temporary directory could be created: {e}; set TMPDIR to another place"
-        ))
-    })?;
+    let scratch = private_directory()?;
     let name_scratch = |error| match error {
         CommandError::Failed(what) => failed(format_args!(
             "{what}, in {}; set TMPDIR to use another place",
@@ -115,12 +111,6 @@ pub fn check(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
         false => "sound; it has no SHA-256",
     };
     Ok(writeln!(out, "{summed}")?)
-}
-
-/// Creates a temporary directory that only its owner may read, because it will hold keys.
-fn private_directory() -> io::Result<TempDir> {
-    let private = Permissions::from_mode(0o700);
-    tempfile::Builder::new().permissions(private).tempdir()
 }
 
 fn restore_error(error: RestoreError) -> CommandError {
@@ -261,7 +251,11 @@ fn restore_own(
 }
 
 /// Says who can use the restored store, whose backup has this state.
-fn report_auth(saved: AuthState, disable: bool, out: &mut dyn Write) -> Result<(), CommandError> {
+pub fn report_auth(
+    saved: AuthState,
+    disable: bool,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
     match (saved.is_enabled, disable) {
         (true, false) => writeln!(
             out,

@@ -46,6 +46,19 @@ pub enum Format {
     Table,
 }
 
+impl Format {
+    /// Returns whether this is JSON, for a command that has only that format and the simple one.
+    pub fn is_json(self) -> Result<bool, CommandError> {
+        match self {
+            Format::Simple | Format::Json => Ok(self == Format::Json),
+            _ => Err(exit(
+                exit_code::BAD_FEATURE,
+                "this command prints only the formats simple and json",
+            )),
+        }
+    }
+}
+
 /// A response that can be printed. A format that a response does not have is refused, as by
 /// etcdctl.
 pub trait Printable {

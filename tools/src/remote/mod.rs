@@ -8,12 +8,14 @@
 pub mod fields;
 mod http1;
 mod server;
+pub mod watch;
 
 pub use http1::{json_page, peek};
 pub use server::Remote;
 
 use crate::error::{CommandError, exit, exit_code, refused};
 use crate::login::Proof;
+use bytes::Bytes;
 use hyper::header::HeaderValue;
 use quoin::api::AuthError;
 use quoin::audit;
@@ -23,6 +25,11 @@ use quoin::etcd::json::{put_json, to_protobuf};
 use quoin::etcd::pb;
 use quoin::transport::grpc::{CallError, Channel};
 use serde_json::{Value, json};
+use std::io::ErrorKind;
+use std::time::{Duration, Instant};
+
+/// The silence after which [`Connection::stream`] sends its reminder.
+const REMINDER_PAUSE: Duration = Duration::from_millis(20);
 
 /// gRPC's code for a method that the server does not know.
 const UNIMPLEMENTED: u32 = 12;
@@ -207,9 +214,7 @@ impl Remote {
         key: &[u8],
         from: Option<audit::Cursor>,
     ) -> Result<audit::Page, CommandError> {
-        let channel = self.open()?.ok_or_else(|| {
-            self.unanswered("the address serves no gRPC, which this command needs", None)
-        })?;
+        let channel = self.connect()?.channel;
         let request = audit::Query::encode(key, from);
         let response = self.as_user(Some(&channel), |(_, token)| {
             let response =
@@ -233,6 +238,15 @@ impl Remote {
         matches!(self.open(), Ok(None))
     }
 
+    /// Opens a connection for several calls.
+    pub fn connect(&self) -> Result<Connection, CommandError> {
+        let channel = self.open()?.ok_or_else(|| {
+            self.unanswered("the address serves no gRPC, which this command needs", None)
+        })?;
+        let remote = self.clone();
+        Ok(Connection { remote, channel })
+    }
+
     /// Connects; `None` if the address does not serve gRPC.
     fn open(&self) -> Result<Option<Channel>, CommandError> {
         match Channel::open(&self.address, &self.connector, self.dial_limit()) {
@@ -248,6 +262,72 @@ impl Remote {
             CallError::NotConnected(error) | CallError::NotHttp2(error) => self.unreachable(&error),
             CallError::Broken(error) => self.failed(error),
         }
+    }
+}
+
+/// A gRPC connection, which threads can share. It is never opened again, so one process of one member
+/// answers all its calls. Its messages are protobuf.
+pub struct Connection {
+    pub remote: Remote,
+    channel: Channel,
+}
+
+impl Connection {
+    /// Sends a request, and waits at most `limit` for the response.
+    pub fn call(
+        &self,
+        method: Method,
+        request: &[u8],
+        limit: Duration,
+    ) -> Result<Bytes, CommandError> {
+        self.remote.as_user(Some(&self.channel), |(_, token)| {
+            let response = self.channel.call_as(token, &method.path(), request, limit);
+            response.map_err(|error| self.remote.call_failed(error))
+        })
+    }
+
+    /// Passes on each message of a response for as long as `receive` returns true. It fails after a
+    /// silence of `limit`. If there is a `reminder`, it is sent at each short silence.
+    pub fn stream(
+        &self,
+        method: Method,
+        request: &[u8],
+        reminder: Option<&[u8]>,
+        limit: Duration,
+        mut receive: impl FnMut(&[u8]) -> Result<bool, CommandError>,
+    ) -> Result<(), CommandError> {
+        // This call renews an expired token; a watch would only be canceled.
+        self.call(Method::AuthStatus, &[], self.remote.timeout)?;
+        let failed = |error| self.remote.call_failed(error);
+        let (mut responses, mut next) =
+            self.remote.as_user(Some(&self.channel), |(_, token)| {
+                let begun =
+                    self.channel
+                        .begin(token, &method.path(), request, limit, reminder.is_none());
+                let mut responses = begun.map_err(failed)?;
+                let first = responses.receive().map_err(failed)?;
+                Ok((responses, first))
+            })?;
+        responses.patience = reminder.map_or(limit, |_| REMINDER_PAUSE);
+        while next.map_or(Ok(false), |message| receive(&message))? {
+            let since = Instant::now();
+            next = loop {
+                match (responses.receive(), reminder) {
+                    (Err(CallError::Broken(error)), Some(reminder))
+                        if error.kind() == ErrorKind::TimedOut && since.elapsed() < limit =>
+                    {
+                        responses.send(reminder);
+                    }
+                    (received, _) => break received.map_err(failed)?,
+                }
+            };
+        }
+        Ok(())
+    }
+
+    /// Makes the calls of all threads fail.
+    pub fn close(&self) {
+        self.channel.close();
     }
 }
 

@@ -1,5 +1,6 @@
 //! Runs the commands of quoinctl, most of them on a real server.
 
+mod archive;
 mod audit;
 mod backups;
 mod clusters;
@@ -25,7 +26,9 @@ mod server;
 mod shell;
 #[path = "../../../tests/support/skip.rs"]
 mod skip;
+mod store;
 mod terminal;
 mod tls;
+mod undo;
 mod users;
 mod workplace;

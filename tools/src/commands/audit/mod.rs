@@ -5,7 +5,7 @@ mod files;
 use self::files::{FileSearch, Found};
 use super::cluster::status;
 use crate::context::Context;
-use crate::error::{CommandError, exit, exit_code};
+use crate::error::CommandError;
 use crate::output::Format;
 use clap::Args;
 use quoin::audit::Page;
@@ -27,10 +27,7 @@ pub struct AuditArgs {
 }
 
 pub fn audit(context: &mut Context<'_>, arguments: &AuditArgs) -> Result<(), CommandError> {
-    if !matches!(context.output.format, Format::Simple | Format::Json) {
-        let message = "this command prints only the formats simple and json";
-        return Err(exit(exit_code::BAD_FEATURE, message));
-    }
+    context.output.format.is_json()?;
     let key = arguments.key.as_bytes();
     if let Some(path) = &arguments.file {
         return print(context, arguments, FileSearch::open(path, key)?);
@@ -118,14 +115,19 @@ fn field(record: &Value, name: &str) -> Option<String> {
 }
 
 fn describe(record: &Value) -> String {
-    let [time, revision, call, user, address, lease] =
-        ["time", "revision", "call", "user", "address", "lease"].map(|name| field(record, name));
-    let [time, revision, call] = [time, revision, call].map(Option::unwrap_or_default);
+    let [time, revision] = ["time", "revision"].map(|name| field(record, name).unwrap_or_default());
     let is_delete = record["event"] == "delete";
     let action = if is_delete { "deleted" } else { "written" };
-    let head = format!("{time}  revision {revision}  {action}");
+    format!("{time}  revision {revision}  {action} {}", author(record))
+}
+
+/// Says by whom or why the change of a record was made.
+pub fn author(record: &Value) -> String {
+    let [call, user, address, lease] =
+        ["call", "user", "address", "lease"].map(|name| field(record, name));
+    let call = call.unwrap_or_default();
     if call == "LeaseExpire" {
-        return format!("{head} because lease {} expired", lease.unwrap_or_default());
+        return format!("because lease {} expired", lease.unwrap_or_default());
     }
     let user = user.map_or("a client without a user".to_owned(), |user| {
         format!("user \"{user}\"")
@@ -137,7 +139,7 @@ fn describe(record: &Value) -> String {
     };
     let address = address.map_or(String::new(), |address| format!(" at {address}"));
     let lease = lease.map_or(String::new(), |lease| format!(", lease {lease}"));
-    format!("{head} {by} {user}{address} ({call}{lease})")
+    format!("{by} {user}{address} ({call}{lease})")
 }
 
 /// What the lines so far, from the newest on, say about the completeness of the audit log.

@@ -1,20 +1,18 @@
-//! The terminal of a move: its steps, progress bars, typed lines and signals.
+//! The terminal of a move: its steps, typed lines and signals.
 
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code, failed};
+use crate::signals::catch_signals;
 use std::fmt::Display;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::thread;
 use std::time::{Duration, Instant};
-use tokio::signal::unix::{SignalKind, signal};
 
 /// How long a step sleeps before it looks again at what it waits for.
 const POLL: Duration = Duration::from_millis(1);
-/// The length of a progress bar in characters.
-const BAR_WIDTH: usize = 30;
 
 /// Returns a size for people.
 pub fn megabytes(bytes: u64) -> String {
@@ -112,68 +110,5 @@ impl<'c, 'o> Console<'c, 'o> {
     /// Whether [`Console::typed`] has reached the end of standard input.
     pub fn has_no_more_input(&self) -> bool {
         self.has_input_ended
-    }
-}
-
-/// Returns a flag that is set at Ctrl-C, at SIGTERM, and when the terminal is lost.
-fn catch_signals() -> io::Result<Arc<AtomicBool>> {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    let runtime = builder.enable_all().build()?;
-    let (mut interrupt, mut terminate, mut hangup) = {
-        let _entered = runtime.enter();
-        (
-            signal(SignalKind::interrupt())?,
-            signal(SignalKind::terminate())?,
-            signal(SignalKind::hangup())?,
-        )
-    };
-    let flag = Arc::new(AtomicBool::new(false));
-    let shared = Arc::clone(&flag);
-    thread::spawn(move || {
-        runtime.block_on(async {
-            tokio::select! {
-                _ = interrupt.recv() => {}
-                _ = terminate.recv() => {}
-                _ = hangup.recv() => {}
-            }
-        });
-        shared.store(true, Ordering::Relaxed);
-    });
-    Ok(flag)
-}
-
-/// A progress bar on standard error, if that is a terminal. It disappears when it is dropped.
-pub struct Bar {
-    label: &'static str,
-    /// The percentage that is shown.
-    shown: Option<u64>,
-    is_terminal: bool,
-}
-
-impl Bar {
-    pub fn new(label: &'static str) -> Bar {
-        Bar {
-            label,
-            shown: None,
-            is_terminal: io::stderr().is_terminal(),
-        }
-    }
-
-    pub fn show(&mut self, done: u64, total: u64) {
-        let percent = (done.saturating_mul(100) / total.max(1)).min(100);
-        if self.is_terminal && self.shown.replace(percent) != Some(percent) {
-            let filled = "#".repeat(percent as usize * BAR_WIDTH / 100);
-            let line = format!("\r    {} [{filled:<BAR_WIDTH$}] {percent:3}%", self.label);
-            // The move does not depend on its progress bar.
-            let _ = io::stderr().write_all(line.as_bytes());
-        }
-    }
-}
-
-impl Drop for Bar {
-    fn drop(&mut self) {
-        if self.shown.is_some() {
-            let _ = io::stderr().write_all(b"\r\x1b[K");
-        }
     }
 }

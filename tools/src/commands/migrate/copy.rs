@@ -1,13 +1,15 @@
 //! The copy of etcd's store: a converted snapshot, and the changes since.
 
 use super::cluster::Cluster;
-use super::console::{Bar, Console};
+use super::console::Console;
 use super::directory::Directory;
-use super::spool::Spool;
 use super::watch::{self, PATIENCE, Watch};
 use crate::error::{CommandError, failed};
+use crate::progress::Bar;
 use crate::remote::Remote;
 use crate::remote::fields::no_fields;
+use crate::remote::watch::events;
+use crate::spool::Spool;
 use quoin::data_dir::convert::{Converted, NewStore, Progress};
 use quoin::data_dir::restore::RestoreOptions;
 use quoin::etcd_file::EtcdFile;
@@ -17,6 +19,8 @@ use std::io::{self, Write as _};
 /// An unfinished store that follows etcd.
 pub struct StoreCopy {
     pub store: NewStore,
+    /// These are queued while the snapshot is copied, because etcd cancels a watch that falls behind a
+    /// compaction.
     changes: Watch<Spool>,
 }
 
@@ -58,7 +62,7 @@ impl StoreCopy {
         let Some(batch) = self.changes.state()?.pop().map_err(spool_error)? else {
             return Ok(false);
         };
-        let mut events = watch::events(&batch).map_err(watch::broken)?;
+        let mut events = events(&batch).map_err(watch::broken)?;
         // The snapshot has the first changes of the watch, too.
         let mut last = self.revision();
         events.retain(|event| event.revision.main > last);

@@ -2,20 +2,18 @@
 //! go on. For the later changes, the copy is compared with a second watch.
 
 use super::cluster::Cluster;
-use super::console::{Bar, Console, Patience};
+use super::console::{Console, Patience};
 use super::copy::StoreCopy;
 use super::watch::{self, PATIENCE, Watch};
+use crate::data::store_hash::hash_history;
 use crate::error::{CommandError, failed, refusal};
 use crate::remote::Remote;
 use crate::remote::fields::{header, number};
+use crate::remote::watch::events;
 use quoin::etcd::hash::{Hasher, change};
-use quoin_storage::mvcc::{self, Revision, View};
-use quoin_storage::tree::{Interval, TreeRead};
+use quoin_storage::mvcc::Revision;
 use serde_json::json;
 use std::thread;
-
-/// The number of changes that are hashed between two looks at the signals.
-const STEP_EVENTS: usize = 16_384;
 
 /// Compares the whole history, up to the revision that etcd has at this moment.
 pub fn compare_history(
@@ -29,7 +27,7 @@ pub fn compare_history(
         compacted,
     } = newest_hash(console, cluster)?;
     copy.catch_up(console, revision)?;
-    let ours = hash_history(console, copy, compacted, revision)?;
+    let ours = hash_history(&mut copy.store, compacted, revision, || console.check())?;
     if ours != theirs {
         return Err(refusal(format_args!(
             "at revision {revision}, etcd has the hash {theirs} and the copy {ours}; etcd is unchanged. \
@@ -88,64 +86,6 @@ fn ask_hash(
     })
 }
 
-/// Returns the hash that etcd reports at `revision` if it is compacted at `compacted`.
-fn hash_history(
-    console: &Console<'_, '_>,
-    copy: &mut StoreCopy,
-    compacted: i64,
-    revision: i64,
-) -> Result<u32, CommandError> {
-    // `etcdutl --bump-revision` has left these records, which the copy lacks. They are versions of the
-    // empty key, so of the compacted ones only the newest counts.
-    let mut bumps = copy.store.bump_records().to_vec();
-    let newest = bumps.last().copied();
-    bumps.retain(|bump| bump.main > compacted || Some(*bump) == newest);
-    // Of the compacted changes, etcd hashes those that are still current. If no key exists, it
-    // hashes all that the compaction has left.
-    let has_keys = copy.store.read(|view| has_keys(view, revision));
-    let current_at = match has_keys.map_err(failed)? || newest.is_some() {
-        true => revision,
-        false => compacted,
-    };
-    let mut bumps = bumps.into_iter().peekable();
-    let (mut hasher, mut bar) = (Hasher::default(), Bar::new("hash"));
-    let mut next = Some(Revision::NONE);
-    while let Some(from) = next {
-        console.check()?;
-        bar.show(from.main.unsigned_abs(), revision.unsigned_abs());
-        let rest = copy.store.read(|view| {
-            view.history_part(from, revision, STEP_EVENTS, &mut |event| {
-                while let Some(bump) = bumps.next_if(|bump| *bump < event.revision) {
-                    add_bump(&mut hasher, bump);
-                }
-                if event.revision.main > compacted || view.is_live_at(event, current_at)? {
-                    hasher.add(&change(event));
-                }
-                Ok(true)
-            })
-        });
-        next = rest.map_err(failed)?;
-    }
-    bumps.for_each(|bump| add_bump(&mut hasher, bump));
-    Ok(hasher.hash())
-}
-
-fn has_keys<T: TreeRead>(view: &View<'_, T>, revision: i64) -> Result<bool, mvcc::Error> {
-    let mut found = false;
-    view.scan_at(Interval::ALL, revision, &mut |_| {
-        found = true;
-        Ok(false)
-    })?;
-    Ok(found)
-}
-
-/// Adds a record that consists of its revision alone.
-fn add_bump(hasher: &mut Hasher, revision: Revision) {
-    hasher.add_bytes(&revision.main.to_be_bytes());
-    hasher.add_bytes(b"_");
-    hasher.add_bytes(&i64::from(revision.sub).to_be_bytes());
-}
-
 /// A hash of the changes from some revision up to `through`.
 #[derive(Clone)]
 struct RunningHash {
@@ -155,7 +95,7 @@ struct RunningHash {
 
 impl RunningHash {
     fn add_response(&mut self, response: &[u8]) -> Result<(), CommandError> {
-        for event in watch::events(response).map_err(watch::broken)? {
+        for event in events(response).map_err(watch::broken)? {
             self.hasher.add(&change(&event));
             self.through = event.revision.main;
         }

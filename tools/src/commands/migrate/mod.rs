@@ -12,7 +12,6 @@ mod directory;
 mod hashes;
 mod leases;
 mod shutdown;
-mod spool;
 mod start;
 mod version_2;
 mod watch;

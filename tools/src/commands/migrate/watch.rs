@@ -5,8 +5,7 @@ use super::console::{Console, Patience};
 use crate::error::{CommandError, exit, exit_code};
 use crate::remote::Remote;
 use crate::remote::fields::no_fields;
-use quoin::etcd::pb::{Malformed, bytes_of, elements_of, numbers_of};
-use quoin_storage::mvcc::{Event, Revision};
+use quoin::etcd::pb::{bytes_of, numbers_of};
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::sync::mpsc::{self, Receiver, TryRecvError};
@@ -121,28 +120,4 @@ fn check_not_canceled(response: &[u8]) -> Result<(), CommandError> {
         (_, 0) => Err(broken(String::from_utf8_lossy(reason))),
         _ => Err(broken("a compaction has overtaken it")),
     }
-}
-
-/// Returns the events of a response. They get their positions from their order, because a watch of
-/// all keys sees each change of a revision.
-pub fn events(response: &[u8]) -> Result<Vec<Event<'_>>, Malformed> {
-    let mut events = Vec::<Event<'_>>::new();
-    for event in elements_of(response, 11)? {
-        let ([kind], [pair]) = (numbers_of(event, [1])?, bytes_of(event, [2])?);
-        let [key, value] = bytes_of(pair, [1, 5])?;
-        let [create_revision, main, version, lease] = numbers_of(pair, [2, 3, 4, 6])?;
-        let last = events.last().filter(|last| last.revision.main == main);
-        let sub = last.map_or(0, |last| last.revision.sub.saturating_add(1));
-        events.push(Event {
-            revision: Revision { main, sub },
-            tombstone: kind != 0,
-            key,
-            value,
-            create_revision,
-            version,
-            lease,
-            prev: Revision::NONE,
-        });
-    }
-    Ok(events)
 }

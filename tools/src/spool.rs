@@ -1,5 +1,4 @@
-//! A queue of watch responses in a file. It holds the changes that arrive while the snapshot is copied:
-//! they may not fit in memory, and etcd cancels a watch that falls behind a compaction.
+//! A queue of protobuf messages, such as watch responses, in a file, because they may not fit in memory.
 
 use std::collections::VecDeque;
 use std::fs::File;

@@ -1,0 +1,104 @@
+//! Compares an archive with a server, by the hash of the whole store.
+
+use super::replay::Replay;
+use crate::data::scratch::Scratch;
+use crate::data::store_hash::hash_history;
+use crate::error::CommandError;
+use crate::remote::Connection;
+use quoin::api::{Error, Header};
+use quoin::etcd::{Method, pb};
+use std::time::Duration;
+
+/// Makes a linearizable read at a revision, or at the newest for 0; returns its header.
+pub fn read_at(
+    server: &Connection,
+    revision: i64,
+    limit: Duration,
+) -> Result<Header, CommandError> {
+    let mut count = Vec::new();
+    pb::put_bytes(&mut count, 1, b"\0");
+    pb::put_i64(&mut count, 4, revision);
+    pb::put_bool(&mut count, 9, true);
+    let response = server.call(Method::Range, &count, limit)?;
+    let [cluster_id, revision] = pb::numbers_of(pb::bytes_of(&response, [1])?[0], [1, 3])?;
+    Ok(Header {
+        cluster_id: cluster_id as u64,
+        revision,
+        ..Header::default()
+    })
+}
+
+/// The result of a comparison.
+pub enum Proof {
+    /// Both have this hash.
+    Same(u32),
+    /// The server has another history, as this text shows.
+    Different(String),
+    /// The server has compacted what would be needed.
+    Compacted,
+}
+
+/// Returns why a server cannot have a history that reaches a revision in a cluster, if that is plain.
+pub fn contradiction(server: &Header, cluster_id: u64, revision: i64) -> Option<String> {
+    let (theirs, newest) = (server.cluster_id, server.revision);
+    match theirs == cluster_id {
+        false => Some(format!(
+            "the server belongs to cluster {theirs:x}, and the archive to {cluster_id:x}"
+        )),
+        true => (newest < revision).then(|| {
+            format!("the server is back at revision {newest}, and the archive at {revision}")
+        }),
+    }
+}
+
+fn unless_compacted<T>(result: Result<T, CommandError>) -> Result<Option<T>, CommandError> {
+    match result {
+        Err(error) if error.to_string() == Error::Compacted.message() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Replays an archive into temporary files, and compares their hash with that of a server which has
+/// reached the replay's revision. The server may take as long as `limit`.
+pub fn compare(
+    server: &Connection,
+    replay: &Replay,
+    limit: Duration,
+) -> Result<Proof, CommandError> {
+    let revision = replay.revision;
+    let ask = |revision| {
+        let mut request = Vec::new();
+        pb::put_i64(&mut request, 1, revision);
+        Ok(pb::numbers_of(
+            &server.call(Method::HashKv, &request, limit)?,
+            [2, 3, 4],
+        )?)
+    };
+    // If a request names the compacted revision, it gets the hash of a history that the archive may lack.
+    let is_idle = read_at(server, 0, server.remote.timeout)?.revision == revision;
+    let newest = is_idle
+        .then(|| ask(0))
+        .transpose()?
+        .filter(|[_, _, at]| *at == revision);
+    let Some([theirs, compacted, _]) = unless_compacted(newest.map_or_else(|| ask(revision), Ok))?
+    else {
+        return Ok(Proof::Compacted);
+    };
+    let is_certain = newest.is_some()
+        || unless_compacted(read_at(server, revision - 1, server.remote.timeout))?.is_some();
+    let mut copy = Scratch::new(replay.base.compacted)?;
+    replay.fill(&mut copy.store)?;
+    let ours = hash_history(
+        &mut copy.store,
+        compacted.max(replay.base.compacted),
+        revision,
+        || Ok(()),
+    )?;
+    Ok(match i64::from(ours) == theirs {
+        true => Proof::Same(ours),
+        false if is_certain => Proof::Different(format!(
+            "at revision {revision}, the server has the hash {theirs}, and the archive {ours}"
+        )),
+        false => Proof::Compacted,
+    })
+}

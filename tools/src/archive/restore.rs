@@ -1,0 +1,171 @@
+//! `archive restore`: creates a data directory for a moment, and says what is uncertain about it.
+
+use super::moment::{Moment, Target};
+use crate::data::snapshots::report_auth;
+use crate::error::{CommandError, failed};
+use crate::new_cluster::NewCluster;
+use clap::{Args, value_parser};
+use quoin::data_dir::convert::NewStore;
+use quoin::data_dir::restore::{RestoreError, RestoreOptions};
+use quoin_storage::mvcc::lease::LeaseRecord;
+use std::io::{self, Write};
+use std::path::PathBuf;
+
+/// The seconds of a lease that the archiver has never seen. With a long time, a lock would stay held.
+const UNKNOWN_TTL: i64 = 60;
+
+/// The arguments of `archive restore`.
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// The folder of the archive
+    dir: PathBuf,
+    /// The data directory to create
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+    #[command(flatten)]
+    target: Target,
+    /// Begin this many revisions above the highest one in the archive
+    #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..), default_value_t = 1_000_000_000)]
+    bump_revision: i64,
+    /// Neither raise the revision nor mark it compacted; only if no client of the old store will connect
+    #[arg(long, conflicts_with = "bump_revision")]
+    keep_history: bool,
+    /// Disable authentication, but keep users and roles; for when the password of root is lost
+    #[arg(long)]
+    disable_auth: bool,
+    #[command(flatten)]
+    cluster: NewCluster,
+}
+
+/// Runs the command.
+pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), CommandError> {
+    let mut options = RestoreOptions {
+        disable_auth: arguments.disable_auth,
+        ..arguments.cluster.restore_options()?
+    };
+    let (moment, catalog) = arguments.target.find(&arguments.dir)?;
+    catalog
+        .problems
+        .values()
+        .for_each(|problem| eprintln!("Warning: {problem}"));
+    let (replay, revision) = (&moment.replay, moment.replay.revision);
+    let mut store =
+        NewStore::create(&arguments.data_dir, replay.base.compacted, true).map_err(failed)?;
+    replay.fill(&mut store)?;
+    let unknown_leases = add_leases(&mut store, &moment).map_err(failed)?;
+    let users = moment.state.users.clone().unwrap_or_default();
+    store
+        .add_users(users.summary, &users.records)
+        .map_err(failed)?;
+    if !arguments.keep_history {
+        options.bump_revision =
+            (catalog.highest - revision).saturating_add(arguments.bump_revision);
+        options.mark_compacted = true;
+        store
+            .compact(revision)
+            .and_then(|()| store.purge())
+            .map_err(failed)?;
+    }
+    let restored = store.complete(&options, None).map_err(failed)?;
+    let (time, dir, chain) = (
+        moment.state.time,
+        arguments.data_dir.display(),
+        &replay.chain.name,
+    );
+    let when = match &moment.next {
+        _ if moment.state.revision == revision => format!("of {time}"),
+        Some(next) => format!("from between {time} and {}", next.time),
+        None => format!("from after {time}"),
+    };
+    writeln!(out, "replayed {} changes", restored.events)?;
+    writeln!(out, "restored revision {revision} {when} to {dir}")?;
+    match arguments.keep_history {
+        true => writeln!(
+            out,
+            "later revisions will be used again, so keep clients of the old store away"
+        )?,
+        false => writeln!(
+            out,
+            "the store begins at revision {}, which is marked compacted",
+            restored.revision
+        )?,
+    }
+    if catalog.spans.iter().any(|span| span.chain != replay.chain) {
+        writeln!(
+            out,
+            "this is the history of {chain}; 'quoinctl archive status' shows the others"
+        )?;
+    }
+    report_auth(users.summary, options.disable_auth, out)?;
+    if restored.leases > 0 {
+        writeln!(out, "not exact: each lease begins its whole time again")?;
+    }
+    if unknown_leases > 0 {
+        writeln!(
+            out,
+            "not exact: the archiver has not seen {unknown_leases} of the leases; they get {UNKNOWN_TTL} seconds"
+        )?;
+    }
+    Ok(report_doubts(&moment, &arguments.target, out)?)
+}
+
+/// Grants the leases of the moment; returns the number of those whose time is unknown.
+fn add_leases(store: &mut NewStore, moment: &Moment) -> Result<usize, RestoreError> {
+    let record = |(&id, &ttl)| {
+        (
+            id,
+            LeaseRecord {
+                ttl,
+                remaining: 0,
+                granted_at: 0,
+            },
+        )
+    };
+    store.set_leases(&Vec::from_iter(moment.state.leases.iter().map(record)))?;
+    let mut unknown = 0;
+    store.grant_missing_leases(|id| {
+        let seen_later = moment.next.as_ref().and_then(|next| next.leases.get(&id));
+        unknown += usize::from(seen_later.is_none());
+        seen_later.copied().unwrap_or(UNKNOWN_TTL)
+    })?;
+    Ok(unknown)
+}
+
+/// Says what has happened between the marks around the moment, and so may belong to it.
+fn report_doubts(moment: &Moment, target: &Target, out: &mut dyn Write) -> io::Result<()> {
+    let (state, time) = (&moment.state, moment.state.time);
+    let Some(next) = &moment.next else {
+        return writeln!(
+            out,
+            "not exact: the archive is complete only up to {time}, {}",
+            time.age()
+        );
+    };
+    let mut later = state.clone();
+    later.advance(next.clone());
+    let revisions = format!(
+        "revisions {} to {}",
+        state.revision.saturating_add(1),
+        later.revision
+    );
+    for (has_changed, what) in [
+        (
+            target.time.is_some() && later.revision > state.revision,
+            &*revisions,
+        ),
+        (later.users != state.users, "changes of users or roles"),
+        (
+            later.leases != state.leases,
+            "grants or ends of leases without keys",
+        ),
+    ] {
+        if has_changed {
+            writeln!(
+                out,
+                "not exact: {what} are left out; they lie between {time} and {}",
+                later.time
+            )?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,146 @@
+//! Adds snapshots to a chain, so that a restore has little to replay, and old files can be deleted.
+
+use super::shared::{POLL, Shared, say};
+use crate::archive::catalog::{Catalog, Problems};
+use crate::archive::chain::{SEGMENT, SNAPSHOT};
+use crate::archive::segment::file_error;
+use crate::archive::time::Time;
+use crate::data::backup_file::{read_changes, read_revisions};
+use crate::data::part_file::PartFile;
+use crate::error::CommandError;
+use crate::output::format_bytes;
+use crate::remote::Connection;
+use quoin::etcd::{Method, pb};
+use std::io::Write as _;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+/// Segments cause a snapshot when they outweigh the last one, and this many bytes.
+const SEGMENT_BYTES_MIN: u64 = 256 << 20;
+/// The longest time between two snapshots.
+const AGE_MAX: Duration = Duration::from_secs(24 * 3600);
+/// The time limit for the next piece of a snapshot, which may have to wait for a purge.
+const PATIENCE: Duration = Duration::from_secs(3600);
+/// A snapshot is synced in parts of this size, because one long sync would delay those of the segments.
+const SYNC_BYTES: usize = 32 << 20;
+
+/// Takes snapshots until the session ends. The changes are archived even if this fails.
+pub fn run(shared: &Shared<'_>) {
+    loop {
+        let began = Instant::now();
+        let is_due = is_due(shared);
+        // To look takes longer the more files there are.
+        let mut pause = shared.arguments.interval.max(began.elapsed() * 50);
+        if let Err(error) = is_due.and_then(|is_due| if is_due { take(shared) } else { Ok(()) }) {
+            pause = (pause + began.elapsed()) * 5;
+            if !shared.ended.is_set() {
+                say(format_args!("no snapshot was saved, trying again: {error}"));
+            }
+        }
+        if shared.ended.wait(pause) {
+            return;
+        }
+    }
+}
+
+fn is_due(shared: &Shared<'_>) -> Result<bool, CommandError> {
+    let (chain, durable) = (&shared.chain, shared.recorder().durable.number);
+    let catalog = Catalog::of(std::slice::from_ref(chain), Problems::new())?;
+    let span = catalog
+        .spans
+        .last()
+        .filter(|span| span.end.number >= durable);
+    let Some(base) = span.and_then(|span| span.bases.last()) else {
+        return Ok(true);
+    };
+    let segments: u64 = (base.number..=durable)
+        .map(|number| chain.size(number, SEGMENT))
+        .sum();
+    let age_max = shared
+        .arguments
+        .keep
+        .map_or(AGE_MAX, |keep| AGE_MAX.min(keep / 2));
+    Ok(
+        segments > chain.size(base.number, SNAPSHOT).max(SEGMENT_BYTES_MIN)
+            || Time::now().since(base.time) > age_max,
+    )
+}
+
+/// Waits until `poll` has a result; `None` if the session ends first.
+fn wait<T>(shared: &Shared<'_>, poll: impl Fn() -> Option<T>) -> Option<T> {
+    loop {
+        let result = poll();
+        if result.is_some() || shared.ended.wait(POLL) {
+            return result;
+        }
+    }
+}
+
+fn take(shared: &Shared<'_>) -> Result<(), CommandError> {
+    let Some(number) = wait(shared, || shared.recorder().begin_base()) else {
+        return Ok(());
+    };
+    let path = shared.chain.path(number, SNAPSHOT);
+    shared.is_downloading.store(true, Ordering::Relaxed);
+    let part = download(&shared.server, &path);
+    shared.is_downloading.store(false, Ordering::Relaxed);
+    let part = part?;
+    read_changes(part.path(), &mut |_| Ok(()))?;
+    let revision = *read_revisions(part.path())?.end();
+    // A snapshot gets its name only when it can be restored.
+    let durable = || {
+        Some(shared.recorder().durable).filter(|end| end.number >= number && end.marked >= revision)
+    };
+    if wait(shared, durable).is_some() {
+        part.complete_new()
+            .map_err(|error| file_error(&path, error))?;
+        shared.recorder().add_snapshot(number);
+        say(format_args!("saved a snapshot of revision {revision}"));
+    }
+    Ok(())
+}
+
+/// Passes on the pieces of a snapshot, each with the number of bytes after it, while `receive` returns true.
+pub fn each_piece(
+    server: &Connection,
+    mut receive: impl FnMut(&[u8], u64) -> Result<bool, CommandError>,
+) -> Result<(), CommandError> {
+    server.stream(Method::Snapshot, &[], None, PATIENCE, |response| {
+        let ([left], [piece]) = (pb::numbers_of(response, [2])?, pb::bytes_of(response, [3])?);
+        receive(piece, left as u64)
+    })
+}
+
+/// Receives a snapshot into the file that is to become `path`.
+pub fn download(server: &Connection, path: &Path) -> Result<PartFile, CommandError> {
+    let unwritable = |error| file_error(path, error);
+    let mut part = PartFile::create(path).map_err(unwritable)?;
+    let disk = rustix::fs::fstatvfs(part.file())
+        .ok()
+        .filter(|disk| disk.f_blocks > 0);
+    let (free, mut unsynced) = (
+        disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
+        0,
+    );
+    each_piece(server, |piece, left| {
+        // The rest of the disk is of more use to the segments.
+        if free.is_some_and(|free| free < left) {
+            return Err(file_error(
+                path,
+                format_args!(
+                    "the disk has no space for {}; free some, or lower --keep",
+                    format_bytes(left)
+                ),
+            ));
+        }
+        part.file().write_all(piece).map_err(unwritable)?;
+        unsynced += piece.len();
+        if unsynced >= SYNC_BYTES {
+            unsynced = 0;
+            part.file().sync_data().map_err(unwritable)?;
+        }
+        Ok(true)
+    })?;
+    Ok(part)
+}

@@ -1,0 +1,285 @@
+//! The bytes of a segment: a header, records and a trailer.
+
+use super::time::Time;
+use crate::data::part_file::PartFile;
+use crate::error::{CommandError, failed};
+use quoin_storage::mvcc::REVISION_MAX;
+use std::fmt::Display;
+use std::fs::File;
+use std::io::{self, BufReader, Read, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+/// The magic bytes and the version of the format.
+const HEADER: &[u8; 12] = b"quoinarc\x01\0\0\0";
+const TRAILER_BYTES: usize = 68;
+/// The longest record, which is the longest message that is accepted from a server.
+const RECORD_BYTES_MAX: u32 = 256 << 20;
+const BUFFER_BYTES: usize = 256 << 10;
+
+/// What a record contains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// A response of a watch.
+    Changes = 1,
+    Mark = 2,
+}
+
+/// The state of a chain at the end of a segment.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Trailer {
+    pub number: u64,
+    pub cluster_id: u64,
+    /// The number of the newest complete snapshot; 0 if there is none yet.
+    pub snapshot: u64,
+    /// The chain has all changes up to this revision.
+    pub revision: i64,
+    /// The revision of the newest mark.
+    pub marked: i64,
+    /// The time of the newest mark.
+    pub time: Time,
+    /// The time of the first mark with the revision `marked`.
+    pub changed: Time,
+    /// The [`Trailer::checksum`] of the segment before.
+    pub previous: u32,
+    /// The CRC-32 of the records.
+    pub records: u32,
+}
+
+impl Trailer {
+    fn fields(&self) -> Vec<u8> {
+        let unsigned = [self.number, self.cluster_id, self.snapshot].map(u64::to_le_bytes);
+        let signed =
+            [self.revision, self.marked, self.time.0, self.changed.0].map(i64::to_le_bytes);
+        let sums = [self.previous, self.records].map(u32::to_le_bytes);
+        [
+            unsigned.as_flattened(),
+            signed.as_flattened(),
+            sums.as_flattened(),
+        ]
+        .concat()
+    }
+
+    /// Returns the checksum of the trailer, and so of the whole chain up to it.
+    pub fn checksum(&self) -> u32 {
+        crc32fast::hash(&self.fields())
+    }
+
+    fn decode(bytes: &[u8; TRAILER_BYTES]) -> Option<Trailer> {
+        let long = |at: usize| i64::from_le_bytes(bytes.as_chunks().0[at / 8]);
+        let sum = |at: usize| u32::from_le_bytes(bytes.as_chunks().0[at / 4]);
+        let trailer = Trailer {
+            number: long(0) as u64,
+            cluster_id: long(8) as u64,
+            snapshot: long(16) as u64,
+            revision: long(24),
+            marked: long(32),
+            time: Time(long(40)),
+            changed: Time(long(48)),
+            previous: sum(56),
+            records: sum(60),
+        };
+        let is_possible =
+            (1..REVISION_MAX).contains(&trailer.revision) && trailer.snapshot < trailer.number;
+        (trailer.checksum() == sum(64) && is_possible).then_some(trailer)
+    }
+}
+
+/// Returns the error for a file or a folder that could not be read or written.
+pub fn file_error(path: &Path, error: impl Display) -> CommandError {
+    failed(format_args!("{}: {error}", path.display()))
+}
+
+/// Returns the error for a file whose bytes are wrong.
+pub fn damaged(path: &Path, what: impl Display) -> CommandError {
+    CommandError::Damaged(format!("{}: {what}", path.display()))
+}
+
+/// Writes a segment.
+pub struct SegmentWriter {
+    part: PartFile,
+    buffer: Vec<u8>,
+    crc: crc32fast::Hasher,
+}
+
+impl SegmentWriter {
+    /// Begins the file that is to become `path`.
+    pub fn create(path: &Path) -> io::Result<SegmentWriter> {
+        Ok(SegmentWriter {
+            part: PartFile::create(path)?,
+            buffer: HEADER.to_vec(),
+            crc: crc32fast::Hasher::new(),
+        })
+    }
+
+    /// Appends a record. After an error the writer must be dropped.
+    pub fn add(&mut self, kind: Kind, bytes: &[u8]) -> io::Result<()> {
+        let length = u32::try_from(bytes.len())
+            .ok()
+            .filter(|it| *it <= RECORD_BYTES_MAX);
+        let start = self.buffer.len();
+        self.buffer.push(kind as u8);
+        self.buffer
+            .extend(length.ok_or(io::ErrorKind::FileTooLarge)?.to_le_bytes());
+        self.buffer.extend_from_slice(bytes);
+        self.crc.update(&self.buffer[start..]);
+        if self.buffer.len() >= BUFFER_BYTES {
+            self.part.file().write_all(&self.buffer)?;
+            self.buffer.clear();
+        }
+        Ok(())
+    }
+
+    /// Sets the checksum of the records in the trailer, and appends it.
+    pub fn finish(mut self, trailer: &mut Trailer) -> io::Result<PartFile> {
+        trailer.records = self.crc.finalize();
+        self.buffer.extend(trailer.fields());
+        self.buffer.extend(trailer.checksum().to_le_bytes());
+        self.part.file().write_all(&self.buffer)?;
+        Ok(self.part)
+    }
+}
+
+/// A segment whose header and trailer have been checked.
+pub struct Segment {
+    pub trailer: Trailer,
+    pub path: PathBuf,
+    file: File,
+    /// The length of the records.
+    pub bytes: u64,
+}
+
+impl Segment {
+    /// Opens the segment with this number.
+    pub fn open(path: PathBuf, number: u64) -> Result<Segment, CommandError> {
+        let unreadable = |error| file_error(&path, error);
+        let file = File::open(&path).map_err(unreadable)?;
+        let length = file.metadata().map_err(unreadable)?.len();
+        let bytes = length.checked_sub((HEADER.len() + TRAILER_BYTES) as u64);
+        let bytes = bytes.ok_or_else(|| damaged(&path, "the file is cut off"))?;
+        let (mut header, mut trailer) = (*HEADER, [0; TRAILER_BYTES]);
+        file.read_exact_at(&mut header, 0).map_err(unreadable)?;
+        file.read_exact_at(&mut trailer, length - TRAILER_BYTES as u64)
+            .map_err(unreadable)?;
+        let what = match Trailer::decode(&trailer) {
+            _ if header[..8] != HEADER[..8] => "this is no segment of an archive",
+            _ if header != *HEADER => "the format is unknown; a newer quoinctl may read it",
+            None => "the file is cut off, or its end is damaged",
+            Some(trailer) if trailer.number != number => "the file has the name of another segment",
+            Some(trailer) => {
+                return Ok(Segment {
+                    trailer,
+                    path,
+                    file,
+                    bytes,
+                });
+            }
+        };
+        Err(damaged(&path, what))
+    }
+
+    /// Checks the records, and that they follow those of the segment `before`.
+    pub fn verify(&self, before: Option<&Trailer>) -> Result<(), CommandError> {
+        if before.is_some_and(|before| before.checksum() != self.trailer.previous) {
+            return Err(damaged(
+                &self.path,
+                "it does not continue the segment before it",
+            ));
+        }
+        self.read(Kind::Mark, |_| Ok(()))
+    }
+
+    /// Visits the records of one kind. Damage may show only after the last of them.
+    pub fn read(
+        &self,
+        kind: Kind,
+        mut visit: impl FnMut(&[u8]) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        let wrong = || damaged(&self.path, "its records are damaged");
+        let unreadable = |error: io::Error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => wrong(),
+            _ => file_error(&self.path, error),
+        };
+        (&self.file)
+            .seek(SeekFrom::Start(HEADER.len() as u64))
+            .map_err(unreadable)?;
+        let mut input = BufReader::with_capacity(BUFFER_BYTES, &self.file).take(self.bytes);
+        let (mut crc, mut head, mut record) = (crc32fast::Hasher::new(), [0; 5], Vec::new());
+        while input.limit() > 0 {
+            input.read_exact(&mut head).map_err(unreadable)?;
+            let [found, length @ ..] = head;
+            let length = u32::from_le_bytes(length);
+            if !matches!(found, 1 | 2)
+                || u64::from(length) > input.limit().min(RECORD_BYTES_MAX.into())
+            {
+                return Err(wrong());
+            }
+            record.resize(length as usize, 0);
+            input.read_exact(&mut record).map_err(unreadable)?;
+            crc.update(&head);
+            crc.update(&record);
+            if found == kind as u8 {
+                visit(&record)?;
+            }
+        }
+        (crc.finalize() == self.trailer.records)
+            .then_some(())
+            .ok_or_else(wrong)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::archive::mark::Mark;
+    use std::fs;
+
+    const GOLDEN: &[u8] = include_bytes!(
+        "../../tests/commands/archive/format-1/chain-0001-0123abcd/000000000004.segment"
+    );
+
+    fn open(dir: &Path, bytes: &[u8]) -> Result<Segment, CommandError> {
+        fs::write(dir.join("read"), bytes).unwrap();
+        Segment::open(dir.join("read"), 4).and_then(|it| it.verify(None).map(|()| it))
+    }
+
+    #[test]
+    fn the_golden_bytes_are_written_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut trailer = open(dir.path(), GOLDEN).unwrap().trailer;
+        assert_eq!(
+            (trailer.snapshot, trailer.revision, trailer.marked),
+            (1, 5, 5)
+        );
+        let mut writer = SegmentWriter::create(&dir.path().join("written")).unwrap();
+        let mut rest = &GOLDEN[12..GOLDEN.len() - 68];
+        while let Some((&[kind, length @ ..], after)) = rest.split_first_chunk::<5>() {
+            let record;
+            (record, rest) = after.split_at(u32::from_le_bytes(length) as usize);
+            match kind {
+                1 => writer.add(Kind::Changes, record).unwrap(),
+                _ => writer
+                    .add(Kind::Mark, &Mark::decode(record).unwrap().encode())
+                    .unwrap(),
+            }
+        }
+        assert_eq!(
+            fs::read(writer.finish(&mut trailer).unwrap().path()).unwrap(),
+            GOLDEN
+        );
+    }
+
+    #[test]
+    fn every_changed_or_missing_byte_is_noticed() {
+        let dir = tempfile::tempdir().unwrap();
+        for at in 0..GOLDEN.len() {
+            let changed = [&GOLDEN[..at], &[GOLDEN[at] ^ 3], &GOLDEN[at + 1..]].concat();
+            for bytes in [&changed, &GOLDEN[..at]] {
+                assert!(
+                    matches!(open(dir.path(), bytes), Err(CommandError::Damaged(_))),
+                    "{at}"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! `archive status`: what can be restored, for people, scripts and Prometheus.
+
+use super::catalog::{Catalog, Span};
+use super::segment::{Trailer, file_error};
+use super::time::{Time, parse_period};
+use crate::data::part_file::PartFile;
+use crate::error::{CommandError, refusal};
+use clap::Args;
+use serde_json::{Value, json};
+use std::fs::Permissions;
+use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The arguments of `archive status`.
+#[derive(Debug, Args)]
+pub struct StatusArgs {
+    /// The folder of the archive
+    dir: PathBuf,
+    /// Fail if the archive ends longer ago than this; that of an idle store grows every 30 seconds
+    #[arg(long, value_name = "DURATION", value_parser = parse_period, default_value = "2m")]
+    max_age: Duration,
+    /// Write metrics in Prometheus' text format to this file, or with '-' instead of the usual output
+    #[arg(long, value_name = "FILE")]
+    prometheus: Option<PathBuf>,
+}
+
+/// Runs the command.
+pub fn status(
+    arguments: &StatusArgs,
+    is_json: bool,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let catalog = Catalog::read(&arguments.dir);
+    let prints_metrics = arguments.prometheus.as_deref() == Some(Path::new("-"));
+    if let Some(path) = &arguments.prometheus {
+        // An archive that cannot be read must cause an alert, too.
+        let text = metrics(
+            &arguments.dir,
+            catalog.as_ref().unwrap_or(&Catalog::default()),
+        );
+        match prints_metrics {
+            true => out.write_all(text.as_bytes())?,
+            false => publish(path, &text).map_err(|error| file_error(path, error))?,
+        }
+    }
+    let catalog = catalog?;
+    let Trailer {
+        time,
+        changed,
+        revision,
+        ..
+    } = end_of(&catalog);
+    match is_json {
+        _ if prints_metrics => {}
+        true => writeln!(out, "{}", to_json(&catalog))?,
+        false if catalog.spans.is_empty() => writeln!(out, "{catalog}")?,
+        false => writeln!(
+            out,
+            "{catalog}\nnewest change: revision {revision}, seen {}\ncomplete up to {}",
+            changed.age(),
+            time.age()
+        )?,
+    }
+    let fault = if !catalog.problems.is_empty() {
+        "files are damaged or missing; copy them back from a copy of the archive"
+    } else if catalog.spans.is_empty() {
+        "the archive is empty; 'quoinctl archive run' fills it"
+    } else if Time::now().since(time) > arguments.max_age {
+        "the archive is older than --max-age; start 'quoinctl archive run', or read its log"
+    } else if time.since(Time::now()) > arguments.max_age {
+        "the archive ends in the future; set the clocks of this machine and the archiver's"
+    } else {
+        return Ok(());
+    };
+    Err(refusal(fault))
+}
+
+fn end_of(catalog: &Catalog) -> Trailer {
+    catalog
+        .spans
+        .last()
+        .map(|span| span.end)
+        .unwrap_or_default()
+}
+
+fn to_json(catalog: &Catalog) -> Value {
+    let interval = |span: &Span| {
+        json!({
+            "chain": span.chain.name,
+            "first_revision": span.bases[0].revision,
+            "last_revision": span.end.revision,
+            "first_time": span.bases[0].time.to_string(),
+            "last_time": span.end.time.to_string(),
+        })
+    };
+    let end = end_of(catalog);
+    json!({
+        "revision": end.revision,
+        "age_seconds": Time::now().since(end.time).as_secs_f64(),
+        "change_age_seconds": Time::now().since(end.changed).as_secs_f64(),
+        "intervals": Value::from_iter(catalog.spans.iter().map(interval)),
+        "damaged": Value::from_iter(catalog.problems.values().cloned()),
+    })
+}
+
+fn metrics(dir: &Path, catalog: &Catalog) -> String {
+    let dir = dir
+        .to_string_lossy()
+        .replace('\\', "\\\\")
+        .replace('"', "\\\"")
+        .replace('\n', "\\n");
+    let (end, oldest) = (
+        end_of(catalog),
+        catalog.spans.first().map(|span| span.bases[0].time),
+    );
+    let gauges = [
+        (
+            "quoin_archive_complete_timestamp_seconds",
+            end.time.seconds(),
+            "The newest time that can be restored.",
+        ),
+        (
+            "quoin_archive_oldest_timestamp_seconds",
+            oldest.unwrap_or_default().seconds(),
+            "The oldest time that can be restored.",
+        ),
+        (
+            "quoin_archive_change_timestamp_seconds",
+            end.changed.seconds(),
+            "When the newest change was seen.",
+        ),
+        (
+            "quoin_archive_revision",
+            end.revision as f64,
+            "The newest revision that can be restored.",
+        ),
+        (
+            "quoin_archive_intervals",
+            catalog.spans.len() as f64,
+            "The intervals that can be restored; gaps lie between them.",
+        ),
+        (
+            "quoin_archive_damaged_files",
+            catalog.problems.len() as f64,
+            "The files that were found damaged or missing.",
+        ),
+    ];
+    gauges
+        .map(|(name, value, help)| {
+            format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name}{{dir=\"{dir}\"}} {value}\n")
+        })
+        .concat()
+}
+
+/// Replaces a file that another user's collector may read at any moment.
+fn publish(path: &Path, text: &str) -> io::Result<()> {
+    // A link or a device, such as /dev/stdout, must stay what it is.
+    if path.symlink_metadata().is_ok_and(|it| !it.is_file()) {
+        return std::fs::write(path, text);
+    }
+    let mut part = PartFile::create(path)?;
+    part.file().set_permissions(Permissions::from_mode(0o644))?;
+    part.file().write_all(text.as_bytes())?;
+    part.complete()
+}

@@ -1,0 +1,269 @@
+//! Finds the keys as they were before and after some revisions: in the server, a backup or an archive.
+
+use super::step::LaterDeletes;
+use crate::archive::{Catalog, Replay};
+use crate::commands::changes::History;
+use crate::commands::kv::Interval;
+use crate::commands::pages::{Difference, Pairs};
+use crate::data::backup_file;
+use crate::data::scratch::{Scratch, scratch_error};
+use crate::error::{CommandError, refusal};
+use crate::remote::watch::Visit;
+use quoin::api::OwnedKeyValue;
+use quoin_storage::tree;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+
+/// The keys of up to this many changes are read one by one, instead of the whole interval.
+const FEW_CHANGES: usize = 256;
+/// The bytes that are read from a copy at a time.
+const PAGE_BYTES: usize = 1 << 20;
+
+const USE_FROM: &str = "name a backup or an archive from before the change with --from";
+
+/// History outside the server.
+pub struct Source {
+    /// The revisions at which it can be read; the first is -1 if there was no compaction.
+    revisions: RangeInclusive<i64>,
+    files: Files,
+}
+
+enum Files {
+    Backup(PathBuf),
+    Archive(Replay),
+}
+
+impl Source {
+    /// Opens a backup, or the newest part of an archive that has the state before revision `first`.
+    pub fn open(path: &Path, first: Option<i64>) -> Result<Source, CommandError> {
+        if !path.is_dir() {
+            let revisions = backup_file::read_revisions(path)?;
+            return Ok(Source {
+                revisions,
+                files: Files::Backup(path.to_owned()),
+            });
+        }
+        let replay = Replay::with_history(&Catalog::read(path)?, first.map(|first| first - 1))?;
+        Ok(Source {
+            revisions: replay.base.compacted..=replay.revision,
+            files: Files::Archive(replay),
+        })
+    }
+
+    fn changes(&self, keys: &Interval, visit: &mut Visit<'_>) -> Result<(), CommandError> {
+        let visit: &mut Visit<'_> = &mut |event| match keys.contains(event.key) {
+            true => visit(event),
+            false => Ok(()),
+        };
+        match &self.files {
+            Files::Backup(path) => backup_file::read_changes(path, visit),
+            Files::Archive(replay) => replay.changes(visit),
+        }
+    }
+}
+
+/// Returns the revision of a key's last change, or the revisions among which it lies.
+pub fn last_change(
+    history: &History<'_>,
+    newest: i64,
+    source: Option<&Source>,
+) -> Result<RangeInclusive<i64>, CommandError> {
+    if let Some(pair) = history
+        .client
+        .range(history.keys.request())?
+        .body
+        .kvs
+        .first()
+    {
+        return Ok(pair.mod_revision..=pair.mod_revision);
+    }
+    let mut found = None;
+    let begins = history.read(1..=newest, true, &mut |event| {
+        found = Some(event.revision.main..=event.revision.main);
+        true
+    })?;
+    if let Some(source) = source.filter(|_| found.is_none()) {
+        // A key that exists at the end of the source was deleted between that and the compaction.
+        let unknown = source.revisions.end() + 1..=begins - 1;
+        source.changes(history.keys, &mut |event| {
+            let at = event.revision.main;
+            found = Some(if event.tombstone {
+                at..=at
+            } else {
+                unknown.clone()
+            });
+            Ok(())
+        })?;
+    }
+    found.filter(|found| !found.is_empty()).ok_or_else(|| match begins {
+        1 => refusal("the key was never written"),
+        _ => refusal(format_args!("the key has not existed since revision {begins}, before which the history is compacted\n{USE_FROM}")),
+    })
+}
+
+/// The keys before and after the revisions to undo.
+pub struct Past {
+    pub revisions: RangeInclusive<i64>,
+    /// The revision of the old versions. It is earlier than it should be if a backup ends there.
+    pub before: i64,
+    /// The revision of the new versions. It is later than it should be if the history begins there.
+    after: i64,
+    /// The changed keys, if they are few.
+    few: Option<Vec<Interval>>,
+    /// The history of the keys from a source.
+    copy: Option<RefCell<Scratch>>,
+    pub deletes: LaterDeletes,
+}
+
+impl Past {
+    /// Reads revisions that the server has.
+    pub fn in_server(
+        history: &History<'_>,
+        revisions: RangeInclusive<i64>,
+    ) -> Result<Past, CommandError> {
+        let (mut keys, mut changes) = (BTreeSet::new(), 0);
+        let begins = history.read(revisions.clone(), false, &mut |event| {
+            keys.insert(event.key.to_vec());
+            changes += 1;
+            changes <= FEW_CHANGES
+        });
+        // This is only a shortcut, which a server of 0.2.0 lacks for a large revision.
+        let is_complete =
+            begins.is_ok_and(|begins| begins == *revisions.start()) && changes <= FEW_CHANGES;
+        let few = keys.into_iter().map(|key| Interval {
+            key,
+            end: Vec::new(),
+        });
+        Ok(Past {
+            before: revisions.start() - 1,
+            after: *revisions.end(),
+            few: is_complete.then(|| few.collect()),
+            copy: None,
+            deletes: LaterDeletes::after(*revisions.end()),
+            revisions,
+        })
+    }
+
+    /// Reads revisions that the server has compacted.
+    pub fn in_source(
+        history: &History<'_>,
+        revisions: RangeInclusive<i64>,
+        source: Option<Source>,
+    ) -> Result<Past, CommandError> {
+        let (first, last) = revisions.clone().into_inner();
+        let lacks = |who| {
+            refusal(format_args!(
+                "{who} has compacted the keys as they were before revision {first}\n{USE_FROM}"
+            ))
+        };
+        let source = source.ok_or_else(|| lacks("the server"))?;
+        let (compacted, ends) = source.revisions.clone().into_inner();
+        if compacted >= first {
+            return Err(lacks("the store of --from, too,"));
+        }
+        let (mut copy, mut deletes) = (
+            Scratch::new(compacted)?,
+            LaterDeletes::after(last.max(ends)),
+        );
+        source.changes(history.keys, &mut |event| {
+            if event.revision.main <= last {
+                copy.store.add(event).map_err(scratch_error)?;
+            } else if event.tombstone {
+                deletes.add(event.key);
+            }
+            Ok(())
+        })?;
+        copy.store.advance(ends.min(last));
+        if ends < first - 1 {
+            eprintln!(
+                "Warning: --from ends at revision {ends}. Keys get the values that they had then, and those that \
+                 were deleted between that and revision {first} come back, too."
+            );
+        }
+        Ok(Past {
+            before: ends.min(first - 1),
+            after: match ends >= last {
+                true => last,
+                false => history
+                    .read(last..=last, true, &mut |_| false)?
+                    .min(history.newest()?),
+            },
+            few: None,
+            copy: Some(copy.into()),
+            deletes,
+            revisions,
+        })
+    }
+
+    /// Visits each key that the revisions may have changed, with its pair at revision `newest`.
+    pub fn differences(
+        &self,
+        history: &History<'_>,
+        newest: i64,
+        mut visit: impl FnMut(Difference, Option<OwnedKeyValue>) -> Result<(), CommandError>,
+    ) -> Result<(), CommandError> {
+        for keys in self
+            .few
+            .as_deref()
+            .unwrap_or(std::slice::from_ref(history.keys))
+        {
+            let [mut before, mut after] =
+                [self.before, self.after].map(|revision| match &self.copy {
+                    Some(copy) if revision <= copy.borrow().store.revision() => {
+                        pairs_of(copy, revision)
+                    }
+                    _ => Pairs::at(&history.client, keys.request(), revision),
+                });
+            let mut current = Pairs::at(&history.client, keys.request(), newest);
+            while let Some(difference) = before.next_difference(&mut after)? {
+                // With a backup, some differences come from revisions around those to undo.
+                let is_unrelated = difference.after.as_ref().is_some_and(|pair| {
+                    let is_new =
+                        difference.before.is_none() && pair.create_revision > *self.revisions.end();
+                    is_new || pair.mod_revision < *self.revisions.start()
+                });
+                if !is_unrelated {
+                    let pair = current.seek(&difference.key)?;
+                    visit(difference, pair)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn pairs_of(copy: &RefCell<Scratch>, revision: i64) -> Pairs<'_> {
+    let mut next = Some(Vec::new());
+    Pairs::new(move || {
+        let Some(start) = next.take() else {
+            return Ok(None);
+        };
+        let (mut page, mut bytes) = (Vec::new(), 0);
+        let read = copy.borrow_mut().store.read(|view| {
+            view.scan_at(
+                tree::Interval {
+                    start: &start,
+                    end: None,
+                },
+                revision,
+                &mut |item| {
+                    let pair = item.key_value()?;
+                    bytes += size_of::<OwnedKeyValue>() + pair.key.len() + pair.value.len();
+                    page.push(OwnedKeyValue {
+                        key: pair.key.to_vec(),
+                        create_revision: pair.create_revision,
+                        mod_revision: pair.mod_revision,
+                        version: pair.version,
+                        value: pair.value.to_vec(),
+                        lease: pair.lease,
+                    });
+                    next = (bytes >= PAGE_BYTES).then(|| [pair.key, b"\0"].concat());
+                    Ok(next.is_none())
+                },
+            )
+        });
+        read.map(|()| Some(page)).map_err(scratch_error)
+    })
+}

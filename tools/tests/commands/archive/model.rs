@@ -1,0 +1,303 @@
+//! Random writes and faults in a cluster; restores must equal a model.
+//!
+//! `QUOIN_CRASH_ROUNDS` is the number of faults, and `QUOIN_CRASH_SEED` the seed.
+
+use super::contents::{Contents, restored};
+use crate::ports::free_address;
+use crate::store::{Store, assert_says};
+use quoin::api::{
+    Compare, CompareTarget, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RequestOp,
+    TxnRequest,
+};
+use quoin::client::ClientError;
+use quoin::rng::Rng;
+use serde_json::Value;
+
+struct Test {
+    store: Store,
+    rng: Rng,
+    peers: [String; 3],
+    members: [usize; 3],
+    archiver: usize,
+    /// The contents by the revision; the last ones are current.
+    history: Vec<Contents>,
+    /// The histories that a restore has ended.
+    abandoned: Vec<Vec<Contents>>,
+}
+
+/// Repeats a write that does no harm twice, until its outcome is known.
+fn surely<T>(write: impl Fn() -> Result<T, ClientError>) {
+    use quoin::api::Error::{LeaseExists, LeaseNotFound};
+    assert!((0..20).any(|_| matches!(
+        write(),
+        Ok(_) | Err(ClientError::Refused(LeaseExists | LeaseNotFound))
+    )));
+}
+
+impl Test {
+    fn identity(&self, at: usize) -> String {
+        let ([a, b, c], own, epoch) = (&self.peers, &self.peers[at], self.abandoned.len());
+        format!(
+            "--name m{at} --data-dir d{epoch}-{at} --initial-cluster m0={a},m1={b},m2={c} --initial-advertise-peer-urls {own}"
+        )
+    }
+
+    fn start(&mut self, members: &[usize]) {
+        for &at in members {
+            let (peer, client) = (&self.peers[at], &self.store.endpoints[at]);
+            let command = format!(
+                "quoin {} --listen-peer-urls {peer} --listen-client-urls http://{client} --advertise-client-urls http://{client}",
+                self.identity(at)
+            );
+            self.members[at] = self.store.servers.len();
+            (*self.store).start(&command);
+        }
+        self.store.wait_for("quoinctl endpoint health", "");
+    }
+
+    fn revision(&self) -> i64 {
+        self.history.len() as i64 - 1
+    }
+
+    fn current(&mut self) -> &mut Contents {
+        self.history.last_mut().unwrap()
+    }
+
+    /// Puts or deletes keys. The key `n` makes sure that this happens once.
+    fn write(&mut self) {
+        let (mut next, revision) = (self.current().clone(), self.revision() + 1);
+        let (key, value) = (
+            format!("k{}", self.rng.below(30)),
+            self.rng.below(u64::MAX).to_string(),
+        );
+        let lease = next
+            .leases
+            .keys()
+            .nth(self.rng.below(6) as usize)
+            .copied()
+            .unwrap_or(0);
+        let (end, is_delete) = (format!("{key}~"), self.rng.one_in(4));
+        let change = if is_delete {
+            next.keys.retain(|other, _| !other.starts_with(&key));
+            RequestOp::DeleteRange(DeleteRangeRequest::new(key.as_bytes(), end.as_bytes()))
+        } else {
+            next.keys
+                .insert(key.clone(), (value.clone(), lease, revision));
+            RequestOp::Put(PutRequest {
+                lease,
+                ..PutRequest::new(key.as_bytes(), value.as_bytes())
+            })
+        };
+        let before = next
+            .keys
+            .insert("n".into(), (value.clone(), 0, revision))
+            .map_or(0, |it| it.2);
+        let txn = TxnRequest {
+            compare: vec![Compare::equal(b"n", CompareTarget::Mod(before))],
+            success: vec![
+                change,
+                RequestOp::Put(PutRequest::new(b"n", value.as_bytes())),
+            ],
+            failure: Vec::new(),
+        };
+        surely(|| self.store.client.txn(txn.clone()));
+        self.history.push(next);
+    }
+
+    fn change_lease(&mut self) {
+        let (id, mut next) = (1 + self.rng.below(5) as i64, self.current().clone());
+        if next.leases.remove(&id).is_some() {
+            surely(|| self.store.client.lease_revoke(id));
+            next.keys.retain(|_, pair| pair.1 != id);
+        } else {
+            let ttl = 100_000 + id;
+            surely(|| {
+                self.store
+                    .client
+                    .lease_grant_with(LeaseGrantRequest { ttl, id })
+            });
+            next.leases.insert(id, ttl);
+        }
+        if next.keys == self.current().keys {
+            self.history.pop();
+        }
+        self.history.push(next);
+    }
+
+    fn change_user(&mut self) {
+        let (kind, flag) = [("user", "--no-password"), ("role", "")][self.rng.below(2) as usize];
+        let name = format!("{kind}{}", self.rng.below(3));
+        let users = &mut self.current().users;
+        let command = match users.remove(&name) {
+            true => format!("quoinctl {kind} delete {name} 2>&1 | grep -E 'deleted|not found'"),
+            false => {
+                users.insert(name.clone());
+                format!("quoinctl {kind} add {name} {flag} 2>&1 | grep -E 'created|exists'")
+            }
+        };
+        self.store.wait_for(&command, "");
+    }
+
+    fn work(&mut self) {
+        for _ in 0..5 + self.rng.below(20) {
+            match self.rng.below(12) {
+                0 => self.change_user(),
+                1 | 2 => self.change_lease(),
+                _ => self.write(),
+            }
+        }
+    }
+
+    fn leader(&self) -> usize {
+        let all: Value =
+            serde_json::from_str(&self.store.wait_for("quoinctl endpoint status -w json", ""))
+                .unwrap();
+        (0..3)
+            .find(|at| all[at]["Status"]["leader"] == all[at]["Status"]["header"]["member_id"])
+            .unwrap_or(0)
+    }
+
+    fn restore_older_backup(&mut self) {
+        self.store.wait_for(
+            &format!(
+                "quoinctl --endpoints {} snapshot save backup.db",
+                self.store.endpoints[0]
+            ),
+            "",
+        );
+        let saved = self.history.clone();
+        self.work();
+        self.abandoned
+            .push(std::mem::replace(&mut self.history, saved));
+        for at in 0..3 {
+            self.store.kill(self.members[at]);
+            self.store
+                .ctl(&format!("snapshot restore backup.db {}", self.identity(at)));
+        }
+        self.start(&[0, 1, 2]);
+    }
+
+    /// Causes a fault amid writes; returns whether it may leave a gap.
+    fn fault(&mut self, kind: u64) -> bool {
+        let kills_archiver = kind == 0 || self.rng.one_in(3);
+        self.work();
+        if kills_archiver {
+            self.store.kill(self.archiver);
+            self.work();
+        }
+        match kind {
+            1..=4 => {
+                let victim = if kind <= 2 {
+                    self.leader()
+                } else {
+                    self.rng.below(3) as usize
+                };
+                self.store.kill(self.members[victim]);
+                self.work();
+                self.start(&[victim]);
+            }
+            5 | 6 => {
+                let revision = (self.revision() - self.rng.below(20) as i64).max(1);
+                self.store.wait_for(
+                    &format!("quoinctl compaction {revision} 2>&1 | grep compacted"),
+                    "",
+                );
+            }
+            7 => self.restore_older_backup(),
+            _ => {}
+        }
+        self.work();
+        if kills_archiver {
+            self.archiver = self.store.archive("");
+        }
+        kind >= 5
+    }
+
+    /// Waits until the archive has seen the leases and users; returns its status.
+    fn settle(&mut self) -> Value {
+        // Of marks with three different times, the last was begun after the first was written.
+        let mut status = self.store.status();
+        for _ in 0..3 {
+            self.write();
+            let time = |status: &Value| {
+                status["intervals"]
+                    .as_array()
+                    .and_then(|all| Some(all.last()?["last_time"].clone()))
+            };
+            status = self.store.wait_for_status(|it| {
+                it["revision"] == self.revision() && time(it) != time(&status)
+            });
+        }
+        self.write();
+        status
+    }
+}
+
+#[test]
+fn restores_equal_the_model_after_random_faults() {
+    let setting = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
+    let (rounds, seed) = (
+        setting("QUOIN_CRASH_ROUNDS", 12),
+        setting("QUOIN_CRASH_SEED", 20261228),
+    );
+    println!("QUOIN_CRASH_SEED={seed} QUOIN_CRASH_ROUNDS={rounds}");
+    let mut store = Store::of(3);
+    let mut test = Test {
+        archiver: store.archive(""),
+        store,
+        rng: Rng::new(seed),
+        peers: [0; 3].map(|_| format!("http://{}", free_address())),
+        members: [0; 3],
+        history: vec![Contents::default(); 2],
+        abandoned: Vec::new(),
+    };
+    test.start(&[0, 1, 2]);
+    test.settle();
+    let (mut settled, mut intervals) = (Vec::new(), 1);
+    for round in 0..rounds {
+        let kind = if round < 8 { round } else { test.rng.below(8) };
+        let may_leave_gap = test.fault(kind);
+        let status = test.settle();
+        let count = status["intervals"].as_array().unwrap().len();
+        assert!(
+            count == intervals || may_leave_gap,
+            "round {round}: {status}"
+        );
+        intervals = count;
+        let (chain, revision) = (
+            &status["intervals"][count - 1]["chain"],
+            test.revision() - 1,
+        );
+        settled.push((
+            format!("--chain {chain} --revision {revision}"),
+            test.history[revision as usize].clone(),
+        ));
+    }
+    assert_says(&test.store.ctl("archive check archive"), &["same hash"]);
+    for (flags, expected) in settled {
+        assert_eq!(restored(&test.store, &flags), expected, "{flags}");
+    }
+    test.abandoned.push(test.history);
+    for interval in test.store.status()["intervals"].as_array().unwrap() {
+        let [first, last] =
+            ["first_revision", "last_revision"].map(|end| interval[end].as_u64().unwrap());
+        let random = (0..(last - first) / 16).map(|_| first + test.rng.below(last - first));
+        let mut histories = Vec::from_iter(&test.abandoned);
+        for revision in random.chain([first, last]) {
+            let flags = format!(
+                "--chain {} --revision {revision} --keep-history",
+                interval["chain"]
+            );
+            let found = restored(&test.store, &flags);
+            histories.retain(|history| {
+                history
+                    .get(revision as usize)
+                    .is_some_and(|it| it.keys == found.keys)
+            });
+            assert!(
+                !histories.is_empty(),
+                "{flags} is not of one history: {found:?}"
+            );
+        }
+    }
+}
