@@ -1,7 +1,7 @@
-// Puts and deletes. Only the second member has --enable-ui-editing.
+// Puts, deletes and restores. Only the second member has --enable-ui-editing.
 
 import assert from "node:assert/strict";
-import { pageTest } from "./browser.js";
+import { keysUrl, pageTest } from "./browser.js";
 import { base64 } from "./cluster.js";
 
 const VALUE = "[aria-label=Value]";
@@ -94,7 +94,7 @@ async function draft(tab, [other, editor]) {
   await tab.open(editor, `/keys?key=draft/key&revision=${revision}`);
   await tab.shows(".versions", "version 2");
   await tab.lists(VALUE, ["first"]);
-  assert.deepEqual(await tab.texts(".pane button"), [], "an old version has no controls");
+  assert.deepEqual(await tab.texts(".pane button"), ["Restore this version"], "an old version cannot be edited");
   await tab.click("link", "Show version 2");
   await tab.click("button", "Edit");
   await tab.shows("dialog", `You wrote this text for revision ${revision}.`);
@@ -145,6 +145,76 @@ async function lineEnds(tab, [, editor]) {
   }
 }
 
+const storedPair = async (member, key) => (await member.call("kv/range", { key: base64(key) })).kvs[0];
+
+async function restore(tab) {
+  await tab.click("button", "Restore this version");
+  await tab.click("button", "Restore");
+}
+
+async function restoreOld(tab, [plain, editor]) {
+  const key = "restore/old";
+  await plain.put(key, "good");
+  // The version outlasts the revision that wrote it.
+  const revision = await plain.put("restore/other", "");
+  await plain.call("kv/compaction", { revision });
+  const shown = await plain.put(key, "bad");
+  await tab.open(plain, `/keys?key=${key}&revision=${revision}`);
+  await tab.lists(VALUE, ["good"]);
+  assert.deepEqual(await tab.texts(".pane button"), []);
+  await tab.open(editor, `/keys?key=${key}`);
+  await tab.page.locator(".versions li:nth-child(2) a").click();
+  await tab.lists(VALUE, ["good"]);
+  await plain.put(key, "theirs", await plain.grant());
+  await restore(tab);
+  await tab.shows("dialog [role=alert]", `has changed since revision ${shown}.`);
+  await tab.page.reload();
+  await tab.click("button", "Restore this version");
+  await tab.shows("dialog", /- theirs\s+\+ good\s+The key loses its lease/);
+  assert.equal(await plain.get(key), "theirs");
+  await tab.click("button", "Restore");
+  await tab.hasFact("Version", "4");
+  const { value, lease } = await storedPair(plain, key);
+  assert.deepEqual([value, lease], [base64("good"), undefined]);
+}
+
+async function restoreDeleted(tab, [, editor]) {
+  const [key, value] = ["restore/\xff\0", "\0\xfe\r\n"].map((it) => Buffer.from(it, "latin1"));
+  const lease = await editor.grant("9007199254740993");
+  await editor.put(key, "compacted");
+  await editor.call("kv/compaction", { revision: (await editor.delete(key)).header.revision });
+  const rows = [];
+  for (const it of ["earlier", value]) {
+    await editor.put(key, it, lease);
+    rows.unshift(`${(await editor.delete(key)).header.revision} delete restore/\\xff\\x00`);
+  }
+  await editor.put("restore/later", "");
+  await tab.open(editor, keysUrl("search", key));
+  await tab.page.locator(".pane .note a").click();
+  await tab.lists(".changes li", rows);
+  await tab.shows(".pane", "is compacted.");
+  await tab.page.locator(".changes a").click();
+  await restore(tab);
+  await tab.lists(".pane button", ["Edit", "Delete"]);
+  const stored = await storedPair(editor, key);
+  assert.deepEqual([stored.value, stored.lease], [base64(value), lease]);
+}
+
+async function restoreRefused(tab, [, editor]) {
+  const [key, lease] = ["restore/refused", await editor.grant()];
+  const revision = await editor.put(key, "leased", lease);
+  await editor.call("lease/revoke", { ID: lease });
+  await tab.open(editor, `/keys?key=${key}&revision=${revision}`);
+  await restore(tab);
+  await tab.shows("dialog [role=alert]", "the lease of this version has ended");
+  assert.equal(await editor.get(key), null);
+  await tab.click("button", "Cancel");
+  await editor.put(key, "theirs");
+  await restore(tab);
+  await tab.shows("dialog [role=alert]", "exists already");
+  assert.equal(await editor.get(key), "theirs");
+}
+
 export function editingTests(members) {
   pageTest("only the flag shows the controls for editing", (tab) => controls(tab, members));
   pageTest("a key is created and deleted, each after a confirmation", (tab) => writes(tab, members));
@@ -153,4 +223,7 @@ export function editingTests(members) {
   pageTest("broken JSON is saved only after a warning", (tab) => brokenJson(tab, members));
   pageTest("text with carriage returns is edited as text, and keeps them", (tab) => lineEnds(tab, members));
   pageTest("a draft survives Escape, with a warning if the key has changed", (tab) => draft(tab, members));
+  pageTest("an old version is restored, but not over a later change", (tab) => restoreOld(tab, members));
+  pageTest("a deleted key is found by its name, and restored with its bytes and its lease", (tab) => restoreDeleted(tab, members));
+  pageTest("a deleted key is not restored if its lease has ended, or it exists again", (tab) => restoreRefused(tab, members));
 }

@@ -98,6 +98,29 @@ async function sharedLease(tab, [member]) {
   }
 }
 
+async function restoreOwnKey(tab, [member]) {
+  const lease = (await asRoot(member, "lease", "grant", "3600")).stdout.split(" ")[1];
+  const run = async (...commands) => {
+    for (const command of commands) await asRoot(member, ...command.split(" "));
+  };
+  const restore = async (link) => {
+    await tab.page.locator(link).click();
+    await tab.click("button", "Restore this version");
+    await tab.click("button", "Restore");
+    await tab.lists(".pane button", ["Edit", "Delete"]);
+    await tab.lists("[aria-label=Value]", ["good"]);
+  };
+  await run("role grant-permission viewers readwrite own", `put --lease=${lease} own good`, "del own");
+  await tab.open(member, "/keys?key=own");
+  await tab.logIn("reader", "reader-password");
+  await restore(".changes a");
+  await run(`put --lease=${lease} own bad`, `put --lease=${lease} foreign value`);
+  await tab.page.reload();
+  await restore(".versions li:nth-child(2) a");
+  await tab.open(member, "/keys?key=foreign&show=deleted");
+  await tab.shows(".pane .failure", /permission denied/i);
+}
+
 async function outdatedToken(tab, [member, withJwt]) {
   await tab.open(withJwt, "/keys?key=team/mine/b");
   await tab.logIn("reader", "reader-password");
@@ -123,6 +146,7 @@ export function userTests(members) {
   pageTest("a user who may read one prefix sees only that", (tab) => reader(tab, members));
   pageTest("the controls for editing give no permission", (tab) => refusedEdit(tab, members));
   pageTest("a user sees a lock whose lease also has a key that the user may not read", (tab) => sharedLease(tab, members));
+  pageTest("the rights for one key suffice to restore it", (tab) => restoreOwnKey(tab, members));
   pageTest("a change of roles leads a user with a JWT to the login", (tab) => outdatedToken(tab, members));
   // This test ends the cluster.
   pageTest("a user can log in without a leader, and sees that there is none", (tab) => noLeader(tab, members));

@@ -1,9 +1,10 @@
-// Puts and deletes a key, after a confirmation, and only if it still has the revision that was shown.
+// Puts, deletes and restores a key, after a confirmation, and only if it still has the revision that
+// was shown.
 
 import { call, events, isTransient, server } from "./api.js";
 import { decode, encode, hex, parseHex, parseKey, showKey } from "./bytes.js";
 import { difference } from "./diff.js";
-import { button, el, failure, fill, form, keyText, note, url } from "./dom.js";
+import { button, el, failure, fill, form, hexId, keyText, note, url } from "./dom.js";
 import { formatsOf, jsonError } from "./value.js";
 
 /** @typedef {import("./store.js").Pair} Pair */
@@ -219,6 +220,51 @@ function remove({ key, revision, version }) {
     next: url("keys", { prefix: key.slice(0, key.lastIndexOf("/") + 1) }),
   });
 }
+
+/**
+ * Writes the value and the lease of an old version again.
+ * @param {Pair} pair
+ * @param {Pair | null} newest
+ */
+function restore({ key, value, lease, version, revision }, newest) {
+  const [dialog, old] = [openDialog(), newest?.value ?? ""];
+  // Naming a lease takes the right to write all of its keys; keeping it does not.
+  const leasing = lease && lease === newest?.lease ? { ignore_lease: true } : { lease: lease || "0" };
+  const put = { key: btoa(key), value: btoa(value), ...leasing };
+  const format = [old, value].some((it) => formatsOf(it)[0] === "hex") ? "hex" : "text";
+  /** @param {Error} error */
+  const explain = (error) => {
+    if (!error.message.includes("lease not found")) throw error;
+    throw new Error("Nothing was written: the lease of this version has ended, and a key must not outlive it.");
+  };
+  confirm(dialog, {
+    verb: "Restore",
+    key,
+    body: el(
+      "div",
+      "live",
+      note(
+        `Version ${version}, of revision ${revision}, `,
+        newest ? `replaces the value of revision ${newest.revision}.` : "creates the key again.",
+      ),
+      newest || value ? difference(old, value, format) : note("The value is empty."),
+      lease
+        ? note(`The key gets the lease of this version, ${hexId(lease)}.`)
+        : newest?.lease && note("The key loses its lease, because this version had none."),
+    ),
+    back: button("Cancel", () => dialog.close()),
+    act: () => write(key, newest?.revision ?? "0", { request_put: put }).catch(explain),
+    next: url("keys", { key }),
+  });
+}
+
+/**
+ * Returns the control for an old version, if the server shows it.
+ * @param {Pair} pair
+ * @param {Pair | null} newest
+ */
+export const restoreButton = (pair, newest) =>
+  server.editing && button("Restore this version", () => restore(pair, newest));
 
 /** Returns the controls for a key, if the server shows them. @param {Pair} pair */
 export const editButtons = (pair) =>

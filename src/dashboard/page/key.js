@@ -1,6 +1,7 @@
 // One key: its value, its lease, and its versions.
 
 import { CallError, call } from "./api.js";
+import { deletions, deletionsLink } from "./changes.js";
 import { difference } from "./diff.js";
 import {
   button,
@@ -17,7 +18,7 @@ import {
   size,
   url,
 } from "./dom.js";
-import { editButtons } from "./edit.js";
+import { editButtons, restoreButton } from "./edit.js";
 import { readKey } from "./store.js";
 import { describeObject, formatsOf, valueText } from "./value.js";
 
@@ -50,17 +51,19 @@ async function versions(newest, shown, options, signal) {
   const [list, end] = [el("ul", "versions"), el("div")];
   /** @type {Pair | null} */
   let pair = newest;
+  // A link names a late revision of its version, because the one that wrote it may be compacted.
+  let revision = (newest === shown && options.revision) || newest.revision;
   const extend = async () => {
     fill(end);
     for (let added = 0; pair && added < VERSIONS_PAGE; added++) {
       const anchor = link(
-        url("keys", { ...options, key: pair.key, revision: pair.revision }),
+        url("keys", { ...options, key: pair.key, revision }),
         `version ${pair.version}`,
         el("small", "", `revision ${pair.revision}`),
       );
       if (pair.revision === shown.revision) anchor.ariaCurrent = "true";
       const isFirst = pair.version === "1";
-      pair = await previous(pair, true, signal);
+      [revision, pair] = [String(BigInt(pair.revision) - 1n), await previous(pair, true, signal)];
       list.append(el("li", "", anchor));
       if (!pair && !isFirst) fill(end, note("Older versions are compacted."));
     }
@@ -71,7 +74,7 @@ async function versions(newest, shown, options, signal) {
       );
   };
   await extend();
-  return card("Versions", list, end);
+  return card("Versions", list, end, note(deletionsLink(shown.key)));
 }
 
 /**
@@ -130,10 +133,14 @@ function summary(pair, signal) {
  * @param {AbortSignal} signal
  */
 export async function keyPane(key, options, signal) {
+  if (options.show === "deleted") return [deletions(key, signal)];
   const newest = await readKey(key, {}, signal);
   const pair = options.revision ? await readKey(key, { revision: options.revision }, signal) : newest;
   if (!pair)
-    return [card("", note(`This key does not exist${options.revision ? " at this revision" : ""}.`))];
+    return [
+      card("", note(`This key does not exist${options.revision ? " at this revision" : ""}.`)),
+      deletions(key, signal),
+    ];
   const formats = formatsOf(pair.value);
   const format = formats.find((it) => it === options.as) ?? formats[0];
   const tabs = formats
@@ -156,7 +163,7 @@ export async function keyPane(key, options, signal) {
         "div",
         "bar",
         el("nav", { class: "tabs", "aria-label": "Format" }, ...tabs),
-        newest?.revision === pair.revision && editButtons(pair),
+        newest?.revision === pair.revision ? editButtons(pair) : restoreButton(pair, newest),
       ),
       valueText(pair.value, format),
     ),

@@ -2,7 +2,7 @@
 
 import { events, isTransient } from "./api.js";
 import { END, parseKey, prefixEnd, showKey } from "./bytes.js";
-import { changes } from "./changes.js";
+import { changes, deletionsLink } from "./changes.js";
 import {
   button,
   card,
@@ -173,8 +173,9 @@ function steer(event) {
  */
 async function search(prefix, text, signal) {
   const [list, progress] = [el("ul", "plain"), el("div", { class: "bar", role: "status" })];
+  const name = text.startsWith(prefix) ? text : prefix + text;
   // The store finds the keys that begin with the text at once; the others take a scan.
-  const first = await listKeys(below(text.startsWith(prefix) ? text : prefix + text), PAGE, signal);
+  const first = await listKeys(below(name), PAGE, signal);
   const listed = new Set(first.map((it) => it.key));
   list.append(...first.map((it) => el("li", "", keyLink(it.key))));
   let [from, read] = [prefix, 0];
@@ -197,7 +198,7 @@ async function search(prefix, text, signal) {
   };
   const proceed = () => scan().catch((error) => fill(progress, failure(error), button("Search on", proceed)));
   void proceed();
-  return card(el("span", "", "Keys that contain ", keyText(text)), progress, list);
+  return card(el("span", "", "Keys that contain ", keyText(text)), progress, list, note(deletionsLink(name)));
 }
 
 /**
