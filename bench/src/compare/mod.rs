@@ -23,6 +23,7 @@ mod page_cache;
 // The tests that start servers include this file, too.
 mod ports;
 mod programs;
+mod quoinctl;
 mod release;
 mod result;
 mod rows;

@@ -5,15 +5,15 @@
 //! here.
 
 use super::experiments::{
-    Experiment, backup::BACKUP, checkpoint::CHECKPOINT, clients, cold, command_line::COMMAND_LINE,
-    compaction::COMPACTION, compaction::COMPACTION_LARGE, conversion::CONVERSION,
-    conversion::CONVERSION_LARGE, dashboard::DASHBOARD, epoll::EPOLL_GRPC, epoll::EPOLL_PUT,
-    expiry::EXPIRY, failover::FAILOVER, idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES,
-    kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY,
-    live_move::LIVE_MOVE, neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE,
-    one_client, processor, ranges, restart::RESTART, scraped::SCRAPED,
-    stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE,
-    tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, users,
+    Experiment, archive, backup::BACKUP, checkpoint::CHECKPOINT, clients, cold,
+    command_line::COMMAND_LINE, compaction::COMPACTION, compaction::COMPACTION_LARGE,
+    conversion::CONVERSION, conversion::CONVERSION_LARGE, dashboard::DASHBOARD, epoll::EPOLL_GRPC,
+    epoll::EPOLL_PUT, expiry::EXPIRY, failover::FAILOVER, idle_watches::IDLE_WATCHES,
+    kubernetes::KUBERNETES, kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM,
+    listing::LISTING_UNARY, live_move::LIVE_MOVE, neighbour, new_member::NEW_MEMBER,
+    new_member::NEW_MEMBER_LARGE, one_client, processor, ranges, restart::RESTART,
+    scraped::SCRAPED, stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE,
+    storage::STORAGE_LARGE, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, undo, users,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -368,6 +368,17 @@ const ROWS: &[Row] = {
         row("convert-large",          run(CONVERSION_LARGE),    Seconds, Undisturbed("8 times 1 GiB"),    Some(0.8)),
         row("convert-large-rss",      run(CONVERSION_LARGE),    Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
 
+        // The continuous backup, and undo. The memory is that of quoinctl.
+        row("archive-put",            run(archive::PUT),        Rate,    Undisturbed("without it"),       Some(0.8)),
+        row("archive-put-rss",        run(archive::PUT),        Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
+        row("archive-lag",            run(archive::LAG),        Seconds, Limit("limit 2 s", 2.0),         Some(1.0)),
+        row("archive-restore",        run(archive::RESTORE),    Rate,    Limit("limit 150 000/s", 1.5e5), Some(1.0)),
+        row("archive-restore-rss",    run(archive::RESTORE),    Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
+        row("archive-large-rss",      run(archive::LARGE),      Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
+        row("undo-million",           run(undo::MILLION),       Seconds, Limit("limit 60 s", 60.0),       Some(1.0)),
+        row("undo-million-rss",       run(undo::MILLION),       Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
+        row("undo-large-rss",         run(undo::LARGE),         Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
+
         // The delay of a neighbour beside the worst misbehaving client of a kind. On an idle server a
         // put takes one or two milliseconds (p99), so a bar of 1/30 allows about 50 ms.
         row("neighbour-http2",        run(neighbour::HTTP2),    Max,     ETCD,                    Some(1.0)),
@@ -439,6 +450,7 @@ mod tests {
         assert_eq!((count(&["steady"]), count(&["users"])), (2, 4));
         assert_eq!(count(&["new-member"]), 2);
         assert_eq!(count(&["neighbour"]), 14);
+        assert_eq!((count(&["archive"]), count(&["undo-million"])), (5, 2));
         assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 6));
         assert_eq!((count(&["go"]), count(&["python"])), (2 * 5, 2 * 2));
         assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);

@@ -199,11 +199,17 @@ impl Server {
         ours::puts(self.target(), self.address(), data, connections, in_flight)
     }
 
-    /// Compacts at the newest revision.
-    pub fn compact(&self) -> Result<(), String> {
+    /// Returns the newest revision.
+    pub fn revision(&self) -> Result<u64, String> {
         let newest = self.read()?;
         let revision = newest["header"]["revision"].as_str();
-        let revision = revision.ok_or("the response to a read has no revision")?;
+        let revision = revision.and_then(|text| text.parse().ok());
+        revision.ok_or_else(|| "the response to a read has no revision".to_owned())
+    }
+
+    /// Compacts at the newest revision.
+    pub fn compact(&self) -> Result<(), String> {
+        let revision = self.revision()?.to_string();
         self.call("kv/compaction", &json!({ "revision": revision }))?;
         Ok(())
     }
@@ -430,7 +436,7 @@ fn start_process(launch: &Launch) -> Result<Child, String> {
 }
 
 /// Returns the anonymous memory of a process in bytes.
-fn anonymous_bytes(process: u32) -> Result<u64, String> {
+pub fn anonymous_bytes(process: u32) -> Result<u64, String> {
     let file = format!("/proc/{process}/status");
     let text = fs::read_to_string(&file).map_err(|error| format!("{file}: {error}"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("RssAnon:"));
@@ -441,7 +447,7 @@ fn anonymous_bytes(process: u32) -> Result<u64, String> {
 
 /// Raises `peak` to the largest anonymous memory of a process, until the process ends. The peak that
 /// the kernel keeps includes mapped files.
-fn sample_memory(process: u32, peak: &AtomicU64) {
+pub fn sample_memory(process: u32, peak: &AtomicU64) {
     // A member that has fetched a snapshot executes itself anew, and may report no memory meanwhile.
     while Path::new(&format!("/proc/{process}")).exists() {
         peak.fetch_max(anonymous_bytes(process).unwrap_or(0), Ordering::Relaxed);

@@ -59,8 +59,8 @@ pub struct Sizes {
     #[arg(long, value_name = "N", default_value = "1m")]
     #[arg(value_parser = number::<u64>(1000, 1 << 24))]
     pub many: u64,
-    /// Row 'stalled-watches': events written; rows 'users-put' and 'audit-put': puts; row 'users-get': a third
-    /// of the gets
+    /// Row 'stalled-watches': events written; rows 'users-put', 'audit-put' and 'archive-put': puts;
+    /// row 'users-get': a third of the gets
     #[arg(long, value_name = "N", default_value = "2m")]
     #[arg(value_parser = number::<u64>(1000, 1 << 40))]
     pub stalled_events: u64,

@@ -1,6 +1,7 @@
 //! The experiments: measurements that a load alone cannot express, such as a restart or a
 //! compaction under load.
 
+pub mod archive;
 pub mod backup;
 pub mod checkpoint;
 pub mod clients;
@@ -28,6 +29,7 @@ pub mod scraped;
 pub mod stalled_watches;
 pub mod storage;
 pub mod tls;
+pub mod undo;
 pub mod users;
 
 use super::figure::Sample;

@@ -59,6 +59,18 @@ impl Pair {
         total: u64,
         load: &str,
     ) -> Result<Sample, String> {
+        self.load_with_pauses(workload, total, load, || Ok(()))
+    }
+
+    /// Like [`Pair::load_in_turns`], but calls `pause` after each turn of the server with the
+    /// additional load. Its time does not count.
+    pub fn load_with_pauses(
+        &self,
+        workload: Workload,
+        total: u64,
+        load: &str,
+        pause: impl Fn() -> Result<(), String>,
+    ) -> Result<Sample, String> {
         let mut disturbed = requests(&self.disturbed, workload)?;
         let undisturbed = requests(&self.undisturbed, workload)?;
         if let Some(user) = &self.user {
@@ -72,6 +84,7 @@ impl Pair {
                 _ => part,
             };
             seconds.0 += part as f64 / rate(&disturbed, part)?;
+            pause()?;
             seconds.1 += part as f64 / rate(&undisturbed, part)?;
         }
         let total = total as f64;
