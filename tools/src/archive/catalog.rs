@@ -50,6 +50,8 @@ pub struct Catalog {
     pub highest: i64,
     /// Whether the newest files that were once restorable are not.
     pub lacks_newest: bool,
+    /// Says so if the newest chain cannot be restored yet.
+    pub unfinished: Option<String>,
 }
 
 impl Catalog {
@@ -74,13 +76,25 @@ impl Catalog {
             problems,
             ..Catalog::default()
         };
-        chains.iter().try_for_each(|chain| catalog.add(chain))?;
+        for (at, chain) in chains.iter().enumerate() {
+            if !catalog.spans.is_empty()
+                && let Some(path) = chains[at - 1].missing_before(chain)
+            {
+                catalog.report_missing(path, 0);
+            }
+            catalog.add(chain)?;
+        }
         Ok(catalog)
     }
 
     fn add(&mut self, chain: &Chain) -> Result<(), CommandError> {
         let mut files = chain.list()?;
         let first = files.firsts.last().copied().unwrap_or(1);
+        // A copy of the archive may have kept older files.
+        let first = files
+            .snapshots
+            .first()
+            .map_or(first, |oldest| first.min(*oldest));
         let last = files
             .segments
             .last()
@@ -119,6 +133,12 @@ impl Catalog {
             let bases: Vec<Base> = numbers
                 .filter_map(|number| self.base(chain, *number, end.number))
                 .collect();
+            self.unfinished = (bases.is_empty() && end.snapshot == 0).then(|| {
+                format!(
+                    "{} has reached revision {}, but has no snapshot yet",
+                    chain.name, end.revision
+                )
+            });
             if !bases.is_empty() {
                 let is_cut = end.number < last;
                 self.lacks_newest = is_cut;
@@ -218,6 +238,9 @@ impl Display for Catalog {
                 end.time, end.revision
             )?;
         }
+        self.unfinished
+            .iter()
+            .try_for_each(|text| write!(f, "\n{text}"))?;
         self.problems
             .values()
             .try_for_each(|problem| write!(f, "\ndamaged: {problem}"))

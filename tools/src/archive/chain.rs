@@ -87,6 +87,13 @@ impl Chain {
         })
     }
 
+    /// Returns a pattern for the chain after this one, if that should lie before `next`.
+    pub fn missing_before(&self, next: &Chain) -> Option<PathBuf> {
+        let sequence = self.sequence.saturating_add(1);
+        (sequence < next.sequence)
+            .then(|| self.dir.with_file_name(format!("chain-{sequence:04}-*")))
+    }
+
     /// Returns the path of a file.
     pub fn path(&self, number: u64, extension: &str) -> PathBuf {
         self.dir.join(format!("{number:012}.{extension}"))

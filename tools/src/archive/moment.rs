@@ -36,6 +36,8 @@ pub struct Moment {
     pub state: Mark,
     /// The first mark after it.
     pub next: Option<Mark>,
+    /// If the users have changed at the revision that was asked for: the last time before that.
+    pub other_users: Option<Time>,
 }
 
 /// A file that cannot be used.
@@ -123,6 +125,7 @@ impl Target {
         read_changes(&snapshot, &mut |_| Ok(()))
             .map_err(|error| Damage(snapshot.clone(), error))?;
         let (mut state, mut next, mut before) = (Mark::default(), None, None);
+        let mut other_users = None;
         for number in base.number..=span.end.number {
             let read = chain.segment(number).and_then(|segment| {
                 segment.verify(before.replace(segment.trailer).as_ref())?;
@@ -130,7 +133,14 @@ impl Target {
                     let mark = Mark::decode(bytes).map_err(|why| damaged(&segment.path, why))?;
                     match next {
                         Some(_) => {}
-                        None if self.includes(mark.time, mark.revision) => state.advance(mark),
+                        None if self.includes(mark.time, mark.revision) => {
+                            let has_others =
+                                state.is_whole && mark.users.is_some() && mark.users != state.users;
+                            if has_others && self.revision == Some(mark.revision) {
+                                other_users.get_or_insert(state.time);
+                            }
+                            state.advance(mark);
+                        }
                         None => next = Some(mark),
                     }
                     Ok(())
@@ -157,6 +167,7 @@ impl Target {
             },
             state,
             next,
+            other_users,
         })
     }
 }

@@ -47,6 +47,7 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     catalog
         .problems
         .values()
+        .chain(&catalog.unfinished)
         .for_each(|problem| eprintln!("Warning: {problem}"));
     let (replay, revision) = (&moment.replay, moment.replay.revision);
     let mut store =
@@ -134,6 +135,12 @@ fn add_leases(store: &mut NewStore, moment: &Moment) -> Result<usize, RestoreErr
 /// Says what has happened between the marks around the moment, and so may belong to it.
 fn report_doubts(moment: &Moment, target: &Target, out: &mut dyn Write) -> io::Result<()> {
     let (state, time) = (&moment.state, moment.state.time);
+    if let Some(before) = moment.other_users {
+        writeln!(
+            out,
+            "not exact: users or roles have changed at this revision; for the earlier ones, use --time {before}"
+        )?;
+    }
     let Some(next) = &moment.next else {
         return writeln!(
             out,
@@ -143,11 +150,7 @@ fn report_doubts(moment: &Moment, target: &Target, out: &mut dyn Write) -> io::R
     };
     let mut later = state.clone();
     later.advance(next.clone());
-    let revisions = format!(
-        "revisions {} to {}",
-        state.revision.saturating_add(1),
-        later.revision
-    );
+    let revisions = format!("the later changes up to revision {}", later.revision);
     for (has_changed, what) in [
         (
             target.time.is_some() && later.revision > state.revision,

@@ -44,7 +44,7 @@ fn a_time_restores_its_keys_leases_and_users() {
                 "revision 2 of 20",
                 "-05:00",
                 "revision 1000000003",
-                "revisions 3 to 3 are left out",
+                "up to revision 3 are left out",
                 "users or roles are left out",
             ],
         );
@@ -238,5 +238,29 @@ fn a_damaged_or_missing_file_is_named_and_what_precedes_it_is_restored() {
                 assert_eq!(restored(&store, "--revision 3").keys["a"].0, "3", "{fault}");
             }
         }
+    }
+}
+
+#[test]
+fn what_an_archive_lacks_or_cannot_know_is_said() {
+    for (change, expected) in [
+        (
+            "touch $c/000000000004.first; rm $c/*2.segment",
+            "000000000002.segment is missing",
+        ),
+        ("cp -r $c ${c/0001/0003}", "chain-0002-* is missing"),
+        (
+            "mkdir ${c/0001/0002}; cp $c/*1.segment ${c/0001/0002}",
+            "has no snapshot yet",
+        ),
+        (
+            "quoinctl archive restore archive --data-dir new --revision 4",
+            "for the earlier ones, use --time",
+        ),
+    ] {
+        let said = golden().run(&format!(
+            "c=$(echo archive/*); {change}; quoinctl archive status archive || true"
+        ));
+        assert_says(&said, &[expected]);
     }
 }

@@ -202,3 +202,23 @@ fn a_revision_that_no_watch_receives_is_found_and_leaves_the_archive_before_it()
         &["1000 undone"],
     );
 }
+
+#[test]
+fn a_backup_of_another_store_is_refused() {
+    let [ours, other] = ["ours", "other"].map(|name| {
+        let store = Store::start(&format!("--initial-cluster-token {name}"));
+        store.ctl(&format!(
+            "put a {name}; put b {name}; del a; snapshot save backup.db; compaction 4"
+        ));
+        store
+    });
+    let undo = format!(
+        "quoinctl undo -y --revision 4 --from {}/backup.db",
+        other.dir.path().display()
+    );
+    assert_says(&ours.refusal(&undo), &["is of cluster"]);
+    assert_says(
+        &ours.refusal(&format!("{undo} --ignore-cluster-id")),
+        &["differ in \"b\""],
+    );
+}

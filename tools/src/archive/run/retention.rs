@@ -37,8 +37,11 @@ fn expire(dir: &Path, keep: Duration) -> Result<(), CommandError> {
         .spans
         .iter()
         .flat_map(|span| span.bases.iter().map(move |base| (span, *base)));
-    // If a clock was wrong, a snapshot may seem older than one before it, which is still needed.
-    let old = bases.take_while(|(_, base)| Time::now().since(base.time) >= keep);
+    // If a clock was wrong, a snapshot may seem older than one before it, which is still needed. One
+    // from the future says nothing about that.
+    let old = bases
+        .filter(|(_, base)| base.time <= Time::now())
+        .take_while(|(_, base)| Time::now().since(base.time) >= keep);
     let Some((span, base)) = old.last() else {
         return Ok(());
     };

@@ -57,14 +57,15 @@ fn is_due(shared: &Shared<'_>) -> Result<bool, CommandError> {
     let segments: u64 = (base.number..=durable)
         .map(|number| chain.size(number, SEGMENT))
         .sum();
+    // A clock that was ahead must not put off the next snapshot.
+    let age = Time::now()
+        .since(base.time)
+        .max(base.time.since(Time::now()));
     let age_max = shared
         .arguments
         .keep
         .map_or(AGE_MAX, |keep| AGE_MAX.min(keep / 2));
-    Ok(
-        segments > chain.size(base.number, SNAPSHOT).max(SEGMENT_BYTES_MIN)
-            || Time::now().since(base.time) > age_max,
-    )
+    Ok(segments > chain.size(base.number, SNAPSHOT).max(SEGMENT_BYTES_MIN) || age > age_max)
 }
 
 /// Waits until `poll` has a result; `None` if the session ends first.

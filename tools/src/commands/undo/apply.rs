@@ -21,7 +21,7 @@ const BATCH_STEPS: usize = 128;
 const BATCH_BYTES: usize = 1 << 20;
 /// How often the same steps are sent.
 const ATTEMPTS: usize = 5;
-/// The time between two lines of progress.
+/// The time between two lines of progress, and between two looks for later deletes.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 
 struct Writer<'c, 'o> {
@@ -54,20 +54,20 @@ pub fn apply(
     let (mut batch, mut bytes, mut reported) = (Vec::new(), 0, None::<Instant>);
     while let Some(list) = plan.spool.pop().map_err(scratch_error)? {
         for step in Step::decode(&list)? {
-            if plan.deletes.forbid(&step) {
-                writer.skip(&step, LaterDeletes::REASON)?;
-                continue;
-            }
             bytes += step.bytes();
             if !is_atomic && (batch.len() == BATCH_STEPS || bytes > BATCH_BYTES) {
                 writer.write(std::mem::take(&mut batch))?;
                 bytes = step.bytes();
                 if reported.is_none_or(|at| at.elapsed() >= REPORT_PAUSE) {
+                    plan.deletes.read(&History::open(writer.context, keys)?)?;
                     reported = Some(Instant::now());
                     eprintln!("{} of {total} keys are undone", writer.undone);
                 }
             }
-            batch.push(step);
+            match plan.deletes.forbid(&step) {
+                true => writer.skip(&step, LaterDeletes::REASON)?,
+                false => batch.push(step),
+            }
         }
     }
     writer.write(batch)?;

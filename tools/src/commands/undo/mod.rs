@@ -38,6 +38,9 @@ pub struct UndoArgs {
     /// Take what the server has compacted from this backup or archive
     #[arg(long, value_name = "PATH")]
     from: Option<PathBuf>,
+    /// Accept a --from with another cluster's id, as a restore may cause
+    #[arg(long, requires = "from")]
+    ignore_cluster_id: bool,
     /// Show the whole plan, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -71,13 +74,7 @@ pub fn undo(context: &mut Context<'_>, arguments: &UndoArgs) -> Result<(), Comma
                 false => error,
             },
         )?;
-    let open = |first| {
-        arguments
-            .from
-            .as_deref()
-            .map(|path| Source::open(path, first))
-            .transpose()
-    };
+    let open = |first| open_source(arguments, &history, first);
     let revisions = match &arguments.revision {
         Some(revisions) => revisions.clone(),
         None => past::last_change(&history, newest, open(None)?.as_ref())?,
@@ -121,6 +118,21 @@ pub fn undo(context: &mut Context<'_>, arguments: &UndoArgs) -> Result<(), Comma
         let note = format!("to write what is left, run the undo again with --revision {name}");
         context.explain(error).with_note(note)
     })
+}
+
+fn open_source(
+    arguments: &UndoArgs,
+    history: &History<'_>,
+    first: Option<i64>,
+) -> Result<Option<Source>, CommandError> {
+    let Some(path) = &arguments.from else {
+        return Ok(None);
+    };
+    let source = Source::open(path, first)?;
+    if !arguments.ignore_cluster_id {
+        source.check_cluster(history)?;
+    }
+    Ok(Some(source))
 }
 
 fn confirm() -> Result<(), CommandError> {

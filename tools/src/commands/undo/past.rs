@@ -5,9 +5,10 @@ use crate::archive::{Catalog, Replay};
 use crate::commands::changes::History;
 use crate::commands::kv::Interval;
 use crate::commands::pages::{Difference, Pairs};
-use crate::data::backup_file;
+use crate::data::backup_file::{self, Backup};
 use crate::data::scratch::{Scratch, scratch_error};
 use crate::error::{CommandError, refusal};
+use crate::go_text::quote;
 use crate::remote::watch::Visit;
 use quoin::api::OwnedKeyValue;
 use quoin_storage::tree;
@@ -50,6 +51,24 @@ impl Source {
             revisions: replay.base.compacted..=replay.revision,
             files: Files::Archive(replay),
         })
+    }
+
+    /// Fails if the source names another cluster than the server does.
+    pub fn check_cluster(&self, history: &History<'_>) -> Result<(), CommandError> {
+        let ours = match &self.files {
+            Files::Archive(replay) => replay.chain.segment(replay.base.number)?.trailer.cluster_id,
+            Files::Backup(path) => match backup_file::open(path)? {
+                Backup::Own(input) => input.reader(path)?.header().cluster_id,
+                Backup::Etcd(_) => return Ok(()),
+            },
+        };
+        match history.client.ping()?.cluster_id {
+            theirs if theirs == ours => Ok(()),
+            theirs => Err(refusal(format_args!(
+                "--from is of cluster {ours:x}, and the server of {theirs:x}\n\
+                 if the server was restored from that cluster, add --ignore-cluster-id"
+            ))),
+        }
     }
 
     fn changes(&self, keys: &Interval, visit: &mut Visit<'_>) -> Result<(), CommandError> {
@@ -176,6 +195,8 @@ impl Past {
             Ok(())
         })?;
         copy.store.advance(ends.min(last));
+        let copy = RefCell::new(copy);
+        check_old_keys(history, &copy)?;
         if ends < first - 1 {
             eprintln!(
                 "Warning: --from ends at revision {ends}. Keys get the values that they had then, and those that \
@@ -191,7 +212,7 @@ impl Past {
                     .min(history.newest()?),
             },
             few: None,
-            copy: Some(copy.into()),
+            copy: Some(copy),
             deletes,
             revisions,
         })
@@ -232,6 +253,25 @@ impl Past {
         }
         Ok(())
     }
+}
+
+/// Fails unless a copy has each of the server's keys that has not changed since. Different clusters may
+/// have the same id.
+fn check_old_keys(history: &History<'_>, copy: &RefCell<Scratch>) -> Result<(), CommandError> {
+    let revision = copy.borrow().store.revision();
+    let (mut old, mut current) = (
+        pairs_of(copy, revision),
+        Pairs::at(&history.client, history.keys.request(), 0),
+    );
+    while let Some(Difference { key, after, .. }) = old.next_difference(&mut current)? {
+        if after.is_some_and(|pair| pair.mod_revision <= revision) {
+            let key = quote(&key);
+            return Err(refusal(format_args!(
+                "--from is not of this server's history: they differ in {key} at revision {revision}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn pairs_of(copy: &RefCell<Scratch>, revision: i64) -> Pairs<'_> {

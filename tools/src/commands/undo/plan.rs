@@ -117,9 +117,6 @@ fn decide(
         Verdict::Write if is_unknown => {
             "it was created after the end of --from, so its old value is unknown"
         }
-        Verdict::Write if after.as_ref() != current => {
-            "--from has another history of it than the server"
-        }
         verdict => return Ok((step, verdict)),
     };
     Ok((step, Verdict::Skip(why.to_owned())))
