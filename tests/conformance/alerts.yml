@@ -125,3 +125,56 @@ tests:
             value: 1
           - labels: '{alertname="QuoinDown", job="quoin", instance="c"}'
             value: 1
+
+  # Archives, named after their state. A stopped archiver and a stopped timer look the same.
+  - interval: 1m
+    input_series:
+      - series: quoin_archive_complete_timestamp_seconds{instance="a", dir="idle"}
+        values: -150+60x20
+      - series: quoin_archive_complete_timestamp_seconds{instance="a", dir="stopped"}
+        values: 0+60x5 300x15
+      - series: quoin_archive_complete_timestamp_seconds{instance="a", dir="missing"}
+        values: 0x20
+      - series: quoin_archive_complete_timestamp_seconds{instance="a", dir="unscraped"}
+        values: 0 60 stale
+      - series: quoin_archive_damaged_files{instance="a", dir="idle"}
+        values: 0x20
+      - series: quoin_archive_damaged_files{instance="a", dir="damaged"}
+        values: 0 0 1x20
+    promql_expr_test:
+      - expr: count by (alertname, dir) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - labels: '{alertname="QuoinArchiveOld", dir="stopped"}'
+            value: 1
+          - labels: '{alertname="QuoinArchiveOld", dir="missing"}'
+            value: 1
+          - labels: '{alertname="QuoinArchiveUnmonitored", dir="unscraped"}'
+            value: 1
+          - labels: '{alertname="QuoinArchiveDamaged", dir="damaged"}'
+            value: 1
+
+  # Only a new gap in an archive counts, and only for an hour.
+  - interval: 1m
+    input_series:
+      - series: quoin_archive_intervals{instance="a", dir="new"}
+        values: 0 0 1x80
+      - series: quoin_archive_intervals{instance="a", dir="remounted"}
+        values: 2 2 0 0 2x80
+      - series: quoin_archive_intervals{instance="a", dir="pruned"}
+        values: 2 2 1x80
+      - series: quoin_archive_intervals{instance="a", dir="gap"}
+        values: 1 1 2x80
+      - series: quoin_archive_intervals{instance="a", dir="pruned-then-gap"}
+        values: 2 2 1 1 2x80
+    promql_expr_test:
+      - expr: count by (alertname, dir) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - labels: '{alertname="QuoinArchiveGap", dir="gap"}'
+            value: 1
+          - labels: '{alertname="QuoinArchiveGap", dir="pruned-then-gap"}'
+            value: 1
+      - expr: count by (alertname, dir) (ALERTS{alertstate="firing"})
+        eval_time: 70m
+        exp_samples: []

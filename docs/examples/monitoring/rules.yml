@@ -125,3 +125,39 @@ groups:
         annotations:
           summary: "The certificate {{ $labels.name }} in {{ $labels.file }} on {{ $labels.instance }} expires within two weeks"
           description: "Replace the file; the server reads it without a restart."
+
+  # These metrics come from 'quoinctl archive status DIR --prometheus FILE', run every minute.
+  - name: quoin-archive
+    rules:
+      - alert: QuoinArchiveOld
+        # The age also grows if nothing writes the file any more.
+        expr: time() - quoin_archive_complete_timestamp_seconds > 300
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The archive {{ $labels.dir }} on {{ $labels.instance }} is more than five minutes behind"
+          description: "Run 'quoinctl archive status' on it. If it is old, read the archiver's log; if not, check quoin-archive-status.timer."
+
+      - alert: QuoinArchiveUnmonitored
+        expr: last_over_time(quoin_archive_complete_timestamp_seconds[1d]) unless on (instance, dir) quoin_archive_complete_timestamp_seconds
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The metrics of the archive {{ $labels.dir }} on {{ $labels.instance }} have disappeared"
+          description: "Check the machine, node_exporter, and the file in the directory of its textfile collector."
+
+      - alert: QuoinArchiveDamaged
+        expr: quoin_archive_damaged_files > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The archive {{ $labels.dir }} on {{ $labels.instance }} has damaged or missing files"
+          description: "'quoinctl archive check' names them. Everything before them can still be restored."
+
+      - alert: QuoinArchiveGap
+        # A rise from 0 is a new archive, or a disk that is back.
+        expr: quoin_archive_intervals > min_over_time((quoin_archive_intervals > 0)[1h:1m])
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive {{ $labels.dir }} on {{ $labels.instance }} has a new gap"
+          description: "'quoinctl archive status' lists the intervals that can be restored, and the archiver's log has the reason."
