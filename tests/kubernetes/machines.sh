@@ -19,8 +19,16 @@ enter_namespaces() {
     exit
 }
 
-# The process ids of the members, by their machines.
-declare -A members
+# The process ids of the members, by their machines, and of Kubernetes' programs, by their names.
+declare -A members components
+
+# The flags with which a client reaches the first member.
+pki=/etc/kubernetes/pki/etcd
+tls=(--cacert "$pki/ca.crt" --cert "$pki/server.crt" --key "$pki/server.key")
+# shellcheck disable=SC2034 # The tests use it.
+store=(--endpoints https://10.77.0.1:2379 "${tls[@]}")
+
+fail() { echo "$1" >&2; exit 1; }
 
 # become_on MACHINE COMMAND...: becomes a command with the network and the files of a machine.
 become_on() {
@@ -104,9 +112,37 @@ stop_member() {
     wait "${members[$1]}" 2>/dev/null || true
 }
 
+stop_all() {
+    local at
+    kill -TERM "${members[@]}"
+    for at in $(seq "$size"); do
+        wait "${members[$at]}" 2>/dev/null || true
+    done
+}
+
 is_ready() { on "$1" curl -sf http://127.0.0.1:2381/readyz; }
 
 has_pods() { [ "$(kube get pods -l app=web -o name | wc -l)" -eq "$1" ]; }
+
+# start_component NAME: keeps a program of Kubernetes running, as a kubelet does. Two of them exit if
+# they cannot renew their lease for ten seconds.
+start_component() {
+    read_flags 1 "$1"
+    (
+        trap 'kill -KILL $! || true; wait; exit 0' TERM
+        while :; do
+            become_on 1 "$1" "${flags[@]}" &
+            wait $! || sleep 1
+        done
+    ) 2>>"$work/$1.log" &
+    components[$1]=$!
+}
+
+# stop_component NAME
+stop_component() {
+    kill -TERM "${components[$1]}"
+    wait "${components[$1]}"
+}
 
 # start_control_plane PROGRAM: starts the store on all machines, and Kubernetes on the first.
 start_control_plane() {
@@ -118,9 +154,7 @@ start_control_plane() {
     done
     eventually "${1##*/} is ready" is_ready 1
     for program in kube-apiserver kube-controller-manager kube-scheduler; do
-        read_flags 1 "$program"
-        # As a kubelet does. Two of them exit if they cannot renew their lease for ten seconds.
-        while :; do on 1 "$program" "${flags[@]}" || sleep 1; done 2>"$work/$program.log" &
+        start_component "$program"
         eventually "$program is started, and the API is ready" kube get --raw /readyz
     done
     kube create deployment web --image none --replicas 3
