@@ -68,16 +68,11 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
             .map_err(failed)?;
     }
     let restored = store.complete(&options, None).map_err(failed)?;
-    let (time, dir, chain) = (
-        moment.state.time,
+    let (when, dir, chain) = (
+        when(&moment),
         arguments.data_dir.display(),
         &replay.chain.name,
     );
-    let when = match &moment.next {
-        _ if moment.state.revision == revision => format!("of {time}"),
-        Some(next) => format!("from between {time} and {}", next.time),
-        None => format!("from after {time}"),
-    };
     writeln!(out, "replayed {} changes", restored.events)?;
     writeln!(out, "restored revision {revision} {when} to {dir}")?;
     match arguments.keep_history {
@@ -108,6 +103,16 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
         )?;
     }
     Ok(report_doubts(&moment, &arguments.target, out)?)
+}
+
+/// Says when the store had the revision of a moment.
+fn when(moment: &Moment) -> String {
+    let (time, revision) = (moment.state.time, moment.replay.revision);
+    match &moment.next {
+        _ if moment.state.revision == revision => format!("of {time}"),
+        Some(next) => format!("from between {time} and {}", next.time),
+        None => format!("from after {time}"),
+    }
 }
 
 /// Grants the leases of the moment; returns the number of those whose time is unknown.
