@@ -124,6 +124,25 @@ impl<'q> RangeWalk<'q> {
         self.more = false;
     }
 
+    /// Looks up the old versions of up to `entries` further keys, until `failures` of them have failed.
+    pub fn probe_versions<T: TreeRead>(
+        &self,
+        view: &View<'_, T>,
+        entries: usize,
+        mut failures: usize,
+    ) {
+        let mut entries = entries.min(self.left);
+        view.probe_versions(
+            borrow(&self.rest),
+            self.revision,
+            self.descending,
+            |is_read| {
+                (entries, failures) = (entries.saturating_sub(1), failures - usize::from(!is_read));
+                entries > 0 && failures > 0
+            },
+        );
+    }
+
     /// Continues to read: passes pairs to `visit`, until `entries_max` entries were read or `visit`
     /// returns `false`. A pair for which it returns `false` is left for the next part.
     pub fn step<T: TreeRead>(

@@ -15,6 +15,8 @@ type ProbeView<'v, 's> = View<'v, Probe<'s>>;
 const DELETED_KEYS: usize = limits::APPLY_STEPS_PER_TURN as usize + 1;
 /// About as many bytes as such a turn copies at most.
 const DELETED_BYTES: usize = 16 * limits::MIB;
+/// The most old versions of a range that are loaded together. Their sizes are not known before.
+const OLD_VERSIONS: usize = 128;
 
 /// Looks up what the commands of log entries change first.
 pub fn entries<W>(view: &ProbeView<'_, '_>, entries: &[Entry<'_, W>]) {
@@ -179,13 +181,16 @@ pub fn next_slice(view: &ProbeView<'_, '_>, parts: &RangeReader<'_>, bytes_max: 
 /// Looks up the next slice of a walk, with about `bytes_max` bytes of values; 0 means only its keys.
 pub fn next_pairs(view: &ProbeView<'_, '_>, walk: &RangeWalk<'_>, bytes_max: usize) {
     let (with_values, mut bytes) = (bytes_max > 0 && !walk.is_keys_only(), 0);
-    let _ = walk.clone().step(view, limits::SLICE_ENTRIES, &mut |item| {
+    let stop = walk.clone().step(view, limits::SLICE_ENTRIES, &mut |item| {
         if with_values {
             let _ = item.value();
             bytes += item.latest.value_len as usize;
         }
         Ok(bytes <= bytes_max)
     });
+    if stop.is_err() && walk.revision() < view.horizon().revision {
+        walk.probe_versions(view, limits::SLICE_ENTRIES, OLD_VERSIONS);
+    }
 }
 
 /// Looks up the next slice of the history, which has at most this many changes and bytes.

@@ -223,6 +223,23 @@ impl<'a, T: TreeRead> View<'a, T> {
         Ok(rest)
     }
 
+    /// Makes the look-ups of [`View::scan_part`] for as long as `goes_on`, which learns whether each has
+    /// succeeded. Unlike that scan, it does not end at the first old version that cannot be read.
+    pub fn probe_versions(
+        &self,
+        interval: Interval<'_>,
+        revision: i64,
+        reverse: bool,
+        mut goes_on: impl FnMut(bool) -> bool,
+    ) {
+        let mode = ScanMode {
+            reverse,
+            only_counted: false,
+        };
+        let each = |key, entry| Ok(goes_on(self.item_at(key, entry, revision).is_ok()));
+        let _ = try_scan(self.tree, TreeId::Key, interval, mode, each);
+    }
+
     /// Returns the state that an entry of the key tree has at a revision; `None` if the key did not
     /// exist then.
     #[inline]

@@ -132,6 +132,26 @@ fn a_long_range_reads_many_pages_in_each_load() {
 }
 
 #[test]
+fn a_range_at_an_old_revision_reads_many_pages_in_each_load() {
+    let mut bench = Bench::cold();
+    for number in 0..KEYS {
+        bench.publish(&key(number), b"");
+    }
+    assert!(bench.writer.checkpoint_now().unwrap());
+    bench.disk.evict();
+    let (mut client, mut responses) = (bench.connect(), Vec::new());
+    let range = RangeRequest {
+        revision: KEYS as i64,
+        ..RangeRequest::new(b"k", b"l")
+    };
+    client.raw.request(&Request::Range(range), 1).unwrap();
+    client.send(&mut bench);
+    let (loads, pages) = bench.load_all(|bench| responses.extend(client.take(bench)));
+    assert!(matches!(&responses[..], [(1, said)] if said.starts_with("range [")));
+    assert!(pages >= KEYS as u64 / 4 && loads < 100, "{loads} {pages}");
+}
+
+#[test]
 fn a_lagging_watch_waits_for_its_history() {
     let mut bench = Bench::cold();
     let (mut client, mut events) = (bench.connect(), 0);
