@@ -232,6 +232,9 @@ impl ConfigBuilder {
             check_members(&members, &config)?;
             config.cluster = members;
         }
+        config
+            .notices
+            .extend(config.tracing.warning().map(FlagNotice::warn));
         check_tls(&mut config)?;
         check_ranges(&config)?;
         config.audit.check()?;

@@ -106,7 +106,6 @@ const OLD_DISCOVERY: Support = Support::Rejected(
 const OLD_DISCOVERY_DETAIL: Support = Support::Ignored("it concerns etcd's old discovery service");
 const DISCOVERY_CONNECTION: Support =
     Support::Ignored("the server sends the discovery service single calls");
-const TRACING: Support = Support::Unsupported("the server does not export traces");
 
 /// The flags of quoin and of etcd 3.7.
 #[rustfmt::skip]
@@ -209,6 +208,16 @@ pub const FLAGS: &[Flag] = &[
         "additional addresses that serve only /metrics, /health, /livez and /readyz"),
     flag("metrics", Text, "basic", ConfigBuilder::set_metrics,
         "basic, or extensive to include the durations of gRPC calls"),
+    flag("enable-distributed-tracing", Bool, "false", |b, value| set(&mut b.config.tracing.is_enabled, Ok(value.is_true())),
+        "send the spans of sampled requests to a collector of OpenTelemetry"),
+    flag("distributed-tracing-address", Text, "localhost:4317", |b, value| set(&mut b.config.tracing.address, Ok(value.or_default().text.to_owned())),
+        "where the collector serves OTLP over gRPC, without TLS"),
+    flag("distributed-tracing-service-name", Text, "etcd", |b, value| set(&mut b.config.tracing.service_name, Ok(value.or_default().text.to_owned())),
+        "the service.name of the spans; the same on all members"),
+    flag("distributed-tracing-instance-id", Text, "", |b, value| set(&mut b.config.tracing.instance_id, Ok(value.text.to_owned())),
+        "the service.instance.id of the spans; another one on each member"),
+    flag("distributed-tracing-sampling-rate", Number, "0", |b, value| set(&mut b.config.tracing.per_million, value.number()),
+        "how many of a million requests are sampled, unless a client's traceparent decides"),
     flag("warning-apply-duration", Duration, "100ms", |b, value| set(&mut b.config.slow_apply_ns, value.nanos()),
         "log the writes that take longer to apply, and the reads that take longer"),
     flag("warning-unary-request-duration", Duration, "300ms", ConfigBuilder::set_slow_call,
@@ -271,11 +280,6 @@ pub const FLAGS: &[Flag] = &[
     etcd_flag("enable-pprof", Bool, "false", Support::Unsupported("there are no profiles under /debug; use 'perf'")),
     etcd_flag("enable-log-rotation", Bool, "false", Support::Unsupported("the server does not rotate log files; use logrotate with copytruncate")),
     etcd_flag("log-rotation-config-json", Text, "", Support::Ignored("the server does not rotate log files")),
-    etcd_flag("enable-distributed-tracing", Bool, "false", TRACING),
-    etcd_flag("distributed-tracing-address", Text, "localhost:4317", TRACING),
-    etcd_flag("distributed-tracing-service-name", Text, "etcd", TRACING),
-    etcd_flag("distributed-tracing-instance-id", Text, "", TRACING),
-    etcd_flag("distributed-tracing-sampling-rate", Number, "0", TRACING),
     flag("auth-token", Text, "simple", |b, value| b.config.auth.set_token(value, &mut b.config.notices),
         "the kind of tokens: simple, or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m with one or both of the keys"),
     flag("auth-token-ttl", Number, "300", |b, value| b.config.auth.set_ttl(value, &mut b.config.notices),

@@ -23,6 +23,7 @@ mod settings;
 mod spelling;
 mod syntax;
 mod tls;
+mod tracing;
 mod url;
 mod value;
 mod yaml;
@@ -36,6 +37,7 @@ pub use settings::{
     ClusterMember, Config, Discovery, DiscoveryService, DnsService, Feature, IoBackend,
 };
 pub use tls::{CertificateSettings, Side, TlsSettings};
+pub use tracing::TracingSettings;
 pub use url::{Address, Url, all_match};
 pub use yaml::read_file;
 

@@ -4,6 +4,7 @@ use super::audit::AuditSettings;
 use super::auth::{AuthSettings, Password};
 use super::error::{FlagError, FlagNotice};
 use super::tls::TlsSettings;
+use super::tracing::TracingSettings;
 use super::url::Url;
 use crate::logger::{Format, Level, LogOutput};
 use crate::node::cluster::changes::ChangeRules;
@@ -121,6 +122,8 @@ pub struct Config {
     pub slow_apply_ns: u64,
     /// A call with a single response that takes longer than this is logged.
     pub slow_call_ns: u64,
+    /// Distributed tracing.
+    pub tracing: TracingSettings,
     /// The cores to run on; `None` means every core that the process may use.
     pub cores: Option<Vec<usize>>,
     /// The number of workers with fronts, in addition to the worker of the replica; 0 means one

@@ -73,3 +73,13 @@ pub const LOCK_STEPS_PER_TURN: usize = 128;
 pub const KEYS_BY_AGE_BYTES: usize = 4 * MIB;
 /// How long a front caches the keys of a lock or election after their last use.
 pub const KEYS_BY_AGE_MS: u64 = 10_000;
+/// The requests of a front whose times are recorded, for traces and for the log.
+pub const TIMED_REQUESTS: usize = 8_192;
+/// How long such a record is kept at most.
+pub const TIMED_REQUEST_MS: u64 = 60_000;
+/// The sampled requests that wait for the exporter, which holds at most as many again.
+pub const QUEUED_TRACES: usize = 4_096;
+/// The pause between two exports.
+pub const TRACE_EXPORT_MS: u64 = 100;
+/// How long a server that stops waits for the last export.
+pub const TRACE_FLUSH_MS: u64 = 1_000;

@@ -425,13 +425,32 @@ pub struct RaftStatus {
 }
 
 /// The replies to one front's commands from one turn of the replica.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Replies {
     /// One reply per command.
     pub list: Vec<Reply>,
     /// Bytes of key-value pairs in these replies. The front reports them with
     /// [`ReplicaInput::ResponsesReceived`] when it has received them.
     pub response_bytes: usize,
+    /// The times of the batches that these replies complete, in their order.
+    pub batches: Vec<BatchTimes>,
+    /// When these were applied. The replica's clock stands still during a turn, so its worker corrects this.
+    pub applied_ns: u64,
+}
+
+/// When a batch has reached the stages of a write.
+#[derive(Debug, Clone, Copy)]
+pub struct BatchTimes {
+    /// See [`BatchId::sequence`].
+    pub sequence: u64,
+    /// It was first proposed, or forwarded to the leader.
+    pub proposed_ns: u64,
+    /// Its entry was passed to this member's log.
+    pub appended_ns: u64,
+    /// That log has made it durable.
+    pub synced_ns: u64,
+    /// This member has learned that it is committed.
+    pub committed_ns: u64,
 }
 
 /// The reply to one command.

@@ -215,6 +215,7 @@ impl RunningThreads {
             let left = Duration::from_millis(limit_ms).saturating_sub(started.elapsed());
             if is_draining && is_drained {
                 self.audit.iter().for_each(|audit| audit.close());
+                self.metrics.settings.traces.flush();
                 crate::log_info!("stopped after {} ms", started.elapsed().as_millis());
                 return Stop::Done(had_signal);
             }

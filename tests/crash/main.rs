@@ -104,6 +104,8 @@ mod snapshots;
 
 mod steady_writes;
 
+mod traces;
+
 #[path = "../support/values.rs"]
 mod values;
 

@@ -41,6 +41,8 @@ need_clients() {
         echo "the comparison with a running etcd (no Go here to build it)"
     else
         go_client || echo "the comparison with etcd's answers through its own client, and its packages in use (could not be built)"
+        go -C tests/collector build -buildvcs=false -o ../../build/bin/collector . >&2 ||
+            echo "the receiver of traces (could not be built)"
         go_program etcdctl v3.7.3 go.etcd.io/etcd/etcdctl/v3 go.etcd.io/etcd/etcdctl/v3 ||
             echo "etcdctl 3.7.3 (could not be built)"
         go_program etcdutl v3.7.3 go.etcd.io/etcd/etcdutl/v3 go.etcd.io/etcd/etcdutl/v3 ||

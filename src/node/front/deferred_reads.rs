@@ -10,6 +10,7 @@ use super::fair_queue::FairQueue;
 use super::ids::ConnectionId;
 use super::requests::pending::{Pending, RequestInfo, Waiter, encode_body};
 use super::requests::reads::Reads;
+use super::timings::Part;
 use super::turn::TurnContext;
 use crate::api::{self, Request};
 use crate::audit::Call;
@@ -72,6 +73,8 @@ struct DeferredRead {
     call: ReadCall,
     connection: ConnectionId,
     waiter: WaiterId,
+    /// When this wait began.
+    deferred_ns: u64,
     kind: Kind,
     body: Vec<u8>,
 }
@@ -101,6 +104,7 @@ impl DeferredRead {
         Ok(DeferredRead {
             call,
             connection: client.id,
+            deferred_ns: client.shared.now_ns,
             waiter: pending.add(client, Waiter::new(client, &info), deadline_ns)?,
             kind,
             body,
@@ -168,6 +172,11 @@ impl DeferredReads {
             let is_cold = loading.must_wait(wait, at, |view| probes::request(view, request));
             turn.charge_entries(loading.visits());
             if is_cold {
+                // Many short waits may add up to a long one.
+                client
+                    .shared
+                    .timings
+                    .open((client.id, number), call.since_ns);
                 let read = DeferredRead::new(client, pending, call, request)?;
                 (turn.cost, self.cold_bytes) = (turn.cost + 4, self.cold_bytes + read.bytes());
                 self.cold.push_back(read);
@@ -227,6 +236,11 @@ impl DeferredReads {
             && let Some(read) = self.cold.pop_front()
         {
             self.cold_bytes -= read.bytes();
+            if pending.is_waiting(read.waiter)
+                && let Some(mut client) = clients.get(read.connection)
+            {
+                client.waited(read.call.number, Part::ColdPages, read.deferred_ns);
+            }
             turn.cost += 1;
             self.resume(clients, reads, pending, read, Ok(()), turn);
         }

@@ -202,10 +202,7 @@ impl Router {
             caller,
             ..info
         };
-        let counter = &mut client.shared.prefix_counter;
-        if counter.is_on() {
-            counter.begin(client.id, info.number, operation, info.bytes, now_ns);
-        }
+        observe(client, &info, operation);
         if admitted.is_ok() {
             client.audit_verdict(info.caller, operation, None);
         }
@@ -308,6 +305,25 @@ impl Router {
             ServerInfo(_) | WatchHealth(_) | Member(..) | Hash { .. } => false,
             Cancel | UseToken | Auth(AuthCall::Invalid(_)) => false,
         }
+    }
+}
+
+/// Counts a request by its prefix, and samples it if it is native. The runtime samples the others.
+#[inline]
+fn observe(client: &mut Client<'_>, info: &RequestInfo<'_>, operation: &Operation<'_>) {
+    let (shared, number) = (&mut *client.shared, info.number);
+    if shared.prefix_counter.is_on() {
+        shared
+            .prefix_counter
+            .begin(client.id, number, operation, info.bytes, shared.now_ns);
+    }
+    if let Operation::Store(call) = operation
+        && client.connection.calls.is_none()
+        && shared.timings.draw()
+    {
+        shared
+            .timings
+            .sample((client.id, number), Some(&call.request), shared.now_ns);
     }
 }
 

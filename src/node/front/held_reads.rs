@@ -6,6 +6,7 @@ use super::deferred_reads::ReadCall;
 use super::locks::workflow::LockEvent;
 use super::requests::pending::{HeldKind, HeldRead, RequestInfo, Waiter};
 use super::router::Router;
+use super::timings::Part;
 use super::turn::TurnContext;
 use crate::api;
 use crate::audit::Call;
@@ -52,6 +53,9 @@ impl Router {
     ) {
         let (number, caller) = (waiter.request, waiter.caller.as_ref());
         let freshness = Freshness::after_barrier(ok);
+        if !matches!(held.kind, HeldKind::Frames(_)) {
+            client.waited(number, Part::Barrier, waiter.since_ns);
+        }
         match held.kind {
             HeldKind::Call(method) => {
                 let info = RequestInfo::new(number, held.body.len(), caller);

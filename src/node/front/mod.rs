@@ -37,6 +37,7 @@ mod read_revisions;
 mod requests;
 mod response_streams;
 mod router;
+mod timings;
 mod turn;
 mod watches;
 
@@ -68,6 +69,7 @@ pub use counts::{AccessCounts, FrontCounts};
 pub use front_connection::FrontConnection;
 pub use ids::ConnectionId;
 pub use requests::prefix_counts::{CallCounts, PrefixCounts};
+pub use timings::{Part, Timing, Timings};
 
 /// Serves client connections; see the module.
 pub struct Front {
@@ -91,6 +93,8 @@ pub struct FrontOutput {
     /// If this turn has completed the delivery of a revision to the live watches: when that
     /// revision was published. Only one revision is timed at a time.
     pub delivered_since_ns: Option<u64>,
+    /// The native requests that were sampled or have waited for long, and are answered.
+    pub timed: Vec<(ConnectionId, Timing)>,
 }
 
 impl Front {
@@ -169,9 +173,9 @@ impl Front {
         let (clients, reader, router) = (&mut self.clients, &self.reader, &mut self.router);
         clients.shared.now_ns = now_ns;
         match input {
-            FrontInput::Replies(replies) => {
-                for reply in router.pending.receive(replies, now_ns) {
-                    router.reply(reply, clients, reader);
+            FrontInput::Replies(mut replies) => {
+                for reply in router.pending.receive(&mut replies, now_ns) {
+                    router.reply(reply, &replies, clients, reader);
                 }
             }
             FrontInput::ReadReady { token, ok } => router.pending.release_reads(token, ok),
@@ -252,6 +256,7 @@ impl Front {
         output.delivered_since_ns = self.router.watches.take_delivered_since();
         self.clients.take_changed(&mut output.changed);
         output.notices.append(&mut self.clients.shared.notices);
+        output.timed.append(&mut self.clients.shared.timings.ended);
         let waits_ns = &mut self.router.pending.write_waits_ns;
         output.write_waits_ns.append(waits_ns);
     }
@@ -325,6 +330,7 @@ impl Front {
         }
         self.next_scan_ns = now_ns + limits::DEADLINE_SCAN_MS * 1_000_000;
         clients.shared.shrink_pool();
+        clients.shared.timings.expire(now_ns);
         router.locks.tick(now_ns);
         router.member.review(&mut router.pending, reader);
         clients.shared.has_others = router.member.has_others();
@@ -402,6 +408,11 @@ impl Front {
             access: self.clients.shared.access.counts,
             ..self.router.counts
         }
+    }
+
+    /// Returns the records of requests' times. Until the caller replaces them, no request is sampled.
+    pub fn timings(&mut self) -> &mut Timings {
+        &mut self.clients.shared.timings
     }
 
     /// Begins or ends the counting of calls by prefix.

@@ -26,6 +26,7 @@ use super::requests::pending::{HeldKind, HeldRead, Pending, RequestInfo, Waiter}
 use super::requests::reads::Reads;
 use super::requests::response_size;
 use super::requests::writes::Writes;
+use super::timings::Part;
 use super::turn::TurnContext;
 use super::watches::writer::{self as watch_writer, EventBuffers};
 use super::watches::{FrontWatches, WatchState};
@@ -35,7 +36,7 @@ use crate::auth::Class;
 use crate::etcd::Method;
 use crate::etcd::range_chunks::range_stream_error;
 use crate::limits;
-use crate::node::messages::{Outcome, ReplicaInput, Reply};
+use crate::node::messages::{Outcome, ReplicaInput, Replies, Reply};
 use crate::wire::{self, Malformed};
 use quoin_storage::tree::Reader;
 
@@ -356,6 +357,7 @@ impl Router {
             (self.locks.workflows).push_event(lock_workflow, LockEvent::Cancelled);
         }
         clients.shared.prefix_counter.forget(id);
+        clients.shared.timings.forget(id);
         let budgets = &mut clients.shared.budgets;
         self.reads.streams.drop_all(&mut connection, budgets);
         clients.shared.release(connection);
@@ -364,7 +366,13 @@ impl Router {
     // ---- replies
 
     /// Passes the reply to a write on to its client, or to its lock workflow.
-    pub fn reply(&mut self, reply: Reply, clients: &mut Clients, reader: &Reader) {
+    pub fn reply(
+        &mut self,
+        reply: Reply,
+        replies: &Replies,
+        clients: &mut Clients,
+        reader: &Reader,
+    ) {
         let revision = reply.outcome.revision();
         let header = clients.shared.header_at(revision);
         let Some(waiter) = (self.pending).take(reply.waiter, &mut clients.shared.budgets) else {
@@ -395,6 +403,7 @@ impl Router {
             return;
         };
         let request = waiter.request;
+        waiter.time_write(&outcome, replies, client.shared);
         client.count_answer(request, |client| match outcome {
             Outcome::Done { response, .. } if !response_size::fits(client, &response) => {
                 client.refuse(request, api::Error::ResponseTooLarge);
@@ -451,6 +460,7 @@ impl Router {
                 let event = LockEvent::Failed(error);
                 self.locks.workflows.push_event(lock_workflow, event);
             } else if let Some(mut client) = waiter.finish(clients) {
+                client.waited(waiter.request, Part::Unanswered, waiter.since_ns);
                 client.count_answer(waiter.request, |client| {
                     client.refuse(waiter.request, error);
                 });

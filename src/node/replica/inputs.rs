@@ -46,7 +46,7 @@ impl Replica {
                 leases.accept(requests, &self.config, &self.raft, revision, now_ns, out);
             }
             ReplicaInput::TransferLeader { to } => self.raft.transfer_leader(to),
-            ReplicaInput::Appended { number } => self.raft.persisted(number, &mut self.raft_output),
+            ReplicaInput::Appended { number } => self.persisted(number, now_ns),
             ReplicaInput::EntriesRead(entries) => self.raft.entries_read(entries),
             ReplicaInput::LogTruncated { index } => self.raft.log_truncated(index),
             ReplicaInput::LogFull(full) => self.disks.set_log_full(full),
@@ -78,6 +78,11 @@ impl Replica {
             ReplicaInput::Abandon => self.drain.abandon(now_ns),
             ReplicaInput::Drain => self.drain.begin(now_ns),
         }
+    }
+
+    fn persisted(&mut self, number: u64, now_ns: u64) {
+        self.proposals.times.synced(number, now_ns);
+        self.raft.persisted(number, &mut self.raft_output);
     }
 
     /// Returns whether this member leads and has no space for writes that add data. A follower

@@ -183,6 +183,7 @@ impl Replica {
     }
 
     fn order(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) -> Result<(), Fatal> {
+        self.proposals.times.now_ns = now_ns;
         // Leadership is checked before new proposals: writes that others forwarded to this member
         // under an earlier leadership are refused, even if it leads again by now.
         self.tick(now_ns, out);
@@ -201,6 +202,7 @@ impl Replica {
         out: &mut Vec<ReplicaOutput>,
     ) -> Result<(), Fatal> {
         // Apply what is committed: `apply::execute` runs each command.
+        self.proposals.times.committed(self.raft.commit_index());
         self.queue_committed(now_ns);
         self.applier.set_alone(self.raft.is_alone());
         if self.applier.apply(now_ns)? {
@@ -225,6 +227,9 @@ impl Replica {
         self.proposals
             .send_refusals(can_raise_alarm, &mut self.applier);
         self.applier.send_responses(out);
+        self.proposals
+            .times
+            .attach(self.applier.meta().applied_index, out);
         self.applier.notify_fronts(now_ns, out);
         self.serve_reads(now_ns, out);
         self.report_ready(now_ns, out)?;
@@ -333,7 +338,10 @@ impl Replica {
     fn collect_raft_output(&mut self, out: &mut Vec<ReplicaOutput>) {
         let output = &mut self.raft_output;
         self.raft.collect_ready(output);
-        out.extend(output.appends.drain(..).map(ReplicaOutput::Append));
+        for append in output.appends.drain(..) {
+            self.proposals.times.appended(&append, self.config.run);
+            out.push(ReplicaOutput::Append(append));
+        }
         let read = self.raft.take_log_read();
         out.extend(read.map(|first| ReplicaOutput::ReadLog { first }));
         let messages = output.messages.drain(..);
@@ -375,7 +383,7 @@ impl Replica {
             match &entry.data {
                 CommittedData::Empty => {}
                 CommittedData::Batch(batch) => {
-                    front = (self.proposals).committed(batch, &mut self.applier);
+                    front = (self.proposals).committed(entry.index, batch, &mut self.applier);
                 }
                 CommittedData::Change(data) => {
                     let (raft, local_reads) = (&mut self.raft, &mut self.local_reads);

@@ -15,7 +15,7 @@ pub struct BatchBuilder {
     run: MemberRun,
     front: u16,
     /// The sequence number of the batch being built.
-    pub(super) sequence: u64,
+    pub(crate) sequence: u64,
     /// The limits of a batch. A command that is longer than `max_bytes` gets a batch of its own.
     max_bytes: usize,
     max_commands: u32,

@@ -4,7 +4,7 @@
 //! turn runs after the tasks that are ready now, so it sends the output of all of them.
 
 use crate::limits;
-use crate::node::front::{ConnectionId, Front};
+use crate::node::front::{ConnectionId, Front, Timings};
 use crate::node::messages::{FrontId, FrontInput};
 use crate::node::replica::Replica;
 use crate::runtime::async_io::Mutex;
@@ -19,9 +19,9 @@ use crate::runtime::observability::exposition;
 use crate::runtime::observability::log_limit::LogLimit;
 use crate::runtime::observability::metrics::{Metrics, WorkerMetrics};
 use crate::runtime::observability::prefix_page;
-use crate::runtime::observability::slow_requests::SlowCall;
 use std::cell::{Cell, RefCell};
 use std::fmt::Display;
+use std::hash::{BuildHasher as _, RandomState};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -98,6 +98,9 @@ impl FrontContext {
     ) -> FrontContext {
         // Each worker has a front, except that of the replica if there are several.
         front.limit_memory(memory::plan(metrics.workers.len() - 1).front);
+        let (settings, seed) = (&metrics.settings, RandomState::new().hash_one(id.0));
+        let slow_ns = settings.slow_call_ns.min(settings.slow_turn_ns);
+        *front.timings() = Timings::new(settings.traces.settings.rate(), slow_ns, seed);
         FrontContext {
             id,
             front: RefCell::new(front),
@@ -221,22 +224,6 @@ impl FrontContext {
     pub fn log_refusal(&self, client: ClientAddress, why: impl Display) {
         if self.log_limit.may_log() {
             crate::log_warn!("{client} was refused: {why}");
-        }
-    }
-
-    /// Logs a call with a single response that took longer than the operator expects.
-    pub fn log_if_slow(&self, took_ns: u64, call: impl FnOnce() -> SlowCall) {
-        let settings = &self.metrics.settings;
-        let (read_ns, call_ns) = (settings.slow_turn_ns, settings.slow_call_ns);
-        if took_ns <= read_ns.min(call_ns) {
-            return;
-        }
-        let call = call();
-        if took_ns > read_ns && call.is_read() && self.log_limit.may_log() {
-            call.warn_slow_read(took_ns, read_ns);
-        }
-        if took_ns > call_ns && self.log_limit.may_log() {
-            call.warn(took_ns);
         }
     }
 

@@ -12,7 +12,6 @@ use output::OutputBuffer;
 use std::cell::RefCell;
 use std::future::{Future as _, poll_fn};
 use std::io;
-use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll};
@@ -169,11 +168,6 @@ impl HttpSocket {
     /// Whether the connection uses TLS.
     pub fn is_encrypted(&self) -> bool {
         self.0.borrow().transport.is_encrypted()
-    }
-
-    /// The client's address, if it has one.
-    pub fn remote(&self) -> Option<SocketAddr> {
-        self.0.borrow().transport.peer
     }
 
     /// The number of bytes that wait for the socket.

@@ -21,6 +21,7 @@ pub mod listen;
 mod native;
 mod routes;
 pub mod serve;
+pub mod timed_call;
 pub mod tls;
 mod token;
 mod transport;

@@ -6,6 +6,7 @@
 
 use super::maintenance::{Purges, RECEIVED_VARIABLE, Transfers};
 use super::reports::Reports;
+use super::tracing::queue::TraceQueue;
 use crate::config::{Feature, IoBackend};
 use crate::etcd::http::Check;
 use crate::etcd::{Code, Method};
@@ -357,6 +358,8 @@ pub struct MetricsSettings {
     pub slow_turn_ns: u64,
     /// A call with a single response that takes longer than this is logged.
     pub slow_call_ns: u64,
+    /// The sampled requests.
+    pub traces: Arc<TraceQueue>,
     /// How the server accesses its sockets.
     pub io_backend: IoBackend,
     /// The certificates, whose expiry is a metric.

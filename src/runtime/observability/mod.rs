@@ -4,7 +4,7 @@
 //! counts as the text of `/metrics`.
 //! `prefix_page` writes the calls by prefix. `slow_requests` logs requests that took too long.
 //! `overview_page` writes the state of the cluster, from the members' `reports`. `notify` tells the
-//! service manager.
+//! service manager, and `tracing` a collector of traces.
 
 #![forbid(unsafe_code)]
 
@@ -25,6 +25,7 @@ pub mod reports;
 pub mod slow_requests;
 mod store_metrics;
 mod text_format;
+pub(super) mod tracing;
 
 #[cfg(test)]
 mod reference_tests;

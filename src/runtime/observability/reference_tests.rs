@@ -33,6 +33,7 @@ fn all_metrics() -> String {
         extensive: true,
         slow_turn_ns: 0,
         slow_call_ns: 0,
+        traces: Default::default(),
         io_backend: IoBackend::Epoll,
         tls: tls.iter().cloned().collect(),
         audit: Arc::default(),

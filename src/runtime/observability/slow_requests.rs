@@ -6,8 +6,12 @@ use crate::etcd::go_duration;
 use crate::etcd::{self, Method, request_summary};
 use crate::limits;
 use crate::logger::{self, Field, Level};
+use crate::node::front::Part;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
+
+/// Takes the place of gRPC's service in the name of a native request.
+pub const NATIVE_SERVICE: &str = "quoin.Native";
 
 /// The part of a call's request that is kept for the log, in case the call is slow.
 #[derive(Debug)]
@@ -64,7 +68,9 @@ fn describe(method: Method, message: &[u8]) -> Description {
 /// A slow call.
 #[derive(Debug)]
 pub struct SlowCall {
-    method: Method,
+    /// `None` for a native request, of which nothing is kept.
+    method: Option<Method>,
+    parts: Vec<(Part, u64)>,
     request_bytes: Option<usize>,
     request: Description,
     response_bytes: usize,
@@ -78,9 +84,11 @@ impl SlowCall {
         request: Option<LoggedRequest>,
         response_bytes: usize,
         remote: Option<SocketAddr>,
+        parts: Vec<(Part, u64)>,
     ) -> SlowCall {
         SlowCall {
-            method,
+            method: Some(method),
+            parts,
             request_bytes: request.as_ref().map(|request| request.bytes),
             request: match request.map(|request| request.content) {
                 None => Description::default(),
@@ -92,6 +100,23 @@ impl SlowCall {
         }
     }
 
+    /// Describes a native request.
+    pub fn native(remote: Option<SocketAddr>, parts: Vec<(Part, u64)>) -> SlowCall {
+        SlowCall {
+            method: None,
+            parts,
+            request_bytes: None,
+            request: Description::default(),
+            response_bytes: 0,
+            remote,
+        }
+    }
+
+    /// Returns the description of the request.
+    pub fn into_request(self) -> String {
+        self.request.text
+    }
+
     /// Whether the call only read keys.
     pub fn is_read(&self) -> bool {
         !self.request.prefix.is_empty()
@@ -101,12 +126,14 @@ impl SlowCall {
     pub fn warn_slow_read(&self, took_ns: u64, expected_ns: u64) {
         let response = format!("size:{}", self.response_bytes);
         let content = (self.request.prefix, &self.request.text[..], &response[..]);
-        warn_slow_apply(took_ns, expected_ns, content);
+        warn_slow_apply(took_ns, expected_ns, content, &self.parts);
     }
 
     /// Logs that a call of any kind was slow.
     pub fn warn(&self, took_ns: u64) {
-        let (service, name) = self.method.name();
+        let (service, name) = self
+            .method
+            .map_or((NATIVE_SERVICE, "Request"), Method::name);
         let began = SystemTime::now().checked_sub(Duration::from_nanos(took_ns));
         let began = logger::format_time(began.unwrap_or(SystemTime::UNIX_EPOCH));
         let remote = self
@@ -128,12 +155,13 @@ impl SlowCall {
                 ("response type", Field::Text(&format!("/{service}/{name}"))),
                 (
                     "request count",
-                    known(usize::from(self.method == Method::Put)),
+                    known(usize::from(self.method == Some(Method::Put))),
                 ),
                 ("request size", known(self.request_bytes.unwrap_or(0))),
                 ("response count", Field::Number(-1)),
                 ("response size", known(self.response_bytes)),
                 ("request content", Field::Text(&self.request.text)),
+                ("parts", Field::Text(&describe_parts(&self.parts))),
             ],
         );
     }
@@ -145,6 +173,7 @@ pub fn warn_slow_apply(
     took_ns: u64,
     expected_ns: u64,
     (prefix, request, response): (&str, &str, &str),
+    parts: &[(Part, u64)],
 ) {
     logger::log_with(
         Level::Warn,
@@ -156,8 +185,16 @@ pub fn warn_slow_apply(
             ("prefix", Field::Text(prefix)),
             ("request", Field::Text(request)),
             ("response", Field::Text(response)),
+            ("parts", Field::Text(&describe_parts(parts))),
         ],
     );
+}
+
+fn describe_parts(parts: &[(Part, u64)]) -> String {
+    let texts = parts
+        .iter()
+        .map(|(part, ns)| format!("{}: {}", part.name(), duration(*ns)));
+    texts.collect::<Vec<_>>().join(", ")
 }
 
 /// Formats a duration in nanoseconds.

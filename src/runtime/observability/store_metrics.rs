@@ -83,6 +83,10 @@ const COUNTERS: &[Metric] = &[
         "Pages of the tree file that were not in memory, and were read for requests that waited."),
     ("quoin_repairs_total", |t| t.metrics.repairs.load(std::sync::atomic::Ordering::Relaxed),
         "How often this member has replaced its damaged tree file by a snapshot from another one."),
+    ("quoin_spans_exported_total", |t| t.metrics.settings.traces.exported.load(std::sync::atomic::Ordering::Relaxed),
+        "Spans that the collector of traces has accepted."),
+    ("quoin_spans_dropped_total", |t| t.metrics.settings.traces.dropped.load(std::sync::atomic::Ordering::Relaxed),
+        "Spans that were lost, because the collector was slow or absent, or has refused them."),
     ("quoin_scrub_passes_total", |t| t.metrics.scrub.passes.get(),
         "How often the scrub thread has read the whole tree file."),
 ];

@@ -159,6 +159,7 @@ mod tests {
             extensive: false,
             slow_turn_ns: 0,
             slow_call_ns: 0,
+            traces: Default::default(),
             io_backend: IoBackend::Epoll,
             tls: Vec::new(),
             audit: Arc::default(),

@@ -27,6 +27,7 @@ use crate::runtime::network::access::HttpAccess;
 use crate::runtime::network::listen::{self, Listener};
 use crate::runtime::network::tls::acceptor::TlsAcceptor;
 use crate::runtime::observability::metrics::MetricsSettings;
+use crate::runtime::observability::tracing::queue::TraceQueue;
 use crate::runtime::peers::PeerSettings;
 use crate::runtime::threads::placement::{self, Placement};
 use crate::runtime::tls::TlsContexts;
@@ -320,6 +321,7 @@ impl Node {
                 extensive: config.extensive_metrics,
                 slow_turn_ns: config.slow_apply_ns,
                 slow_call_ns: config.slow_call_ns,
+                traces: Arc::new(TraceQueue::new(config.tracing.clone())),
                 io_backend: prepared.io_backend,
                 tls: tls.iter().cloned().collect(),
                 audit: audit

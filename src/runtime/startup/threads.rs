@@ -13,6 +13,7 @@ use crate::runtime::machine::os;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::observability::notify;
+use crate::runtime::observability::tracing::exporter;
 use crate::runtime::peers::{self, PeerSenders};
 use crate::runtime::startup::Node;
 use crate::runtime::threads::audit_threads::AuditThreads;
@@ -87,6 +88,7 @@ pub fn start(
         placement,
         metrics: &metrics,
     };
+    start_exporter(&metrics, placement, clock)?;
     let log_gate = starter.start_log(node.log, receivers.log)?;
     let start_audit =
         |writer| AuditThreads::start(writer, &senders.fronts, &placement.background_cores);
@@ -125,6 +127,20 @@ pub fn start(
         log_gate,
         metrics,
     })
+}
+
+fn start_exporter(
+    metrics: &Metrics,
+    placement: &Placement,
+    clock: Clock,
+) -> Result<(), StartError> {
+    let queue = Arc::clone(&metrics.settings.traces);
+    match queue.settings.is_enabled {
+        true => start_thread("quoin-traces", &placement.background_cores, move || {
+            exporter::run(&queue, clock)
+        }),
+        false => Ok(()),
+    }
 }
 
 fn create_inbox() -> Inbox {

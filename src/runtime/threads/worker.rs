@@ -13,7 +13,7 @@ use super::ticks::{Tick, Ticks};
 use crate::auth::passwords::PasswordJob;
 use crate::limits;
 use crate::logger;
-use crate::node::front::{Front, FrontConfig, FrontOutput, Notice};
+use crate::node::front::{Front, FrontConfig, FrontOutput, Notice, Part};
 use crate::node::messages::{FrontId, FrontInput, ReplicaInput, ReplicaOutput};
 use crate::node::replica::Replica;
 use crate::runtime::async_io::socket;
@@ -27,6 +27,7 @@ use crate::runtime::network::accept::{self, Accepted, ConnectionLimit};
 use crate::runtime::network::access::HttpAccess;
 use crate::runtime::network::front_context::FrontContext;
 use crate::runtime::network::listen::Listener;
+use crate::runtime::network::timed_call::NativeReporter;
 use crate::runtime::network::{client_log, serve};
 use crate::runtime::observability::log_limit::LogLimit;
 use crate::runtime::observability::metrics::{Metrics, WorkerMetrics};
@@ -96,6 +97,7 @@ pub struct Worker {
     /// Fronts that must still be notified of a newer root, as soon as their inboxes have room.
     fronts_to_notify: Vec<FrontId>,
     front_output: FrontOutput,
+    native_reporter: NativeReporter,
     accept_tasks: Vec<Task>,
     /// How many statuses without local reads the front has processed and not yet confirmed.
     local_reads_ended: u32,
@@ -159,6 +161,7 @@ impl Worker {
             log_limit,
             fronts_to_notify: Vec::new(),
             front_output: FrontOutput::default(),
+            native_reporter: NativeReporter::default(),
             accept_tasks: Vec::new(),
             local_reads_ended: 0,
             lone_writer: LoneWriter::default(),
@@ -439,11 +442,19 @@ impl Worker {
                 "maintenance of the store took {} ms, longer than --warning-apply-duration",
                 took_ns / 1_000_000
             ),
-            request => slow_requests::warn_slow_apply(took_ns, expected_ns, ("", request, "")),
+            request => slow_requests::warn_slow_apply(
+                took_ns,
+                expected_ns,
+                ("", request, ""),
+                &[(Part::Apply, took_ns)],
+            ),
         }
     }
 
-    fn send_to_front(&mut self, id: FrontId, input: FrontInput, now_ns: u64) {
+    fn send_to_front(&mut self, id: FrontId, mut input: FrontInput, now_ns: u64) {
+        if let FrontInput::Replies(replies) = &mut input {
+            replies.applied_ns = self.clock.now_ns();
+        }
         if self.front.as_ref().is_some_and(|own| own.id == id) {
             return self.step_front(input, now_ns);
         }
@@ -497,6 +508,7 @@ impl Worker {
         for waited_ns in output.write_waits_ns.drain(..) {
             self.counters.write_latency.record(waited_ns);
         }
+        self.native_reporter.report(context, &mut output.timed);
         self.awaits_log &= output.changed.is_empty();
         for id in output.changed.drain(..) {
             context.tasks.wake(id.slot());

@@ -19,6 +19,7 @@ use crate::node::front::access::identity::{Caller, Credentials};
 use crate::node::front::config::FrontConfig;
 use crate::node::front::ids::ConnectionId;
 use crate::node::front::requests::prefix_counts::PrefixCounter;
+use crate::node::front::timings::{Part, Timings};
 use crate::node::front::turn::TurnContext;
 use crate::node::loading::Loading;
 use crate::wire::{self, Malformed, SniffedProtocol};
@@ -77,6 +78,7 @@ pub struct Shared {
     /// [`Shared::report_failure`].
     next_damage_ns: u64,
     pub prefix_counter: PrefixCounter,
+    pub timings: Timings,
     /// Empty buffers.
     pool: Vec<Vec<u8>>,
 }
@@ -115,6 +117,7 @@ impl Clients {
                 has_others: false,
                 next_damage_ns: 0,
                 prefix_counter: PrefixCounter::default(),
+                timings: Timings::new(0, u64::MAX, 0),
                 pool: Vec::new(),
             },
         }
@@ -360,6 +363,9 @@ impl Client<'_> {
 
     /// Answers a request with an error.
     pub fn refuse(&mut self, request: u64, error: api::Error) {
+        self.shared
+            .timings
+            .fail((self.id, request), error.message());
         let header = self.shared.header;
         self.write(|connection| respond::refusal(connection, &header, error, request));
     }
@@ -370,6 +376,9 @@ impl Client<'_> {
     pub fn deny(&mut self, request: u64, refusal: Refusal) {
         if let Refusal::Denied(error) = refusal {
             self.shared.access.counts.add_refusal(error);
+            self.shared
+                .timings
+                .fail((self.id, request), error.message());
         }
         let header = self.shared.header;
         match refusal {
@@ -419,6 +428,9 @@ impl Client<'_> {
         let (output_bytes, in_flight) =
             (self.shared.budgets.output_bytes, self.connection.in_flight);
         answer(self);
+        if self.connection.in_flight <= in_flight {
+            self.end_timing(request);
+        }
         let Shared {
             prefix_counter,
             budgets,
@@ -431,6 +443,25 @@ impl Client<'_> {
             if self.connection.in_flight <= in_flight {
                 prefix_counter.end(self.id, request, *now_ns);
             }
+        }
+    }
+
+    /// Records a wait of a request that has just ended.
+    #[inline]
+    pub fn waited(&mut self, request: u64, part: Part, since_ns: u64) {
+        self.shared
+            .timings
+            .waited((self.id, request), part, since_ns, self.shared.now_ns);
+    }
+
+    /// Passes on the times of a native request whose response is complete, if they were recorded.
+    #[inline]
+    pub fn end_timing(&mut self, request: u64) {
+        let timings = &mut self.shared.timings;
+        if self.connection.calls.is_none()
+            && let Some(timing) = timings.take((self.id, request))
+        {
+            timings.ended.push((self.id, timing));
         }
     }
 

@@ -416,6 +416,7 @@ fn send_store_op(
         outlives_call: command.is_none() || lock_workflow.is_deleting_key(),
         no_space: !fits,
         since_ns: shared.now_ns,
+        batch: 0,
         body: Vec::new(),
     };
     let deadline_ns = shared.now_ns + shared.request_limit_ns;

@@ -102,12 +102,15 @@ impl LeaseCalls {
             if let Some((waiter, mut client)) = pending.complete(clients, waiter) {
                 let renewed = Response::LeaseKeepAlive(LeaseKeepAliveResponse { id, ttl });
                 send(&mut client, waiter.request, revision, &renewed);
+                client.end_timing(waiter.request);
             }
         }
         for (request, ttl) in responses.times {
             if let Some((waiter, mut client)) = pending.complete(clients, request.waiter) {
-                let served = answer_time_to_live(&mut client, streams, &waiter, ttl, reader);
-                client.finish(waiter.request, served);
+                client.count_answer(waiter.request, |client| {
+                    let served = answer_time_to_live(client, streams, &waiter, ttl, reader);
+                    client.finish(waiter.request, served);
+                });
             }
         }
         if !responses.lists.is_empty() {
@@ -121,18 +124,20 @@ impl LeaseCalls {
                     let (number, caller) = (waiter.request, waiter.caller.as_ref());
                     let turn = &mut TurnContext::new(reader, client.shared.now_ns);
                     let call = Call::of(&Request::Leases);
-                    if client.check_or_deny(number, caller, call, turn).is_none() {
-                        continue;
-                    }
-                    self.list = Rc::downgrade(&leases);
-                    let served = answer_list(&mut client, streams, number, &leases, revision);
-                    client.finish(number, served);
+                    client.count_answer(number, |client| {
+                        if client.check_or_deny(number, caller, call, turn).is_some() {
+                            self.list = Rc::downgrade(&leases);
+                            let served = answer_list(client, streams, number, &leases, revision);
+                            client.finish(number, served);
+                        }
+                    });
                 }
             }
         }
         for waiter in responses.refused {
             if let Some((waiter, mut client)) = pending.complete(clients, waiter) {
                 client.refuse(waiter.request, api::Error::NoLeader);
+                client.end_timing(waiter.request);
             }
         }
     }

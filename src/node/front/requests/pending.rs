@@ -12,7 +12,8 @@ use crate::node::front::connections::budget::Budgets;
 use crate::node::front::connections::clients::{Client, Clients, Shared};
 use crate::node::front::fair_queue::FairQueue;
 use crate::node::front::ids::{ConnectionId, LockWorkflowId};
-use crate::node::messages::{FrontId, Replies, Reply};
+use crate::node::front::timings::add_write;
+use crate::node::messages::{FrontId, Outcome, Replies, Reply};
 use crate::propose::MemberRun;
 use crate::propose::command::{BatchBuilder, BatchFull, CommandKind, EncodedBatch};
 use crate::propose::waiters::{WaiterId, Waiters};
@@ -103,6 +104,8 @@ pub struct Waiter {
     pub no_space: bool,
     /// When the request arrived.
     pub since_ns: u64,
+    /// The batch that was being built then. A write is in this one, or is the first in the next.
+    pub batch: u64,
     /// See [`RequestInfo::timeout_ms`].
     pub timeout_ms: u16,
     /// See [`RequestInfo::caller`].
@@ -125,6 +128,7 @@ impl Waiter {
             outlives_call: false,
             no_space: false,
             since_ns: client.shared.now_ns,
+            batch: 0,
             timeout_ms: info.timeout_ms,
             caller: info.caller.cloned(),
             pauses_input: false,
@@ -138,6 +142,33 @@ impl Waiter {
             true => api::Error::NoSpace,
             false => api::Error::Timeout,
         }
+    }
+
+    /// Records the times of a write that these replies answer, if anyone wants them.
+    #[inline]
+    pub fn time_write(&self, outcome: &Outcome, replies: &Replies, shared: &mut Shared) {
+        let (key, now_ns) = (
+            (self.connection, self.request),
+            shared.now_ns.max(replies.applied_ns),
+        );
+        let Some(timing) = shared.timings.after_wait(key, self.since_ns, now_ns) else {
+            return;
+        };
+        let at = replies
+            .batches
+            .partition_point(|batch| batch.sequence < self.batch);
+        if let Some(batch) = replies
+            .batches
+            .get(at)
+            .filter(|batch| batch.sequence <= self.batch + 1)
+        {
+            add_write(timing, self.since_ns, batch, replies.applied_ns);
+        }
+        timing.error = match outcome {
+            Outcome::Failed { error, .. } => Some(error.message()),
+            Outcome::Denied { error, .. } => Some(error.message()),
+            Outcome::Done { .. } | Outcome::NoResponse { .. } => None,
+        };
     }
 
     /// Returns the client, unless it has left, and records that its request is answered.
@@ -329,7 +360,13 @@ impl Pending {
         if bytes > limits::REQUEST_BYTES.budget(used, held) {
             return Err(api::Error::TooManyRequests);
         }
-        let id = self.waiters.insert(deadline_ns, waiter);
+        let id = self.waiters.insert(
+            deadline_ns,
+            Waiter {
+                batch: self.batch.sequence,
+                ..waiter
+            },
+        );
         let id = id.map_err(|_| api::Error::TooManyRequests)?;
         budgets.request_bytes += bytes;
         budgets.reserved_bytes += response_bytes;
@@ -477,11 +514,11 @@ impl Pending {
     }
 
     /// Accounts for the replies of a message, and returns them.
-    pub fn receive(&mut self, replies: Replies, now_ns: u64) -> Vec<Reply> {
+    pub fn receive(&mut self, replies: &mut Replies, now_ns: u64) -> Vec<Reply> {
         self.received_bytes += replies.response_bytes;
         self.write_waits_ns
             .extend(self.wait_ns(&replies.list, now_ns));
-        replies.list
+        std::mem::take(&mut replies.list)
     }
 
     /// Returns how long the first of the answered writes has waited, if its client still waits.

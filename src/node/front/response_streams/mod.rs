@@ -24,6 +24,7 @@ use super::connections::connection::Connection;
 use super::connections::respond;
 use super::ids::ConnectionId;
 use super::read_revisions::ReadRevisions;
+use super::timings::Part;
 use super::turn::{SliceResult, TurnContext};
 use crate::api::{self, Header};
 use crate::apply::Failure;
@@ -139,6 +140,10 @@ impl ResponseStreams {
         client.shared.budgets.buffered_bytes += work.buffered();
         self.revisions.replace(None, work.reading_revision());
         self.open += 1;
+        client
+            .shared
+            .timings
+            .open((client.id, stream), client.shared.now_ns);
         let streams = &mut client.connection.response_streams;
         (streams.waiting).insert(stream, ResponseStream { stream, work });
         Ok(())
@@ -179,7 +184,11 @@ impl ResponseStreams {
             };
             let streams = &mut client.connection.response_streams;
             streams.queued = false;
+            let cold_since_ns = streams.cold_since_ns.take();
             if let Some(response_stream) = streams.working.pop_front() {
+                if let Some(since_ns) = cold_since_ns {
+                    client.waited(response_stream.stream, Part::ColdPages, since_ns);
+                }
                 self.work(&mut client, response_stream, reader);
             }
             self.queue(&mut client);
@@ -217,6 +226,7 @@ impl ResponseStreams {
         let probe = |view: &View<'_, Probe<'_>>| response_stream.work.probe(view);
         if (shared.loading).must_wait(&mut streams.wait, (reader, shared.now_ns), probe) {
             streams.push_working(response_stream);
+            streams.cold_since_ns.get_or_insert(shared.now_ns);
             if !std::mem::replace(&mut streams.queued, true) {
                 self.cold.push(client.id);
             }
@@ -259,6 +269,10 @@ impl ResponseStreams {
                 self.end(client, &response_stream);
             }
             Err(failure) => {
+                client
+                    .shared
+                    .timings
+                    .fail((client.id, stream), failure.to_api().message());
                 self.end(client, &response_stream);
                 let too_long = response_stream.work.too_long();
                 let error = client.shared.report_read_failure(&failure, too_long);
@@ -287,6 +301,7 @@ impl ResponseStreams {
         self.release(&mut client.shared.budgets, &response_stream.work);
         client.connection.long_call_bytes -= response_stream.work.call_bytes();
         client.finish_request(0);
+        client.end_timing(response_stream.stream);
         (client.shared.prefix_counter).end(client.id, response_stream.stream, client.shared.now_ns);
     }
 

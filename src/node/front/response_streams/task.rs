@@ -135,6 +135,8 @@ pub struct ConnectionStreams {
     pub queued: bool,
     /// The pages that the next slice waits for.
     pub wait: PageWait,
+    /// Since when the responses wait for these pages.
+    pub cold_since_ns: Option<u64>,
 }
 
 impl ConnectionStreams {

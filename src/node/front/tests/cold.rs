@@ -3,6 +3,7 @@
 use super::{Bench, Client};
 use crate::api::{RangeRequest, Request, WatchCreate, WatchRequest, WatchResponse};
 use crate::limits;
+use crate::node::front::{FrontOutput, Part};
 use crate::node::messages::FrontInput;
 use quoin_storage::disk::Disk;
 
@@ -239,6 +240,31 @@ fn watches_go_on_if_their_pages_do_not_stay_and_do_not_spin_meanwhile() {
         assert!(
             events == [true] && waited > 1,
             "{start}: {waited} {events:?}"
+        );
+    }
+}
+
+#[test]
+fn the_waits_for_pages_are_a_part_of_a_read() {
+    for range_end in [&b""[..], b"l"] {
+        let mut bench = Bench::cold();
+        let (mut client, mut output, began_ns) =
+            (bench.connect(), FrontOutput::default(), bench.now_ns);
+        client
+            .raw
+            .request(&Request::Range(RangeRequest::new(&key(0), range_end)), 1)
+            .unwrap();
+        client.send(&mut bench);
+        for _ in 0..1_000 {
+            // Only loads take time.
+            bench.now_ns += 1_000 * bench.load().min(1);
+            bench.front.begin_turn(bench.now_ns);
+            bench.front.end_turn(bench.now_ns, &mut output);
+        }
+        let cold = (Part::ColdPages, bench.now_ns - began_ns);
+        assert_eq!(
+            output.timed[0].1.parts(began_ns, bench.now_ns),
+            [(Part::Queue, 0), cold, (Part::Serve, 0)]
         );
     }
 }

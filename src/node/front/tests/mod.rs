@@ -195,6 +195,7 @@ impl Bench {
         let replies = Replies {
             list,
             response_bytes,
+            ..Replies::default()
         };
         self.front.step(FrontInput::Replies(replies), self.now_ns);
     }

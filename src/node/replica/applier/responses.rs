@@ -83,6 +83,7 @@ impl Responses {
                     true => 0,
                     false => front.take_sent_bytes(),
                 },
+                ..Replies::default()
             };
             let input = FrontInput::Replies(replies);
             out.push(ReplicaOutput::Front(FrontId(number), input));

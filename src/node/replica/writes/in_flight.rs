@@ -148,6 +148,11 @@ impl InFlightBatches {
         proposed.is_some_and(|proposed| proposed.batch.first_proposed_ns.is_some())
     }
 
+    /// Returns when a batch that is not applied yet was first proposed.
+    pub fn proposed_ns(&self, id: BatchId) -> Option<u64> {
+        self.position(id).map(|at| self.proposed[at].since_ns)
+    }
+
     /// Records that a batch is being applied. Returns whether its commands still wait for replies.
     /// The batches of a front are applied in their order, so earlier ones that have not been
     /// applied are lost; they are passed to `lost`.

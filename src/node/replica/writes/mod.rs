@@ -3,3 +3,4 @@
 pub mod forwarding;
 pub mod in_flight;
 pub mod proposals;
+pub mod times;

@@ -20,6 +20,7 @@ mod space;
 
 use super::forwarding::{self, ForwardedBatches};
 use super::in_flight::{InFlightBatch, InFlightBatches, ProposedBatch};
+use super::times::WriteTimes;
 use crate::api::Error;
 use crate::consensus::{ProposeError, RaftCore};
 use crate::limits;
@@ -52,6 +53,7 @@ enum SpaceWait {
 pub struct Proposals {
     run: MemberRun,
     in_flight: InFlightBatches,
+    pub times: WriteTimes,
     space_wait: SpaceWait,
     /// Whether the extra part of the reserve is for the large changes of clients. Otherwise it is
     /// for the expiry of a lease.
@@ -80,6 +82,7 @@ impl Proposals {
         Proposals {
             run: config.run,
             in_flight: InFlightBatches::new(config.in_flight_bytes, limits::COMMANDS_IN_FLIGHT),
+            times: WriteTimes::default(),
             space_wait: SpaceWait::Off,
             owns_extra_reserve: false,
             space_estimator: SpaceEstimator::default(),
@@ -340,7 +343,14 @@ impl Proposals {
 
     /// Records that a batch in the log is about to be applied. Returns the front that waits for the
     /// outcomes, if any.
-    pub fn committed(&mut self, batch: &[u8], applier: &mut Applier) -> Option<FrontId> {
+    pub fn committed(
+        &mut self,
+        index: u64,
+        batch: &[u8],
+        applier: &mut Applier,
+    ) -> Option<FrontId> {
+        self.times
+            .proposed(index, |id| self.in_flight.proposed_ns(id));
         let (id, _) = Batch::head(batch)?;
         let run = self.run;
         let lost = |batch| drop_batch(run, &batch, Error::LeaderChanged, applier);

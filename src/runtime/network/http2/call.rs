@@ -4,9 +4,8 @@ use super::ready::StreamWakerHandle;
 use super::stream::{ContentType, Incoming, Outgoing};
 use crate::etcd::{Code, Method};
 use crate::runtime::network::connection::ConnectionHandle;
-use crate::runtime::network::http_io::HttpSocket;
+use crate::runtime::network::timed_call::TimedCall;
 use crate::runtime::network::token::CallToken;
-use crate::runtime::observability::slow_requests::{LoggedRequest, SlowCall};
 use bytes::Bytes;
 use h2::server::SendResponse;
 use slab::Slab;
@@ -22,7 +21,7 @@ pub struct Call {
     pub awaits_check: bool,
     /// See [`CallHeaders::has_user_agent`](super::stream::CallHeaders::has_user_agent).
     pub has_user_agent: bool,
-    pub began_ns: u64,
+    pub timed: TimedCall,
     pub content_type: ContentType,
     pub deadline_ns: u64,
     /// Whether the call is a stream that ends when the cluster has had no leader for a while.
@@ -36,13 +35,8 @@ pub struct Call {
     /// that.
     pub is_decompressing: bool,
     pub has_message: bool,
-    /// The request, for the log.
-    pub request: Option<LoggedRequest>,
     /// The number of messages that the front has received and not answered.
     pub unanswered: usize,
-    /// When the first chunk of the response arrived, and the length of the message that it began.
-    pub first_chunk_ns: u64,
-    pub response_bytes: usize,
     /// The sending side, once there is a response.
     pub outgoing: Option<Outgoing>,
     /// The waker with which the codec wakes this call; created when the call first has to wait.
@@ -68,24 +62,9 @@ impl Call {
 }
 
 /// Counts the outcome of a call, once.
-pub fn count_end(call: &mut Call, code: Code, handle: &ConnectionHandle, io: &HttpSocket) {
-    if std::mem::replace(&mut call.ended, true) {
-        return;
-    }
-    let took_ns = handle.now_ns().saturating_sub(call.began_ns);
-    let counters = &handle.context.counters;
-    counters.calls(call.method).record_end(code, took_ns);
-    if !call.method.is_stream() && !call.method.is_long_running() {
-        // For a response stream, the time to its first chunk counts: the rest depends on the
-        // client.
-        let took_ns = match call.first_chunk_ns {
-            0 => took_ns,
-            first_chunk_ns => first_chunk_ns.saturating_sub(call.began_ns),
-        };
-        let request = call.request.take();
-        handle.context.log_if_slow(took_ns, || {
-            SlowCall::new(call.method, request, call.response_bytes, io.remote())
-        });
+pub fn count_end(call: &mut Call, code: Code, handle: &ConnectionHandle) {
+    if !std::mem::replace(&mut call.ended, true) {
+        call.timed.end(handle, call.number, code);
     }
 }
 

@@ -48,7 +48,7 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec
         ..
     } = conn;
     for (_, call) in &mut calls {
-        count_end(call, Code::Canceled, &handle, &io);
+        count_end(call, Code::Canceled, &handle);
     }
     let context = Rc::clone(&handle.context);
     drop((caller, handle, io, codec, decompressions));
@@ -366,7 +366,7 @@ impl Http2Connection {
                 // A status could follow only after the rest of the message, so the stream is reset.
                 Some(outgoing) if !outgoing.is_between_messages() => {
                     outgoing.cancel();
-                    count_end(call, Code::DeadlineExceeded, &self.handle, &self.io);
+                    count_end(call, Code::DeadlineExceeded, &self.handle);
                     self.remove_call(key);
                 }
                 _ => self.end(key, Err(timeout::deadline_exceeded())),
@@ -416,7 +416,7 @@ impl Http2Connection {
         self.stop_receiving(key);
         let call = &mut self.calls[key];
         let code = how.as_ref().err().map_or(Code::Ok, |status| status.code);
-        count_end(call, code, &self.handle, &self.io);
+        count_end(call, code, &self.handle);
         if call.outgoing.is_none() {
             match &how {
                 Err(status) => stream::refuse(&mut call.respond, &call.content_type, status),
@@ -435,7 +435,7 @@ impl Http2Connection {
     pub fn remove_call(&mut self, key: usize) {
         self.stop_receiving(key);
         let mut call = self.calls.remove(key);
-        count_end(&mut call, Code::Canceled, &self.handle, &self.io);
+        count_end(&mut call, Code::Canceled, &self.handle);
         self.queued_bytes -= call.queued_bytes;
         if call.method.is_subscription() {
             self.queued_watch_bytes -= call.queued_bytes;

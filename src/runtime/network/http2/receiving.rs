@@ -10,8 +10,8 @@ use crate::etcd::timeout::{self, NO_DEADLINE_NS};
 use crate::etcd::{Code, Method};
 use crate::limits;
 use crate::runtime::network::listen::ListenerKind;
+use crate::runtime::network::timed_call::{self, Sample, TimedCall};
 use crate::runtime::network::token::CallToken;
-use crate::runtime::observability::slow_requests::LoggedRequest;
 use bytes::Bytes;
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream};
@@ -98,13 +98,15 @@ impl Http2Connection {
         {
             call.token = CallToken::AbsentInBrowser;
         }
-        self.begin(headers, body, respond, cost);
+        let sample = timed_call::sample(&self.handle.context, &head.headers);
+        self.begin(headers, sample, body, respond, cost);
     }
 
     /// Begins a call, or refuses it.
     fn begin(
         &mut self,
         headers: Result<CallHeaders, HeaderRejection>,
+        sample: Sample,
         body: RecvStream,
         mut respond: SendResponse<Bytes>,
         cost: &mut usize,
@@ -147,7 +149,7 @@ impl Http2Connection {
             token,
             awaits_check: method == Method::PrefixesPage,
             has_user_agent,
-            began_ns: now_ns,
+            timed: TimedCall::new(method, sample, now_ns),
             deadline_ns,
             requires_leader,
             content_type,
@@ -156,10 +158,7 @@ impl Http2Connection {
             incoming: Some(incoming),
             is_decompressing: false,
             has_message: false,
-            request: None,
             unanswered: 0,
-            first_chunk_ns: 0,
-            response_bytes: 0,
             outgoing: None,
             stream_waker: None,
             queued_bytes: 0,
@@ -351,7 +350,7 @@ impl Http2Connection {
             // The call has had no effect. After a reset with this reason, gRPC clients repeat any
             // call on another connection, even a write.
             call.respond.send_reset(Reason::REFUSED_STREAM);
-            count_end(call, Code::Unavailable, &self.handle, &self.io);
+            count_end(call, Code::Unavailable, &self.handle);
             self.remove_call(key);
             return false;
         }
@@ -366,12 +365,12 @@ impl Http2Connection {
             return false;
         }
         call.has_message = true;
-        if !method.is_stream() {
-            if let Some(incoming) = call.incoming.take() {
-                self.unended.extend(incoming.into_unended(now_ns));
-            }
-            call.request = LoggedRequest::new(method, message);
+        if !method.is_stream()
+            && let Some(incoming) = call.incoming.take()
+        {
+            self.unended.extend(incoming.into_unended(now_ns));
         }
+        call.timed.pass(&self.handle, number, message, now_ns);
         call.unanswered += usize::from(method.has_response_per_message());
         let counters = &self.handle.context.counters;
         counters.received_bytes.add(message.len() as u64);

@@ -52,11 +52,11 @@ impl Http2Connection {
             let counters = &self.handle.context.counters;
             counters.sent_bytes.add(message.len() as u64);
             counters.calls(call.method).sent.add(response.count as u64);
-            if call.response_bytes == 0 {
+            if call.timed.response_bytes == 0 {
                 let rest = message::missing_bytes(&message, 0);
-                call.response_bytes = message.len() + rest - message::PREFIX_BYTES;
+                call.timed.response_bytes = message.len() + rest - message::PREFIX_BYTES;
                 if response.more {
-                    call.first_chunk_ns = self.handle.now_ns();
+                    call.timed.first_chunk_ns = self.handle.now_ns();
                 }
             }
             outgoing.push(message, bytes);

@@ -274,10 +274,23 @@ impl Exchange {
         message: &[u8],
         deadline_ns: u64,
     ) -> Result<ResponseStart, Status> {
+        self.run_call(by, self.add_call(method), method, message, deadline_ns)
+            .await
+    }
+
+    /// Like [`Exchange::call`], with a number from [`Exchange::add_call`].
+    pub async fn run_call(
+        self: &Rc<Self>,
+        by: Credentials<'_>,
+        number: u64,
+        method: Method,
+        message: &[u8],
+        deadline_ns: u64,
+    ) -> Result<ResponseStart, Status> {
         if self.is_past_deadline(deadline_ns) {
+            self.remove_call(number);
             return Err(timeout::deadline_exceeded());
         }
-        let number = self.add_call(method);
         self.send(by, number, method, message);
         self.take_responses();
         let response = poll_fn(|_| match self.next_response(number) {

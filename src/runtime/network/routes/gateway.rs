@@ -11,6 +11,7 @@ use crate::etcd::http as pages;
 use crate::etcd::json::schema::GatewayCall;
 use crate::etcd::timeout::{self, NO_DEADLINE_NS};
 use crate::etcd::{Code, Status};
+use crate::runtime::network::timed_call::TimedCall;
 use http::Response;
 use http::request::Parts;
 
@@ -29,7 +30,7 @@ pub async fn respond(
         Ok(deadline_ns) => deadline_ns,
         Err(status) => return error_response(&status),
     };
-    let metadata = Metadata::read(head);
+    let metadata = Metadata::read(&exchange.handle, head);
     let is_stream = path.1.is_stream() || path.1.server_streaming();
     if !is_stream {
         return match call(exchange, path, deadline_ns, metadata, body).await {
@@ -90,14 +91,26 @@ async fn call(
     counters.received.add(1);
     exchange.handle.context.counters.clients[metadata.version][0].add(1);
     let began_ns = exchange.handle.now_ns();
+    let (number, mut timed) = (
+        exchange.add_call(*method),
+        TimedCall::new(*method, metadata.sample.clone(), began_ns),
+    );
+    timed.pass(&exchange.handle, number, &message, began_ns);
     let response = exchange
-        .call(metadata.token.credentials(), *method, &message, deadline_ns)
+        .run_call(
+            metadata.token.credentials(),
+            number,
+            *method,
+            &message,
+            deadline_ns,
+        )
         .await;
     let code = response
         .as_ref()
         .err()
         .map_or(Code::Ok, |status| status.code);
-    counters.record_end(code, exchange.handle.now_ns().saturating_sub(began_ns));
+    timed.response_bytes = response.as_ref().map_or(0, |it| it.message.len());
+    timed.end(&exchange.handle, number, code);
     let response = response?;
     counters.sent.add(1);
     if let Some(number) = response.more {

@@ -4,6 +4,7 @@
 use crate::api;
 use crate::etcd::Status;
 use crate::runtime::network::connection::ConnectionHandle;
+use crate::runtime::network::timed_call::{self, Sample};
 use crate::runtime::network::token::CallToken;
 use crate::runtime::observability::metrics::client_version_index;
 use http::HeaderValue;
@@ -18,16 +19,18 @@ pub struct Metadata {
     /// The client's version, as an index for the metrics.
     pub version: usize,
     pub token: CallToken,
+    pub sample: Sample,
 }
 
 impl Metadata {
-    pub fn read(head: &Parts) -> Metadata {
+    pub fn read(handle: &ConnectionHandle, head: &Parts) -> Metadata {
         // As in etcd, the first value counts, but values that gRPC cannot carry are skipped.
         let first = |name: &str| {
             let mut values = head.headers.get_all(name).iter().map(HeaderValue::as_bytes);
             values.find(|value| value.iter().all(|byte| (b' '..=b'~').contains(byte)))
         };
         Metadata {
+            sample: timed_call::sample(&handle.context, &head.headers),
             token: CallToken::of_http1(&head.headers),
             requires_leader: first("grpc-metadata-hasleader") == Some(b"true"),
             version: client_version_index(first("grpc-metadata-client-api-version")),
