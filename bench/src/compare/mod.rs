@@ -125,6 +125,8 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
             let name = row.name;
             format!("the row {name} compares with release 0.2.0; name its program with --baseline")
         })?)?;
+    } else if let Some(program) = &args.baseline {
+        setup = setup.with_release(program)?;
     }
     print_programs(&setup, args.release.is_none());
     let syncs = match &setup.disk {

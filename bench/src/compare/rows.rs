@@ -13,7 +13,8 @@ use super::experiments::{
     listing::LISTING_UNARY, live_move::LIVE_MOVE, neighbour, new_member::NEW_MEMBER,
     new_member::NEW_MEMBER_LARGE, one_client, processor, ranges, restart::RESTART,
     scraped::SCRAPED, stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE,
-    storage::STORAGE_LARGE, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, undo, users,
+    storage::STORAGE_LARGE, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, tracing, undo,
+    users,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -367,6 +368,9 @@ const ROWS: &[Row] = {
         row("convert-rss",            run(CONVERSION),          Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
         row("convert-large",          run(CONVERSION_LARGE),    Seconds, Undisturbed("8 times 1 GiB"),    Some(0.8)),
         row("convert-large-rss",      run(CONVERSION_LARGE),    Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
+
+        row("tracing-off",            run(tracing::OFF),        Rate,    Undisturbed("--baseline"),       Some(0.98)),
+        row("tracing-put",            run(tracing::SAMPLED),    Rate,    Undisturbed("without it"),       Some(0.95)),
 
         // The continuous backup, and undo. The memory is that of quoinctl.
         row("archive-put",            run(archive::PUT),        Rate,    Undisturbed("without it"),       Some(0.8)),

@@ -29,6 +29,7 @@ pub mod scraped;
 pub mod stalled_watches;
 pub mod storage;
 pub mod tls;
+pub mod tracing;
 pub mod undo;
 pub mod users;
 

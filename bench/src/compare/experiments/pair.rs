@@ -33,9 +33,14 @@ impl Pair {
     /// Starts a pair like [`Pair::start`]; `mode` applies to the server that gets the additional
     /// load.
     pub fn start_in(setup: &Setup, mode: Mode) -> Result<Pair, String> {
+        Pair::start_beside(setup, mode, setup)
+    }
+
+    /// Like [`Pair::start_in`], with `other` for the other server.
+    pub fn start_beside(setup: &Setup, mode: Mode, other: &Setup) -> Result<Pair, String> {
         let pair = Pair {
             disturbed: setup.start(Target::Quoin, mode)?,
-            undisturbed: setup.start_second()?,
+            undisturbed: other.start_second()?,
             user: None,
         };
         for server in [&pair.disturbed, &pair.undisturbed] {
