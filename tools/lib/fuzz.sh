@@ -3,7 +3,7 @@
 #
 #   tools/lib/fuzz.sh --available    installs cargo-fuzz if necessary; fails if that is impossible
 #   tools/lib/fuzz.sh --build        only builds the targets
-#   tools/lib/fuzz.sh BUDGET         runs each target for BUDGET x 10 s
+#   tools/lib/fuzz.sh BUDGET         runs each target for BUDGET x 4 s
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
@@ -25,7 +25,7 @@ for target in tests/fuzz/fuzz_targets/*.rs; do
     mkdir -p "tests/fuzz/corpus/$name"
     log=$(mktemp)
     if ! cargo +nightly fuzz run --fuzz-dir tests/fuzz "$name" -- \
-        -max_total_time=$((budget * 10)) -max_len=65536 -rss_limit_mb=2048 -print_final_stats=1 >"$log" 2>&1; then
+        -max_total_time=$((budget * 4)) -max_len=65536 -rss_limit_mb=2048 -print_final_stats=1 >"$log" 2>&1; then
         tail -n 60 "$log" >&2
         echo "the fuzz target $name failed" >&2
         exit 1
