@@ -188,6 +188,8 @@ pub const FLAGS: &[Flag] = &[
         "the duration of a Raft tick in milliseconds"),
     flag("election-timeout", Number, "1000", |b, value| set(&mut b.config.election_ms, value.number()),
         "the election timeout in milliseconds"),
+    flag("leader-priority", Number, "0", |b, value| set(&mut b.config.leader_priority, value.number()),
+        "the healthy member with the highest priority leads; it may be negative"),
     flag("watch-progress-notify-interval", Duration, "10m", ConfigBuilder::set_watch_progress,
         "the interval of progress notifications to idle watches that request them; at least 100ms, and 0 means 10m"),
     flag("enable-grpc-gateway", Bool, "true", |b, value| set(&mut b.config.gateway, Ok(value.is_true())),

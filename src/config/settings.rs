@@ -102,6 +102,8 @@ pub struct Config {
     pub heartbeat_ms: u64,
     /// The election timeout.
     pub election_ms: u64,
+    /// The healthy member with the highest priority leads.
+    pub leader_priority: i32,
     /// The interval of progress notifications to idle watches that requested them.
     pub watch_progress_ms: u64,
     /// The lowest level that is logged.

@@ -12,6 +12,8 @@ use std::fmt;
 pub struct RaftCoreConfig {
     /// This member's id; not 0.
     pub member: u64,
+    /// A leader hands over to a healthy voter with a higher priority.
+    pub priority: i32,
     /// Ticks without a leader before an election. The actual timeout is random, in
     /// `election_ticks..2 * election_ticks`; if the disk is full, it is `election_ticks` longer.
     pub election_ticks: usize,
@@ -30,6 +32,7 @@ impl RaftCoreConfig {
     pub fn new(member: u64) -> RaftCoreConfig {
         RaftCoreConfig {
             member,
+            priority: 0,
             election_ticks: 10,
             max_message_bytes: 1 << 20,
             max_uncommitted_bytes: 64 << 20,

@@ -4,11 +4,12 @@
 //! crate. [`elections`] decides when this member starts an election or gives up its leadership.
 //! [`ready`] collects the crate's outputs, some of which have to wait until the log is durable.
 //! [`commits`] informs the followers of the commit index, and [`followers`] judges whether they keep
-//! up.
+//! up. [`priority`] moves the leadership to the member that the operator prefers.
 
 mod commits;
 mod elections;
 mod followers;
+mod priority;
 mod ready;
 
 use super::confchange::{self, MemberChange, Membership};
@@ -58,6 +59,39 @@ struct Activity {
     probes: BTreeMap<u64, ((u64, u64), u64)>,
 }
 
+/// A voter with a higher priority than this member, which leads.
+#[derive(Debug, Default)]
+struct Preferred {
+    priority: i32,
+    is_fit: bool,
+    /// For how long it has been fit and has kept up, without interruption.
+    stable: u64,
+}
+
+/// The terms that a member has led, or was asked to lead, since it has last led for a long time.
+#[derive(Debug, Default)]
+struct Attempts {
+    count: u32,
+    last_term: u64,
+}
+
+/// What a member knows to choose the preferred leader.
+#[derive(Debug, Default)]
+struct Priorities {
+    /// Whether this member could take over the leadership.
+    is_fit: bool,
+    /// Whether a heartbeat has called this member preferred since the last probe.
+    is_preferred: bool,
+    /// The term at the last tick, and for how long its leader has been known.
+    term: u64,
+    led: u64,
+    preferred: BTreeMap<u64, Preferred>,
+    /// Followers count, too: any of them may lead after the preferred member has failed again.
+    attempts: BTreeMap<u64, Attempts>,
+    /// The commit index when a handover was last considered.
+    commit: u64,
+}
+
 /// The consensus state of one member.
 pub struct RaftCore {
     config: RaftCoreConfig,
@@ -88,6 +122,7 @@ pub struct RaftCore {
     /// Whether the disk of each other member is full, and the term in which it reported that.
     disk_reports: BTreeMap<u64, (u64, bool)>,
     activity: Activity,
+    priorities: Priorities,
 }
 
 impl std::fmt::Debug for RaftCore {
@@ -158,6 +193,7 @@ impl RaftCore {
             disk_full: false,
             disk_reports: BTreeMap::new(),
             activity: Activity::default(),
+            priorities: Priorities::default(),
         };
         core.update_election_timeout();
         if core.is_sole_voter() {
@@ -199,6 +235,7 @@ impl RaftCore {
             let report = (message.term, message.reject);
             self.disk_reports.insert(message.from, report);
         }
+        self.receive_priority(&message);
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         // The crate refuses responses from members that were just removed; they can be ignored.
         let _ = self.node.step(message);

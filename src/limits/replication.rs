@@ -115,3 +115,10 @@ pub const LOG_QUEUE_REQUESTS: usize = 1_024;
 pub const QUEUE_EVENTS: usize = 4 * FRONTS_MAX as usize;
 /// Lines of the server's log that wait to be written; further lines are dropped.
 pub const LINES_WAITING: usize = 1_024;
+/// The election timeouts for which a voter with a higher priority must be stable before the leader
+/// hands over to it.
+pub const STABLE_ELECTION_TIMEOUTS: u64 = 5;
+/// How often that time doubles at most: once for each short term of the voter, or failed handover.
+pub const STABLE_DOUBLINGS: u32 = 7;
+/// After a member has led for this many election timeouts, its earlier failures no longer count.
+pub const LONG_TERM_ELECTION_TIMEOUTS: u64 = 600;

@@ -50,6 +50,8 @@ mod operator;
 
 mod order;
 
+mod priorities;
+
 mod replaced_entries;
 
 mod rights;
@@ -377,6 +379,13 @@ impl Cluster {
         cluster.clients.some_are_hasty = true;
         for member in &mut cluster.members {
             member.steps_per_turn = 2 * member.id;
+        }
+        if seed % 7 >= 4 {
+            // Members that are added later have the priority 0, which is between these.
+            for member in &mut cluster.members {
+                member.priority = cluster.rng.below(5) as i32 - 2;
+                member.lacks_priorities = cluster.rng.one_in(5);
+            }
         }
         if seed % 8 < 2 {
             cluster.watches = Some(Watches::new(cluster.members.len()));

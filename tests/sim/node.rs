@@ -86,6 +86,7 @@ pub struct Settings {
     pub steps_per_turn: u64,
     /// Whether the node compares its data with that of the others after its start.
     pub checks_at_start: bool,
+    pub priority: i32,
     pub tree: tree::TreeOptions,
 }
 
@@ -102,6 +103,7 @@ pub fn config(settings: &Settings) -> ReplicaConfig {
     config.log_bytes_kept = settings.log_bytes_kept;
     // Only the newest 30 entries stay in memory, so that slow members need entries from the disk.
     config.core.tail_entries = 30;
+    config.core.priority = settings.priority;
     config.checkpoint = settings.checkpoint;
     config.in_flight_bytes = settings.in_flight_bytes;
     config.core.max_uncommitted_bytes = settings.uncommitted_bytes;

@@ -32,6 +32,7 @@ pub fn settings(boot: u64) -> Settings {
         per_turn: 1000,
         steps_per_turn: APPLY_STEPS_PER_TURN,
         checks_at_start: false,
+        priority: 0,
         tree: TreeOptions {
             address_space_bytes: 1 << 30,
             unflushed_bytes_max: 64 << 20,

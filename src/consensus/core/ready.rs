@@ -144,6 +144,7 @@ impl RaftCore {
                 MessageType::MsgHeartbeatResponse => message.reject = self.disk_full,
                 _ => {}
             }
+            self.send_priority(&mut message);
             RaftMessage { message }
         }));
     }

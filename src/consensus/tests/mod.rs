@@ -13,3 +13,5 @@ mod membership;
 mod back_pressure;
 
 mod slow_disks;
+
+mod priority;

@@ -42,6 +42,8 @@ pub struct Report {
     pub transfer: Option<Transfer>,
     /// Each file with certificates, and when the first of them expires, in seconds since 1970.
     pub certificates: Vec<(String, i64)>,
+    /// The value of `--leader-priority`.
+    pub leader_priority: i32,
 }
 
 /// The progress of a snapshot that a member receives.
@@ -80,6 +82,7 @@ impl Report {
                 put_i64(out, 2, *expires);
             });
         }
+        put_i64(out, 16, self.leader_priority.into());
     }
 
     /// Decodes a body. Later releases may add fields.
@@ -107,6 +110,7 @@ impl Report {
                 15 if report.certificates.len() < CERTIFICATES_MAX => {
                     (report.certificates).push(decode_certificate(value.bytes()?)?);
                 }
+                16 => report.leader_priority = value.number()? as i32,
                 _ => {}
             }
         }
@@ -145,7 +149,8 @@ mod tests {
 
     const BYTES: &[u8] =
         b"\x0a\x01v\x10\x02\x18\x03\x20\x04\x28\x05\x30\x06\x38\x07\x40\x08\x48\x09\
-        \x50\x01\x58\x01\x60\x01\x68\x01\x72\x04\x08\x0a\x10\x0b\x7a\x05\x0a\x01f\x10\x0c";
+        \x50\x01\x58\x01\x60\x01\x68\x01\x72\x04\x08\x0a\x10\x0b\x7a\x05\x0a\x01f\x10\x0c\
+        \x80\x01\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01";
 
     #[test]
     fn a_report_has_these_bytes() {
@@ -168,11 +173,12 @@ mod tests {
                 total_bytes: 11,
             }),
             certificates: vec![("f".into(), 12)],
+            leader_priority: -2,
         }));
         let mut body = Vec::new();
         assert_eq!((report.encode_body(&mut body), &body[..]), (17, BYTES));
         // A field of a later release.
-        body.extend_from_slice(b"\x80\x01\x01");
+        body.extend_from_slice(b"\x88\x01\x01");
         assert_eq!(Opening::decode(17, &body), Some(report));
     }
 

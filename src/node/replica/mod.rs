@@ -253,6 +253,12 @@ impl Replica {
             return;
         }
         self.members.tick(&self.raft);
+        let is_healthy = self.start_barrier.has_passed()
+            && !self.drain.has_begun()
+            && !self.disks.has_stalled(self.config.election_ns());
+        // Writes that the handover makes their members repeat would wait for a long command, and fail.
+        let is_busy = self.applier.machine.is_paused();
+        self.raft.review_priorities(is_healthy, is_busy);
         let unanswered = &mut self.leader_tasks.leases.unanswered;
         let overdue = unanswered.overdue(&self.config, now_ns);
         if self.led_term().is_none() {

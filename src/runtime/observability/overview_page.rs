@@ -86,5 +86,6 @@ fn report(report: &Report) -> Value {
         "needs_snapshot": report.needs_snapshot,
         "transfer": transfer,
         "certificates": Value::from_iter(certificates),
+        "leader_priority": report.leader_priority,
     })
 }

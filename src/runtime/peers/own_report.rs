@@ -16,6 +16,7 @@ use std::sync::atomic::Ordering;
 pub struct OwnReport {
     pub data_dir: PathBuf,
     pub quota_bytes: Option<u64>,
+    pub leader_priority: i32,
     pub missing_store: Option<MissingStore>,
 }
 
@@ -53,6 +54,7 @@ impl OwnReport {
             needs_snapshot: replica.needs_snapshot || self.missing_store.is_some(),
             transfer: *lock(&metrics.reports.transfer),
             certificates: first_expiries(metrics),
+            leader_priority: self.leader_priority,
         })
     }
 

@@ -35,6 +35,8 @@ pub struct PeerSettings {
     pub missing_store: Option<MissingStore>,
     /// The path of the data directory and the quota, for this member's report.
     pub space: (PathBuf, Option<u64>),
+    /// The priority for the report of this member.
+    pub leader_priority: i32,
 }
 
 /// Starts the threads. From then on, `senders` has a link to each other member.
@@ -61,6 +63,7 @@ pub fn start(
         own: OwnReport {
             data_dir: settings.space.0,
             quota_bytes: settings.space.1,
+            leader_priority: settings.leader_priority,
             missing_store: settings.missing_store,
         },
     });

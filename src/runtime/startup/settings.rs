@@ -93,6 +93,7 @@ pub fn replica(
     (settings.voters, settings.members) = (book.founders, book.members.into());
     settings.change_rules = config.change_rules;
     settings.core.election_ticks = config.election_ticks();
+    settings.core.priority = config.leader_priority;
     settings.checkpoint.entries = config.snapshot_count.unwrap_or(u64::MAX);
     settings.checkpoint.unflushed_bytes = plan.unflushed_bytes_checkpoint;
     settings.checkpoint.unflushed_bytes_pause = plan.unflushed_bytes_pause;
@@ -160,6 +161,7 @@ pub fn peers(
         disk: Arc::clone(disk),
         missing_store: store.missing,
         space: (config.data_dir.clone(), config.quota_bytes),
+        leader_priority: config.leader_priority,
     })
 }
 

@@ -15,13 +15,13 @@ const MIB: u64 = 1 << 20;
 
 /// Restarts a member on a full disk: only `left` bytes are free, less than the tree needs as its
 /// reserve.
-fn fill_disk(member: &mut Member, left: u64) {
+pub fn fill_disk(member: &mut Member, left: u64) {
     member.disk.set_capacity(member.disk.used_bytes() + left);
     member.reserve_bytes = 16 * MIB;
     member.end_process(false, 0);
 }
 
-fn make_leader(cluster: &mut Cluster, next: usize) {
+pub fn make_leader(cluster: &mut Cluster, next: usize) {
     wait_for(
         cluster,
         "there is a leader, and it has caught up",

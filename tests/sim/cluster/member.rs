@@ -7,6 +7,7 @@ use crate::node::{Node, Settings, Stopped, TREE};
 use crate::values::value;
 use quoin::api::{PublishMemberRequest, PutRequest, Request};
 use quoin::apply::member_record;
+use quoin::consensus::RaftMessage;
 use quoin::etcd::cluster::MemberRefusal;
 use quoin::limits::APPLY_STEPS_PER_TURN;
 use quoin::node::cluster::roster::Roster;
@@ -123,6 +124,10 @@ pub struct Member {
     pub steps_per_turn: u64,
     /// The newest cluster version that its release supports.
     supported_version: u8,
+    /// Its `--leader-priority` from its next start on.
+    pub priority: i32,
+    /// Whether it stays at release 0.2.0, which has the current cluster version but no priorities.
+    pub lacks_priorities: bool,
     /// A value in its store was changed on purpose.
     pub is_altered: bool,
     /// Why the member has stopped by itself, or has refused to start.
@@ -131,6 +136,19 @@ pub struct Member {
 
 fn builder(run: MemberRun) -> BatchBuilder {
     BatchBuilder::new(run, 0, 64 << 10, 100)
+}
+
+/// Clears the *reject hint* of a heartbeat or its response. Releases up to 0.2.0 send 0 there, and do
+/// not use what they receive.
+fn remove_priority(message: &mut PeerMessage) {
+    if let PeerBody::Raft(raft) = &mut message.body
+        && (raft.is_heartbeat() || raft.is_heartbeat_response())
+    {
+        let mut bytes = Vec::new();
+        raft.encode(&mut bytes);
+        bytes[42..50].fill(0);
+        *raft = RaftMessage::decode(message.from, message.to, bytes.into()).expect("it is valid");
+    }
 }
 
 impl Member {
@@ -165,6 +183,8 @@ impl Member {
             log_bytes_kept: u64::MAX,
             steps_per_turn: APPLY_STEPS_PER_TURN,
             supported_version: rng.below(u64::from(SUPPORTED) + 1) as u8,
+            priority: 0,
+            lacks_priorities: false,
             is_altered: false,
             stopped: String::new(),
         }
@@ -231,7 +251,14 @@ impl Member {
         self.node.is_some()
     }
 
-    pub fn receive(&mut self, message: PeerMessage) {
+    fn knows_priorities(&self) -> bool {
+        self.is_current() && !self.lacks_priorities
+    }
+
+    pub fn receive(&mut self, mut message: PeerMessage) {
+        if !self.knows_priorities() {
+            remove_priority(&mut message);
+        }
         let added_by = match message.body {
             PeerBody::HashRequest(_) | PeerBody::HashResponse(_) => HASHES,
             PeerBody::StateHashRequest(_) => STATE_HASHES,
@@ -480,6 +507,11 @@ impl Member {
             per_turn: 15 * (self.place + 1),
             steps_per_turn: self.steps_per_turn,
             checks_at_start: self.checks_at_start,
+            priority: if self.knows_priorities() {
+                self.priority
+            } else {
+                0
+            },
             tree: TreeOptions {
                 address_space_bytes: 256 << 20,
                 unflushed_bytes_max: 4 << 20,
@@ -596,6 +628,9 @@ impl Member {
             self.end_process(power_fails, now_ns + rng.below(3 * SECOND));
             // Outputs that a process has not sent when it ends are lost.
             outputs = Outputs::default();
+        }
+        if !self.knows_priorities() {
+            outputs.messages.iter_mut().for_each(remove_priority);
         }
         if let Some(until_ns) = self.stops_until_ns.filter(|_| outputs.has_drained) {
             self.end_process(false, until_ns);
