@@ -25,7 +25,9 @@ describe("the dashboard", { concurrency: true }, () => {
   before(() => startBrowser(installCertificates()));
   after(stopBrowser);
   const mixed = { plain: [], editor: ["--enable-ui-editing"], [MARKUP + OVERRIDE]: [] };
-  withCluster("with its views", mixed, viewTests, safetyTests);
+  // The priorities are equal, so that no handover disturbs the tests.
+  const ranked = Object.entries(mixed).map(([name, flags]) => [name, [...flags, "--leader-priority=-3"]]);
+  withCluster("with its views", Object.fromEntries(ranked), viewTests, safetyTests);
   withCluster("with keys", mixed, keyTests, editingTests);
   withCluster("with authentication", { a: ["--enable-ui-editing"], b: jwtFlags(), c: [] }, userTests);
   withCluster("with faults", { a: expiringCertificateFlags(), b: [], c: [] }, failureTests);

@@ -43,6 +43,7 @@ async function cluster(tab, members) {
       const row = rows.find((it) => it.includes(member.url));
       assert.ok(row.includes(member.name.replace(OVERRIDE, "")), row);
       assert.match(row, member === leader ? /leader/ : /follower/);
+      assert.match(row, /priority -3/);
       assert.match(row, /\s\d+\.\d+\.\d+\s+none\s.*\d \w+ free/s);
     }
   });
@@ -203,7 +204,7 @@ async function themes(tab, [member]) {
 
 export function viewTests(members) {
   pageTest("each view has a URL that survives a reload and the back button", (tab) => urls(tab, members));
-  pageTest("the cluster view shows each member's role, version, lag and disk", (tab) => cluster(tab, members));
+  pageTest("the cluster view shows each member's role, priority, version, lag and disk", (tab) => cluster(tab, members));
   pageTest("an alarm is at the top of another view, with its remedy", (tab) => alarm(tab, members));
   pageTest("the load view shows rates, latencies and the busiest prefix", (tab) => load(tab, members));
   pageTest("the axes of empty charts have distinct labels", (tab) => emptyAxes(tab, members));

@@ -14,6 +14,7 @@
  * @property {boolean} damaged
  * @property {boolean} audit_failing
  * @property {boolean} needs_snapshot
+ * @property {number} leader_priority
  * @property {{received_bytes: number, total_bytes: number} | null} transfer
  * @property {{file: string, expires: number}[]} certificates
  */

@@ -193,12 +193,14 @@ function memberRow(overview, member) {
   const role =
     member.id === overview.leader ? badge("leader", "good") : badge(member.learner ? "learner" : "follower");
   const alarms = overview.alarms.filter((it) => it.member === member.id).map((it) => badge(it.alarm, "bad"));
+  const hasPriorities = overview.members.some((it) => it.report?.leader_priority);
   const identity = [
     el("div", "", el("strong", "", nameOf(member)), el("small", "key", hexId(member.id))),
     el(
       "div",
       "badges",
       isUp(member) ? role : badge(member.name ? "unreachable" : "not started", "bad"),
+      hasPriorities && member.report !== null && badge(`priority ${member.report.leader_priority}`),
       ...alarms,
     ),
     el("div", "", ...member.client_urls.map((address) => el("div", "key", showName(address)))),

@@ -4,10 +4,13 @@ use super::kv::Consistency;
 use super::membership::{add, member_id, members, print_added, read_members, with_next_step};
 use super::replace::{ReplaceArgs, replace};
 use crate::context::Context;
-use crate::error::CommandError;
+use crate::error::{CommandError, refusal};
 use crate::output::MemberChange;
+use crate::remote::fields::number;
+use crate::remote::{Page, Remote};
 use clap::Subcommand;
-use serde_json::json;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
@@ -16,6 +19,9 @@ pub enum MemberCommand {
         /// Whether to ask the quorum (l), or one member (s)
         #[arg(long, value_enum, default_value = "l", hide_possible_values = true)]
         consistency: Consistency,
+        /// Also show each member's --leader-priority
+        #[arg(long)]
+        priorities: bool,
     },
     /// Adds a member
     Add {
@@ -59,9 +65,18 @@ pub enum MemberCommand {
 /// Runs a command for members.
 pub fn member(context: &mut Context<'_>, command: &MemberCommand) -> Result<(), CommandError> {
     let (path, mut request, what, member) = match command {
-        MemberCommand::List { consistency } => {
+        MemberCommand::List {
+            consistency,
+            priorities,
+        } => {
             let linearizable = *consistency == Consistency::L;
-            let members = context.first_remote(|remote| members(remote, linearizable))?;
+            let members = context.first_remote(|remote| {
+                let mut list = members(remote, linearizable)?;
+                if *priorities {
+                    list.priorities = Some(read_priorities(remote)?);
+                }
+                Ok(list)
+            })?;
             return context.output.print(&members);
         }
         MemberCommand::Add {
@@ -92,4 +107,23 @@ pub fn member(context: &mut Context<'_>, command: &MemberCommand) -> Result<(), 
         id,
         after: read_members(&response),
     })
+}
+
+/// Returns the priorities of the members that report one, by their ids.
+fn read_priorities(remote: &Remote) -> Result<BTreeMap<u64, i64>, CommandError> {
+    let overview: Value = serde_json::from_str(&remote.page(Page::Overview)?).unwrap_or_default();
+    let members = overview["members"].as_array().into_iter().flatten();
+    let priority = |member: &Value| {
+        let priority = member["report"]["leader_priority"].as_i64()?;
+        Some((number(&member["id"]), priority))
+    };
+    let priorities: BTreeMap<u64, i64> = members.filter_map(priority).collect();
+    if priorities.is_empty() {
+        return Err(refusal(format_args!(
+            "{} reports no priorities\nwith --endpoints, name a member that is newer than quoin \
+             0.2.0, at an address with the JSON gateway",
+            remote.endpoint
+        )));
+    }
+    Ok(priorities)
 }

@@ -67,6 +67,7 @@ pub fn read_members(response: &Value) -> Members {
     Members {
         header: header(response),
         members: members.map(read_member).collect(),
+        priorities: None,
     }
 }
 

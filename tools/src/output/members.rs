@@ -4,6 +4,7 @@ use super::{Message, Printable, Printer, Table, Value, header_message, text_list
 use crate::go_text::quote;
 use crate::screen;
 use quoin::api::Header;
+use std::collections::BTreeMap;
 use std::io;
 
 /// A member of the cluster.
@@ -21,6 +22,8 @@ pub struct Member {
 pub struct Members {
     pub header: Header,
     pub members: Vec<Member>,
+    /// The priorities that are known, by id, if the user has asked for them.
+    pub priorities: Option<BTreeMap<u64, i64>>,
 }
 
 /// A change of the members.
@@ -57,21 +60,31 @@ impl Member {
         ]
     }
 
-    fn message(&self, hex: bool) -> Value {
+    fn message(&self, hex: bool) -> Message {
         let message = match hex {
             true => Message::default().json_field("ID", Value::Text(format!("{:x}", self.id))),
             false => Message::default().field(1, "ID", Value::Uint(self.id)),
         };
-        let message = message
+        message
             .field(2, "name", Value::Text(self.name.clone()))
             .field(3, "peerURLs", text_list(&self.peer_urls))
             .field(4, "clientURLs", text_list(&self.client_urls))
-            .field(5, "isLearner", Value::Bool(self.is_learner));
-        Value::Message(message)
+            .field(5, "isLearner", Value::Bool(self.is_learner))
     }
 }
 
 impl Members {
+    fn priority_text(&self, member: &Member) -> Option<String> {
+        let priority = self.priorities.as_ref()?.get(&member.id);
+        Some(priority.map_or_else(|| "unknown".to_owned(), i64::to_string))
+    }
+
+    fn row(&self, member: &Member) -> Vec<String> {
+        let mut row = member.row();
+        row.extend(self.priority_text(member));
+        row
+    }
+
     fn message(&self, hex: bool) -> Message {
         let header = match hex {
             true => Message::default()
@@ -87,7 +100,15 @@ impl Members {
                 .field(4, "raft_term", Value::Uint(self.header.raft_term)),
             false => header_message(&self.header),
         };
-        let members = self.members.iter().map(|member| member.message(hex));
+        let members = self.members.iter().map(|member| {
+            let mut message = member.message(hex);
+            if let Some(priorities) = &self.priorities {
+                let priority = priorities.get(&member.id).copied();
+                message =
+                    message.json_field("leaderPriority", priority.map_or(Value::Null, Value::Int));
+            }
+            Value::Message(message)
+        });
         Message::default()
             .field(1, "header", Value::Message(header))
             .field(2, "members", Value::List(members.collect()))
@@ -97,7 +118,7 @@ impl Members {
 impl Printable for Members {
     fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
         let mut members = self.members.iter();
-        members.try_for_each(|member| to.line(screen::name(&member.row().join(", "))))
+        members.try_for_each(|member| to.line(screen::name(&self.row(member).join(", "))))
     }
 
     fn fields(&self, to: &mut Printer<'_>) -> io::Result<()> {
@@ -112,6 +133,9 @@ impl Printable for Members {
                 to.field("ClientURL", quote(url.as_bytes()))?;
             }
             to.field("IsLearner", member.is_learner)?;
+            if let Some(priority) = self.priority_text(member) {
+                to.field("LeaderPriority", priority)?;
+            }
             to.line("")?;
         }
         Ok(())
@@ -122,7 +146,8 @@ impl Printable for Members {
     }
 
     fn protobuf(&self) -> Option<Message> {
-        Some(self.message(false))
+        // etcd's message has no field for priorities.
+        self.priorities.is_none().then(|| self.message(false))
     }
 
     fn table(&self) -> Option<Table> {
@@ -134,9 +159,11 @@ impl Printable for Members {
             "Client Addrs",
             "Is Learner",
         ];
+        let mut header = names.map(str::to_owned).to_vec();
+        header.extend(self.priorities.as_ref().map(|_| "Priority".to_owned()));
         Some(Table {
-            header: names.map(str::to_owned).to_vec(),
-            rows: self.members.iter().map(Member::row).collect(),
+            header,
+            rows: self.members.iter().map(|it| self.row(it)).collect(),
         })
     }
 }

@@ -47,6 +47,8 @@ pub enum Page {
     Metrics,
     /// The calls by prefix.
     Prefixes,
+    /// The state of all members.
+    Overview,
 }
 
 impl Remote {
@@ -183,6 +185,9 @@ impl Remote {
         let channel = channel.as_ref();
         match page {
             Page::Metrics => self.read_page((channel, None), Method::MetricsPage, "/metrics"),
+            Page::Overview => self.as_user(channel, |(_, token)| {
+                http1::page(self, token, "/quoin/overview")
+            }),
             Page::Prefixes => self.as_user(channel, |way| {
                 self.read_page(way, Method::PrefixesPage, "/quoin/prefixes")
             }),

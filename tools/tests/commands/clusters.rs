@@ -205,6 +205,33 @@ fn every_member_answers_what_operators_ask() {
 }
 
 #[test]
+fn the_member_with_the_highest_priority_leads_and_priorities_are_listed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut cluster = Cluster::new();
+    cluster.flags = &["--leader-priority", "-1", "--election-timeout=500"];
+    let mut cluster = cluster.start(dir.path());
+    let list = ["member", "list", "--priorities"];
+    cluster.kill_last();
+    // This needs a leader, so the last member cannot win an election when it returns.
+    cluster.wait_for(0, &list, |list| {
+        list.matches(", false, -1\n").count() == 2 && list.contains(", false, unknown\n")
+    });
+    cluster.flags = &["--leader-priority=7", "--election-timeout=500"];
+    wait_until_ready(cluster.start_member(2, dir.path()));
+    cluster.wait_for(2, &["endpoint", "status"], |line| line.contains("true"));
+    for (format, expected) in [
+        ("simple", ", false, 7\n"),
+        ("json", "\"leaderPriority\":7}"),
+        ("fields", "\"LeaderPriority\" : 7\n"),
+        ("table", " PRIORITY "),
+    ] {
+        let arguments = ["member", "list", "-w", format, "--priorities"];
+        cluster.wait_for(0, &arguments, |list| list.contains(expected));
+        cluster.wait_for(0, &arguments[..4], |list| !list.contains(expected));
+    }
+}
+
+#[test]
 fn the_leader_is_moved_on_request() {
     let dir = tempfile::tempdir().expect("a directory");
     let cluster = Cluster::new().start(dir.path());
