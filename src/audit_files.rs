@@ -7,18 +7,13 @@
 
 use crate::audit::{Cursor, Page, Query};
 use crate::limits;
-use std::fs::{self, File};
+use crate::rotation;
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-/// Returns the directory of the files.
-pub fn directory(path: &Path) -> &Path {
-    let parent = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty());
-    parent.unwrap_or(Path::new("."))
-}
+pub use crate::rotation::directory;
 
 /// Returns the path of the rotated file with this number.
 pub fn rotated_path(path: &Path, number: u64) -> PathBuf {
@@ -29,20 +24,11 @@ pub fn rotated_path(path: &Path, number: u64) -> PathBuf {
 
 /// Returns the numbers of the rotated files in ascending order, followed by that of the current file.
 pub fn numbers(path: &Path) -> io::Result<Vec<u64>> {
-    let mut numbers = Vec::new();
-    for entry in fs::read_dir(directory(path))? {
-        let name = entry?.file_name();
-        let number = Path::new(&name)
-            .extension()
-            .and_then(|end| end.to_str()?.parse().ok());
-        let is_ours = |number: &u64| rotated_path(path, *number).file_name() == Some(&name);
-        numbers.extend(
-            number
-                .filter(|number| (1..u64::MAX).contains(number))
-                .filter(is_ours),
-        );
-    }
-    numbers.sort_unstable();
+    let mut numbers = rotation::list(path, |name| {
+        let number: u64 = Path::new(name).extension()?.to_str()?.parse().ok()?;
+        let is_ours = rotated_path(path, number).file_name() == Some(name);
+        (is_ours && (1..u64::MAX).contains(&number)).then_some(number)
+    })?;
     numbers.push(numbers.last().map_or(1, |last| last + 1));
     Ok(numbers)
 }
@@ -168,6 +154,7 @@ pub fn search(path: &Path, query: &Query) -> io::Result<Page> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     fn puts(revisions: std::ops::Range<u32>) -> String {
         let line = |at| {

@@ -86,7 +86,15 @@ mod dashboard;
 
 #[cfg(feature = "data")]
 #[cfg_attr(not(clippy), doc(hidden))]
+pub mod rotation;
+
+#[cfg(feature = "data")]
+#[cfg_attr(not(clippy), doc(hidden))]
 pub mod audit_files;
+
+#[cfg(feature = "server")]
+#[cfg_attr(not(clippy), doc(hidden))]
+pub mod log_file;
 
 #[cfg(feature = "server")]
 #[cfg_attr(not(clippy), doc(hidden))]

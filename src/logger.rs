@@ -8,6 +8,8 @@
 
 use crate::etcd::escapes::escape;
 use crate::limits;
+use crate::log_file::{LogRotation, RotatingFile};
+use crate::sync::lock;
 use std::fmt::{self, Write as _};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -93,15 +95,24 @@ enum Sink {
     Stderr,
     Stdout,
     File(File),
+    Rotating(Mutex<RotatingFile>),
 }
 
 impl Sink {
-    fn open(output: &LogOutput) -> io::Result<Sink> {
+    fn open(output: &LogOutput, rotation: Option<LogRotation>) -> io::Result<Sink> {
         Ok(match output {
             LogOutput::Stderr => Sink::Stderr,
             LogOutput::Stdout => Sink::Stdout,
             LogOutput::File(path) => {
-                // In append mode, so that log rotation may truncate the file.
+                match rotation.map(|rules| RotatingFile::open(path, rules, warn)) {
+                    Some(Ok(file)) => return Ok(Sink::Rotating(Mutex::new(file))),
+                    Some(Err(error)) => warn(format!(
+                        "the log '{}' is not rotated: {error}",
+                        path.display()
+                    )),
+                    None => {}
+                }
+                // In append mode, so that logrotate may truncate the file.
                 Sink::File(OpenOptions::new().create(true).append(true).open(path)?)
             }
         })
@@ -119,18 +130,32 @@ impl Sink {
                 let mut file = file;
                 file.write_all(bytes)
             }
+            Sink::Rotating(file) => lock(file).write(bytes),
         }
     }
 }
 
+fn warn(text: String) {
+    log(Level::Warn, THIS_FILE, format_args!("{text}"));
+}
+
 /// Opens the outputs and starts the writing thread. Until then, callers write their lines to
 /// standard error themselves. An error names the output that cannot be opened.
-pub fn start(level: Level, format: Format, outputs: &[LogOutput]) -> Result<(), String> {
+pub fn start(
+    level: Level,
+    format: Format,
+    outputs: &[LogOutput],
+    rotation: Option<LogRotation>,
+) -> Result<(), String> {
     LEVEL.store(level as u8, Ordering::Relaxed);
     FORMAT.store(format as u8, Ordering::Relaxed);
+    // The queue comes first, so that warnings about the outputs reach them. If `start` is called
+    // again, the first thread stays; the new one ends because its sender is dropped.
+    let (sender, receiver) = sync_channel(limits::LINES_WAITING);
+    let _ = WRITER.set(sender);
     let mut sinks = Vec::new();
     for output in outputs {
-        let sink = Sink::open(output);
+        let sink = Sink::open(output, rotation);
         sinks.push(sink.map_err(|error| match output {
             LogOutput::File(path) => format!("the log file '{}': {error}", path.display()),
             LogOutput::Stderr | LogOutput::Stdout => error.to_string(),
@@ -138,15 +163,10 @@ pub fn start(level: Level, format: Format, outputs: &[LogOutput]) -> Result<(), 
     }
     // If `start` is called again, the first outputs stay.
     let _ = SINKS.set(sinks);
-    let (sender, receiver) = sync_channel(limits::LINES_WAITING);
-    let spawned = std::thread::Builder::new()
+    std::thread::Builder::new()
         .name("quoin-logger".to_owned())
-        .spawn(move || write_lines(&receiver));
-    if spawned.is_ok() {
-        // If `start` is called again, the first thread stays; the new one ends when its sender is
-        // dropped.
-        let _ = WRITER.set(sender);
-    }
+        .spawn(move || write_lines(&receiver))
+        .map_err(|error| format!("a thread cannot be started: {error}"))?;
     Ok(())
 }
 

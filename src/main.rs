@@ -55,7 +55,12 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let started = logger::start(config.log_level, config.log_format, &config.log_outputs);
+    let started = logger::start(
+        config.log_level,
+        config.log_format,
+        &config.log_outputs,
+        config.log_rotation,
+    );
     if let Err(error) = started {
         eprintln!("quoin: {error}");
         return ExitCode::FAILURE;

@@ -2,6 +2,7 @@
 
 use super::error::{FlagError, FlagNotice};
 use super::gates::{self, GateSetting};
+use super::log_rotation;
 use super::retention;
 use super::settings::{ClusterMember, Config, Discovery, DiscoveryService, DnsService};
 use super::tls::{CertificateSettings, Side};
@@ -27,6 +28,8 @@ pub struct ConfigBuilder {
     pub discovery_service: DiscoveryService,
     pub compaction_mode: String,
     pub compaction_retention: String,
+    pub rotates_log: bool,
+    pub log_rotation_json: String,
     gates: Vec<GateSetting>,
 }
 
@@ -235,6 +238,9 @@ impl ConfigBuilder {
         config
             .notices
             .extend(config.tracing.warning().map(FlagNotice::warn));
+        if self.rotates_log {
+            log_rotation::enable(&mut config, &self.log_rotation_json);
+        }
         check_tls(&mut config)?;
         check_ranges(&config)?;
         config.audit.check()?;

@@ -15,6 +15,7 @@ mod flags;
 mod former;
 mod gates;
 mod help;
+mod log_rotation;
 mod lookup;
 mod number;
 mod parse;

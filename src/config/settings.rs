@@ -6,6 +6,7 @@ use super::error::{FlagError, FlagNotice};
 use super::tls::TlsSettings;
 use super::tracing::TracingSettings;
 use super::url::Url;
+use crate::log_file::LogRotation;
 use crate::logger::{Format, Level, LogOutput};
 use crate::node::cluster::changes::ChangeRules;
 use crate::node::front::SnapshotFormat;
@@ -112,6 +113,8 @@ pub struct Config {
     pub log_format: Format,
     /// The destinations of the log.
     pub log_outputs: Vec<LogOutput>,
+    /// How the file among the outputs is rotated, if it is.
+    pub log_rotation: Option<LogRotation>,
     /// The format of all backups; `None` if it depends on the client.
     pub snapshot_format: Option<SnapshotFormat>,
     /// The audit log.

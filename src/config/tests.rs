@@ -112,13 +112,13 @@ fn flags_without_effect_are_accepted_and_logged_once() {
 #[test]
 fn unsupported_flags_cause_a_warning() {
     let config = config(&[
-        "--enable-pprof",
-        "--enable-log-rotation=false",
+        "--enable-v2",
+        "--experimental-enable-v2v3=",
         "--unsafe-no-fsync",
     ]);
     let told = notices(&config);
     assert_eq!(told.len(), 2, "{told:?}");
-    assert!(told[0].0 == Level::Warn && told[0].1.contains("--enable-pprof"));
+    assert!(told[0].0 == Level::Warn && told[0].1.contains("--enable-v2"));
     assert!(told[1].0 == Level::Info && told[1].1.contains("--unsafe-no-fsync"));
 }
 

@@ -1,5 +1,6 @@
 //! Gives the same files, flags and addresses to etcd and to quoin, and compares what they make of
-//! them. Each test has a network and a DNS of its own.
+//! them. Each such test has a network and a DNS of its own. The flags for diagnosis are tested on
+//! quoin alone.
 
 #[allow(dead_code, reason = "shared with other tests, which use more of it")]
 #[path = "../support/dns.rs"]
@@ -27,6 +28,7 @@ mod addresses;
 mod discovery;
 mod files;
 mod flags;
+mod log_rotation;
 mod process;
 mod reading;
 mod tokens;

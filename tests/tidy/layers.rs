@@ -48,12 +48,17 @@ const MAY_USE: &Directions = &[
             "watch",
         ],
     ),
-    ("logger", &["etcd", "limits"]),
+    ("rotation", &[]),
+    ("log_file", &["rotation"]),
+    ("logger", &["etcd", "limits", "sync", "log_file"]),
     ("version", &["etcd"]),
     ("troubleshooting", &[]),
     ("start_error", &["apply", "troubleshooting"]),
-    ("audit_files", &["audit", "limits"]),
-    ("config", &["etcd", "limits", "auth", "node", "logger"]),
+    ("audit_files", &["audit", "limits", "rotation"]),
+    (
+        "config",
+        &["etcd", "limits", "auth", "node", "log_file", "logger"],
+    ),
     (
         "data_dir",
         &[
@@ -90,6 +95,7 @@ const MAY_USE: &Directions = &[
             "dashboard",
             "transport",
             "tls",
+            "rotation",
             "logger",
             "version",
             "start_error",

@@ -2,6 +2,7 @@
 
 use crate::audit::LineFormatter;
 use crate::audit_files;
+use crate::rotation;
 use quoin_storage::disk::is_unsupported;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -22,10 +23,7 @@ pub struct CurrentFile {
 impl CurrentFile {
     /// Opens or creates the file, and removes an incomplete last line.
     pub fn open(path: &Path) -> io::Result<CurrentFile> {
-        // A rotation would rename a link or a device, such as /dev/stdout.
-        if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
-            return Err(io::Error::other("it is not a regular file"));
-        }
+        rotation::check_regular(path)?;
         let mut options = OpenOptions::new();
         options.read(true).append(true).create(true).mode(0o600);
         let file = options.custom_flags(libc::O_NOFOLLOW).open(path)?;
@@ -114,11 +112,8 @@ pub fn rotate(path: &Path, files_max: usize) -> io::Result<()> {
     fs::rename(path, audit_files::rotated_path(path, *current))?;
     for number in &rotated[..(rotated.len() + 2).saturating_sub(files_max)] {
         let old = audit_files::rotated_path(path, *number);
-        if let Err(error) = fs::remove_file(&old) {
-            crate::log_warn!(
-                "the old audit log '{}' cannot be removed: {error}",
-                old.display()
-            );
+        if let Err(warning) = rotation::remove(&old, "audit log") {
+            crate::log_warn!("{warning}");
         }
     }
     Ok(())

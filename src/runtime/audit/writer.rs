@@ -11,6 +11,7 @@ use crate::audit_files::BackwardReader;
 use crate::config::AuditSettings;
 use crate::limits;
 use crate::logger;
+use crate::rotation;
 use crate::runtime::machine::clock::unix_ms;
 use crate::start_error::StartError;
 use std::io;
@@ -250,8 +251,7 @@ impl AuditWriter {
     }
 
     fn try_write(&mut self) -> io::Result<()> {
-        let is_full =
-            self.file.bytes > 0 && self.file.bytes + self.text.len() as u64 > self.file_bytes;
+        let is_full = rotation::is_due(self.file.bytes, self.text.len(), self.file_bytes);
         if self.reopening.is_none() && !self.file.is_at(&self.path) {
             crate::log_warn!(
                 "another program has moved, removed or truncated the audit log, so a new file begins"
