@@ -91,6 +91,8 @@ pub struct Config {
     pub ui: bool,
     /// Whether the dashboard shows the controls that change keys.
     pub ui_editing: bool,
+    /// Whether profiles are served under `/debug/pprof/`.
+    pub profiles: bool,
     /// The maximum number of log entries between two checkpoints; `None` means no such limit.
     pub snapshot_count: Option<u64>,
     /// Bytes of log entries that are kept for members that are behind.

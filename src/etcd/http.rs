@@ -13,6 +13,9 @@ use std::fmt::Write as _;
 const INVALID_WITH_PASSWORD: &str = "quoin: the body must be a JSON object in which name and password \
     are strings; the error is not quoted, because it could contain the password";
 
+/// The path of the list of profiles.
+pub const PROFILES: &str = "/debug/pprof";
+
 /// The endpoint that a request addresses.
 #[derive(Debug, Clone, Copy)]
 pub enum Route {
@@ -32,6 +35,8 @@ pub enum Route {
     Overview,
     /// `/ui`, or a path below it.
     Dashboard,
+    /// [`PROFILES`], or a path below it.
+    Profiles,
     /// `OPTIONS`: a CORS preflight request. The flag is set for the paths of metrics and health.
     Preflight(bool),
     /// A path under the gateway that does not exist.
@@ -115,6 +120,8 @@ pub fn route(method: &str, path: &str) -> Route {
         "/metrics" => Route::Metrics,
         "/quoin/prefixes" => Route::Prefixes,
         "/quoin/overview" => Route::Overview,
+        PROFILES => Route::Profiles,
+        path if path.starts_with("/debug/pprof/") => Route::Profiles,
         path => match checks(path) {
             Some(checks) => Route::Checks(checks, path.starts_with("/livez")),
             None => return Route::NotFound,

@@ -39,6 +39,8 @@ pub fn respond(
         Method::Status => member::encode_status(header, context.status, context.alarms, out),
         // The server reclaims space while it runs, so there is nothing to do.
         Method::Defragment => put_response(out, None, |_| {}),
+        // The call only asks whether its user may take profiles.
+        Method::ProfileAccess => put_response(out, Some(header), |_| {}),
         Method::HealthList => member::encode_health_list(out),
         // The runtime has replaced the request by the page, which only it can write.
         Method::MetricsPage | Method::PrefixesPage => {

@@ -107,6 +107,7 @@ services! {
         "Metrics" => MetricsPage,
         "Prefixes" => PrefixesPage,
         "Audit" => AuditPage,
+        "ProfileAccess" => ProfileAccess,
     }
 }
 

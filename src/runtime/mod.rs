@@ -12,6 +12,7 @@ mod async_io;
 mod tls;
 
 pub mod observability;
+mod profiler;
 
 mod audit;
 mod network;

@@ -30,5 +30,6 @@ mod files;
 mod flags;
 mod log_rotation;
 mod process;
+mod profiles;
 mod reading;
 mod tokens;

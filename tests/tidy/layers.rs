@@ -120,7 +120,7 @@ const STORAGE_MAY_USE: &Directions = &[
 const RUNTIME_LAYERS: &[&[&str]] = &[
     &["machine"],
     &["async_io", "tls"],
-    &["observability"],
+    &["observability", "profiler"],
     &["audit", "network"],
     &["channels", "discovery"],
     &["peers"],

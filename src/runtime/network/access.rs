@@ -12,6 +12,8 @@ pub struct HttpAccess {
     pub ui: bool,
     /// Whether the dashboard shows the controls that change keys.
     pub ui_editing: bool,
+    /// Whether profiles are served under `/debug/pprof/`.
+    pub profiles: bool,
     /// The maximum number of gRPC streams per connection.
     pub streams_max: u32,
     /// The origins whose pages may call the gateway and read responses (CORS); `*` allows all.
@@ -27,6 +29,7 @@ impl HttpAccess {
             gateway: config.gateway,
             ui: config.serves_dashboard(),
             ui_editing: config.ui_editing,
+            profiles: config.profiles,
             streams_max: config.streams_max,
             origins: config.cors.clone(),
             hosts: config.host_whitelist.clone(),

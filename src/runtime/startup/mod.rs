@@ -29,6 +29,7 @@ use crate::runtime::network::tls::acceptor::TlsAcceptor;
 use crate::runtime::observability::metrics::MetricsSettings;
 use crate::runtime::observability::tracing::queue::TraceQueue;
 use crate::runtime::peers::PeerSettings;
+use crate::runtime::profiler;
 use crate::runtime::threads::placement::{self, Placement};
 use crate::runtime::tls::TlsContexts;
 use crate::start_error::StartError;
@@ -65,6 +66,9 @@ pub fn open(config: &Config, clock: Clock) -> Result<OpenedServer, StartError> {
     if config.polls {
         placement.start_polling();
         requirements::warn_if_polling_harms(&placement, cgroup.cpu_millis);
+    }
+    if config.profiles {
+        profiler::start(&placement.background_cores)?;
     }
     let addresses = [
         &config.listen_client,

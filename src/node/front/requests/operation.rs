@@ -193,7 +193,7 @@ fn class_of(method: Method) -> Class<'static> {
         HealthCheck | HealthList | MetricsPage => Class::Public,
         Status => Class::User,
         PrefixesPage => Class::Keys(Subject::AnyKey),
-        Defragment | Downgrade => Class::Root,
+        Defragment | Downgrade | ProfileAccess => Class::Root,
         // These are decoded to other operations, which have their own classes.
         Range | RangeStream | Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke
         | LeaseKeepAlive | LeaseTimeToLive | LeaseLeases | Watch | MemberList | MemberAdd

@@ -26,7 +26,7 @@ pub struct UnsentText {
 
 impl UnsentText {
     /// Creates a text; `unsent_bytes` are those of the message from which it was converted, if any.
-    pub fn new(text: String, unsent_bytes: Option<UnsentBytes>) -> UnsentText {
+    pub fn new(text: impl Into<Bytes>, unsent_bytes: Option<UnsentBytes>) -> UnsentText {
         UnsentText {
             rest: text.into(),
             unsent_bytes,

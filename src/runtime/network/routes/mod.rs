@@ -16,6 +16,7 @@ mod metadata;
 mod origin;
 mod overview;
 mod prefixes;
+mod profiles;
 mod request_body;
 mod router;
 mod user;

@@ -6,7 +6,7 @@ use super::body::{
 use super::exchange::Exchange;
 use super::origin::Origin;
 use super::request_body::RequestBody;
-use super::{dashboard, gateway, health, overview, prefixes};
+use super::{dashboard, gateway, health, overview, prefixes, profiles};
 use crate::etcd::http::{self as pages, Route};
 use crate::etcd::{Code, Status};
 use crate::runtime::network::access::disallowed_host_text;
@@ -82,8 +82,9 @@ pub async fn respond_if_allowed(
     }
     let origin = access.allowed_origin(text(ORIGIN));
     let origin = origin.and_then(|origin| HeaderValue::from_str(origin).ok());
+    let is_guarded = is_gateway(route) || matches!(route, Route::Profiles);
     match Origin::of(&head.headers, exchange.is_encrypted) {
-        Origin::Foreign(site) if is_gateway(route) && access.allowed_origin(site).is_none() => {
+        Origin::Foreign(site) if is_guarded && access.allowed_origin(site).is_none() => {
             return refuse_origin(&exchange.handle, site);
         }
         // From here on, the header marks a request from another site, for which `CallToken` does not
@@ -147,6 +148,7 @@ async fn respond(
         ),
         Route::Overview => overview::respond(exchange, head).await,
         Route::Prefixes => prefixes::respond(exchange, head).await,
+        Route::Profiles => profiles::respond(exchange, head).await,
         Route::Preflight(_) => empty_response(StatusCode::OK),
         Route::UnknownCall | Route::GatewayRoot => {
             error_response(&Status::new(Code::NotFound, "Not Found"))
@@ -164,13 +166,14 @@ async fn respond(
 /// Answers and logs that the path does not exist: the client may be configured for another server.
 fn not_found(handle: &ConnectionHandle, head: &Parts) -> Response<Body> {
     let (method, path) = (&head.method, head.uri.path());
-    let is_dashboard = matches!(pages::route(method.as_str(), path), Route::Dashboard);
+    let route = pages::route(method.as_str(), path);
     let help = match path.starts_with("/v2/") || path == "/v2" {
         true => "the API of etcd 2 is not served: use a client of v3 (for etcdctl, ETCDCTL_API=3)",
         false if handle.listener_kind == ListenerKind::Metrics => {
             "this address serves only metrics and health"
         }
-        false if is_dashboard && !handle.context.access.ui => {
+        false if matches!(route, Route::Profiles) => "profiles need --enable-pprof",
+        false if matches!(route, Route::Dashboard) && !handle.context.access.ui => {
             "the dashboard is off: it needs --enable-ui=true and --enable-grpc-gateway=true"
         }
         false => "check the path, and which service the client is meant to reach",
@@ -194,6 +197,7 @@ fn is_gateway(route: Route) -> bool {
         | Route::Metrics
         | Route::Version
         | Route::Dashboard
+        | Route::Profiles
         | Route::Preflight(_)
         | Route::NotFound
         | Route::MethodNotAllowed => false,
@@ -210,6 +214,7 @@ fn restrict_route(handle: &ConnectionHandle, route: Route) -> Route {
         Route::Preflight(true) if is_for_metrics => Route::MethodNotAllowed,
         _ if is_for_metrics || (is_gateway(route) && !access.gateway) => Route::NotFound,
         Route::Dashboard if !access.ui => Route::NotFound,
+        Route::Profiles if !access.profiles => Route::NotFound,
         _ => route,
     }
 }

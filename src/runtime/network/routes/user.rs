@@ -1,4 +1,4 @@
-//! The check of the user for the pages under `/quoin/`.
+//! The check of the user for the pages under `/quoin/` and `/debug/pprof/`.
 
 use super::body::{Body, refusal_response};
 use super::exchange::Exchange;
