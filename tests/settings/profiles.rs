@@ -64,7 +64,7 @@ fn profile_under_load(prepare: fn(&mut Command) -> &mut Command) {
     let (gateway, mut writes) = (Gateway::new(server.address), 0);
     let client = server.client();
     while !reader.is_finished() {
-        client.put(b"k", &[7; 1000]).unwrap();
+        client.put(b"k", [7; 1000]).unwrap();
         writes += 1;
     }
     reader.join().unwrap();

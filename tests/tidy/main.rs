@@ -93,6 +93,7 @@ const UNSAFE_HOMES: &[&str] = &[
     "storage/src/page/cast.rs",
     "storage/src/tree/memory/",
     "src/runtime/machine/os.rs",
+    "src/runtime/machine/sampling.rs",
     "src/runtime/async_io/ring.rs",
     "src/tls/aws_lc.rs",
     "bench/",

@@ -27,6 +27,7 @@ left_out="
 storage/src/disk/mmap.rs: maps of files and the size of a file system (maps of memory are run)
 storage/src/disk/ring.rs: io_uring
 src/runtime/machine/os.rs: calls of Linux
+src/runtime/machine/sampling.rs: calls of Linux and of jemalloc
 src/runtime/async_io/ring.rs: io_uring
 src/tls/aws_lc.rs: aws-lc, which is C
 bench/src/os.rs: calls of Linux

@@ -5,4 +5,5 @@ pub mod clock;
 pub mod memory;
 pub mod os;
 pub mod process;
+pub mod sampling;
 pub mod spawn;

@@ -10,7 +10,7 @@ mod heap;
 mod processor;
 
 use crate::runtime::async_io::oneshot;
-use crate::runtime::machine::{os, spawn::start_thread};
+use crate::runtime::machine::{sampling, spawn::start_thread};
 use crate::start_error::StartError;
 use std::io::{self, ErrorKind};
 use std::sync::OnceLock;
@@ -35,7 +35,7 @@ static IS_BUSY: AtomicBool = AtomicBool::new(false);
 
 /// Starts the sampling of allocations, and the profiler's thread on these cores.
 pub fn start(cores: &[usize]) -> Result<(), StartError> {
-    if let Err(error) = os::sample_allocations() {
+    if let Err(error) = sampling::sample_allocations() {
         crate::log_warn!("--enable-pprof: the allocator cannot profile the heap: {error}");
     }
     let (sender, requests) = sync_channel::<Request>(1);

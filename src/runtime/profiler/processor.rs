@@ -2,7 +2,7 @@
 //! unwinds the copies.
 
 use super::format::{Profile, Stack};
-use crate::runtime::machine::os::{self, SampleTimer, StackCopy};
+use crate::runtime::machine::sampling::{self, SampleTimer, StackCopy};
 #[cfg(target_arch = "aarch64")]
 use framehop::aarch64::{CacheAarch64 as Cache, UnwinderAarch64 as Unwinder};
 #[cfg(not(target_arch = "aarch64"))]
@@ -30,7 +30,7 @@ type Threads = HashMap<i32, (String, SampleTimer)>;
 /// Samples all threads for `time`, or until nobody waits for the result.
 pub fn profile(time: Duration, is_abandoned: impl Fn() -> bool) -> io::Result<Profile> {
     let (unwinder, mut cache) = (unwinder(), Cache::new());
-    os::prepare_stack_copies()?;
+    sampling::prepare_stack_copies()?;
     let (mut threads, mut counts) = (Threads::new(), HashMap::<Stack, u64>::new());
     crate::log_info!("a profile of the processor begins, for {time:?}");
     let began = Instant::now();
@@ -42,7 +42,7 @@ pub fn profile(time: Duration, is_abandoned: impl Fn() -> bool) -> io::Result<Pr
             threads = with_timers(threads)?;
         }
         std::thread::sleep(PERIOD);
-        for copy in os::take_stack_copies() {
+        for copy in sampling::take_stack_copies() {
             let thread = threads.get(&copy.thread).map(|(name, _)| name.clone());
             let mut stack = Stack {
                 thread: thread.unwrap_or_default(),
@@ -92,7 +92,7 @@ fn with_timers(mut known: Threads) -> io::Result<Threads> {
 fn unwinder() -> Unwinder<&'static [u8]> {
     let place = |bytes: &[u8]| bytes.as_ptr() as u64..bytes.as_ptr_range().end as u64;
     let mut unwinder = Unwinder::new();
-    for tables in os::unwind_tables() {
+    for tables in sampling::unwind_tables() {
         let start = tables.addresses.start;
         let sections = ExplicitModuleSectionInfo {
             base_svma: start,
