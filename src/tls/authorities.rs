@@ -39,7 +39,10 @@ impl Authorities {
                     named.retain(|der| !certificates.contains(der));
                     certificates.append(&mut named);
                 }
-                Err(error) => log::warn!("authorities of SSL_CERT_FILE may be missing: {error}"),
+                Err(error) => log::warn!(
+                    target: "quoin::tls::authorities",
+                    "authorities of SSL_CERT_FILE may be missing: {error}"
+                ),
             }
         }
         Authorities::new(certificates)

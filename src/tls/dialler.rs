@@ -64,7 +64,10 @@ impl Dialler {
             // Files that are being replaced may not match yet; the next connection reads them again.
             match read(&self.settings) {
                 Ok(new) => (*loaded, *used) = (new, found),
-                Err(error) => log::warn!("the client keeps its previous certificates: {error}"),
+                Err(error) => log::warn!(
+                    target: "quoin::tls::dialler",
+                    "the client keeps its previous certificates: {error}"
+                ),
             }
         }
         Arc::clone(loaded)

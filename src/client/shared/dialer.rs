@@ -7,6 +7,9 @@ use std::time::{Duration, Instant};
 use super::time_after::time_after;
 use crate::client::{ClientError, ClientOptions, Unreachable};
 
+/// Programs filter their logs by this name, so it does not follow the path of the module.
+const LOG_TARGET: &str = "quoin::client::shared::dialer";
+
 /// The servers of a client, tried in turn, with pauses that grow while none of them works.
 ///
 /// The first failure after a success is logged at once, because the calls that wait for a
@@ -80,7 +83,7 @@ impl Dialer {
             Err(error) => self.record_failure(error, now, options),
             Ok(_) => {
                 if self.attempts > 0 {
-                    log::info!("connected after {} failed attempts", self.attempts);
+                    log::info!(target: LOG_TARGET, "connected after {} failed attempts", self.attempts);
                 }
                 // The pause before the next attempt, in case the new connection breaks at once.
                 let pause = options.backoff(self.attempts.saturating_add(1));
@@ -122,8 +125,11 @@ impl Dialer {
         match self.attempts {
             // Not logged, because the caller receives this error.
             _ if self.is_hopeless() => {}
-            1 => log::warn!("no usable connection: {error}; trying again"),
-            attempts => log::debug!("no usable connection after {attempts} attempts: {error}"),
+            1 => log::warn!(target: LOG_TARGET, "no usable connection: {error}; trying again"),
+            attempts => log::debug!(
+                target: LOG_TARGET,
+                "no usable connection after {attempts} attempts: {error}"
+            ),
         }
     }
 
