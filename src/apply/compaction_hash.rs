@@ -7,14 +7,13 @@
 //! all members have the same.
 
 use super::failure::Failure;
+use super::history_hash::hashed_change;
 use super::progress::CommandStatus;
 use crate::api::{CompactRequest, Response};
+use crate::etcd::hash::Hasher;
 use quoin_storage::mvcc::state::{self, StateKind};
 use quoin_storage::mvcc::{self, Error, Event, Horizon, Meta, Revision, View};
 use quoin_storage::tree::{TreeId, TreeRead, TreeWrite};
-
-/// Adds a change to a CRC-32C; returns the new CRC, and the number of hashed bytes.
-pub type HashChange = fn(&Event<'_>, u32) -> (u32, u64);
 
 /// Bytes of keys and values hashed in one step.
 const STEP_BYTES: usize = 1 << 20;
@@ -82,18 +81,21 @@ impl CompactionHash {
         tree: &mut T,
         horizon: Horizon,
         events_max: usize,
-        hash: HashChange,
     ) -> Result<(), Error> {
-        self.advance(&View::new(&*tree, horizon), events_max, hash)?;
+        let (mut hasher, mut bytes) = (Hasher::resume(self.crc), self.bytes);
+        self.advance(&View::new(&*tree, horizon), events_max, |event| {
+            bytes += hasher.add(&hashed_change(event));
+        })?;
+        (self.crc, self.bytes) = (hasher.hash(), bytes);
         self.store(tree)
     }
 
-    /// Hashes up to `events_max` more changes.
+    /// Passes the changes of the next step to `visit`, and moves past them.
     pub fn advance<T: TreeRead>(
         &mut self,
         view: &View<'_, T>,
         events_max: usize,
-        hash: HashChange,
+        mut visit: impl FnMut(&Event<'_>),
     ) -> Result<(), Error> {
         let (horizon, mut read) = (view.horizon(), 0);
         let rest = view.history_part(self.next, horizon.compacted, events_max, &mut |event| {
@@ -101,9 +103,7 @@ impl CompactionHash {
                 return Ok(false);
             }
             read += event.key.len() + event.value.len();
-            let (crc, bytes) = hash(event, self.crc);
-            self.crc = crc;
-            self.bytes += bytes;
+            visit(event);
             Ok(true)
         })?;
         self.next = rest.unwrap_or(Revision::first(horizon.compacted + 1));

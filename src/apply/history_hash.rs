@@ -1,11 +1,26 @@
 //! The hash of a part of history, with which members compare their data.
 
-use super::compaction_hash::HashChange;
-use quoin_storage::mvcc::{Error, Revision, View};
+use crate::etcd::hash::{Change, Hasher};
+use quoin_storage::mvcc::{Error, Event, Revision, View};
 use quoin_storage::tree::TreeRead;
 
 /// Bytes of keys and values hashed in one step.
 const STEP_BYTES: usize = 1 << 18;
+
+/// Converts an event to the form in which etcd hashes it.
+#[inline]
+pub fn hashed_change<'e>(event: &Event<'e>) -> Change<'e> {
+    Change {
+        main: event.revision.main,
+        sub: event.revision.sub,
+        tombstone: event.tombstone,
+        key: event.key,
+        value: event.value,
+        create_revision: event.create_revision,
+        version: event.version,
+        lease: event.lease,
+    }
+}
 
 /// The hash of the changes in a part of history; it may be incomplete.
 ///
@@ -53,7 +68,6 @@ impl HistoryHash {
         &mut self,
         view: &View<'_, T>,
         events_max: usize,
-        hash: HashChange,
     ) -> Result<(), Error> {
         let compacted = view.horizon().compacted;
         if self.compacted != compacted {
@@ -62,18 +76,18 @@ impl HistoryHash {
                 ..HistoryHash::new(self.first, self.end)
             };
         }
-        let (end, mut crc, mut read) = (self.end, self.crc, 0);
+        let (end, mut hasher, mut read) = (self.end, Hasher::resume(self.crc), 0);
         let rest = view.history_part(self.next, end.main, events_max, &mut |event| {
             if event.revision >= end || read >= STEP_BYTES {
                 return Ok(false);
             }
             read += event.key.len() + event.value.len();
             if event.revision.main > compacted || view.is_live_at(event, compacted)? {
-                crc = hash(event, crc).0;
+                hasher.add(&hashed_change(event));
             }
             Ok(true)
         })?;
-        self.crc = crc;
+        self.crc = hasher.hash();
         self.next = rest.unwrap_or(end);
         Ok(())
     }

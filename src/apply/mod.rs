@@ -44,12 +44,12 @@ mod tests;
 
 pub use alarm::{alarms, is_raised};
 pub use command::{Action, Command, Origin};
-pub use compaction_hash::{CompactionHash, HashChange};
+pub use compaction_hash::CompactionHash;
 pub use counts::Counts;
 pub use damage::Damage;
 pub use execute::execute;
 pub use failure::Failure;
-pub use history_hash::HistoryHash;
+pub use history_hash::{HistoryHash, hashed_change};
 pub use lease::LeaseChange;
 pub use lease_reader::LeaseReader;
 pub use member::{RosterChange, member_record, roster_record, version_floor};

@@ -3,7 +3,7 @@
 use super::access;
 use super::audit;
 use super::command::{Action, Command};
-use super::compaction_hash::{CompactionHash, HashChange};
+use super::compaction_hash::CompactionHash;
 use super::counts::Counts;
 use super::damage::{CommandId, Damage, or_if_damaged};
 use super::execute::execute;
@@ -107,7 +107,6 @@ pub struct StateMachine<S, W> {
     purger: Purger,
     /// Physical compactions whose replies wait for the purge.
     purging: Vec<(W, Outcome)>,
-    hash_change: HashChange,
     /// Changes of leases since they were last taken.
     lease_changes: Vec<LeaseChange>,
     counts: Counts,
@@ -200,19 +199,12 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             purger,
             open: None,
             purging: Vec::new(),
-            hash_change: |_, crc| (crc, 0),
             lease_changes: Vec::new(),
             counts: Counts::default(),
             rights: RightsCache::default(),
             audit: None,
             damage: Damage::default(),
         })
-    }
-
-    /// Sets the function that hashes the changes purged by compactions. It must be the same on all
-    /// members.
-    pub fn set_hash_change(&mut self, hash_change: HashChange) {
-        self.hash_change = hash_change;
     }
 
     /// Returns the current state: revisions, applied index, and counters.
@@ -512,7 +504,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         let mut txn = self.store.begin();
         let hash = CompactionHash::load(&txn)?;
         if let Some(hash) = hash.filter(|hash| !hash.is_complete(self.meta.compacted)) {
-            hash.step(&mut txn, self.meta.horizon(), events, self.hash_change)?;
+            hash.step(&mut txn, self.meta.horizon(), events)?;
             txn.commit(&self.meta.encode())?;
             return Ok(0);
         }

@@ -25,21 +25,6 @@ pub struct Change<'a> {
     pub lease: i64,
 }
 
-/// Converts an event to the form in which etcd hashes it.
-#[cfg(feature = "data")]
-pub fn change<'e>(event: &quoin_storage::mvcc::Event<'e>) -> Change<'e> {
-    Change {
-        main: event.revision.main,
-        sub: event.revision.sub,
-        tombstone: event.tombstone,
-        key: event.key,
-        value: event.value,
-        create_revision: event.create_revision,
-        version: event.version,
-        lease: event.lease,
-    }
-}
-
 /// A hash being computed.
 #[derive(Debug, Clone)]
 pub struct Hasher {

@@ -20,6 +20,4 @@ pub mod peer;
 
 pub mod cluster;
 
-mod history;
-
 mod state_hash;

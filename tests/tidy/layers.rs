@@ -25,7 +25,7 @@ const MAY_USE: &Directions = &[
     ("audit", &["api", "auth", "etcd", "limits"]),
     (
         "apply",
-        &["wire", "api", "limits", "propose", "auth", "audit"],
+        &["wire", "etcd", "api", "limits", "propose", "auth", "audit"],
     ),
     ("etcd_file", &["etcd", "limits", "auth", "apply"]),
     ("lease", &["api", "limits"]),

@@ -154,7 +154,7 @@ fn keys_of_lease(view: &ProbeView<'_, '_>, id: i64, after: &[u8]) {
 pub fn purge(view: &ProbeView<'_, '_>, reads: &PurgeReads, events: usize) {
     match CompactionHash::load(view.tree()) {
         Ok(Some(mut hash)) if !hash.is_complete(view.horizon().compacted) => {
-            let _ = hash.advance(view, events, |_, crc| (crc, 0));
+            let _ = hash.advance(view, events, |_| {});
         }
         _ => reads.probe(view.tree()),
     }

@@ -2,8 +2,9 @@
 
 use crate::error::{CommandError, failed};
 use crate::progress::Bar;
+use quoin::apply::hashed_change;
 use quoin::data_dir::convert::NewStore;
-use quoin::etcd::hash::{Hasher, change};
+use quoin::etcd::hash::Hasher;
 use quoin_storage::mvcc::{self, Revision, View};
 use quoin_storage::tree::{Interval, TreeRead};
 
@@ -41,7 +42,7 @@ pub fn hash_history(
                     add_bump(&mut hasher, bump);
                 }
                 if event.revision.main > compacted || view.is_live_at(event, current_at)? {
-                    hasher.add(&change(event));
+                    hasher.add(&hashed_change(event));
                 }
                 Ok(true)
             })

@@ -1,8 +1,8 @@
 //! Computes the hash of the history up to a revision, in slices, with the same result as etcd.
 
 use crate::api::Header;
-use crate::apply::{CompactionHash, Failure};
-use crate::etcd::hash::{self, Hasher, change};
+use crate::apply::{CompactionHash, Failure, hashed_change};
+use crate::etcd::hash::{self, Hasher};
 use crate::limits;
 use crate::node::front::turn::SliceResult;
 use quoin_storage::mvcc::state::StateKind;
@@ -165,7 +165,7 @@ impl HashStream {
             }
             bytes += event.key.len() + event.value.len();
             if is_hashed(view, event, after, self.stands_at)? {
-                hasher.add(&change(event));
+                hasher.add(&hashed_change(event));
             }
             Ok(true)
         })?;

@@ -30,7 +30,6 @@ use crate::auth::AuthState;
 use crate::consensus::{Committed, RaftCore, RecoveredLog};
 use crate::limits;
 use crate::node::fatal::Fatal;
-use crate::node::history::hash_change;
 use crate::node::loading::probes;
 use crate::node::messages::{FrontId, LogRetention, ReplicaOutput};
 use crate::propose::command::Batch;
@@ -66,11 +65,10 @@ impl Applier {
     /// Creates the applier of a state machine. `log` has the contents of the log at the start.
     pub fn new(
         config: &ReplicaConfig,
-        mut machine: TreeStateMachine,
+        machine: TreeStateMachine,
         log: &RecoveredLog,
         now_ns: u64,
     ) -> Applier {
-        machine.set_hash_change(hash_change);
         Applier {
             growth: ExpectedGrowth::new(machine.meta().compacted),
             machine,

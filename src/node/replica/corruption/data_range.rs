@@ -2,7 +2,6 @@
 
 use crate::apply::HistoryHash;
 use crate::node::fatal::Fatal;
-use crate::node::history::hash_change;
 use crate::node::replica::applier::Applier;
 use crate::node::state_hash::hash_state;
 use quoin_storage::mvcc::{Revision, View};
@@ -56,7 +55,7 @@ pub fn hash_changes(
 ) -> Result<(), Fatal> {
     let horizon = applier.meta().horizon();
     let tree = applier.machine.store_mut().begin();
-    let hashed = hash.step(&View::new(&tree, horizon), events, hash_change);
+    let hashed = hash.step(&View::new(&tree, horizon), events);
     hashed.map_err(|error| Fatal::Store(error.into()))
 }
 

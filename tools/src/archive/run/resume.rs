@@ -17,7 +17,8 @@ use crate::context::Context;
 use crate::error::CommandError;
 use crate::remote::watch::each_event;
 use quoin::api::Header;
-use quoin::etcd::hash::{Hasher, change};
+use quoin::apply::hashed_change;
+use quoin::etcd::hash::Hasher;
 use quoin_storage::mvcc::{Event, Revision};
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -164,7 +165,7 @@ fn has_same_tail(history: &History<'_>, span: &Span) -> Result<bool, CommandErro
     let add = |hashes: &mut BTreeMap<i64, u32>, event: &Event<'_>| {
         let hash = hashes.entry(event.revision.main).or_default();
         let mut hasher = Hasher::resume(*hash);
-        hasher.add(&change(event));
+        hasher.add(&hashed_change(event));
         *hash = hasher.hash();
     };
     let (mut ours, mut theirs, last) = (BTreeMap::new(), BTreeMap::new(), span.end.revision);

@@ -10,7 +10,8 @@ use crate::error::{CommandError, failed, refusal};
 use crate::remote::Remote;
 use crate::remote::fields::{header, number};
 use crate::remote::watch::events;
-use quoin::etcd::hash::{Hasher, change};
+use quoin::apply::hashed_change;
+use quoin::etcd::hash::Hasher;
 use quoin_storage::mvcc::Revision;
 use serde_json::json;
 use std::thread;
@@ -96,7 +97,7 @@ struct RunningHash {
 impl RunningHash {
     fn add_response(&mut self, response: &[u8]) -> Result<(), CommandError> {
         for event in events(response).map_err(watch::broken)? {
-            self.hasher.add(&change(&event));
+            self.hasher.add(&hashed_change(&event));
             self.through = event.revision.main;
         }
         Ok(())
@@ -142,7 +143,7 @@ impl Remainder {
         let hasher = &mut self.ours.hasher;
         let hashed = copy.store.read(|view| {
             view.history_part(from, through, usize::MAX, &mut |event| {
-                hasher.add(&change(event));
+                hasher.add(&hashed_change(event));
                 Ok(true)
             })
         });
