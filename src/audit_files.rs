@@ -3,8 +3,6 @@
 //! A rotation gives the current file the next number. Numbers never change, so a search can continue
 //! where it has stopped, however many rotations come between.
 
-#![forbid(unsafe_code)]
-
 use crate::audit::{Cursor, Page, Query};
 use crate::limits;
 use crate::rotation;

@@ -1,8 +1,6 @@
 //! Finds servers through SRV records, under the names that etcd uses, and the names of addresses. Both
 //! use the settings of `/etc/resolv.conf`.
 
-#![forbid(unsafe_code)]
-
 use hickory_resolver::TokioResolver;
 use hickory_resolver::config::{ResolveHosts, ResolverConfig, ResolverOpts};
 use hickory_resolver::net::runtime::TokioRuntimeProvider;

@@ -6,6 +6,8 @@
 //! The hidden modules are the server's own. They are public only for quoin's programs and tests, and
 //! may change in any release. docs/internals/architecture.md is their map.
 
+#![deny(unsafe_code)]
+
 pub mod wire;
 
 pub mod api;

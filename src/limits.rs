@@ -4,8 +4,6 @@
 //!
 //! The budgets are those of a server with plenty of memory; [`MemoryPlan`] lowers them for others.
 
-#![forbid(unsafe_code)]
-
 mod audit;
 mod auth;
 mod connections;

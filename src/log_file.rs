@@ -3,8 +3,6 @@
 //! A full `quoin.log` becomes `quoin-2026-01-31T12-00-00.000.log`. A thread of its own compresses and
 //! removes such files, because lines would be dropped while the logger did that.
 
-#![forbid(unsafe_code)]
-
 use crate::rotation;
 use flate2::{Compression, write::GzEncoder};
 use jiff::{SignedDuration, Timestamp, civil::DateTime, tz::TimeZone};

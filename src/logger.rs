@@ -4,8 +4,6 @@
 //! waits for a terminal, a pipe or a file. Lines that do not fit the queue are dropped, and their
 //! number is logged.
 
-#![forbid(unsafe_code)]
-
 use crate::etcd::escapes::escape;
 use crate::limits;
 use crate::log_file::{LogRotation, RotatingFile};

@@ -3,8 +3,6 @@
 //! The libraries that decode blocks take every line that they do not recognize for a comment, and so
 //! skip a block whose first line does not stand alone.
 
-#![forbid(unsafe_code)]
-
 use std::fmt;
 
 const BEGIN: &[u8] = b"-----BEGIN ";

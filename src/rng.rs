@@ -1,5 +1,4 @@
 //! Random numbers from a seed. The same seed gives the same numbers on every machine.
-#![forbid(unsafe_code)]
 
 /// A small generator (xorshift64* over a mixed seed) for timeouts and simulations, not for secrets.
 #[derive(Debug, Clone)]

@@ -1,7 +1,5 @@
 //! What the rotations of the server's log and of the audit log share. Each names its files itself.
 
-#![forbid(unsafe_code)]
-
 use std::ffi::OsStr;
 use std::path::Path;
 use std::{fs, io};

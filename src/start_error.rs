@@ -1,8 +1,6 @@
 //! Errors that keep the server from starting, each with its remedy, and the command that prints the
 //! section on it from docs/operating/troubleshooting.md.
 
-#![forbid(unsafe_code)]
-
 use crate::apply::Failure;
 use quoin_storage::disk::{DiskError, DiskErrorKind, is_unsupported};
 use quoin_storage::log::LogError;

@@ -1,8 +1,6 @@
 //! The page on troubleshooting. The program contains it, so that errors can refer to it wherever the
 //! program runs.
 
-#![forbid(unsafe_code)]
-
 /// The page; `quoin explain` prints its sections.
 const PAGE: &str = include_str!("../docs/operating/troubleshooting.md");
 

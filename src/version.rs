@@ -2,8 +2,6 @@
 //! output. All lines have etcd's form, `NAME Version: NUMBER`, because scripts read the third word
 //! of the first line.
 
-#![forbid(unsafe_code)]
-
 use crate::etcd::member::ETCD_VERSION;
 
 /// The version of the server.

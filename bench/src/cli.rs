@@ -1,7 +1,5 @@
 //! The command line.
 
-#![forbid(unsafe_code)]
-
 use std::sync::LazyLock;
 
 use clap::{Parser, Subcommand};

@@ -1,7 +1,5 @@
 //! The addresses of the servers, and how connections to them are opened.
 
-#![forbid(unsafe_code)]
-
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};

@@ -4,8 +4,6 @@
 //! them expire in the second before it. A watch receives the puts and deletes of the keys. Each key
 //! must be deleted once, not before its lease expires, and in a revision of its own.
 
-#![forbid(unsafe_code)]
-
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 

@@ -1,7 +1,5 @@
 //! Measures the limits of this machine, which no server on it can exceed.
 
-#![forbid(unsafe_code)]
-
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -1,8 +1,6 @@
 //! The paths of etcd's gRPC methods, and messages that are encoded by hand. The tests include this
 //! file, too.
 
-#![forbid(unsafe_code)]
-
 pub const RANGE: &str = "/etcdserverpb.KV/Range";
 pub const PUT: &str = "/etcdserverpb.KV/Put";
 pub const DELETE: &str = "/etcdserverpb.KV/DeleteRange";

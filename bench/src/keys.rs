@@ -1,7 +1,5 @@
 //! Chooses keys and formats them.
 
-#![forbid(unsafe_code)]
-
 /// A small, fast, seeded generator of pseudo-random numbers (splitmix64).
 #[derive(Debug, Clone)]
 pub struct Rng(u64);

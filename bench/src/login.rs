@@ -1,7 +1,5 @@
 //! The user of a load, and its logins over the native protocol.
 
-#![forbid(unsafe_code)]
-
 use std::fmt;
 use std::io::{self, IsTerminal, Read};
 use std::sync::Arc;

@@ -1,6 +1,8 @@
 //! quoin-bench, the load tool. It drives quoin, etcd and Redis, measures the limits of this
 //! machine, and compares the servers.
 
+#![deny(unsafe_code)]
+
 mod cli;
 mod compare;
 mod dialer;
@@ -13,6 +15,7 @@ mod kubernetes;
 mod login;
 mod misbehaving;
 mod options;
+#[expect(unsafe_code, reason = "system calls")]
 mod os;
 mod pacer;
 mod record;

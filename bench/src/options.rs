@@ -1,7 +1,5 @@
 //! The options of a load, parsed from the command line and checked.
 
-#![forbid(unsafe_code)]
-
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};

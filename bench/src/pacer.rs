@@ -7,8 +7,6 @@
 //!
 //! Times are in nanoseconds since the start of the run.
 
-#![forbid(unsafe_code)]
-
 /// The schedule of one worker.
 #[derive(Debug)]
 pub struct Pacer {

@@ -3,8 +3,6 @@
 //! Each worker has its own [`Recorder`] and passes only complete intervals to the shared
 //! [`StatsCollector`], so a successful request touches no shared data.
 
-#![forbid(unsafe_code)]
-
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

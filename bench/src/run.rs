@@ -1,7 +1,5 @@
 //! Runs a load: connects, loads the keys, warms up, measures, and shows the progress.
 
-#![forbid(unsafe_code)]
-
 use std::io::{IsTerminal, Write};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

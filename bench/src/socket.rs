@@ -1,7 +1,5 @@
 //! A non-blocking socket with buffers for both directions.
 
-#![forbid(unsafe_code)]
-
 use std::io::{self, Read, Write};
 
 use quoin::transport::BlockingStream;

@@ -1,7 +1,5 @@
 //! The spread of repeated measurements.
 
-#![forbid(unsafe_code)]
-
 /// The median, the smallest and the largest value.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Spread {

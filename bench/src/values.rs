@@ -1,7 +1,5 @@
 //! Parses the values of flags: numbers with units, durations, and lists.
 
-#![forbid(unsafe_code)]
-
 use std::path::PathBuf;
 use std::time::Duration;
 

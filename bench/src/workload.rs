@@ -1,7 +1,5 @@
 //! Creates the requests of a load one after the other, without copying values.
 
-#![forbid(unsafe_code)]
-
 use crate::keys::{Distribution, KeyChooser, Rng, write_key};
 use crate::options::{Leases, Options, Workload};
 

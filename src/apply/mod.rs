@@ -7,7 +7,6 @@
 //!
 //! The outcome of a write depends only on the request and on the log before it. The one exception
 //! is disk space (see [`StateMachine`]).
-#![forbid(unsafe_code)]
 
 mod access;
 mod alarm;

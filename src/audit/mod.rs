@@ -7,8 +7,6 @@
 //!
 //! `runtime::audit` has the files.
 
-#![forbid(unsafe_code)]
-
 mod batch;
 mod calls;
 mod changes;

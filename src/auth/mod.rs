@@ -6,8 +6,6 @@
 //! - `calls` has the messages of etcd's Auth service.
 //! - `tokens`, `jwt`, `passwords` and `hash_text` prove who a client is.
 
-#![forbid(unsafe_code)]
-
 pub mod calls;
 mod change;
 #[cfg(feature = "server")]

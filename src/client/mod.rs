@@ -49,8 +49,6 @@
 //! The client never resends a write that the server may have executed: its outcome is unknown, and
 //! the call returns [`ClientError::OutcomeUnknown`].
 
-#![forbid(unsafe_code)]
-
 mod asynchronous;
 mod blocking;
 mod deprecated;

@@ -4,8 +4,6 @@
 //! Reading order: `flags` lists all flags and how each is treated. `parse` and `file` read them, and
 //! `builder` turns them into `settings`.
 
-#![forbid(unsafe_code)]
-
 mod audit;
 mod auth;
 mod builder;

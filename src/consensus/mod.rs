@@ -4,7 +4,6 @@
 //! Comments state each rule where it applies. [`tail`] is the in-memory end of the log that the
 //! crate reads. [`message_check`] checks messages from other members, because the crate trusts its
 //! peers. This module uses no sockets or clocks, and files only to write the first entry of a log.
-#![forbid(unsafe_code)]
 
 mod config;
 mod core;

@@ -1,8 +1,6 @@
 //! The data directory: its lock and identity, opening and restoring a store, and the ids of members
 //! and clusters.
 
-#![forbid(unsafe_code)]
-
 #[cfg(feature = "server")]
 pub mod adoption;
 #[cfg(feature = "server")]

@@ -16,8 +16,6 @@
 //!
 //! The field numbers are those of etcd's protocol (`rpc.proto`, `kv.proto`).
 
-#![forbid(unsafe_code)]
-
 pub mod cluster;
 pub mod election;
 pub mod escapes;

@@ -7,7 +7,6 @@
 //!
 //! The file is outside input, and bbolt has no checksums for its pages. So every length and page
 //! number is checked, and only one path from a root to a leaf is in memory at a time.
-#![forbid(unsafe_code)]
 
 mod bolt;
 mod error;

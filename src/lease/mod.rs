@@ -19,7 +19,6 @@
 //!   of the TTL has passed.
 //!
 //! The caller provides the time, in nanoseconds of a monotonic clock. There are no random numbers.
-#![forbid(unsafe_code)]
 
 mod lessor;
 

@@ -14,7 +14,6 @@
 //!
 //! The progress of the purge differs between members, so everything that depends on it is left out:
 //! two kinds of state, and the purge position and the size in [`Meta`].
-#![forbid(unsafe_code)]
 
 use crate::etcd::hash::Hasher;
 use quoin_storage::mvcc::state::StateKind;

@@ -4,7 +4,6 @@
 //! [`waiters::Waiters`]. Once per turn it sends the batch to the replica, where it becomes the
 //! data of one log entry without being encoded again. [`reads`] collects the reads that need a
 //! confirmation by the quorum.
-#![forbid(unsafe_code)]
 
 pub mod command;
 

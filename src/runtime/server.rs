@@ -1,7 +1,5 @@
 //! The life of a server, from its start to its stop.
 
-#![forbid(unsafe_code)]
-
 use crate::config::Config;
 use crate::limits;
 use crate::logger;

@@ -7,6 +7,7 @@
 //! server's side is in `runtime::tls`.
 
 pub mod authorities;
+#[expect(unsafe_code, reason = "calls of aws-lc")]
 mod aws_lc;
 pub mod certificate;
 mod constraints;

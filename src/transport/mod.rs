@@ -4,8 +4,6 @@
 //! Reading order: an [`Endpoint`] says where to connect, and a [`Connector`] how to encrypt.
 //! [`BlockingStream`] and [`AsyncStream`] are the open connections. `grpc` makes calls on them.
 
-#![forbid(unsafe_code)]
-
 mod asynchronous;
 mod blocking;
 mod connector;

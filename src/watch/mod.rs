@@ -16,7 +16,6 @@
 //!
 //! This module does not depend on a wire format. `O` identifies the owner of a stream for the
 //! front.
-#![forbid(unsafe_code)]
 
 mod groups;
 mod history;

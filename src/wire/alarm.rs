@@ -1,7 +1,5 @@
 //! Messages about alarms: encoding and decoding of requests and replies.
 
-#![forbid(unsafe_code)]
-
 use super::Malformed;
 use super::archive::{AlarmResult, ArchivedAlarm};
 use super::header::{decode_with_header, write_header};

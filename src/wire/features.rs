@@ -4,8 +4,6 @@
 //! [`FrameDecoder`](super::FrameDecoder) checks them like any frame, and reports them as
 //! [`Decoded::Unsupported`](super::Decoded::Unsupported).
 
-#![forbid(unsafe_code)]
-
 use super::header::write_header;
 use super::layout::{FLAGS_AT, FRAME_HEADER_BYTES, HEADER, KIND_AT};
 use super::{Frame, Kind, Malformed, frame};

@@ -1,7 +1,5 @@
 //! Frames: finds them in received bytes, and completes them in bytes to send.
 
-#![forbid(unsafe_code)]
-
 use super::Malformed;
 use super::Unencodable;
 use super::kind::Kind;

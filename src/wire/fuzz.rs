@@ -1,8 +1,6 @@
 //! The entry point for fuzzing. Whatever the bytes, decoding must end, and every accepted message
 //! must be exactly what the encoder writes.
 
-#![forbid(unsafe_code)]
-
 use super::kind::Kind;
 use super::layout::FRAME_HEADER_BYTES;
 use super::{

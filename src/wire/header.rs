@@ -1,7 +1,5 @@
 //! The header of replies.
 
-#![forbid(unsafe_code)]
-
 use rkyv::api::low::LowValidator;
 use rkyv::bytecheck::CheckBytes;
 use rkyv::rancor::Failure;

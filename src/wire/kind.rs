@@ -1,7 +1,5 @@
 //! The kinds of messages.
 
-#![forbid(unsafe_code)]
-
 /// Defines [`Kind`] from one table of names and numbers.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident = $number:literal,)*) => {

@@ -1,7 +1,5 @@
 //! The bodies of replies about keys: their encoding and decoding.
 
-#![forbid(unsafe_code)]
-
 use super::Malformed;
 use super::archive::{
     ArchivedDeleteRangeResult, ArchivedPutResult, ArchivedRangeResult, ArchivedTxnResult,

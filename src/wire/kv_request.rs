@@ -1,7 +1,5 @@
 //! The bodies of requests that read and write keys: their lengths, encoding and decoding.
 
-#![forbid(unsafe_code)]
-
 use rkyv::vec::ArchivedVec;
 
 use super::archive::{

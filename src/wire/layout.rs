@@ -16,8 +16,6 @@
 //! ```
 //! All numbers are little-endian.
 
-#![forbid(unsafe_code)]
-
 use std::mem::size_of;
 
 use super::archive;

@@ -1,7 +1,5 @@
 //! Messages about leases: encoding and decoding of requests and replies.
 
-#![forbid(unsafe_code)]
-
 use super::Malformed;
 use super::archive::{
     ArchivedLeaseCheckpoint, ArchivedLeaseExpire, ArchivedLeaseGrant, ArchivedLeaseId,

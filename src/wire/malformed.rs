@@ -1,7 +1,5 @@
 //! The errors of received and of outgoing messages.
 
-#![forbid(unsafe_code)]
-
 use super::layout::{TXN_DEPTH_MAX, TXN_OPS_MAX};
 use std::fmt;
 

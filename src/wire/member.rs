@@ -1,7 +1,5 @@
 //! The command with which a member publishes its addresses.
 
-#![forbid(unsafe_code)]
-
 use super::Malformed;
 use super::archive::ArchivedPublishMember;
 use super::layout::PUBLISH_MEMBER_ROOT;

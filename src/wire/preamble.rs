@@ -1,7 +1,5 @@
 //! The first bytes of a connection, which determine the protocol and its version.
 
-#![forbid(unsafe_code)]
-
 use super::Malformed;
 use super::layout::{CLIENT_PREAMBLE_BYTES, MAGIC, SERVER_PREAMBLE_BYTES, VERSION};
 use std::fmt;

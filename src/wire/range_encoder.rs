@@ -1,7 +1,5 @@
 //! Encodes the reply to a range while its pairs are being read.
 
-#![forbid(unsafe_code)]
-
 use super::header::with_header;
 use super::kind::Kind;
 use super::kv_reply::KvFields;

@@ -1,7 +1,5 @@
 //! Encodes replies, for a server, and decodes them in place, for a client.
 
-#![forbid(unsafe_code)]
-
 use super::archive::{
     DeleteRangeResult, ErrorResult, GoingAway, LeaderResult, PutResult, RangeResult, StatusResult,
     TxnResult,

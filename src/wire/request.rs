@@ -1,7 +1,5 @@
 //! Encodes and decodes requests. The body of a write is also what the log contains.
 
-#![forbid(unsafe_code)]
-
 use super::kind::Kind;
 use super::layout::{
     ALARM_ROOT, BODY_BYTES_MAX, COMPACT_ROOT, FRAME_HEADER_BYTES, TXN_DEPTH_MAX, TXN_OPS_MAX,

@@ -5,8 +5,6 @@
 //! of the body to the root, which ends the body. So each value has exactly one valid body, without
 //! unused bytes.
 
-#![forbid(unsafe_code)]
-
 use rkyv::Portable;
 use rkyv::api::low::{LowValidator, access};
 use rkyv::bytecheck::CheckBytes;

@@ -1,7 +1,5 @@
 //! Views of replies that borrow from the frame.
 
-#![forbid(unsafe_code)]
-
 use rkyv::rend::unaligned::i64_ule;
 use rkyv::vec::ArchivedVec;
 

@@ -1,8 +1,6 @@
 //! The messages of watch streams in the native protocol; `etcd::watch` encodes those of gRPC.
 //! Events are encoded once, as a block that can be part of any number of frames.
 
-#![forbid(unsafe_code)]
-
 use super::archive::{
     ArchivedWatchCancel, ArchivedWatchCreate, WatchCancelled, WatchCreated, WatchEvents,
     WatchProgress,

@@ -1,7 +1,5 @@
 //! Writes archives directly, in the layout of `rkyv::to_bytes`.
 
-#![forbid(unsafe_code)]
-
 /// Appends one struct of an archive, with `N` bytes, to the output. The fields are given in order.
 /// The elements of a vector must already be in the output; its field points back to them.
 pub(super) struct StructWriter<'o, const N: usize> {

@@ -4,6 +4,9 @@
 //! keeps the data; `mvcc` adds revisions to the tree. `snapshot` encodes a whole store as a stream
 //! of bytes.
 
+#![deny(unsafe_code)]
+
+#[expect(unsafe_code, reason = "system calls and aligned memory")]
 pub mod disk;
 
 pub mod log;

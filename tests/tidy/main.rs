@@ -87,18 +87,6 @@ const IMPURE: &[&str] = &[
     "RandomState",
 ];
 
-/// Where unsafe code is allowed; each block must have a SAFETY comment.
-const UNSAFE_HOMES: &[&str] = &[
-    "storage/src/disk/",
-    "storage/src/page/cast.rs",
-    "storage/src/tree/memory/",
-    "src/runtime/machine/os.rs",
-    "src/runtime/machine/sampling.rs",
-    "src/runtime/async_io/ring.rs",
-    "src/tls/aws_lc.rs",
-    "bench/",
-];
-
 /// Maximum number of lines in a file.
 const LINES_MAX: usize = 800;
 
@@ -349,21 +337,6 @@ fn every_file_says_what_it_is_and_can_be_read_in_one_sitting() {
         let lines = text.lines().count();
         if lines > LINES_MAX {
             wrong.push(format!("{name}: {lines} lines, at most {LINES_MAX}"));
-        }
-    }
-    report(wrong);
-}
-
-#[test]
-fn unsafe_code_stays_in_the_files_that_need_it() {
-    let mut wrong = Vec::new();
-    for (name, text) in sources(&["src", "storage/src", "bench", "tools"]) {
-        let code = product_code(&text);
-        let has = ["unsafe {", "unsafe fn", "unsafe impl"]
-            .iter()
-            .any(|w| code.contains(w));
-        if has && !UNSAFE_HOMES.iter().any(|h| name.starts_with(h)) {
-            wrong.push(name);
         }
     }
     report(wrong);

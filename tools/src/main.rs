@@ -1,5 +1,7 @@
 //! quoinctl, the command line of quoin. It has the commands of etcdctl, and some of its own.
 
+#![forbid(unsafe_code)]
+
 // This module comes first, because its macros apply only to the modules that follow it.
 #[macro_use]
 mod screen;

@@ -8,8 +8,6 @@
 //! counts. The rows about gRPC drive both sides with the same tool instead. With
 //! `--release`, another quoin is the peer of every row (`release`).
 
-#![forbid(unsafe_code)]
-
 mod background;
 pub mod chart;
 mod disk;

@@ -3,8 +3,6 @@
 //! `stream` drives any byte protocol over plain sockets; `quoin` and `redis` are such protocols.
 //! `etcd` uses its client library.
 
-#![forbid(unsafe_code)]
-
 pub mod blocking;
 #[cfg(feature = "etcd")]
 pub mod etcd;

@@ -8,8 +8,6 @@
 //!
 //! All calls follow an open loop: each has an intended start, from which its latency counts.
 
-#![forbid(unsafe_code)]
-
 #[cfg(feature = "etcd")]
 mod calls;
 #[cfg(feature = "etcd")]

@@ -4,8 +4,6 @@
 //! served and memory stays bounded. The rows `neighbour-…` of the comparison measure how long the
 //! neighbour waits. Both run these clients only against servers that they have started.
 
-#![forbid(unsafe_code)]
-
 pub mod calls;
 pub mod crowds;
 pub mod floods;

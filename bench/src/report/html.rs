@@ -1,7 +1,5 @@
 //! The result as a self-contained HTML page: it needs no network and no other file.
 
-#![forbid(unsafe_code)]
-
 use std::fmt::Write as _;
 
 use super::chart::{Chart, Series, escape, linear_ticks, log_ticks};

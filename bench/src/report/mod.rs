@@ -1,7 +1,5 @@
 //! The result of a run, and its output as a table, as JSON or as a page.
 
-#![forbid(unsafe_code)]
-
 pub mod chart;
 pub mod html;
 pub mod json;

@@ -3,6 +3,7 @@
 
 mod engine;
 #[cfg(feature = "lmdb")]
+#[expect(unsafe_code, reason = "LMDB maps its file")]
 mod lmdb;
 mod loaded;
 mod options;

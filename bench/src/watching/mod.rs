@@ -6,8 +6,6 @@
 //!
 //! An event that `n` watches receive counts as `n` deliveries, even if one frame contains them all.
 
-#![forbid(unsafe_code)]
-
 #[cfg(feature = "etcd")]
 mod etcd;
 mod event_checker;

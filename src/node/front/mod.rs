@@ -14,7 +14,6 @@
 //!
 //! The `gate` decodes and admits each request, and the `router` calls the part that serves it. Each part
 //! has a folder of its own and owns its state; the state of other parts is passed to its functions.
-#![forbid(unsafe_code)]
 
 mod access;
 mod audit;

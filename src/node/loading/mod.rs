@@ -6,7 +6,6 @@
 //! are probed until one finds a missing page. See docs/internals/decisions/cold-pages.md.
 //!
 //! A probe changes when work is done, and never its result.
-#![forbid(unsafe_code)]
 
 pub mod probes;
 

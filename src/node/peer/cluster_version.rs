@@ -4,7 +4,6 @@
 //! The cluster version lets members of different releases work together while a cluster is
 //! upgraded: a feature that older releases do not understand is used only when the cluster version
 //! is at least the one that added it. Members that do not support the cluster version are refused.
-#![forbid(unsafe_code)]
 
 use crate::apply::{Failure, member_record, version_floor};
 use crate::etcd::Member;

@@ -20,7 +20,6 @@
 //!
 //! Two rules follow from the order of the steps: only durable entries are applied, and a response
 //! leaves only after the transaction that contains its write is published.
-#![forbid(unsafe_code)]
 
 mod applier;
 mod auto_compact;

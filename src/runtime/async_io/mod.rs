@@ -7,6 +7,7 @@
 
 pub mod executor;
 mod reactor;
+#[expect(unsafe_code, reason = "io_uring")]
 mod ring;
 pub mod socket;
 pub mod task;

@@ -2,8 +2,6 @@
 //!
 //! Workers add records to the `queue`, and the `writer` moves them to the `current` file.
 
-#![forbid(unsafe_code)]
-
 mod current;
 pub(super) mod queue;
 pub(super) mod writer;

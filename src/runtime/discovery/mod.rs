@@ -3,7 +3,6 @@
 //!
 //! This happens once. The data directory then lists the members, so later starts need neither the
 //! DNS nor the service, nor `--initial-cluster`.
-#![forbid(unsafe_code)]
 
 mod dns;
 mod registry;

@@ -4,8 +4,6 @@
 //! by the limits of all groups above it, so the lowest one counts. A file that is missing or cannot
 //! be parsed sets no limit. Cpusets need no reading: the kernel applies them to the affinity mask.
 
-#![forbid(unsafe_code)]
-
 use std::path::{Path, PathBuf};
 
 /// The limits of the control groups of a process.

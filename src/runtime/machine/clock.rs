@@ -1,8 +1,6 @@
 //! Monotonic time in nanoseconds since the start of the process, as fronts and the replica receive
 //! it.
 
-#![forbid(unsafe_code)]
-
 use std::time::Instant;
 
 /// The monotonic clock. All copies show the same time.

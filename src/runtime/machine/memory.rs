@@ -1,7 +1,5 @@
 //! Finds out how much memory the server may use, and chooses the budgets for it.
 
-#![forbid(unsafe_code)]
-
 use crate::limits::{self, MemoryPlan};
 use crate::runtime::machine::cgroup::{self, CgroupLimits};
 use crate::runtime::machine::os;

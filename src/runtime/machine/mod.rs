@@ -3,7 +3,9 @@
 pub mod cgroup;
 pub mod clock;
 pub mod memory;
+#[expect(unsafe_code, reason = "system calls")]
 pub mod os;
 pub mod process;
+#[expect(unsafe_code, reason = "a signal handler, and calls of jemalloc")]
 pub mod sampling;
 pub mod spawn;

@@ -1,7 +1,5 @@
 //! Metrics that the kernel provides about this process.
 
-#![forbid(unsafe_code)]
-
 use crate::etcd::http::put_metric;
 use crate::runtime::machine::os;
 use std::collections::BTreeMap;

@@ -1,7 +1,5 @@
 //! Starts threads.
 
-#![forbid(unsafe_code)]
-
 use crate::runtime::machine::os;
 use crate::start_error::StartError;
 use std::thread;

@@ -5,8 +5,6 @@
 //! the bytes, and `tls` encrypts them. Above them, `routes` answers the HTTP requests that are not gRPC
 //! (JSON, metrics and health), and `connection` and `front_context` connect all with the worker's front.
 
-#![forbid(unsafe_code)]
-
 pub mod accept;
 pub mod access;
 pub mod client_log;

@@ -6,8 +6,6 @@
 //! `overview_page` writes the state of the cluster, from the members' `reports`. `notify` tells the
 //! service manager, and `tracing` a collector of traces.
 
-#![forbid(unsafe_code)]
-
 mod access_metrics;
 mod audit_metrics;
 mod call_metrics;

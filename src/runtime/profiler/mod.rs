@@ -3,8 +3,6 @@
 //! `processor` and `heap` collect stacks, and `format` names their functions and encodes them.
 //! docs/internals/decisions/profiles.md gives the reasons for the design.
 
-#![forbid(unsafe_code)]
-
 mod format;
 mod heap;
 mod processor;

@@ -1,8 +1,6 @@
 //! Opens everything that a server needs: the data directory, the listening sockets, and the state of
 //! the member. `threads` then starts its threads.
 
-#![forbid(unsafe_code)]
-
 pub mod exposure;
 mod member;
 mod requirements;

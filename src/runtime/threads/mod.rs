@@ -3,8 +3,6 @@
 //! A `worker` runs the event loop of a front, the replica or both. `log_thread` and `checkpoint_thread`
 //! write to the disk, and `scrub_thread` reads all pages in the background.
 
-#![forbid(unsafe_code)]
-
 pub mod audit_threads;
 pub mod checkpoint_thread;
 mod core_share;

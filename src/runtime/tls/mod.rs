@@ -5,8 +5,6 @@
 //! `trust` checks the certificate of the other end. `network::tls` and `peers::stream` run the
 //! sessions; `hello` and `transcript` make them accept any name for the server.
 
-#![forbid(unsafe_code)]
-
 mod automatic;
 mod closer;
 mod context;

@@ -15,8 +15,6 @@
 //!    result to [`LogWriter::add_spare`]. Without a spare, the writer has to create a segment
 //!    itself during a `flush`.
 
-#![forbid(unsafe_code)]
-
 mod api;
 mod batch;
 mod check;

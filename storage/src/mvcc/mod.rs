@@ -14,7 +14,6 @@
 //!
 //! A [`View`] reads, a [`WriteTxn`] makes one revision, [`compact`] and a [`Purger`] remove old
 //! history. All are generic over the tree, and perform no I/O of their own.
-#![forbid(unsafe_code)]
 
 mod check;
 mod compact;

@@ -3,7 +3,6 @@
 //! The writer loads the whole of each page that it is about to copy. Its search therefore does not
 //! wait for memory, and most of the remaining cost is mispredicted jumps. This binary search
 //! compares eight bytes of each key as a number, and chooses the next half without a jump.
-#![forbid(unsafe_code)]
 
 use super::cast::prefetch;
 use super::format::KEY_RUN;

@@ -1,5 +1,4 @@
 //! Building cells.
-#![forbid(unsafe_code)]
 
 use super::format::{
     BRANCH_CELL_HEADER, COUNTED, KEY_INLINE_MAX, KEY_PREFIX, KEY_RUN, LEAF_CELL_HEADER, VALUE_RUN,

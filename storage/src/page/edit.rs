@@ -1,5 +1,4 @@
 //! Changing a page. The caller must own the page: no reader may see it.
-#![forbid(unsafe_code)]
 
 use super::cast::{as_bytes, page_mut, page_ref};
 use super::format::{

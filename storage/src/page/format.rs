@@ -1,5 +1,4 @@
 //! The sizes, limits and flags of the page format.
-#![forbid(unsafe_code)]
 
 /// Size of a page.
 pub const PAGE_SIZE: usize = 4096;

@@ -1,5 +1,4 @@
 //! Page ids, and ranges of them.
-#![forbid(unsafe_code)]
 
 use super::format::PAGE_SIZE;
 use std::fmt;

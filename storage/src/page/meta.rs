@@ -17,7 +17,6 @@
 //! 1164 zeros
 //! 4092 u32      CRC32 of bytes 0 to 4092
 //! ```
-#![forbid(unsafe_code)]
 
 use super::format::{LEVEL_MAX, PAGE_SIZE, PageBytes, RUN_BYTES};
 use super::id::PageId;

@@ -8,6 +8,7 @@
 //! This module deals only with the bytes of single pages; `tree` links pages together.
 
 mod bisect;
+#[expect(unsafe_code, reason = "reads pages in place")]
 mod cast;
 mod cell;
 mod edit;

@@ -1,5 +1,4 @@
 //! Pointers to pages, as cells and meta pages store them.
-#![forbid(unsafe_code)]
 
 use super::format::{BRANCH_CELL_HEADER, PAGE_SIZE, RUN_BYTES};
 use super::id::{PageId, PageRange};

@@ -6,7 +6,6 @@
 //! interpolating between them, and uses binary search only for the cells that remain after a few
 //! guesses. A guess only chooses where to compare: the comparisons alone decide the result,
 //! whatever the keys are like.
-#![forbid(unsafe_code)]
 
 use super::cast::prefetch;
 use super::format::{KEY_RUN, PAGE_SIZE, RUN_BYTES};

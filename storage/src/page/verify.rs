@@ -1,5 +1,4 @@
 //! Validation of pages read from disk: a page that passes can be changed without further checks.
-#![forbid(unsafe_code)]
 
 use super::format::{
     BRANCH, BRANCH_CELL_HEADER, COUNTED, KEY_INLINE_MAX, KEY_PREFIX, KEY_RUN, LEAF,

@@ -3,7 +3,6 @@
 //!
 //! Writing and reading a snapshot each take one pass over the data, with bounded memory. The length
 //! is known before the first event is read, because the store records the total size of its events.
-#![forbid(unsafe_code)]
 
 mod auth_copy;
 mod encode;

@@ -1,5 +1,4 @@
 //! The checker for a whole tree file.
-#![forbid(unsafe_code)]
 
 use super::api::{TREES, TreeError, TreeId};
 use super::open::{DurableState, TreeHandle, open_shared};

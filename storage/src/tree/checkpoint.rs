@@ -7,7 +7,6 @@
 //! 3. The pages are written in the order of their numbers, many consecutive pages at a time.
 //! 4. A sync.
 //! 5. One meta page and a sync, then the other meta page and a sync.
-#![forbid(unsafe_code)]
 
 use super::api::TreeError;
 use super::memory::Frames;

@@ -1,5 +1,4 @@
 //! The space that entries take in a tree file.
-#![forbid(unsafe_code)]
 
 use crate::page::{KEY_INLINE_MAX, LEAF_CELL_HEADER, PAGE_SIZE, Run, VALUE_INLINE_MAX};
 

@@ -1,5 +1,4 @@
 //! Reads a tree file page by page, damaged pages included, for the offline inspector.
-#![forbid(unsafe_code)]
 
 use super::api::TreeError;
 use super::check::open_existing;

@@ -15,6 +15,7 @@ mod checkpoint;
 mod edit;
 mod entry_size;
 mod inspect;
+#[expect(unsafe_code, reason = "pages that threads share")]
 mod memory;
 #[cfg(any(test, feature = "sim"))]
 pub mod model;

@@ -1,5 +1,4 @@
 //! An in-memory model of the tree, for tests of the layers above it.
-#![forbid(unsafe_code)]
 
 use super::{Interval, ScanMode, TREES, TreeError, TreeId, TreeRead, TreeWrite};
 use std::collections::BTreeMap;

@@ -1,5 +1,4 @@
 //! Creating and opening a tree file.
-#![forbid(unsafe_code)]
 
 use super::api::{TREES, TreeError};
 use super::edit::TreeEditor;

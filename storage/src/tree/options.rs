@@ -1,5 +1,4 @@
 //! Options of a tree file.
-#![forbid(unsafe_code)]
 
 use crate::page::PAGE_SIZE;
 

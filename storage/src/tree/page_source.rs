@@ -1,5 +1,4 @@
 //! The source of a tree's pages: a snapshot, or the writer.
-#![forbid(unsafe_code)]
 
 use super::api::TreeError;
 use super::memory::Frames;

@@ -3,7 +3,6 @@
 //! A read through the map blocks its thread if the page is not in memory. A [`Probe`] reads the same
 //! trees, but fails at such a page, and records it. Its result is only a hint: the kernel may evict a
 //! page at any time.
-#![forbid(unsafe_code)]
 
 use super::api::{Interval, ScanMode, TreeError, TreeId, TreeRead};
 use super::edit::{MOVED_LEN_MAX, PACK_LEAVES};

@@ -1,5 +1,4 @@
 //! Reading a tree: one set of functions for snapshots and for the open transaction.
-#![forbid(unsafe_code)]
 
 use super::api::{Interval, ScanMode, TreeError};
 use super::page_source::{Link, PageSource, child_link, child_page, key_of, root_page, value_of};

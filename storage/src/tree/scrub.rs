@@ -3,7 +3,6 @@
 //!
 //! Requests check only the pages that they read, and read them from the page cache. A scrub reads all
 //! pages, from the device. Damage that it finds is never read again, even if the cache has good bytes.
-#![forbid(unsafe_code)]
 
 use super::api::{TREES, TreeError, TreeId};
 use super::memory::{Medium, PinnedPages, Snapshot, Stored, as_page};

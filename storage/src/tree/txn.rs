@@ -1,5 +1,4 @@
 //! The open transaction.
-#![forbid(unsafe_code)]
 
 use super::api::{Interval, ScanMode, TreeError, TreeId, TreeRead, TreeWrite};
 use super::memory::FrameOwner;

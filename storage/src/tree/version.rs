@@ -1,5 +1,4 @@
 //! The numbers of published states.
-#![forbid(unsafe_code)]
 
 /// The number of a published state: 1 when the file is opened, and higher after each publication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]

@@ -1,5 +1,4 @@
 //! The writer: commits, publishes, starts checkpoints, and reclaims retired pages.
-#![forbid(unsafe_code)]
 
 use super::api::{TREES, TreeError};
 use super::checkpoint::{CheckpointDone, CheckpointJob, CheckpointPlan, MetaPagesWritten};

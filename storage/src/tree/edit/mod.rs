@@ -2,7 +2,6 @@
 //!
 //! Published pages never change. The [`TreeEditor`] copies every page on the path to an entry
 //! before it changes the entry, then splits or merges pages as needed.
-#![forbid(unsafe_code)]
 
 mod buffering;
 mod commit;

@@ -5,7 +5,6 @@
 //! that no checkpoint includes yet is *unflushed*. A retired page that was unflushed waits only for
 //! readers. Any other retired page also waits until both meta pages belong to checkpoints that
 //! began after it was retired.
-#![forbid(unsafe_code)]
 
 use super::free_pages::FreePages;
 use super::page_set::PageSet;

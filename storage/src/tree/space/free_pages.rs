@@ -2,7 +2,6 @@
 //! for them.
 //!
 //! A free page without blocks costs nothing: it is a hole in the file, or lies beyond its end.
-#![forbid(unsafe_code)]
 
 use super::page_set::PageSet;
 use super::zones::{LARGEST_CLASS_PAGES, Zones};

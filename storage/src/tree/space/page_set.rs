@@ -1,5 +1,4 @@
 //! Sets of pages, as bitmaps.
-#![forbid(unsafe_code)]
 
 use crate::page::{PageId, PageRange};
 

@@ -1,5 +1,4 @@
 //! Disk space reserved in a separate file, for checkpoints on a full disk.
-#![forbid(unsafe_code)]
 
 use crate::disk::{Disk, DiskError, PageFile, SpareFile};
 use crate::page::PAGE_SIZE;

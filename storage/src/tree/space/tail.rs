@@ -3,7 +3,6 @@
 //!
 //! A large file may reach its size limit although many pages are free, but only in short runs. Each
 //! checkpoint still needs a long run for its bitmap, and so may a value that is already in the log.
-#![forbid(unsafe_code)]
 
 use super::page_set::PageSet;
 use crate::page::{PageId, PageRange};

@@ -1,6 +1,5 @@
 //! Divides a file into zones, grouped by the longest free run in each, so that finding a run needs
 //! no search through the whole file, however large it is and however short the runs are.
-#![forbid(unsafe_code)]
 
 use crate::page::{PageId, PageRange};
 
