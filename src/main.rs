@@ -1,10 +1,10 @@
 //! quoin: the server.
 
-use quoin::config::{self, Command};
-use quoin::logger;
-use quoin::runtime::server;
-use quoin::troubleshooting;
-use quoin::version;
+use quoin_data::troubleshooting;
+use quoin_server::config::{self, Command};
+use quoin_server::logger;
+use quoin_server::runtime::server;
+use quoin_server::version;
 use std::process::ExitCode;
 
 /// The commit that the program was built from. `QUOIN_GIT_SHA` names it for sources without git.

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quoin::client::{Account, BlockingClient, ClientOptions, Security, TlsOptions};
-use quoin::transport::{
+use quoin_client::{Account, BlockingClient, ClientOptions, Security, TlsOptions};
+use quoin_transport::{
     AsyncStream, BlockingStream, Connector, Endpoint, Location, Protocol, Session,
     with_default_scheme,
 };

@@ -5,9 +5,9 @@ use std::io::{self, IsTerminal, Read};
 use std::sync::Arc;
 use std::time::Instant;
 
-use quoin::client::{Account, ClientError, ConnectionLogin};
-use quoin::transport::BlockingStream;
-use quoin::wire::{self, Decoded, Features, FrameDecoder, Reply};
+use quoin_client::{Account, ClientError, ConnectionLogin};
+use quoin_protocol::wire::{self, Decoded, Features, FrameDecoder, Reply};
+use quoin_transport::BlockingStream;
 
 /// The id of logins; no slot of a request has it.
 pub const LOGIN_ID: u64 = u64::MAX;
@@ -97,10 +97,9 @@ pub fn log_in(
             break;
         }
         let reply = read_reply(&exchange(stream, &out)?);
-        let is_refused = reply
-            .as_ref()
-            .err()
-            .is_some_and(|error| error.auth_error() != Some(quoin::api::AuthError::NotEnabled));
+        let is_refused = reply.as_ref().err().is_some_and(|error| {
+            error.auth_error() != Some(quoin_protocol::api::AuthError::NotEnabled)
+        });
         login.record_reply(reply, Instant::now());
         if is_refused && let Some(error) = login.record_refusal() {
             return Err(format!("--user: {}", error.root()));

@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 
-use quoin::transport::BlockingStream;
+use quoin_transport::BlockingStream;
 
 /// A socket, with the bytes that it has not accepted yet, and those that wait to be processed.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use super::{
     BlockingWatchStream, ClientError, ClientResponse, LeaseKeeper, LeaseLost, PendingRequest,
     WatchStream,
 };
-use crate::wire::HelloStatus;
+use quoin_protocol::wire::HelloStatus;
 
 // A re-export cannot be deprecated, but programs cannot import variants through a type alias.
 #[doc(hidden)]

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::raw::ConnectionError;
-use crate::api::{self, AuthError};
-use crate::transport::TlsRefusal;
-use crate::wire::{HelloStatus, Malformed, Refusal, Unencodable};
+use quoin_protocol::api::{self, AuthError};
+use quoin_protocol::wire::{HelloStatus, Malformed, Refusal, Unencodable};
+use quoin_transport::TlsRefusal;
 
 /// Why a request has no response. Cheap to clone, because one broken connection fails many
 /// requests.

@@ -6,7 +6,7 @@
 //! [`super::BlockingClient`] are built on it.
 //!
 //! ```
-//! # use quoin::{api, client::raw};
+//! # use {quoin_client::raw, quoin_protocol::api};
 //! # fn moves_bytes(mut socket: std::net::TcpStream) -> Result<(), Box<dyn std::error::Error>> {
 //! use std::io::{Read, Write};
 //! let mut connection = raw::Connection::new(raw::Options::default());
@@ -27,8 +27,8 @@
 
 use std::fmt;
 
-use crate::api::{Header, Request, WatchRequest};
-use crate::wire::{
+use quoin_protocol::api::{Header, Request, WatchRequest};
+use quoin_protocol::wire::{
     self, Decoded, FRAME_HEADER_BYTES, Features, FrameDecoder, HelloStatus, Login, Malformed,
     Reply, SERVER_PREAMBLE_BYTES, ServerHello, Unencodable,
 };

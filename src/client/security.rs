@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::shared::{Account, Credentials};
-use crate::transport::Connector;
+use quoin_transport::Connector;
 
 /// How a client protects its connections, and as which user it acts; see
 /// [`super::Client::with_security`]. The default is no protection and no user. With the feature `tls`,
@@ -26,10 +26,11 @@ impl Security {
     /// servers that have authentication disabled or do not support it, and while it is being enabled.
     ///
     /// With a wrong password, requests fail and watches end with
-    /// [`AuthError::LoginFailed`](crate::api::AuthError::LoginFailed). Later calls try the password again, but
+    /// [`AuthError::LoginFailed`](quoin_protocol::api::AuthError::LoginFailed). Later calls try the password again, but
     /// only after a pause that grows from 1 to 32 seconds.
     ///
     /// ```no_run
+    /// # mod quoin { pub use {quoin_client as client, quoin_protocol::api}; }
     /// use quoin::api::AuthError;
     /// use quoin::client::{BlockingClient, ClientOptions, Security};
     /// let security = Security::default().with_user("shop", "password of the shop");

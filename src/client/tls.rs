@@ -4,9 +4,9 @@ use std::io;
 use std::path::PathBuf;
 
 use super::Security;
-use crate::tls::pem::Source;
-use crate::tls::{DialSettings, Dialler};
-use crate::transport::Connector;
+use quoin_transport::Connector;
+use quoin_transport::tls::pem::Source;
+use quoin_transport::tls::{DialSettings, Dialler};
 
 /// What a client trusts, and how it shows who it is. By default it trusts the authorities of the
 /// system, and has no certificate.
@@ -15,6 +15,7 @@ use crate::transport::Connector;
 /// not match, the client logs a warning and keeps the previous ones.
 ///
 /// ```no_run
+/// # mod quoin { pub use {quoin_client as client, quoin_protocol::api}; }
 /// # fn connects() -> Result<(), Box<dyn std::error::Error>> {
 /// use quoin::client::{BlockingClient, ClientOptions, Security, TlsOptions};
 /// let tls = TlsOptions::default()

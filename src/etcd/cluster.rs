@@ -6,7 +6,7 @@ use super::request::DecodeError;
 use super::response::put_response;
 use super::status::{Code, Status};
 use super::url;
-use crate::api::Header;
+use quoin_protocol::api::Header;
 
 /// The numbers of quoin's own fields in a member; etcd is unlikely to ever use them.
 const SUPPORTED_VERSION: u32 = 1000;
@@ -269,7 +269,7 @@ pub fn members_page(members: &[Member]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::tests::{SHORT_HEADER as HEADER, written};
+    use crate::tests::{SHORT_HEADER as HEADER, written};
 
     #[test]
     fn a_member_is_listed_without_a_revision() {

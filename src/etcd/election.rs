@@ -5,7 +5,7 @@ use super::pb::{Fields, Malformed, put_bytes, put_i64, put_message};
 use super::request::DecodeError;
 use super::response::{put_kv, put_response};
 use super::status::{Code, Status};
-use crate::api::{AuthError, Error, Header, KeyValue};
+use quoin_protocol::api::{AuthError, Error, Header, KeyValue};
 
 /// A request of the Lock or Election service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -230,7 +230,7 @@ pub fn encode_leader_response(header: &Header, kv: &KeyValue<'_>, out: &mut Vec<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::tests::{SHORT_HEADER as HEADER, SHORT_HEADER_BYTES, written};
+    use crate::tests::{SHORT_HEADER as HEADER, SHORT_HEADER_BYTES, written};
 
     #[test]
     fn requests_are_read() {

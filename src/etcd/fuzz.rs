@@ -4,7 +4,7 @@ use super::election::{self, ElectionRequest};
 use super::frames::FrameInspector;
 use super::json::{Splitter, put_json, schema::GATEWAY_CALLS, schema::GatewayCall, to_protobuf};
 use super::{Method, decode, gzip, hash, http, maintenance, member, message, pb, timeout, watch};
-use crate::api::{Header, Request, RequestOp, TxnRequest, WatchRequest};
+use quoin_protocol::api::{Header, Request, RequestOp, TxnRequest, WatchRequest};
 
 /// The longest message.
 const MESSAGE_MAX: usize = 1 << 20;

@@ -3,7 +3,7 @@
 use super::pb::{Malformed, begin_message, put_bytes, put_i64, put_u64};
 use super::request::numbers;
 use super::response::put_response;
-use crate::api::Header;
+use quoin_protocol::api::Header;
 
 /// The bucket in which etcd stores events; the hash begins with its name.
 const BUCKET: &[u8] = b"key";

@@ -459,7 +459,7 @@ pub fn put_metric(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::Method;
+    use crate::Method;
 
     #[test]
     fn paths_lead_where_etcds_do() {

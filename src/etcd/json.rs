@@ -14,7 +14,7 @@ pub use split::Splitter;
 pub use stream_writer::JsonStreamWriter;
 pub use write::{put_json, quoted};
 
-use crate::etcd::pb::{put_bytes, put_element, put_u64, put_varint};
+use crate::pb::{put_bytes, put_element, put_u64, put_varint};
 use base64::Engine as _;
 use base64::alphabet::{Alphabet, STANDARD as PLAIN, URL_SAFE};
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig};
@@ -228,7 +228,7 @@ fn decode_base64(text: &str) -> Option<Vec<u8>> {
 mod tests {
     use super::schema::GATEWAY_CALLS;
     use super::*;
-    use crate::etcd::decode;
+    use crate::decode;
 
     fn path(name: &str) -> &'static schema::GatewayCall {
         GATEWAY_CALLS
@@ -273,7 +273,7 @@ mod tests {
         let put = |text: String| -> Result<(Vec<u8>, i64), String> {
             let message = to_protobuf(fields, text.as_bytes())?;
             match decode(*method, &message).unwrap().unwrap().request {
-                crate::api::Request::Put(put) => Ok((put.key.to_vec(), put.lease)),
+                quoin_protocol::api::Request::Put(put) => Ok((put.key.to_vec(), put.lease)),
                 other => panic!("{other:?}"),
             }
         };

@@ -7,7 +7,7 @@ use super::pb::{self, Fields, put_bytes, put_u64};
 use super::request::{DecodeError, numbers};
 use super::response::put_response;
 use super::status::{Code, Status};
-use crate::api::{Alarm, Header};
+use quoin_protocol::api::{Alarm, Header};
 
 /// The state of this member from which calls are answered.
 #[derive(Debug, Clone, Copy)]

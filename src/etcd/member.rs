@@ -4,7 +4,7 @@ use super::pb::{Fields, Malformed, put_bool, put_bytes, put_i64, put_message, pu
 use super::request::DecodeError;
 use super::response::put_response;
 use super::status::{Code, Status};
-use crate::api::{Alarm, AlarmKind, Header};
+use quoin_protocol::api::{Alarm, AlarmKind, Header};
 
 /// The etcd release whose API this server implements. Clients use it to find out which features
 /// exist.
@@ -165,7 +165,7 @@ pub fn encode_health_list(out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::etcd::tests::{SHORT_HEADER as HEADER, SHORT_HEADER_BYTES, written};
+    use crate::tests::{SHORT_HEADER as HEADER, SHORT_HEADER_BYTES, written};
 
     #[test]
     fn health_is_told_of_the_whole_server_alone() {

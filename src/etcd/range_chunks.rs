@@ -6,7 +6,7 @@ use super::message;
 use super::pb::{begin_message, bytes_field_len, put_bool, put_i64, put_message, varint_bytes};
 use super::response::{TooLong, kv_bytes, put_header, put_kv};
 use super::status::{Code, Status};
-use crate::api::{Header, KeyValue, RangeRequest, RangeSummary, SortOrder, SortTarget};
+use quoin_protocol::api::{Header, KeyValue, RangeRequest, RangeSummary, SortOrder, SortTarget};
 
 /// The longest message that etcd's clients accept.
 const MESSAGE_BYTES_MAX: u64 = i32::MAX as u64;
@@ -133,8 +133,8 @@ pub fn range_stream_error(range: &RangeRequest<'_>) -> Option<Status> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{KvSink, OwnedKeyValue, RangeResponse, Response};
-    use crate::etcd::{RangeEncoder, encode_response};
+    use crate::{RangeEncoder, encode_response};
+    use quoin_protocol::api::{KvSink, OwnedKeyValue, RangeResponse, Response};
 
     const HEADER: Header = Header {
         cluster_id: 1,

@@ -7,7 +7,7 @@
 use super::method::Method;
 use super::pb::{self, Fields, Malformed, Value};
 use super::status::{Code, Status};
-use crate::api::{
+use quoin_protocol::api::{
     AlarmAction, AlarmKind, AlarmRequest, CompactRequest, Compare, CompareResult, CompareTarget,
     DeleteRangeRequest, Error, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest,
     LeaseTimeToLiveRequest, PutRequest, RangeRequest, Request, RequestOp, SortOrder, SortTarget,

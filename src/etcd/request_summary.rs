@@ -1,6 +1,6 @@
 //! Describes requests as in etcd's log: keys in quotes, and only the length of values.
 
-use crate::api::{
+use quoin_protocol::api::{
     Compare, CompareTarget, DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp,
     SortOrder, SortTarget, TxnRequest,
 };

@@ -5,7 +5,9 @@ use super::pb::{
     self, begin_message, bytes_field_len, i64_field_len, put_bytes, put_element, put_i64,
     put_message,
 };
-use crate::api::{AlarmKind, Header, KeyValue, KvSink, OwnedKeyValue, RangeSummary, Response};
+use quoin_protocol::api::{
+    AlarmKind, Header, KeyValue, KvSink, OwnedKeyValue, RangeSummary, Response,
+};
 
 /// Appends the response to a request.
 pub fn encode_response(header: &Header, response: &Response, out: &mut Vec<u8>) {

@@ -1,6 +1,6 @@
 //! The status of a failed call in gRPC: a code and a text.
 
-use crate::api::{AuthError, Error};
+use quoin_protocol::api::{AuthError, Error};
 use std::borrow::Cow;
 
 /// gRPC's status codes.
@@ -113,9 +113,8 @@ impl From<AuthError> for Status {
             AuthError::InvalidToken => Code::Unauthenticated,
             AuthError::PermissionDenied => Code::PermissionDenied,
             AuthError::StoreFull => Code::ResourceExhausted,
-            AuthError::NoPassword | AuthError::VerifyOnly | AuthError::PasswordTooLong => {
-                Code::Unknown
-            }
+            // A test lists these.
+            _ => Code::Unknown,
         };
         Status::new(code, error.message())
     }
@@ -153,7 +152,7 @@ pub fn code_of(error: Error) -> Code {
 #[cfg(test)]
 mod tests {
     use super::{Code, Status};
-    use crate::api::Error;
+    use quoin_protocol::api::{AuthError, Error};
 
     #[test]
     fn codes_are_those_of_etcd() {
@@ -171,5 +170,13 @@ mod tests {
     fn texts_are_escaped() {
         let status = Status::new(Code::Internal, "100 %\n\u{e4}");
         assert_eq!(status.percent_encoded(), "100 %25%0A%C3%A4");
+    }
+
+    #[test]
+    fn no_error_about_users_lacks_a_code_by_accident() {
+        let mut unknown = AuthError::ALL.to_vec();
+        unknown.retain(|error| Status::from(*error).code == Code::Unknown);
+        use AuthError::{NoPassword, PasswordTooLong, VerifyOnly};
+        assert_eq!(unknown, [NoPassword, VerifyOnly, PasswordTooLong]);
     }
 }

@@ -3,7 +3,7 @@
 
 use super::pb::{self, Fields, Malformed, Value, put_bool, put_bytes, put_i64, put_message};
 use super::response::{put_kv, put_response};
-use crate::api::{Event, EventKind, Header, WatchCreate, WatchRequest};
+use quoin_protocol::api::{Event, EventKind, Header, WatchCreate, WatchRequest};
 
 /// Decodes a request on a watch stream; `None` if it has no content.
 pub fn decode_watch(message: &[u8]) -> Result<Option<WatchRequest<'_>>, Malformed> {
@@ -145,8 +145,8 @@ pub fn encode_events(header: &Header, watch: i64, fragment: bool, block: &[u8], 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::KeyValue;
-    use crate::etcd::tests::{self, SHORT_HEADER as HEADER, SHORT_HEADER_BYTES};
+    use crate::tests::{self, SHORT_HEADER as HEADER, SHORT_HEADER_BYTES};
+    use quoin_protocol::api::KeyValue;
 
     /// Returns the fields after the header of a message.
     fn written(write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {

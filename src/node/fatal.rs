@@ -1,14 +1,14 @@
 //! The reasons for which the replica stops its process.
 
-use crate::propose::command::CommandError;
-use crate::wire::Malformed;
+use quoin_protocol::wire::Malformed;
+use quoin_state::command::CommandError;
 use std::fmt;
 
 /// Why the member cannot continue.
 #[derive(Debug)]
 pub enum Fatal {
     /// The store failed or is damaged.
-    Store(crate::apply::Failure),
+    Store(quoin_state::apply::Failure),
     /// A committed entry cannot be decoded.
     Entry {
         /// The index of the entry.

@@ -3,9 +3,9 @@
 //! The caller provides the thread, the queue and the clock, and the disk is behind the log's own
 //! interface, so the simulator runs the same code.
 
-use crate::limits;
-use crate::node::messages::{AppendRequest, LogEntry, LogRetention, ReplicaInput};
-use crate::propose::command::{BATCH_HEADER, COMMAND_HEADER};
+use crate::messages::{AppendRequest, LogEntry, LogRetention, ReplicaInput};
+use quoin_state::command::{BATCH_HEADER, COMMAND_HEADER};
+use quoin_state::limits;
 use quoin_storage::log::{ENTRY_BYTES_MAX, LogError, LogSize, LogWriter, ReadJob, Spare, SpareJob};
 use std::collections::VecDeque;
 

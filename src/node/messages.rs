@@ -1,18 +1,18 @@
 //! The inputs and outputs of fronts and of the replica.
 
 use super::fatal::Fatal;
-use crate::api::Error;
-use crate::auth::passwords::PasswordResult;
+use crate::cluster::context::CallId;
 use crate::consensus::{MemberChange, RaftMessage};
-use crate::etcd::cluster::{MemberRefusal, MemberRequest};
-use crate::node::cluster::context::CallId;
-use crate::propose::MemberRun;
-use crate::propose::command::{BatchId, EncodedBatch};
+use crate::login::passwords::PasswordResult;
 use crate::propose::waiters::WaiterId;
 use bytes::Bytes;
+use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
+use quoin_protocol::api::Error;
+use quoin_state::command::MemberRun;
+use quoin_state::command::{BatchId, EncodedBatch};
 use quoin_storage::mvcc::Revision;
 
-pub use crate::apply::Outcome;
+pub use quoin_state::apply::Outcome;
 
 pub use crate::consensus::{AppendRequest, LogEntry};
 pub use crate::propose::FrontId;
@@ -395,7 +395,7 @@ pub enum FrontInput {
     /// The password thread has finished the job that was begun last.
     Password(PasswordResult),
     /// The search of the audit log that was begun last has this result, or has failed for this reason.
-    AuditPage(Box<Result<crate::audit::Page, String>>),
+    AuditPage(Box<Result<quoin_state::audit::Page, String>>),
     /// From the worker: time has passed, so check the deadlines.
     Tick,
     /// The load of pages that was begun last has ended; `false` if a page could not be read.

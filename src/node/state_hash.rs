@@ -15,7 +15,7 @@
 //! The progress of the purge differs between members, so everything that depends on it is left out:
 //! two kinds of state, and the purge position and the size in [`Meta`].
 
-use crate::etcd::hash::Hasher;
+use quoin_etcd::hash::Hasher;
 use quoin_storage::mvcc::state::StateKind;
 use quoin_storage::mvcc::{Error, Meta};
 use quoin_storage::tree::{Interval, TreeId, TreeRead};

@@ -14,7 +14,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{timeout, timeout_at};
 
 use super::{AsyncStream, Connector, Endpoint, Location, Protocol, TlsRefusal};
-use crate::etcd::message::{self, PREFIX_BYTES, Parsed};
+use quoin_etcd::message::{self, PREFIX_BYTES, Parsed};
 
 /// The longest message that is accepted.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;

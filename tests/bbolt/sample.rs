@@ -2,11 +2,11 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quoin::apply::{self, replicated_limits::LEASE_TTL_MAX_S};
-use quoin::data_dir::convert::{self, NewStore};
-use quoin::data_dir::restore::{RestoreError, RestoreOptions};
-use quoin::data_dir::{DataDir, Identity, TREE};
-use quoin::etcd_file::{EtcdFile, FileError, fuzz::fuzz_file};
+use quoin_data::data_dir::convert::{self, NewStore};
+use quoin_data::data_dir::restore::{RestoreError, RestoreOptions};
+use quoin_data::data_dir::{DataDir, Identity, TREE};
+use quoin_data::etcd_file::{EtcdFile, FileError, fuzz::fuzz_file};
+use quoin_state::apply::{self, replicated_limits::LEASE_TTL_MAX_S};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::{Event, Meta, Revision};
 use quoin_storage::tree;

@@ -7,7 +7,7 @@
 use crate::server::ports::free_address;
 use crate::server::{Server, rounds_and_seed, runtime};
 use etcd_client::{Client, Compare, CompareOp, GetOptions, Txn, TxnOp, WatchOptions};
-use quoin::rng::Rng;
+use quoin_state::rng::Rng;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;

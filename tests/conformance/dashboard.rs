@@ -30,7 +30,7 @@ fn files_are_served_with_their_type_and_a_strict_policy() {
     let server = start();
     let url = format!("http://{}/ui", server.address);
     assert_eq!(logged_urls(&server), [url]);
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/dashboard/page");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/server/dashboard/page");
     for (path, file, kind) in [
         ("/ui/", "index.html", "text/html; charset=utf-8"),
         ("/ui/app.js?1", "app.js", "text/javascript; charset=utf-8"),

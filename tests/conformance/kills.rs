@@ -7,7 +7,7 @@
 use crate::programs::{ClientProcess, go_clients, number};
 use crate::server::ports::free_address;
 use crate::server::{Server, flags_of_round, rounds_and_seed};
-use quoin::rng::Rng;
+use quoin_state::rng::Rng;
 use std::thread;
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use super::raw::{
 use super::start;
 use bytes::Bytes;
 use h2::client::{Builder, SendRequest};
-use quoin::limits;
+use quoin_state::limits;
 use std::net::SocketAddr;
 
 /// Number of pairs, and the size of each value.

@@ -5,7 +5,7 @@ use super::raw::{
     fields, framed, messages, put, run,
 };
 use super::server::Server;
-use quoin::data_dir::restore::{self, RestoreOptions};
+use quoin_data::data_dir::restore::{self, RestoreOptions};
 use quoin_storage::snapshot::{SnapshotReader, SnapshotRecord};
 
 /// Returns the blobs of the stream, each with the number of remaining bytes that it reports.

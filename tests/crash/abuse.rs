@@ -208,12 +208,12 @@ fn no_request_is_too_large_for_the_log() {
             Ok((_, _, Response::Written)) => false,
             Ok((_, _, Response::Refused(Some(Error::RequestTooLarge)))) => true,
             // A frame longer than the maximum ends the connection.
-            Err(_) if bytes > quoin::limits::REQUEST_BYTES_CEILING => true,
+            Err(_) if bytes > quoin_state::limits::REQUEST_BYTES_CEILING => true,
             other => panic!("{bytes} bytes: {other:?}"),
         }
     };
     // The body of a put consists of the key, the value and a struct of 25 bytes.
-    let most = quoin::limits::COMMAND_BYTES_MAX - 1 - 25;
+    let most = quoin_state::limits::COMMAND_BYTES_MAX - 1 - 25;
     for (bytes, is_refused) in [(most, false), (most + 1, true), (17 << 20, true)] {
         let mut link = server.link();
         assert_eq!(refused(&mut link, bytes), is_refused, "{bytes} bytes");

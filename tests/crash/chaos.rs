@@ -13,7 +13,7 @@ use crate::namespaces::Namespaces;
 use crate::server::from_env;
 use quoin::api::{EventKind, WatchCreate};
 use quoin::client::WatchMessage;
-use quoin::rng::Rng;
+use quoin_state::rng::Rng;
 use std::thread;
 use std::time::{Duration, Instant};
 

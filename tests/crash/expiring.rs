@@ -5,7 +5,7 @@
 use crate::server::{Server, rounds_and_seed};
 use quoin::api::{EventKind, LeaseGrantRequest, OwnedEvent, PutRequest, RangeRequest, WatchCreate};
 use quoin::client::{BlockingClient, ClientError, ClientOptions, WatchEnd, WatchMessage};
-use quoin::rng::Rng;
+use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;

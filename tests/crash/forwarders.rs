@@ -2,7 +2,7 @@
 //! forwarder, which can hold back everything that one member sends to another.
 
 use crate::server::runtime;
-use quoin::node::peer::frame::{Frame, HEADER_BYTES, Header};
+use quoin_node::peer::frame::{Frame, HEADER_BYTES, Header};
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{SocketAddr, TcpListener};

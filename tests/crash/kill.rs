@@ -5,7 +5,7 @@ use crate::journal::Journal;
 use crate::link::{Link, Response};
 use crate::server::{Server, flags_of_round, rounds_and_seed};
 use quoin::api::{DeleteRangeRequest, PutRequest, Request};
-use quoin::rng::Rng;
+use quoin_state::rng::Rng;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;

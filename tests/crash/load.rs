@@ -5,7 +5,7 @@ use crate::history::{Call, Operation, Outcome};
 use crate::values::writer_of;
 use quoin::api::Response;
 use quoin::client::{BlockingClient, ClientError, ClientOptions, ClientResponse};
-use quoin::rng::Rng;
+use quoin_state::rng::Rng;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};

@@ -9,7 +9,7 @@ use crate::server::ports::free_address;
 use crate::server::{Server, refused};
 use quoin::api::{RangeRequest, WatchCreate};
 use quoin::client::WatchMessage;
-use quoin::rng::Rng;
+use quoin_state::rng::Rng;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;

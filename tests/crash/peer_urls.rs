@@ -8,7 +8,7 @@ use crate::members::change;
 use crate::pki::Files;
 use crate::server::Server;
 use crate::server::ports::free_address;
-use quoin::rng::Rng;
+use quoin_state::rng::Rng;
 use serde_json::json;
 use std::net::TcpListener;
 use std::process::Command;

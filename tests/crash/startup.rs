@@ -68,7 +68,7 @@ fn a_second_signal_ends_a_stop_at_once_and_is_no_fault() {
     server.wait_for_log("stopping");
     // The server ignores a second signal right after the first, because `timeout` sends two.
     server.signal(libc::SIGTERM);
-    let deliberate = Duration::from_millis(quoin::limits::STOP_REPEAT_MS);
+    let deliberate = Duration::from_millis(quoin_state::limits::STOP_REPEAT_MS);
     std::thread::sleep(deliberate);
     server.signal(libc::SIGTERM);
     let (code, said) = server.ended();

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, ask, wait_until};
 use crate::members::joining;
 use crate::server::{self, Server};
 use crate::two_users::{CHEAP_HASHES, assert_checked, backup, call, enable, log_in, read};
-use quoin::data_dir::restore::{RestoreOptions, restore};
+use quoin_data::data_dir::restore::{RestoreOptions, restore};
 use serde_json::json;
 use std::fs;
 

@@ -184,7 +184,7 @@ fn a_collector_that_hangs_or_is_absent_costs_only_spans() {
     let server = start_with(flags(address, 1_000_000));
     let client = server.client();
     let read = |times| (0..times).for_each(|_| drop(retry(|| client.get("key"))));
-    read(2 * quoin::limits::QUEUED_TRACES + 1);
+    read(2 * quoin_state::limits::QUEUED_TRACES + 1);
     assert!(count(&server, "dropped") > 0 && count(&server, "exported") == 0);
     drop(silent);
     server.wait_for_log("spans are dropped");

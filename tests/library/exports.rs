@@ -29,7 +29,7 @@ pub fn files_of(module: &Path) -> Vec<PathBuf> {
 
 /// Returns the items whose line begins with `start`: for each, the attributes and comments before
 /// it, and the text after `start` to the end of the file.
-pub fn items<'a>(text: &'a str, start: &str) -> Vec<(&'a str, &'a str)> {
+fn items<'a>(text: &'a str, start: &str) -> Vec<(&'a str, &'a str)> {
     let found = text.match_indices(start).filter_map(|(at, _)| {
         let before = text[..at].trim_end_matches(' ');
         let ends = ["\n\n", ";\n", "}\n", "{\n"].map(|end| before.rfind(end).unwrap_or(0));
@@ -41,12 +41,12 @@ pub fn items<'a>(text: &'a str, start: &str) -> Vec<(&'a str, &'a str)> {
 }
 
 /// Returns whether the text before an item has this attribute outside of comments.
-pub fn has_attribute(attributes: &str, attribute: &str) -> bool {
+fn has_attribute(attributes: &str, attribute: &str) -> bool {
     attributes.lines().any(|line| line.trim() == attribute)
 }
 
 /// Returns the identifier with which a text begins.
-pub fn leading_name(text: &str) -> &str {
+fn leading_name(text: &str) -> &str {
     let end = text.find(|c: char| !c.is_alphanumeric() && c != '_');
     &text[..end.unwrap_or(text.len())]
 }

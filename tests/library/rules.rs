@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::exports::{Export, can_grow, exports, files_of, has_attribute, items, leading_name};
+use crate::exports::{Export, can_grow, exports, files_of};
 
 /// The modules of the client library.
 const MODULES: [&str; 3] = ["api", "client", "wire"];
@@ -33,10 +33,23 @@ fn listed(name: &str) -> Vec<String> {
     lines
 }
 
+/// Returns the folder of a public module's sources.
+fn folder_of(module: &str) -> PathBuf {
+    let crates = if module.starts_with("client") {
+        "src"
+    } else {
+        "src/protocol"
+    };
+    path(crates).join(module.replace("::", "/"))
+}
+
 /// Returns the types in and below a public module: their paths, and their names where defined.
 fn public_types(module: &str) -> Vec<(String, String)> {
-    let folder = path("src").join(module.replace("::", "/"));
-    let file = Some(folder.join("mod.rs")).filter(|file| file.exists());
+    let folder = folder_of(module);
+    let file = ["mod.rs", "lib.rs"]
+        .map(|name| folder.join(name))
+        .into_iter()
+        .find(|file| file.exists());
     let text = read(&file.unwrap_or(folder.with_extension("rs")));
     let types = exports(&text).into_iter().flat_map(|export| match export {
         Export::Module(inner) => public_types(&format!("{module}::{inner}")),
@@ -50,33 +63,20 @@ fn types_that_no_release_has_can_grow() {
     let released = listed("types.txt");
     let mut wrong = Vec::new();
     for module in MODULES {
-        let files = files_of(&path("src").join(module));
+        let files = files_of(&folder_of(module));
         let sources: Vec<String> = files.iter().map(|file| read(file)).collect();
         let types = public_types(module);
         assert!(!types.is_empty(), "found no types in {module}");
         for (public, name) in types {
             let found: Vec<bool> = sources.iter().filter_map(|s| can_grow(s, &name)).collect();
             if found.is_empty() {
-                wrong.push(format!("{public}: src/{module} has no definition of it"));
+                wrong.push(format!("{public}: {module} has no definition of it"));
             } else if found.contains(&false) && !released.contains(&public) {
                 wrong.push(format!("{public}: mark it #[non_exhaustive]"));
             }
         }
     }
     assert!(wrong.is_empty(), "\n{}\n", wrong.join("\n"));
-}
-
-#[test]
-fn only_the_client_library_is_documented() {
-    let text = read(&path("src/lib.rs"));
-    let hidden = "#[cfg_attr(not(clippy), doc(hidden))]";
-    let modules = items(&text, "pub mod ").into_iter();
-    let mut documented: Vec<&str> = modules
-        .filter(|(attributes, _)| !has_attribute(attributes, hidden))
-        .map(|(_, rest)| leading_name(rest))
-        .collect();
-    documented.sort_unstable();
-    assert_eq!(documented, MODULES, "mark the others {hidden}");
 }
 
 #[test]
@@ -97,17 +97,7 @@ fn the_features_of_each_release_exist() {
 /// The recorded checks are compiled with all features, so they would miss an item that needs one.
 #[test]
 fn the_client_library_needs_no_feature_except_client() {
-    let text = read(&path("src/lib.rs"));
-    for (attributes, rest) in items(&text, "pub mod ") {
-        let conditions = attributes.lines().filter(|line| line.starts_with("#[cfg"));
-        let conditions: Vec<&str> = conditions.collect();
-        match leading_name(rest) {
-            "client" => assert_eq!(conditions, ["#[cfg(feature = \"client\")]"]),
-            name @ ("api" | "wire") => assert!(conditions.is_empty(), "{name}: {conditions:?}"),
-            _ => {}
-        }
-    }
-    for file in MODULES.iter().flat_map(|m| files_of(&path("src").join(m))) {
+    for file in MODULES.iter().flat_map(|m| files_of(&folder_of(m))) {
         // The items of this module have needed the feature `tls` in every release that has them.
         let text = read(&file)
             .replace("#[cfg(feature = \"tls\")]\nmod tls;", "")

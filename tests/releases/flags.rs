@@ -3,7 +3,7 @@
 
 use crate::fixtures::{Fixtures, Lines};
 use crate::programs::{Programs, git, succeed};
-use quoin::config;
+use quoin_server::config;
 
 const LIST: &str = "flags.txt";
 

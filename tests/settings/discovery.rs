@@ -3,7 +3,7 @@
 use crate::dns::{PrivateNetwork, Record};
 use crate::process::{Process, command, members, quoin};
 use crate::programs::program;
-use quoin::dns::find_servers;
+use quoin_transport::dns::find_servers;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
 

@@ -116,7 +116,7 @@ fn every_flag_of_an_old_etcd_is_known() {
     assert!(flags.len() > 60, "{help}");
     let refusals = flags.iter().filter_map(|flag| {
         let no_file = |_: &str| Ok(String::new());
-        quoin::config::parse([format!("{flag}=1")], &[], no_file).err()
+        quoin_server::config::parse([format!("{flag}=1")], &[], no_file).err()
     });
     let unknown = Vec::from_iter(refusals.filter(|refusal| refusal.0.contains("unknown flag")));
     assert!(unknown.is_empty(), "{unknown:#?}");

@@ -1,7 +1,7 @@
 //! Compares the settings that etcd logs at its start with those that quoin reads.
 
 use crate::process::{Process, command};
-use quoin::config::{self, Command, Config, Url};
+use quoin_server::config::{self, Command, Config, Url};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -3,11 +3,11 @@
 
 use super::node::{Node, Settings};
 use super::{MS, rules};
-use quoin::api::{PutRequest, Request};
-use quoin::limits::TICK_MS;
-use quoin::node::messages::{ReplicaInput, ReplicaOutput};
-use quoin::propose::MemberRun;
-use quoin::propose::command::BatchBuilder;
+use quoin_node::messages::{ReplicaInput, ReplicaOutput};
+use quoin_protocol::api::{PutRequest, Request};
+use quoin_state::command::BatchBuilder;
+use quoin_state::command::MemberRun;
+use quoin_state::limits::TICK_MS;
 use quoin_storage::disk::sim::SimDisk;
 
 struct Members {

@@ -8,10 +8,10 @@ mod server;
 use self::server::{Answer, Pairs, Server};
 use crate::node::TREE;
 use crate::{MS, SECOND, budget, number};
-use quoin::api::{
+use quoin_protocol::api::{
     CompactRequest, DeleteRangeRequest, Error, LeaseGrantRequest, PutRequest, RangeRequest, Request,
 };
-use quoin::rng::Rng;
+use quoin_state::rng::Rng;
 use quoin_storage::tree::check;
 use std::time::Instant;
 

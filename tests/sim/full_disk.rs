@@ -8,13 +8,13 @@ mod freed_space;
 use super::leases::{Harness, grant, put};
 use super::node::Settings;
 use super::{SECOND, rules};
-use quoin::api::{
+use quoin_node::messages::ReplicaInput;
+use quoin_protocol::api::{
     Alarm, AlarmAction, AlarmKind, AlarmRequest, CompactRequest, DeleteRangeRequest, PutRequest,
     Request,
 };
-use quoin::apply::{alarms, is_raised};
-use quoin::limits;
-use quoin::node::messages::ReplicaInput;
+use quoin_state::apply::{alarms, is_raised};
+use quoin_state::limits;
 use quoin_storage::disk::sim::SimDisk;
 
 const MIB: u64 = 1 << 20;

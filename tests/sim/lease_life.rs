@@ -5,9 +5,9 @@
 use super::leases::{Harness, grant, put};
 use super::watching::history::History;
 use super::{MS, SECOND, budget};
-use quoin::api::{DeleteRangeRequest, EventKind, LeaseRevokeRequest, Request};
-use quoin::lease::checkpoint_step_s;
-use quoin::rng::Rng;
+use quoin_node::lease::checkpoint_step_s;
+use quoin_protocol::api::{DeleteRangeRequest, EventKind, LeaseRevokeRequest, Request};
+use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 

@@ -3,14 +3,16 @@
 use super::node::{Node, Settings, run};
 use super::rules::settings;
 use super::{MS, SECOND};
-use quoin::api::{AlarmKind, Error, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, Request};
-use quoin::apply::is_raised;
-use quoin::limits;
-use quoin::node::messages::{
+use quoin_node::messages::{
     FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, Outcome, ReplicaInput, ReplicaOutput,
 };
-use quoin::propose::command::{BatchBuilder, EncodedBatch};
-use quoin::propose::waiters::WaiterId;
+use quoin_node::propose::waiters::WaiterId;
+use quoin_protocol::api::{
+    AlarmKind, Error, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, Request,
+};
+use quoin_state::apply::is_raised;
+use quoin_state::command::{BatchBuilder, EncodedBatch};
+use quoin_state::limits;
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::Interval;

@@ -1,15 +1,15 @@
 //! One node on a simulated disk: the replica with the real log and the real tree.
 
 use super::MS;
-use quoin::apply::{BatchLimits, StateMachine};
-use quoin::consensus::RecoveredLog;
-use quoin::consensus::confchange::Membership;
-use quoin::node::cluster::force;
-use quoin::node::cluster::install::{MemberFiles, install};
-use quoin::node::log_driver::{LogDriver, LogHost, LogTask};
-use quoin::node::messages::{ClusterId, LogEntry, ReplicaInput, ReplicaOutput};
-use quoin::node::replica::{CheckpointConfig, NextTurn, Replica, ReplicaConfig};
-use quoin::propose::MemberRun;
+use quoin_node::cluster::force;
+use quoin_node::cluster::install::{MemberFiles, install};
+use quoin_node::consensus::RecoveredLog;
+use quoin_node::consensus::confchange::Membership;
+use quoin_node::log_driver::{LogDriver, LogHost, LogTask};
+use quoin_node::messages::{ClusterId, LogEntry, ReplicaInput, ReplicaOutput};
+use quoin_node::replica::{CheckpointConfig, NextTurn, Replica, ReplicaConfig};
+use quoin_state::apply::{BatchLimits, StateMachine};
+use quoin_state::command::MemberRun;
 use quoin_storage::disk::Disk;
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::log::{LogError, LogOptions, LogWriter, SpareJob};
@@ -73,7 +73,7 @@ pub struct Settings {
     pub voters: Vec<u64>,
     pub founding: bool,
     /// The member's own record, if it starts with `--force-new-cluster`.
-    pub forced: Option<quoin::etcd::Member>,
+    pub forced: Option<quoin_etcd::Member>,
     pub segment_bytes: u64,
     pub log_bytes_kept: u64,
     pub checkpoint: CheckpointConfig,

@@ -3,18 +3,18 @@
 use super::MS;
 use super::node::{CLUSTER, Node, Settings, Stopped, run};
 use super::values::value;
-use quoin::api::{DeleteRangeRequest, Error, PutRequest, Request};
-use quoin::consensus::RaftMessage;
-use quoin::consensus::confchange::Membership;
-use quoin::etcd::cluster::MemberRequest;
-use quoin::limits::{APPLY_STEPS_PER_TURN, LOG_QUEUE_REQUESTS};
-use quoin::node::messages::{
+use quoin_etcd::cluster::MemberRequest;
+use quoin_node::consensus::RaftMessage;
+use quoin_node::consensus::confchange::Membership;
+use quoin_node::messages::{
     ClusterId, FrontId, FrontInput, LeaseRequests, Outcome, PeerBody, PeerMessage, RaftStatus,
     RefusedWrites, ReplicaInput, ReplicaOutput, Reply,
 };
-use quoin::node::replica::CheckpointConfig;
-use quoin::propose::command::{BatchBuilder, CommandKind};
-use quoin::propose::waiters::WaiterId;
+use quoin_node::propose::waiters::WaiterId;
+use quoin_node::replica::CheckpointConfig;
+use quoin_protocol::api::{DeleteRangeRequest, Error, PutRequest, Request};
+use quoin_state::command::{BatchBuilder, CommandKind};
+use quoin_state::limits::{APPLY_STEPS_PER_TURN, LOG_QUEUE_REQUESTS};
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::tree::TreeOptions;
 

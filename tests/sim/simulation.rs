@@ -7,17 +7,17 @@ use super::journal::{Command, Journal, OpState};
 use super::node::{FRONTS, Node, Settings, Stopped, run};
 use super::rules;
 use super::values::value;
-use quoin::api::{
+use quoin_node::messages::{FrontId, FrontInput, Outcome, ReplicaInput, ReplicaOutput, Reply};
+use quoin_node::propose::waiters::Waiters;
+use quoin_node::replica::CheckpointConfig;
+use quoin_protocol::api::{
     AlarmAction, AlarmKind, AlarmRequest, CompactRequest, Compare, CompareTarget,
     DeleteRangeRequest, PutRequest, Request, RequestOp, Response, TxnRequest,
 };
-use quoin::limits::APPLY_STEPS_PER_TURN;
-use quoin::node::messages::{FrontId, FrontInput, Outcome, ReplicaInput, ReplicaOutput, Reply};
-use quoin::node::replica::CheckpointConfig;
-use quoin::propose::command::{BatchBuilder, BatchFull, CommandKind};
-use quoin::propose::waiters::Waiters;
-use quoin::rng::Rng;
-use quoin::wire;
+use quoin_protocol::wire;
+use quoin_state::command::{BatchBuilder, BatchFull, CommandKind};
+use quoin_state::limits::APPLY_STEPS_PER_TURN;
+use quoin_state::rng::Rng;
 use quoin_storage::disk::sim::{Fault, SimDisk};
 use quoin_storage::tree::TreeOptions;
 

@@ -13,18 +13,18 @@ use super::node::{FRONTS, Node, Settings, Stopped};
 use super::{MS, budget, number, rules};
 use client::{MessageCounts, Spec, Watcher, receive};
 use history::History;
-use quoin::api::{
+use quoin_client::raw::{Connection, Options};
+use quoin_node::front::{ConnectionId, Front, FrontConfig, FrontOutput};
+use quoin_node::messages::{FrontId, FrontInput, ReplicaOutput};
+use quoin_node::replica::CheckpointConfig;
+use quoin_node::watch::WatchLimits;
+use quoin_protocol::api::{
     CompactRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, Request, RequestOp,
     TxnRequest,
 };
-use quoin::apply::validate::Limits;
-use quoin::client::raw::{Connection, Options};
-use quoin::node::front::{ConnectionId, Front, FrontConfig, FrontOutput};
-use quoin::node::messages::{FrontId, FrontInput, ReplicaOutput};
-use quoin::node::replica::CheckpointConfig;
-use quoin::rng::Rng;
-use quoin::watch::WatchLimits;
-use quoin::wire::Reply;
+use quoin_protocol::wire::Reply;
+use quoin_state::apply::validate::Limits;
+use quoin_state::rng::Rng;
 use quoin_storage::disk::sim::SimDisk;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -63,7 +63,7 @@ pub fn front_config(front: FrontId, member_id: u64, boot: u64, seed: u64) -> Fro
         members: Arc::default(),
         has_no_store: false,
         snapshot_format: Default::default(),
-        auth: quoin::node::front::AuthConfig::new(quoin::auth::tokens::Secret([7; 32])),
+        auth: quoin_node::front::AuthConfig::new(quoin_node::login::tokens::Secret([7; 32])),
     }
 }
 

@@ -6,7 +6,7 @@
 //! history of the whole store is linearizable, and this order is the proof.
 
 use crate::values::{value, writer_of};
-use quoin::api::{
+use quoin_protocol::api::{
     Compare, CompareTarget, DeleteRangeRequest, PutRequest, RangeRequest, Request, RequestOp,
     TxnRequest,
 };

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use h2::client::{Builder, ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, Request};
-use quoin::etcd::pb::{Fields, Value};
+use quoin_etcd::pb::{Fields, Value};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::TcpStream;

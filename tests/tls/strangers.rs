@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::pki::Files;
 use crate::server::{open_tcp, read_all};
-use quoin::limits::HANDSHAKES_MAX;
+use quoin_state::limits::HANDSHAKES_MAX;
 use rustix::process::{Resource, Rlimit};
 use std::io::Write as _;
 use std::thread;

@@ -26,10 +26,10 @@ storage/src/tree/memory/snapshot.rs
 left_out="
 storage/src/disk/mmap.rs: maps of files and the size of a file system (maps of memory are run)
 storage/src/disk/ring.rs: io_uring
-src/runtime/machine/os.rs: calls of Linux
-src/runtime/machine/sampling.rs: calls of Linux and of jemalloc
-src/runtime/async_io/ring.rs: io_uring
-src/tls/aws_lc.rs: aws-lc, which is C
+src/server/runtime/machine/os.rs: calls of Linux
+src/server/runtime/machine/sampling.rs: calls of Linux and of jemalloc
+src/server/runtime/async_io/ring.rs: io_uring
+src/transport/tls/aws_lc.rs: aws-lc, which is C
 bench/src/os.rs: calls of Linux
 bench/src/storage/lmdb.rs: LMDB, which is C
 "

@@ -76,7 +76,7 @@ third_party_licences() {
             done
         done
     printf '\n==== uPlot: MIT ====\n\n'
-    cat src/dashboard/page/vendor/LICENSE
+    cat src/server/dashboard/page/vendor/LICENSE
 }
 
 # build_deb VERSION: builds the Debian package, with debhelper.

@@ -14,11 +14,11 @@ use crate::remote::Remote;
 use crate::remote::fields::no_fields;
 use crate::sizes;
 use clap::Args;
-use quoin::api::{self, Request};
-use quoin::client::{
+use quoin_client::{
     BlockingClient, BlockingWatchStream, ClientError, ClientOptions, Security,
     recipes::BlockingRecipes,
 };
+use quoin_protocol::api::{self, Request};
 use std::fmt::Display;
 use std::io::{self, IsTerminal as _, Write};
 use std::sync::Arc;

@@ -3,9 +3,9 @@
 use crate::error::{CommandError, NEEDS_A_MAJORITY, exit};
 use crate::remote::fields::{no_fields, number, text};
 use crate::remote::{Page, Remote, peek};
-use quoin::client::{Security, TlsOptions};
-use quoin::transport::grpc::{CallError, Channel};
-use quoin::transport::{BlockingStream, Connector, Endpoint, Protocol, TlsRefusal};
+use quoin_client::{Security, TlsOptions};
+use quoin_transport::grpc::{CallError, Channel};
+use quoin_transport::{BlockingStream, Connector, Endpoint, Protocol, TlsRefusal};
 use std::fmt;
 use std::io::ErrorKind;
 use std::thread;

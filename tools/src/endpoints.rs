@@ -3,7 +3,7 @@
 use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use clap::builder::BoolishValueParser;
 use clap::{ArgAction, Args};
-use quoin::transport::{Endpoint, Location, split_endpoints};
+use quoin_transport::{Endpoint, Location, split_endpoints};
 
 /// Where the servers are; the names and defaults are etcdctl's.
 #[derive(Debug, Clone, Args)]
@@ -65,7 +65,7 @@ impl EndpointFlags {
 
     fn discover(&self) -> Result<Vec<String>, CommandError> {
         let (name, domain) = (&self.discovery_srv_name, &self.discovery_srv);
-        let found = quoin::dns::find_servers("etcd-client", name, domain);
+        let found = quoin_transport::dns::find_servers("etcd-client", name, domain);
         let found = found.map_err(|why| exit(exit_code::ERROR, why))?;
         let (used, ignored): (Vec<_>, Vec<_>) =
             (found.iter()).partition(|server| server.secure || self.insecure_discovery);

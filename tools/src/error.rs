@@ -1,8 +1,8 @@
 //! Why a command did not succeed, and its exit code.
 
-use quoin::api::{self, AuthError};
-use quoin::client::{ClientError, recipes::RecipeError};
-use quoin::etcd::pb::Malformed;
+use quoin_client::{ClientError, recipes::RecipeError};
+use quoin_etcd::pb::Malformed;
+use quoin_protocol::api::{self, AuthError};
 use std::fmt::{self, Display};
 use std::io;
 

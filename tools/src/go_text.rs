@@ -1,7 +1,7 @@
 //! Text as etcd's tools, which are written in Go, read and print it: integers, durations, quoted
 //! strings, and words on a line.
 
-use quoin::etcd::go_duration;
+use quoin_etcd::go_duration;
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::os::unix::ffi::OsStringExt;

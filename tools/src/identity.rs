@@ -3,9 +3,9 @@
 use crate::go_text::quote;
 use crate::login::{Login, Proof};
 use crate::protection::TlsFlags;
-use quoin::tls::certificate::{common_name, parse};
-use quoin::tls::pem::Source;
-use quoin::transport::Endpoint;
+use quoin_transport::Endpoint;
+use quoin_transport::tls::certificate::{common_name, parse};
+use quoin_transport::tls::pem::Source;
 use std::path::Path;
 
 /// Returns how requests to these endpoints are made, such as `as user "app"`. As on the server, a

@@ -3,7 +3,7 @@
 use crate::error::{CommandError, bad_arguments};
 use crate::password::Secret;
 use hyper::header::HeaderValue;
-use quoin::client::Security;
+use quoin_client::Security;
 use std::sync::{Mutex, PoisonError};
 
 /// How a user proves who it is, other than with a certificate.

@@ -2,8 +2,8 @@
 
 use crate::error::{CommandError, bad_arguments};
 use clap::Args;
-use quoin::data_dir::restore::RestoreOptions;
-use quoin::transport::{Endpoint, Location};
+use quoin_data::data_dir::restore::RestoreOptions;
+use quoin_transport::{Endpoint, Location};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, ToSocketAddrs as _};
 

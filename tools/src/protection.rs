@@ -4,8 +4,8 @@ use crate::error::{CommandError, bad_arguments};
 use crate::login::Login;
 use clap::builder::BoolishValueParser;
 use clap::{ArgAction, Args};
-use quoin::client::{Security, TlsOptions};
-use quoin::transport::{Endpoint, with_default_scheme};
+use quoin_client::{Security, TlsOptions};
+use quoin_transport::{Endpoint, with_default_scheme};
 use std::ffi::OsString;
 use std::path::PathBuf;
 

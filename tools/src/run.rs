@@ -13,7 +13,7 @@ use crate::data;
 use crate::error::{CommandError, failed};
 use crate::shell;
 use clap::CommandFactory;
-use quoin::etcd::go_duration;
+use quoin_etcd::go_duration;
 use std::io::Write;
 use std::time::Instant;
 

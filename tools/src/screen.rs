@@ -1,7 +1,7 @@
 //! Keeps keys, values, names and the texts of servers from controlling a terminal. All output passes
 //! through here. Pipes and files get the bytes unchanged.
 
-use quoin::etcd::escapes::escape;
+use quoin_etcd::escapes::escape;
 use std::borrow::Cow;
 use std::fmt;
 use std::io::{self, IsTerminal as _, Write};

@@ -9,9 +9,9 @@ use crate::go_text::words;
 use crate::input::{stdin_line, stdin_line_number};
 use crate::short_forms;
 use clap::{CommandFactory, ValueEnum};
-use quoin::api::RangeRequest;
-use quoin::client::BlockingClient;
-use quoin::etcd::escapes::is_control;
+use quoin_client::BlockingClient;
+use quoin_etcd::escapes::is_control;
+use quoin_protocol::api::RangeRequest;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -309,7 +309,7 @@ impl Hinter for Words {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quoin::client::ClientOptions;
+    use quoin_client::ClientOptions;
 
     /// Some keyboards type a no-break space, which has two bytes.
     #[test]

@@ -6,7 +6,7 @@
 
 use crate::error::failed;
 use clap::error::ErrorKind;
-use quoin::data_dir::{IDENTITY, layout};
+use quoin_data::data_dir::{IDENTITY, layout};
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;

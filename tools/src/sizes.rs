@@ -3,12 +3,12 @@
 
 use crate::error::{CommandError, refusal};
 use crate::remote::Remote;
-use quoin::api::{Error, Request};
-use quoin::apply::validate::written_bytes;
-use quoin::client::ClientError;
-use quoin::limits::{COMMAND_BYTES_MAX, REQUEST_OVERHEAD_BYTES, TXN_OPS_DEFAULT};
-use quoin::transport::{BlockingStream, Protocol};
-use quoin::wire::{self, Unencodable};
+use quoin_client::ClientError;
+use quoin_protocol::api::{Error, Request};
+use quoin_protocol::wire::{self, Unencodable};
+use quoin_state::apply::validate::written_bytes;
+use quoin_state::limits::{COMMAND_BYTES_MAX, REQUEST_OVERHEAD_BYTES, TXN_OPS_DEFAULT};
+use quoin_transport::{BlockingStream, Protocol};
 
 /// Returns whether a request was refused for its bytes or its number of operations. It has then had
 /// no effect.

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use quoin::client::TlsOptions;
+use quoin_client::TlsOptions;
 
 use super::ports::free_address;
 use crate::dialer::Dialer;

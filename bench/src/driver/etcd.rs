@@ -12,7 +12,7 @@ use etcd_client::{Channel, Client, Compare, CompareOp, Error, GetOptions, KvClie
 use etcd_client::{ConnectOptions, Txn, TxnOp};
 use etcd_client::{LeaseClient, LeaseGrantOptions, LeaseKeepAliveStream, LeaseKeeper, PutOptions};
 use hyper_util::rt::TokioIo;
-use quoin::api::AuthError;
+use quoin_protocol::api::AuthError;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Mutex;
 use tokio::task::LocalSet;

@@ -1,14 +1,14 @@
 //! quoin's native protocol.
 
-use quoin::api::{
+use quoin_protocol::api::{
     Compare, CompareResult, CompareTarget, DeleteRangeRequest, LeaseGrantRequest,
     LeaseKeepAliveRequest, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
-use quoin::transport::BlockingStream;
-use quoin::wire::{
+use quoin_protocol::wire::{
     self, Decoded, FrameDecoder, HelloStatus, Reply, SERVER_PREAMBLE_BYTES, client_preamble,
     read_server_preamble,
 };
+use quoin_transport::BlockingStream;
 
 use super::renewal::Renewal;
 use super::stream::{Codec, OnResponse};
@@ -200,8 +200,8 @@ impl Codec for NativeCodec {
 
 #[cfg(test)]
 mod tests {
-    use quoin::api::{Error, Header, PutResponse, RangeResponse, Response};
-    use quoin::wire::{Kind, ServerHello, decode_request, encode_error, encode_response};
+    use quoin_protocol::api::{Error, Header, PutResponse, RangeResponse, Response};
+    use quoin_protocol::wire::{Kind, ServerHello, decode_request, encode_error, encode_response};
 
     use super::*;
 

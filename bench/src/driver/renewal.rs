@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use quoin::api::AuthError;
-use quoin::client::ConnectionLogin;
-use quoin::wire::Refusal;
+use quoin_client::ConnectionLogin;
+use quoin_protocol::api::AuthError;
+use quoin_protocol::wire::Refusal;
 
 use crate::login;
 use crate::record::Failure;

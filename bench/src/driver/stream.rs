@@ -9,7 +9,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quoin::transport::BlockingStream;
+use quoin_transport::BlockingStream;
 
 use super::worker::{Task, Worker, servers};
 use crate::dialer::Dialer;

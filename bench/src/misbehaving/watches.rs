@@ -5,9 +5,9 @@ use std::io::{BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread;
 
-use quoin::api::{WatchCreate, WatchRequest};
-use quoin::client::raw::{Options, Receiver};
-use quoin::wire::{self, Reply};
+use quoin_client::raw::{Options, Receiver};
+use quoin_protocol::api::{WatchCreate, WatchRequest};
+use quoin_protocol::wire::{self, Reply};
 
 use super::calls::{empty_calls, fill, holding, long_names};
 use super::frames::*;

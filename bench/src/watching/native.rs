@@ -5,13 +5,13 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quoin::api::{EventKind, WatchCreate, WatchRequest};
-use quoin::client::Account;
-use quoin::transport::BlockingStream;
-use quoin::wire::{
+use quoin_client::Account;
+use quoin_protocol::api::{EventKind, WatchCreate, WatchRequest};
+use quoin_protocol::wire::{
     self, Decoded, FrameDecoder, HelloStatus, Reply, SERVER_PREAMBLE_BYTES, client_preamble,
     read_server_preamble,
 };
+use quoin_transport::BlockingStream;
 
 use super::event_checker::{EventChecker, KeyVersion, Layout, ObservedEvent};
 use super::options::WatchPlan;

@@ -1,7 +1,7 @@
 //! Reads the versions of keys, and the leases, from the store.
 
-use quoin::api::{RangeRequest, Request, Response, SortOrder, SortTarget};
-use quoin::client::BlockingClient;
+use quoin_client::BlockingClient;
+use quoin_protocol::api::{RangeRequest, Request, Response, SortOrder, SortTarget};
 
 use super::event_checker::{KeyVersion, Layout};
 use crate::options::{Options, Target};

@@ -8,13 +8,13 @@ use tokio::time::timeout_at;
 
 use super::connection::Connection;
 use super::watch::WatchStream;
-use crate::api;
-use crate::client::shared::{
+use crate::shared::{
     Call, ClientResponse, Dialer, Pool, RangePages, ResponseBody, Slot, Step, client_methods,
     content, time_after,
 };
-use crate::client::{ClientError, ClientOptions, Security};
-use crate::sync::lock;
+use crate::{ClientError, ClientOptions, Security};
+use quoin_protocol::api;
+use quoin_transport::sync::lock;
 
 /// A client for tokio programs. Clones share its connections, and any number of tasks may use it at
 /// once. Requests of tasks that run at about the same time are sent in one write. Calls that run at

@@ -9,13 +9,13 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 
-use crate::client::shared::{
+use crate::shared::{
     Call, ClientResponse, Pool, PooledConnection, ReceivedReply, Requests, ResponseBody, Waiter,
     cannot_negotiate,
 };
-use crate::client::{ClientError, ClientOptions, raw::Receiver};
-use crate::sync::lock;
-use crate::transport::{AsyncStream, Connector, Protocol};
+use crate::{ClientError, ClientOptions, raw::Receiver};
+use quoin_transport::sync::lock;
+use quoin_transport::{AsyncStream, Connector, Protocol};
 
 /// An open connection and the two tasks that serve it.
 #[derive(Debug)]

@@ -7,8 +7,8 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 
 use super::client::Client;
-use crate::client::ClientError;
-use crate::client::shared::{LeaseLost, Schedule, unconfirmed};
+use crate::ClientError;
+use crate::shared::{LeaseLost, Schedule, unconfirmed};
 
 /// The state of a lease, as its keeper reports it to the holders.
 #[derive(Debug, Clone)]

@@ -7,14 +7,14 @@ use std::time::Instant;
 use tokio::time::{sleep_until, timeout_at};
 
 use super::connection::handshake;
-use crate::api::WatchCreate;
-use crate::client::shared::{
+use crate::shared::{
     Account, WatchConnection, WatchId, WatchMessage, WatchSession, Watches, time_after,
 };
-use crate::client::{ClientError, ClientOptions};
-use crate::transport::{AsyncStream, Connector};
+use crate::{ClientError, ClientOptions};
+use quoin_protocol::api::WatchCreate;
+use quoin_transport::{AsyncStream, Connector};
 
-/// A stream of watches, on a connection of its own. See [`crate::client`] for an example.
+/// A stream of watches, on a connection of its own. See [`crate`] for an example.
 ///
 /// All work happens inside [`WatchStream::next`]: it opens the connection, creates the watches, and
 /// reads from the socket no more than it needs. The future that it returns may be dropped at any
@@ -25,7 +25,7 @@ use crate::transport::{AsyncStream, Connector};
 /// every [`ClientOptions::deadline`], which is the only way with servers of earlier releases.
 ///
 /// A watch continues when the client's token expires. If its user loses the permission to read its keys, or
-/// gets another password, it ends with a reason that [`crate::client::WatchEnd::auth_error`] returns.
+/// gets another password, it ends with a reason that [`crate::WatchEnd::auth_error`] returns.
 #[derive(Debug)]
 pub struct WatchStream {
     session: WatchSession<AsyncStream>,

@@ -6,19 +6,19 @@ use std::time::{Duration, Instant};
 
 use super::connection::{Connection, PendingRequest};
 use super::watch::BlockingWatchStream;
-use crate::api;
-use crate::client::shared::{
+use crate::shared::{
     Call, ClientResponse, Dialer, Pool, PooledConnection, RangePages, ResponseBody, Slot, Step,
     client_methods, content, time_after,
 };
-use crate::client::{ClientError, ClientOptions, Security};
-use crate::sync::lock;
+use crate::{ClientError, ClientOptions, Security};
+use quoin_protocol::api;
+use quoin_transport::sync::lock;
 
 /// A client for threaded programs; it needs no async runtime. Clones share its connections, and any
 /// number of threads may use it at once. Each connection has one thread that reads replies.
 ///
 /// [`BlockingClient::submit`] keeps many requests in flight from a single thread. Connections,
-/// pauses, retries and unknown outcomes work as in [`crate::client::Client`].
+/// pauses, retries and unknown outcomes work as in [`crate::Client`].
 #[derive(Debug, Clone)]
 pub struct BlockingClient {
     pool: Arc<Pool<SharedSlot>>,

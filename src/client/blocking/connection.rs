@@ -8,14 +8,14 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::api::Response;
-use crate::client::shared::{
+use crate::shared::{
     Call, ClientResponse, Pool, PooledConnection, ReceivedReply, Requests, ResponseBody, Waiter,
     cannot_negotiate, content,
 };
-use crate::client::{ClientError, ClientOptions, raw::Receiver};
-use crate::sync::lock;
-use crate::transport::{BlockingStream, Connector, Protocol};
+use crate::{ClientError, ClientOptions, raw::Receiver};
+use quoin_protocol::api::Response;
+use quoin_transport::sync::lock;
+use quoin_transport::{BlockingStream, Connector, Protocol};
 
 /// Queued requests are sent once they have this many bytes, even if no thread waits for a response.
 const GATHERED_BYTES: usize = 16 << 10;
@@ -56,7 +56,7 @@ impl Waiter for WaitingThread {
     }
 }
 
-/// A submitted request; see [`crate::client::BlockingClient::submit`]. If this is dropped, the
+/// A submitted request; see [`crate::BlockingClient::submit`]. If this is dropped, the
 /// request may still take effect.
 #[derive(Debug)]
 #[must_use = "the answer comes from `wait`"]

@@ -6,11 +6,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::client::BlockingClient;
-use crate::client::ClientError;
-use crate::client::shared::{LeaseLost, Schedule, unconfirmed};
-use crate::sync::lock;
+use crate::ClientError;
+use crate::shared::{LeaseLost, Schedule, unconfirmed};
+use quoin_transport::sync::lock;
 
-/// Keeps a lease alive, as [`crate::client::LeaseKeeper`] does. See [`BlockingClient::keep_lease`].
+/// Keeps a lease alive, as [`crate::LeaseKeeper`] does. See [`BlockingClient::keep_lease`].
 #[derive(Debug)]
 #[must_use = "the lease is kept alive until this value is dropped"]
 pub struct BlockingLeaseKeeper {

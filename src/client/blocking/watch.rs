@@ -6,15 +6,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::connection::handshake;
-use crate::api::WatchCreate;
-use crate::client::shared::{
+use crate::shared::{
     Account, WatchConnection, WatchId, WatchMessage, WatchSession, Watches, time_after,
 };
-use crate::client::{ClientError, ClientOptions};
-use crate::transport::{BlockingStream, Connector};
+use crate::{ClientError, ClientOptions};
+use quoin_protocol::api::WatchCreate;
+use quoin_transport::{BlockingStream, Connector};
 
 /// A stream of watches, on a connection of its own, for threaded programs; see
-/// [`crate::client::WatchStream`].
+/// [`crate::WatchStream`].
 #[derive(Debug)]
 pub struct BlockingWatchStream {
     session: WatchSession<BlockingStream>,
@@ -32,17 +32,17 @@ impl BlockingWatchStream {
         }
     }
 
-    /// See [`crate::client::WatchStream::watch`].
+    /// See [`crate::WatchStream::watch`].
     pub fn watch(&mut self, create: &WatchCreate<'_>) -> WatchId {
         self.session.watches.add(create)
     }
 
-    /// See [`crate::client::WatchStream::cancel`].
+    /// See [`crate::WatchStream::cancel`].
     pub fn cancel(&mut self, watch: WatchId) {
         self.session.watches.cancel(watch);
     }
 
-    /// See [`crate::client::WatchStream::request_progress`].
+    /// See [`crate::WatchStream::request_progress`].
     pub fn request_progress(&mut self) {
         self.session.watches.request_progress();
     }
@@ -55,7 +55,7 @@ impl BlockingWatchStream {
     }
 
     /// Returns the next message, or `None` if none arrived within `patience`. For errors see
-    /// [`crate::client::WatchStream::next`].
+    /// [`crate::WatchStream::next`].
     pub fn next(&mut self, patience: Duration) -> Result<Option<WatchMessage>, ClientError> {
         let until = time_after(Instant::now(), patience);
         loop {

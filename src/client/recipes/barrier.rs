@@ -4,8 +4,8 @@ use super::error::RecipeError;
 use super::key_watcher::{KeyWatcher, changed};
 use super::requests::put_or_get;
 use super::retry::retry_for;
-use crate::api::{Compare, CompareTarget};
-use crate::client::Client;
+use crate::Client;
+use quoin_protocol::api::{Compare, CompareTarget};
 
 /// A barrier that any client can close or open. Others wait until it is open.
 ///

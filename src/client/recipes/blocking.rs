@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::session::revocations_ended;
-use crate::client::{Client, ClientOptions, Security};
+use crate::{Client, ClientOptions, Security};
 
 /// Runs recipes for threads without an async runtime. One background thread keeps leases alive and
 /// caches up to date. Any number of threads may share this.
@@ -17,6 +17,7 @@ use crate::client::{Client, ClientOptions, Security};
 /// most for [`ClientOptions::deadline`].
 ///
 /// ```no_run
+/// # mod quoin { pub use {quoin_client as client, quoin_protocol::api}; }
 /// # fn locked() -> Result<(), Box<dyn std::error::Error>> {
 /// use quoin::client::ClientOptions;
 /// use quoin::client::recipes::{BlockingRecipes, Lock};

@@ -10,9 +10,9 @@ use tokio::time::timeout;
 use super::range_mirror::{RangeMirror, SharedRangeState};
 use super::requests::prefix_end;
 use super::retry::{backoff, is_temporary, retry_for};
-use crate::api::OwnedKeyValue;
-use crate::client::{Client, ClientError};
-use crate::sync::lock;
+use crate::{Client, ClientError};
+use quoin_protocol::api::OwnedKeyValue;
+use quoin_transport::sync::lock;
 
 /// An in-memory copy of a key range. A background task keeps the copy up to date until the cache is
 /// dropped. Reads cost no request. The copy always shows the state of one revision, slightly behind

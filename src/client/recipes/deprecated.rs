@@ -6,7 +6,7 @@ use super::{
     Cache, Claim, DoubleBarrierGuard, Leadership, LockGuard, MirrorUpdate, Permit, Queue,
     RangeMirror, RecipeError, Registration, Session,
 };
-use crate::client::{ClientError, LeaseLost};
+use crate::{ClientError, LeaseLost};
 
 #[doc(hidden)]
 #[deprecated(since = "0.2.0", note = "use `RangeMirror`")]

@@ -5,11 +5,11 @@ use super::key_watcher::{KeyWatcher, changed, deleted};
 use super::requests::{get, pairs, prefix_end, put};
 use super::retry::retry_for;
 use super::wait_queue::QueuePosition;
-use crate::api::{
+use crate::{Client, ClientError, LeaseLost};
+use quoin_protocol::api::{
     Compare, CompareTarget, DeleteRangeRequest, OwnedKeyValue, RangeRequest, RequestOp, SortOrder,
     SortTarget, TxnRequest,
 };
-use crate::client::{Client, ClientError, LeaseLost};
 
 /// A double barrier for a number of parties. Each waits until all have entered, and later until all
 /// have left. This is one *round*; any number of rounds can follow each other.

@@ -6,8 +6,8 @@ use super::cache::Cache;
 use super::error::RecipeError;
 use super::requests::{key_prefix, prefix_end};
 use super::wait_queue::QueuePosition;
-use crate::api::{Compare, OwnedKeyValue, RangeRequest, SortOrder, SortTarget};
-use crate::client::{Client, ClientError, LeaseLost};
+use crate::{Client, ClientError, LeaseLost};
+use quoin_protocol::api::{Compare, OwnedKeyValue, RangeRequest, SortOrder, SortTarget};
 
 /// An election by name. The candidate that has waited longest leads.
 ///

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::client::{ClientError, LeaseLost};
+use crate::{ClientError, LeaseLost};
 
 /// Why a recipe did not succeed.
 #[derive(Debug, Clone)]

@@ -2,8 +2,8 @@
 
 use super::error::RecipeError;
 use super::retry::{backoff, is_temporary};
-use crate::api::{AuthError, Error, WatchCreate};
-use crate::client::{Client, ClientError, WatchEnd, WatchId, WatchMessage, WatchStream};
+use crate::{Client, ClientError, WatchEnd, WatchId, WatchMessage, WatchStream};
+use quoin_protocol::api::{AuthError, Error, WatchCreate};
 
 /// Waits for events. Each call may wait for events of other keys; all calls use one connection.
 #[derive(Debug)]

@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use super::error::RecipeError;
 use super::wait_queue::QueuePosition;
-use crate::api::Compare;
-use crate::client::{Client, ClientError, LeaseLost};
+use crate::{Client, ClientError, LeaseLost};
+use quoin_protocol::api::Compare;
 
 /// A lock by name, granted in the order of the requests.
 ///
@@ -19,6 +19,7 @@ use crate::client::{Client, ClientError, LeaseLost};
 /// lock `jobs`.
 ///
 /// ```no_run
+/// # mod quoin { pub use {quoin_client as client, quoin_protocol::api}; }
 /// # async fn locked(client: quoin::client::Client) -> Result<(), quoin::client::recipes::RecipeError> {
 /// use quoin::client::recipes::Lock;
 /// let guard = Lock::new(&client, "jobs/nightly", 10).acquire().await?;

@@ -8,8 +8,8 @@ use super::lock::Lock;
 use super::requests::prefix_end;
 use super::retry::retry_for;
 use super::transactor::{Transaction, Transactor};
-use crate::api::OwnedKeyValue;
-use crate::client::{Client, ClientError};
+use crate::{Client, ClientError};
+use quoin_protocol::api::OwnedKeyValue;
 
 /// A queue by name. Within a priority, items are delivered in the order of their `put` calls,
 /// whatever happens to connections and servers; items of overlapping calls may be delivered in

@@ -8,10 +8,8 @@ use tokio::sync::Notify;
 
 use super::key_watcher::refusal;
 use super::retry::retry_for;
-use crate::api::{Error, EventKind, OwnedEvent, OwnedKeyValue, RangeRequest, WatchCreate};
-use crate::client::{
-    Client, ClientError, RangePages, WatchEnd, WatchId, WatchMessage, WatchStream,
-};
+use crate::{Client, ClientError, RangePages, WatchEnd, WatchId, WatchMessage, WatchStream};
+use quoin_protocol::api::{Error, EventKind, OwnedEvent, OwnedKeyValue, RangeRequest, WatchCreate};
 
 /// The pairs of the range at one revision.
 #[derive(Debug, Default)]

@@ -8,8 +8,8 @@ use super::error::RecipeError;
 use super::requests::put_or_get;
 use super::retry::backoff;
 use super::session::Session;
-use crate::api::{Compare, CompareTarget};
-use crate::client::{Client, ClientError};
+use crate::{Client, ClientError};
+use quoin_protocol::api::{Compare, CompareTarget};
 
 /// A registry of services, identified by a name. Each instance of a service creates a key
 /// `name/service/instance`, attached to a lease of its own, and each client of the service keeps a
@@ -100,7 +100,8 @@ async fn put(session: &Session, key: &[u8], value: &[u8]) -> Result<(), RecipeEr
     let put = || async {
         loop {
             let found = client.get(key).await?.body;
-            let there = |kv: &crate::api::OwnedKeyValue| kv.lease == lease && kv.value == value;
+            let there =
+                |kv: &quoin_protocol::api::OwnedKeyValue| kv.lease == lease && kv.value == value;
             if found.as_ref().is_some_and(there) {
                 return Ok(());
             }
@@ -195,7 +196,7 @@ impl Endpoints {
     /// Returns the registered instances, ordered by name.
     pub fn list(&self) -> Vec<Endpoint> {
         let pairs = self.cache.pairs();
-        let one = |kv: &std::sync::Arc<crate::api::OwnedKeyValue>| Endpoint {
+        let one = |kv: &std::sync::Arc<quoin_protocol::api::OwnedKeyValue>| Endpoint {
             instance: kv.key[self.key_prefix.len()..].to_vec(),
             value: kv.value.clone(),
             revision: kv.mod_revision,

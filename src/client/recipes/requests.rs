@@ -1,9 +1,9 @@
 //! Requests that several recipes send, and their keys.
 
-use crate::api::{
+use crate::ClientError;
+use quoin_protocol::api::{
     Compare, OwnedKeyValue, PutRequest, RangeRequest, RequestOp, Response, TxnRequest,
 };
-use crate::client::ClientError;
 
 /// Returns the end of the range of all keys with a prefix.
 pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {

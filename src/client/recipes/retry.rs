@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::api::Error;
-use crate::client::shared::time_after;
-use crate::client::{ClientError, ClientOptions};
+use crate::shared::time_after;
+use crate::{ClientError, ClientOptions};
+use quoin_protocol::api::Error;
 
 /// Whether the same request may succeed after a while.
 pub fn is_temporary(error: &ClientError) -> bool {

@@ -4,8 +4,8 @@ use super::error::RecipeError;
 use super::key_watcher::{KeyWatcher, changed, deleted};
 use super::requests::prefix_end;
 use super::wait_queue::QueuePosition;
-use crate::api::Compare;
-use crate::client::{Client, ClientError, LeaseLost};
+use crate::{Client, ClientError, LeaseLost};
+use quoin_protocol::api::Compare;
 
 /// A lock by name that up to `permits` clients may hold at a time, granted in the order of the
 /// requests.

@@ -9,9 +9,9 @@ use tokio::sync::Notify;
 
 use super::error::RecipeError;
 use super::retry::retry_for;
-use crate::api::Error;
-use crate::client::{Client, ClientError, LeaseKeeper, LeaseLost};
-use crate::sync::lock;
+use crate::{Client, ClientError, LeaseKeeper, LeaseLost};
+use quoin_protocol::api::Error;
+use quoin_transport::sync::lock;
 
 /// A lease that is kept alive until the session is dropped. The keys attached to the lease are
 /// deleted when it ends: at once when the session is closed, soon after the session is dropped, and

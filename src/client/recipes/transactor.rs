@@ -10,11 +10,11 @@ use super::requests::{get, pairs, prefix_end, put, put_or_get};
 use super::retry::{backoff, is_temporary, retry_for};
 use super::wait_queue::QueuePosition;
 
-use crate::api::{
+use crate::{Client, ClientError, LeaseLost};
+use quoin_protocol::api::{
     Compare, CompareTarget, DeleteRangeRequest, Error, OwnedKeyValue, RangeRequest, RequestOp,
     TxnRequest,
 };
-use crate::client::{Client, ClientError, LeaseLost};
 
 /// Runs transactions one after the other. Each is repeated until no key that it read has changed in
 /// the meantime, and each takes effect exactly once.
@@ -25,6 +25,7 @@ use crate::client::{Client, ClientError, LeaseLost};
 /// transactions concurrently need one transactor each.
 ///
 /// ```no_run
+/// # mod quoin { pub use {quoin_client as client, quoin_protocol::api}; }
 /// # async fn count(client: quoin::client::Client) -> Result<(), quoin::client::recipes::RecipeError> {
 /// use quoin::client::recipes::{RecipeError, Transactor};
 /// let mut transactor = Transactor::open(&client, "receipts", 10).await?;

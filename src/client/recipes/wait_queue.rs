@@ -8,11 +8,11 @@ use super::error::RecipeError;
 use super::key_watcher::{KeyWatcher, deleted};
 use super::requests::{key_prefix, pairs, prefix_end, put_or_get};
 use super::session::Session;
-use crate::api::{
+use crate::{Client, ClientError};
+use quoin_protocol::api::{
     Compare, CompareTarget, OwnedKeyValue, RangeRequest, RequestOp, SortOrder, SortTarget,
     TxnRequest,
 };
-use crate::client::{Client, ClientError};
 
 /// A position in the wait queue, kept for as long as its session lives.
 #[derive(Debug)]

@@ -1,8 +1,10 @@
 //! The calls that a client sends, and the conversion of replies into responses.
 
-use crate::api::{AlarmAction, AuthError, Error, Header, Request, RequestOp, Response, TxnRequest};
-use crate::client::{ClientError, raw::RawReply};
-use crate::wire::{self, Reply, Unencodable};
+use crate::{ClientError, raw::RawReply};
+use quoin_protocol::api::{
+    AlarmAction, AuthError, Error, Header, Request, RequestOp, Response, TxnRequest,
+};
+use quoin_protocol::wire::{self, Reply, Unencodable};
 
 /// A response, with the server and the revision that it came from.
 #[derive(Debug, Clone, PartialEq, Eq)]

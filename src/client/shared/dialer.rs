@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::time_after::time_after;
-use crate::client::{ClientError, ClientOptions, Unreachable};
+use crate::{ClientError, ClientOptions, Unreachable};
 
 /// Programs filter their logs by this name, so it does not follow the path of the module.
 const LOG_TARGET: &str = "quoin::client::shared::dialer";

@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use crate::api::{Error, RangeRequest, Request};
-use crate::client::{ClientError, raw::Connection};
-use crate::wire::{Reply, Unencodable};
+use crate::{ClientError, raw::Connection};
+use quoin_protocol::api::{Error, RangeRequest, Request};
+use quoin_protocol::wire::{Reply, Unencodable};
 
 /// The id of the checks.
 pub const CHECK_ID: u64 = 2;

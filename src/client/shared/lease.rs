@@ -4,8 +4,8 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use super::time_after::time_after;
-use crate::api::Error;
-use crate::client::ClientError;
+use crate::ClientError;
+use quoin_protocol::api::Error;
 
 /// Why a lease is no longer kept alive. Keys attached to it may be gone, and other clients may hold
 /// the locks that these keys represented.

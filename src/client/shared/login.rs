@@ -8,10 +8,10 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::api::AuthError;
-use crate::client::ClientError;
-use crate::sync::lock;
-use crate::wire::{Features, Login, Unencodable};
+use crate::ClientError;
+use quoin_protocol::api::AuthError;
+use quoin_protocol::wire::{Features, Login, Unencodable};
+use quoin_transport::sync::lock;
 
 /// The id of logins. No request and no watch stream of a client has it.
 pub const LOGIN_ID: u64 = 3;
@@ -295,7 +295,9 @@ mod tests {
     fn proof(connection: &mut ConnectionLogin, now: Instant) -> Option<String> {
         let mut sent = None;
         let send = |login: Login<'_>| {
-            let (Login::Password(_, proof) | Login::Token(proof)) = login;
+            let (Login::Password(_, proof) | Login::Token(proof)) = login else {
+                panic!("an unknown kind of login");
+            };
             sent = Some(String::from_utf8_lossy(proof).into_owned());
             Ok(())
         };
@@ -355,7 +357,10 @@ mod tests {
     fn a_write_after_a_login_that_timed_out_has_had_no_effect() {
         let ([mut connection], now) = (connections(), Instant::now());
         proof(&mut connection, now);
-        connection.record_reply(Err(ClientError::Refused(crate::api::Error::Timeout)), now);
+        connection.record_reply(
+            Err(ClientError::Refused(quoin_protocol::api::Error::Timeout)),
+            now,
+        );
         assert!(matches!(
             connection.record_refusal(),
             Some(ClientError::NotSent { .. })

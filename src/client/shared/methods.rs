@@ -65,7 +65,7 @@ macro_rules! client_methods {
         /// until its deadline.
         ///
         /// This has no effect on `ping` and `status`, or on servers without
-        /// [the feature](crate::wire::Features::REQUIRE_LEADER). Watches always require a leader.
+        /// [the feature](quoin_protocol::wire::Features::REQUIRE_LEADER). Watches always require a leader.
         pub fn with_required_leader(&self) -> $Client {
             $Client {
                 requires_leader: true,

@@ -1,7 +1,7 @@
 //! Recognizes a server that cannot negotiate features of the protocol.
 
-use crate::client::ClientError;
-use crate::wire::Malformed;
+use crate::ClientError;
+use quoin_protocol::wire::Malformed;
 
 /// Returns whether a handshake has failed because the server closes a connection after any frame of
 /// an unknown kind. Such a server supports no features, and accepts a client that offers none.

@@ -9,9 +9,9 @@ use super::dialer::Dialer;
 use super::login::Account;
 use super::requests::{Failure, Requests, Waiter};
 use super::time_after::time_after;
-use crate::api::Error;
-use crate::client::{ClientError, ClientOptions};
-use crate::transport::{Connector, split_endpoints, with_default_scheme};
+use crate::{ClientError, ClientOptions};
+use quoin_protocol::api::Error;
+use quoin_transport::{Connector, split_endpoints, with_default_scheme};
 
 /// The time between two searches for the leader if there is no election. It is long, because each
 /// search can return a client to a leader that it has left for lack of replies.

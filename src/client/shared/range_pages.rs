@@ -3,15 +3,16 @@
 use std::borrow::Cow;
 
 use super::calls::ClientResponse;
-use crate::api::{RangeRequest, RangeResponse};
+use quoin_protocol::api::{RangeRequest, RangeResponse};
 
 /// A range of any size that a client reads in pages, all of them at one revision. Neither the
 /// client nor the server ever holds more than a page, which has about 1 MiB.
 ///
 /// If the revision is compacted before the last page is read, the next page fails with
-/// [`crate::api::Error::Compacted`].
+/// [`quoin_protocol::api::Error::Compacted`].
 ///
 /// ```no_run
+/// # mod quoin { pub use {quoin_client as client, quoin_protocol::api}; }
 /// # async fn prints(client: quoin::client::Client) -> Result<(), quoin::client::ClientError> {
 /// use quoin::api::RangeRequest;
 /// use quoin::client::RangePages;

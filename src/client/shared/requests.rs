@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use super::calls::{Call, ReceivedReply};
 use super::login::{Account, ConnectionLogin, LOGIN_ID};
-use crate::api::Error;
-use crate::client::{ClientError, ClientOptions, raw::Receiver};
-use crate::sync::lock;
-use crate::wire::{self, Features, Reply};
+use crate::{ClientError, ClientOptions, raw::Receiver};
+use quoin_protocol::api::Error;
+use quoin_protocol::wire::{self, Features, Reply};
+use quoin_transport::sync::lock;
 
 /// If a request has no reply after this time, its server may be cut off from the leader, even if it
 /// answers other requests. Just below a second, so that requests with a deadline of a second count.
@@ -511,7 +511,7 @@ impl<W> Pending<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{LeaseGrantRequest, Request};
+    use quoin_protocol::api::{LeaseGrantRequest, Request};
 
     impl Waiter for () {
         fn resolve(self, _result: Result<ReceivedReply, ClientError>) {}

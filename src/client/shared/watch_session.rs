@@ -7,7 +7,7 @@
 //!
 //! A broken connection is reopened, and each watch continues after the last revision that was
 //! delivered completely: no event is lost or repeated. If the next events have been compacted, the
-//! watch ends with [`crate::client::WatchEnd::Compacted`].
+//! watch ends with [`crate::WatchEnd::Compacted`].
 //!
 //! A server that is cut off from the leader has no events to send. So the stream requires a leader,
 //! and changes to the next server when it is refused or ended. It also checks its server from time to
@@ -21,11 +21,11 @@ use super::dialer::Dialer;
 use super::login::{Account, ConnectionLogin};
 use super::time_after::time_after;
 use super::watches::Watches;
-use crate::client::{
+use crate::{
     ClientError, ClientOptions,
     raw::{self, Receiver},
 };
-use crate::transport::Connector;
+use quoin_transport::Connector;
 
 /// How often a stream looks for the token that another connection is about to receive.
 const TOKEN_POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -6,12 +6,12 @@ use std::time::Instant;
 
 use super::leader_check::{CHECK_ID, LeaderCheck};
 use super::login::{ConnectionLogin, LOGIN_ID};
-use crate::api::{AuthError, Error, OwnedEvent, WatchCreate, WatchRequest};
-use crate::client::{
+use crate::{
     ClientError,
     raw::{Connection, RawReply},
 };
-use crate::wire::{Reply, Unencodable};
+use quoin_protocol::api::{AuthError, Error, OwnedEvent, WatchCreate, WatchRequest};
+use quoin_protocol::wire::{Reply, Unencodable};
 
 /// The id of the connection's only watch stream.
 const STREAM: u64 = 1;
@@ -70,7 +70,7 @@ pub enum WatchEnd {
         revision: i64,
     },
     /// The server refused or ended the watch, or one revision has more events than the client may
-    /// hold ([`crate::client::raw::Options::reply_bytes_max`]).
+    /// hold ([`crate::raw::Options::reply_bytes_max`]).
     Refused {
         /// The reason.
         reason: String,
@@ -480,7 +480,7 @@ impl Watches {
 }
 
 fn bytes(events: &[OwnedEvent]) -> usize {
-    let pair = |kv: &crate::api::OwnedKeyValue| kv.key.len() + kv.value.len();
+    let pair = |kv: &quoin_protocol::api::OwnedKeyValue| kv.key.len() + kv.value.len();
     let one = |event: &OwnedEvent| {
         size_of::<OwnedEvent>() + pair(&event.kv) + event.prev_kv.as_ref().map_or(0, pair)
     };

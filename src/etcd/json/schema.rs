@@ -1,6 +1,6 @@
 //! The messages of the JSON gateway: the names and types of their fields.
 
-use crate::etcd::Method;
+use crate::Method;
 
 /// The type of a field.
 #[derive(Debug, Clone, Copy)]

@@ -2,7 +2,7 @@
 
 use super::schema::Field;
 use super::write::{put_json_value, put_name};
-use crate::etcd::pb::{Fields, Malformed};
+use crate::pb::{Fields, Malformed};
 
 /// A partially converted message. Its fields must arrive in the order of the schema, and the values
 /// of a repeated field one after the other.
@@ -75,8 +75,8 @@ impl JsonStreamWriter {
 mod tests {
     use super::super::{put_json, schema::GATEWAY_CALLS};
     use super::*;
-    use crate::api::{Header, OwnedKeyValue, RangeResponse, Response};
-    use crate::etcd::{encode_response, message, pb};
+    use crate::{encode_response, message, pb};
+    use quoin_protocol::api::{Header, OwnedKeyValue, RangeResponse, Response};
 
     /// Returns the positions at which the fields of a message end.
     fn ends(message: &[u8]) -> Vec<usize> {

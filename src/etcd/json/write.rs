@@ -1,7 +1,7 @@
 //! Converts protobuf messages to JSON.
 
 use super::schema::{Field, FieldType};
-use crate::etcd::pb::{Fields, Malformed, Value};
+use crate::pb::{Fields, Malformed, Value};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value as Json;

@@ -3,12 +3,12 @@
 mod messages;
 
 use super::*;
-use crate::api::{
-    self, CompareResult, CompareTarget, Error, KvSink, Request, RequestOp, SortOrder, SortTarget,
-};
 use messages as pb;
 use proptest::prelude::*;
 use prost::Message as _;
+use quoin_protocol::api::{
+    self, CompareResult, CompareTarget, Error, KvSink, Request, RequestOp, SortOrder, SortTarget,
+};
 
 fn bytes() -> impl Strategy<Value = Vec<u8>> {
     prop::collection::vec(any::<u8>(), 0..5)

@@ -1,8 +1,8 @@
 //! What a member knows about its cluster without its store, which may be missing or damaged.
 //! `docs/reference/formats.md` describes the file.
 
-use crate::etcd::Member;
-use crate::etcd::pb::{Fields, put_bool, put_element, put_u64};
+use quoin_etcd::Member;
+use quoin_etcd::pb::{Fields, put_bool, put_element, put_u64};
 
 /// The name of the file.
 pub const BOOK: &str = "cluster";

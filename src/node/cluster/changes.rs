@@ -7,12 +7,12 @@
 use super::context::{self, CallId};
 use super::roster::{Roster, has_started};
 use crate::consensus::MemberChange;
-use crate::etcd::Member;
-use crate::etcd::cluster::{MemberRefusal, MemberRequest};
-use crate::limits::MEMBERS_MAX;
-use crate::node::messages::MembershipRequest;
-use crate::node::peer::cluster_version::MEMBER_CHANGES;
-use crate::rng::Rng;
+use crate::messages::MembershipRequest;
+use crate::peer::cluster_version::MEMBER_CHANGES;
+use quoin_etcd::Member;
+use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
+use quoin_state::limits::MEMBERS_MAX;
+use quoin_state::rng::Rng;
 
 /// The settings that decide about changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,11 +1,11 @@
 //! The context of a log entry that changes the membership: who has asked for the change, and what
 //! it stores. `docs/reference/formats.md` describes the bytes.
 
-use crate::apply::RosterChange;
-use crate::etcd::Member;
-use crate::etcd::cluster::check_urls;
-use crate::etcd::pb::{Fields, put_element, put_u64};
-use crate::propose::MemberRun;
+use quoin_etcd::Member;
+use quoin_etcd::cluster::check_urls;
+use quoin_etcd::pb::{Fields, put_element, put_u64};
+use quoin_state::apply::RosterChange;
+use quoin_state::command::MemberRun;
 
 /// The value of the first field.
 const FORMAT_VERSION: u64 = 1;

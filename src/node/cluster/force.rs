@@ -3,9 +3,9 @@
 use super::context::{self, CallId};
 use crate::consensus::confchange::{KIND_CHANGE, changed_members, encode_change};
 use crate::consensus::{EntryId, LogEntry, MemberChange, RecoveredLog};
-use crate::etcd::Member;
-use crate::node::peer::cluster_version::MEMBER_CHANGES;
+use crate::peer::cluster_version::MEMBER_CHANGES;
 use bytes::Bytes;
+use quoin_etcd::Member;
 use quoin_storage::log::{HardState, LogError, LogWriter};
 
 /// Appends entries that make `own` a voter and remove all others, and commits them with one durable

@@ -3,10 +3,10 @@
 //! The meta page has their ids and roles. For the rest, what a change of the membership has recorded
 //! comes first, then what the member has published, and last what this member knew at its start.
 
-use crate::apply::{Failure, member_record, roster_record};
 use crate::consensus::confchange::Membership;
-use crate::etcd::Member;
-use crate::node::peer::cluster_version::cluster_version;
+use crate::peer::cluster_version::cluster_version;
+use quoin_etcd::Member;
+use quoin_state::apply::{Failure, member_record, roster_record};
 use quoin_storage::mvcc::{self, Meta};
 use quoin_storage::tree::{Reader, TreeId, TreeRead};
 

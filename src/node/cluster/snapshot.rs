@@ -5,9 +5,9 @@
 //! purged meanwhile; each step checks that.
 
 use super::install::{INSTALL, PART, remove_parts};
-use crate::apply::{self, RestoreError, RestorePurpose};
 use crate::consensus::confchange::Membership;
-use crate::etcd::pb::{Fields, put_element, put_u64};
+use quoin_etcd::pb::{Fields, put_element, put_u64};
+use quoin_state::apply::{self, RestoreError, RestorePurpose};
 use quoin_storage::disk::Disk;
 use quoin_storage::mvcc::state::{self, StateKind};
 use quoin_storage::mvcc::{self, CONF_STATE_MAX, Meta, View};

@@ -5,12 +5,12 @@ use super::access::identity::Caller;
 use super::connections::clients::{Client, Shared};
 use super::requests::operation::Operation;
 use super::turn::TurnContext;
-use crate::api::AuthError;
-use crate::audit::{Author, Call, ClientRecorder, JsonFields, request_name};
-use crate::auth::calls::{AuthCall, Query};
-use crate::etcd::cluster::MemberRequest;
-use crate::etcd::election::ElectionRequest;
 use core::net::SocketAddr;
+use quoin_etcd::cluster::MemberRequest;
+use quoin_etcd::election::ElectionRequest;
+use quoin_protocol::api::AuthError;
+use quoin_state::audit::{Author, Call, ClientRecorder, JsonFields, request_name};
+use quoin_state::auth::calls::{AuthCall, Query};
 use std::rc::Rc;
 
 impl Shared {

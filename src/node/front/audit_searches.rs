@@ -3,11 +3,11 @@
 use super::connections::clients::{Client, Clients};
 use super::connections::respond;
 use super::requests::pending::{Pending, RequestInfo, Waiter};
-use crate::api;
-use crate::audit::{Page, Query};
-use crate::etcd::{Code, Status, put_response};
-use crate::limits;
 use crate::propose::waiters::WaiterId;
+use quoin_etcd::{Code, Status, put_response};
+use quoin_protocol::api;
+use quoin_state::audit::{Page, Query};
+use quoin_state::limits;
 use std::collections::VecDeque;
 
 /// The searches of a front.

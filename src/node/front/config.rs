@@ -1,11 +1,11 @@
 //! The settings of a front.
 
 use super::access::AuthConfig;
-use crate::apply::validate::Limits;
-use crate::etcd::Member;
-use crate::limits;
-use crate::node::messages::FrontId;
+use crate::messages::FrontId;
 use crate::watch::WatchLimits;
+use quoin_etcd::Member;
+use quoin_state::apply::validate::Limits;
+use quoin_state::limits;
 use std::sync::Arc;
 
 /// The format in which `Maintenance/Snapshot` sends the store.

@@ -1,6 +1,6 @@
 //! A front's metrics.
 
-use crate::api::AuthError;
+use quoin_protocol::api::AuthError;
 
 /// Counters since the process started, and current values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

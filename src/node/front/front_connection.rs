@@ -8,10 +8,10 @@ use super::connections::connection::{HttpVersion, Phase, SocketAction};
 use super::requests::pending::RequestInfo;
 use super::router::Router;
 use super::turn::TurnContext;
-use crate::auth::Class;
-use crate::etcd::Method;
-use crate::limits;
 use core::net::SocketAddr;
+use quoin_etcd::Method;
+use quoin_state::auth::Class;
+use quoin_state::limits;
 use quoin_storage::tree::Reader;
 
 /// A connection of a front; see [`Front::connection`](super::Front::connection).

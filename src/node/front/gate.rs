@@ -12,12 +12,12 @@ use super::requests::operation::Operation;
 use super::requests::pending::{HeldKind, HeldRead, RequestInfo, Waiter};
 use super::router::Router;
 use super::turn::TurnContext;
-use crate::api::{self, WatchRequest};
-use crate::auth::calls::{AuthCall, Query};
-use crate::auth::{Change, Class};
-use crate::etcd::Method;
-use crate::etcd::election::election_denial;
-use crate::wire::{Frame, Login};
+use quoin_etcd::Method;
+use quoin_etcd::election::election_denial;
+use quoin_protocol::api::{self, WatchRequest};
+use quoin_protocol::wire::{Frame, Login};
+use quoin_state::auth::calls::{AuthCall, Query};
+use quoin_state::auth::{Change, Class};
 use quoin_storage::mvcc::Meta;
 use std::rc::Rc;
 
@@ -76,6 +76,10 @@ impl Router {
                 Credentials::None,
             ),
             Login::Token(token) => (Operation::UseToken, Credentials::Token(token)),
+            _ => {
+                client.refuse(number, api::Error::Unimplemented);
+                return Served::Yes;
+            }
         };
         let caller = (client.shared.access).caller(&mut client.connection.identity, credentials);
         let info = RequestInfo::new(number, 0, caller.as_ref());

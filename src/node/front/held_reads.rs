@@ -8,11 +8,11 @@ use super::requests::pending::{HeldKind, HeldRead, RequestInfo, Waiter};
 use super::router::Router;
 use super::timings::Part;
 use super::turn::TurnContext;
-use crate::api;
-use crate::audit::Call;
-use crate::auth::Class;
-use crate::limits;
-use crate::wire;
+use quoin_protocol::api;
+use quoin_protocol::wire;
+use quoin_state::audit::Call;
+use quoin_state::auth::Class;
+use quoin_state::limits;
 use quoin_storage::tree::Reader;
 
 impl Router {

@@ -43,17 +43,17 @@ mod watches;
 #[cfg(test)]
 mod tests;
 
-use crate::api::Alarm;
-use crate::apply::{Failure, alarms};
-use crate::audit::{Batch, ClientRecorder, Query};
-use crate::auth::passwords::PasswordJob;
-use crate::etcd::Member;
-use crate::etcd::http::MemberMetrics;
-use crate::limits;
-use crate::node::messages::{FrontInput, ReplicaInput};
+use crate::login::passwords::PasswordJob;
+use crate::messages::{FrontInput, ReplicaInput};
 use connections::clients::Clients;
 use connections::connection::Phase;
 use core::net::IpAddr;
+use quoin_etcd::Member;
+use quoin_etcd::http::MemberMetrics;
+use quoin_protocol::api::Alarm;
+use quoin_state::apply::{Failure, alarms};
+use quoin_state::audit::{Batch, ClientRecorder, Query};
+use quoin_state::limits;
 use quoin_storage::tree::Reader;
 use router::Router;
 

@@ -6,12 +6,12 @@ use super::connections::connection::{HttpVersion, Phase};
 use super::front_connection::FrontConnection;
 use super::gate::Served;
 use super::turn::TurnContext;
-use crate::api::{self, Request};
-use crate::limits;
-use crate::wire::{
+use quoin_protocol::api::{self, Request};
+use quoin_protocol::wire::{
     self, Decoded, Features, FrameDecoder, HelloStatus, Kind, Malformed, ServerHello,
     SniffedProtocol,
 };
+use quoin_state::limits;
 use quoin_storage::tree::WARM_KEYS;
 
 impl FrontConnection<'_> {

@@ -10,10 +10,10 @@ use super::connections::clients::{Client, Clients};
 use super::connections::connection::Phase;
 use super::connections::lingering::Lingering;
 use super::router::Router;
-use crate::api::{AlarmAction, Error, Request};
-use crate::apply;
-use crate::limits;
-use crate::wire::{self, Features, Frame};
+use quoin_protocol::api::{AlarmAction, Error, Request};
+use quoin_protocol::wire::{self, Features, Frame};
+use quoin_state::apply;
+use quoin_state::limits;
 
 impl Router {
     /// Begins to end a native connection. The requests with the ids `in_flight` are still answered.

@@ -30,14 +30,14 @@ use super::timings::Part;
 use super::turn::TurnContext;
 use super::watches::writer::{self as watch_writer, EventBuffers};
 use super::watches::{FrontWatches, WatchState};
-use crate::api::{self, Request};
-use crate::apply;
-use crate::auth::Class;
-use crate::etcd::Method;
-use crate::etcd::range_chunks::range_stream_error;
-use crate::limits;
-use crate::node::messages::{Outcome, ReplicaInput, Replies, Reply};
-use crate::wire::{self, Malformed};
+use crate::messages::{Outcome, ReplicaInput, Replies, Reply};
+use quoin_etcd::Method;
+use quoin_etcd::range_chunks::range_stream_error;
+use quoin_protocol::api::{self, Request};
+use quoin_protocol::wire::{self, Malformed};
+use quoin_state::apply;
+use quoin_state::auth::Class;
+use quoin_state::limits;
 use quoin_storage::tree::Reader;
 
 /// The parts that serve requests.

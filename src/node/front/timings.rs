@@ -4,12 +4,12 @@
 //! The runtime takes the record when a call over HTTP ends; that of a native request is an output.
 
 use super::ids::ConnectionId;
-use crate::api::Request;
-use crate::audit::request_name;
-use crate::etcd::request_summary;
-use crate::limits;
-use crate::node::messages::BatchTimes;
-use crate::rng::Rng;
+use crate::messages::BatchTimes;
+use quoin_etcd::request_summary;
+use quoin_protocol::api::Request;
+use quoin_state::audit::request_name;
+use quoin_state::limits;
+use quoin_state::rng::Rng;
 use std::collections::BTreeMap;
 
 /// A part of a request's time. They follow each other in this order.

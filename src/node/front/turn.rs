@@ -1,7 +1,7 @@
 //! The work for one connection in one turn, and its cost.
 
-use crate::auth::AuthState;
-use crate::limits;
+use quoin_state::auth::AuthState;
+use quoin_state::limits;
 use quoin_storage::mvcc::{self, Horizon, View};
 use quoin_storage::tree::{Reader, Snapshot};
 

@@ -9,7 +9,7 @@
 
 pub mod probes;
 
-use crate::limits;
+use quoin_state::limits;
 use quoin_storage::mvcc::{Horizon, View};
 use quoin_storage::page::PageRange;
 use quoin_storage::tree::{Probe, Reader, SeenPages};

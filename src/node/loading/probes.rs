@@ -3,9 +3,9 @@
 //! They ignore errors, and go on with the next key wherever they can, so that one load reads many
 //! pages.
 
-use crate::api::{CompareTarget, RangeRequest, Request, RequestOp, TxnRequest};
-use crate::apply::{CompactionHash, Entry, RangeReader, RangeWalk, RemainingKeys};
-use crate::limits;
+use quoin_protocol::api::{CompareTarget, RangeRequest, Request, RequestOp, TxnRequest};
+use quoin_state::apply::{CompactionHash, Entry, RangeReader, RangeWalk, RemainingKeys};
+use quoin_state::limits;
 use quoin_storage::mvcc::{PurgeReads, Revision, View, lease};
 use quoin_storage::tree::Probe;
 

@@ -5,8 +5,8 @@
 //! upgraded: a feature that older releases do not understand is used only when the cluster version
 //! is at least the one that added it. Members that do not support the cluster version are refused.
 
-use crate::apply::{Failure, member_record, version_floor};
-use crate::etcd::Member;
+use quoin_etcd::Member;
+use quoin_state::apply::{Failure, member_record, version_floor};
 use quoin_storage::tree::TreeRead;
 
 /// The newest cluster version that this release supports. A release that adds a command, or a

@@ -5,13 +5,13 @@
 
 use super::member_frame::{self, Opening};
 use super::{hash_frame, lease_frame};
-use crate::api::Error;
 use crate::consensus::RaftMessage;
-use crate::limits;
-use crate::node::messages::{ClusterId, ForwardedWrites, PeerBody, PeerMessage, RefusedWrites};
-use crate::propose::MemberRun;
-use crate::propose::command::BatchId;
+use crate::messages::{ClusterId, ForwardedWrites, PeerBody, PeerMessage, RefusedWrites};
 use bytes::Bytes;
+use quoin_protocol::api::Error;
+use quoin_state::command::BatchId;
+use quoin_state::command::MemberRun;
+use quoin_state::limits;
 use quoin_storage::log::ENTRY_BYTES_MAX;
 use std::fmt;
 
@@ -331,7 +331,7 @@ fn decode_truncated(body: &[u8]) -> Option<PeerBody> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::messages::{HashRequest, HashResponse, StateHashRequest};
+    use crate::messages::{HashRequest, HashResponse, StateHashRequest};
     use quoin_storage::mvcc::Revision;
 
     const CLUSTER: ClusterId = ClusterId(7);

@@ -1,8 +1,8 @@
 //! Requests for hashes and their answers as bytes; see [`frame`](super::frame).
 //! `docs/reference/peer-protocol.md` describes them.
 
-use crate::node::messages::{HashRequest, HashResponse, PeerBody, StateHashRequest};
-use crate::propose::MemberRun;
+use crate::messages::{HashRequest, HashResponse, PeerBody, StateHashRequest};
+use quoin_state::command::MemberRun;
 use quoin_storage::mvcc::Revision;
 
 fn put(out: &mut Vec<u8>, numbers: &[u64]) {

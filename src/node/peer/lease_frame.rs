@@ -1,11 +1,11 @@
 //! Forwarded lease requests and their responses as bytes; see [`frame`](super::frame).
 //! `docs/reference/peer-protocol.md` describes them.
 
-use crate::node::messages::{
+use crate::messages::{
     ForwardedLeaseResponses, FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest, PeerBody,
 };
-use crate::propose::MemberRun;
 use crate::propose::waiters::WaiterId;
+use quoin_state::command::MemberRun;
 
 fn put(out: &mut Vec<u8>, numbers: &[u64]) {
     for number in numbers {

@@ -2,12 +2,12 @@
 //! Their bodies are protobuf messages.
 
 use super::report::Report;
-use crate::etcd::Member;
-use crate::etcd::cluster::{MemberRefusal, MemberRequest, check_urls, text};
-use crate::etcd::pb::{Fields, put_element, put_u64};
-use crate::node::cluster::context::CallId;
-use crate::node::messages::PeerBody;
-use crate::propose::MemberRun;
+use crate::cluster::context::CallId;
+use crate::messages::PeerBody;
+use quoin_etcd::Member;
+use quoin_etcd::cluster::{MemberRefusal, MemberRequest, check_urls, text};
+use quoin_etcd::pb::{Fields, put_element, put_u64};
+use quoin_state::command::MemberRun;
 
 pub(super) const WELCOME: u8 = 11;
 pub(super) const PURPOSE: u8 = 12;
@@ -97,7 +97,7 @@ fn put_body<B: AsRef<[u8]>>(out: &mut Vec<u8>, numbers: &[u64], list: &[B]) {
 /// Decodes a body; `read` decodes an element of its list. Later releases may add fields.
 fn read_body<T>(
     body: &[u8],
-    read: impl Fn(crate::etcd::pb::Value<'_>) -> Option<T>,
+    read: impl Fn(quoin_etcd::pb::Value<'_>) -> Option<T>,
 ) -> Option<([u64; LIST as usize - 1], Vec<T>)> {
     let (mut numbers, mut list, mut fields) = ([0; _], Vec::new(), Fields::of(body));
     while let Some((field, value)) = fields.field().ok()? {

@@ -1,7 +1,7 @@
 //! A member's report about itself, for the overview of the cluster. Its body is a protobuf message.
 
-use crate::etcd::cluster::text;
-use crate::etcd::pb::{Fields, put_bool, put_bytes, put_i64, put_message, put_u64};
+use quoin_etcd::cluster::text;
+use quoin_etcd::pb::{Fields, put_bool, put_bytes, put_i64, put_message, put_u64};
 
 /// The longest body. Each member keeps the last report of every other one.
 const BODY_BYTES_MAX: usize = 64 << 10;
@@ -145,7 +145,7 @@ fn decode_certificate(message: &[u8]) -> Option<(String, i64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::peer::member_frame::Opening;
+    use crate::peer::member_frame::Opening;
 
     const BYTES: &[u8] =
         b"\x0a\x01v\x10\x02\x18\x03\x20\x04\x28\x05\x30\x06\x38\x07\x40\x08\x48\x09\

@@ -1,12 +1,12 @@
 //! The replica's settings.
 
 use super::auto_compact::AutoCompaction;
+use crate::cluster::changes::ChangeRules;
 use crate::consensus::RaftCoreConfig;
-use crate::etcd::Member;
-use crate::limits;
-use crate::node::cluster::changes::ChangeRules;
-use crate::node::messages::{ClusterId, PeerBody, PeerMessage};
-use crate::propose::MemberRun;
+use crate::messages::{ClusterId, PeerBody, PeerMessage};
+use quoin_etcd::Member;
+use quoin_state::command::MemberRun;
+use quoin_state::limits;
 use std::sync::Arc;
 
 /// One millisecond, in nanoseconds.

@@ -2,8 +2,8 @@
 
 use super::applier::PurgeCounts;
 use super::members::changes::PromotionCounts;
-use crate::apply::Counts;
 use crate::consensus::EntryId;
+use quoin_state::apply::Counts;
 
 /// Counters since the process started, and current values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use super::applier::Applier;
 use super::config::MS;
 use super::writes::proposals::Proposals;
-use crate::api::Error;
 use crate::consensus::RaftCore;
-use crate::limits;
-use crate::node::messages::ReplicaOutput;
+use crate::messages::ReplicaOutput;
+use quoin_protocol::api::Error;
+use quoin_state::limits;
 
 /// How long the drain waits for the quorum to commit the accepted writes.
 const LIMIT_NS: u64 = limits::STOP_DEADLINE_MS / 2 * MS;

@@ -3,8 +3,8 @@
 use super::Replica;
 use super::reads::barriers::read_ready;
 use crate::consensus::PeerError;
-use crate::node::fatal::Fatal;
-use crate::node::messages::{
+use crate::fatal::Fatal;
+use crate::messages::{
     FrontInput, LogRetention, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput,
 };
 

@@ -1,10 +1,10 @@
 //! Commands that the replica itself proposes. Nobody waits for their replies.
 
 use super::config::ReplicaConfig;
-use crate::api::{AlarmAction, AlarmKind, AlarmRequest, Request};
-use crate::limits;
-use crate::propose::command::{BatchBuilder, INTERNAL_FRONT};
 use bytes::Bytes;
+use quoin_protocol::api::{AlarmAction, AlarmKind, AlarmRequest, Request};
+use quoin_state::command::{BatchBuilder, INTERNAL_FRONT};
+use quoin_state::limits;
 
 const _: () = assert!(limits::FRONTS_MAX < INTERNAL_FRONT);
 

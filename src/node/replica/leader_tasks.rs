@@ -9,12 +9,12 @@ use super::leases::expiry_check::{ExpiryCheck, SpaceCheck};
 use super::leases::pending_revocations::PendingRevocations;
 use super::leases::{LEASE_BARRIER, Leases, add_commands};
 use super::space::no_space_alarm::NoSpaceAlarm;
-use crate::api::{AlarmKind, CompactRequest, Request};
-use crate::apply::is_raised;
 use crate::consensus::{Committed, RaftCore};
+use crate::fatal::Fatal;
 use crate::lease::LeaseProposals;
-use crate::node::fatal::Fatal;
 use crate::propose::reads::ReadBarriers;
+use quoin_protocol::api::{AlarmKind, CompactRequest, Request};
+use quoin_state::apply::is_raised;
 use std::collections::VecDeque;
 
 /// The state of the leader's tasks.

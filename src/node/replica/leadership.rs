@@ -3,7 +3,7 @@
 use super::config::{MS, ReplicaConfig};
 use super::space::disks::Disks;
 use crate::consensus::RaftCore;
-use crate::limits;
+use quoin_state::limits;
 
 /// This member's view of its leader.
 #[derive(Debug, Default)]

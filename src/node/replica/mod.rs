@@ -59,14 +59,14 @@ use self::ticker::Ticker;
 use self::writes::proposals::Proposals;
 use super::fatal::Fatal;
 use super::messages::{LeaseRequests, PeerBody, RaftStatus, ReplicaOutput};
-use crate::api::Error;
-use crate::audit::{Batch, ChangeRecorder};
 use crate::consensus::confchange::Membership;
 use crate::consensus::{
     Committed, CommittedData, EntryId, InitialState, RaftCore, RaftOutput, RecoveredLog, StartError,
 };
-use crate::limits;
 use crate::propose::reads::ReadBarriers;
+use quoin_protocol::api::Error;
+use quoin_state::audit::{Batch, ChangeRecorder};
+use quoin_state::limits;
 
 /// When the replica needs its next turn if no input arrives before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

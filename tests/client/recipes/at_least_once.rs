@@ -75,7 +75,7 @@ fn what_a_claimant_leaves_undone_comes_out_again() {
 /// Runs a worker that completes items until it has completed the item `over`; sometimes it abandons
 /// or returns an item instead. Returns the number of items that it took but did not complete.
 async fn work(client: Client, seed: u64) -> usize {
-    let mut rng = quoin::rng::Rng::new(seed);
+    let mut rng = quoin_state::rng::Rng::new(seed);
     let (mut queue, mut undone) = (open(&client).await, 0);
     loop {
         let claim = queue.claim().await.expect("trouble does not last");

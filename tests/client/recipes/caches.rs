@@ -26,7 +26,7 @@ fn copy(pairs: &[Arc<OwnedKeyValue>]) -> Pairs {
     pairs.map(|kv| (kv.key.clone(), (**kv).clone())).collect()
 }
 
-async fn write(client: &Client, rng: &mut quoin::rng::Rng) -> i64 {
+async fn write(client: &Client, rng: &mut quoin_state::rng::Rng) -> i64 {
     let key = format!("k/{}", rng.below(30));
     let done = match rng.one_in(3) {
         true => client.delete(&key).await.map(|done| done.header),
@@ -48,7 +48,7 @@ fn a_copy_is_the_state_of_its_revision_and_shows_what_was_written() {
             .expect("a server");
         assert!(cache.is_empty());
         let disruption = testbed.disruption(51);
-        let mut rng = quoin::rng::Rng::new(51);
+        let mut rng = quoin_state::rng::Rng::new(51);
         let mut last = 0;
         for round in (0..).take_while(|round| *round < 400 || disruption.cuts() < 3) {
             let revision = write(&direct, &mut rng).await;
@@ -77,7 +77,7 @@ fn a_copy_goes_on_after_a_compaction_that_it_slept_through() {
     let mut testbed = Testbed::new();
     run(async {
         let client = testbed.client();
-        let mut rng = quoin::rng::Rng::new(61);
+        let mut rng = quoin_state::rng::Rng::new(61);
         for _ in 0..50 {
             write(&testbed.direct(), &mut rng).await;
         }
@@ -181,7 +181,7 @@ fn a_large_interval_is_copied_page_by_page_at_one_revision() {
         }
         let stop = AtomicBool::new(false);
         let writer = async {
-            let mut rng = quoin::rng::Rng::new(71);
+            let mut rng = quoin_state::rng::Rng::new(71);
             while !stop.load(Ordering::Relaxed) {
                 write(&client, &mut rng).await;
             }

@@ -69,7 +69,7 @@ fn money_moves_and_is_never_made_or_lost() {
             movers.push(tokio::spawn(async move {
                 let opened = Transactor::open(&client, "receipts", LONG_TTL).await;
                 let mut transactor = opened.expect("trouble does not last");
-                let mut rng = quoin::rng::Rng::new(mover);
+                let mut rng = quoin_state::rng::Rng::new(mover);
                 while !stop.load(Ordering::Relaxed) {
                     let from = rng.below(ACCOUNTS);
                     let to = (from + 1 + rng.below(ACCOUNTS - 1)) % ACCOUNTS;

@@ -201,7 +201,7 @@ impl Proxy {
     }
 
     fn disruption(&self, seed: u64, stop: &AtomicBool, cuts: &AtomicU64) {
-        let mut rng = quoin::rng::Rng::new(seed);
+        let mut rng = quoin_state::rng::Rng::new(seed);
         while !stop.load(Ordering::Relaxed) {
             // The pauses grow, so that the clients get something done in them on any machine.
             let longest = 120 * (1 + cuts.load(Ordering::Relaxed) / 20);

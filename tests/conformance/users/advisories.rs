@@ -3,8 +3,8 @@
 
 use super::deployment::{Deployment, credentials, grant, prefix};
 use super::protocols::{Caller, DENIED, INVALID_TOKEN, NO_USER, Protocol, key, native_frame};
-use quoin::etcd::Method;
 use quoin::wire::{Decoded, FrameDecoder, Kind};
+use quoin_etcd::Method;
 use serde_json::{Value, json};
 
 /// The lease of the key `secret`.

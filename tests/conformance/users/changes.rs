@@ -6,7 +6,7 @@ use crate::clients::run_client;
 use crate::pki::{Files, MUTUAL};
 use crate::programs::go_clients;
 use quoin::api::AuthError;
-use quoin::etcd::Method;
+use quoin_etcd::Method;
 use serde_json::json;
 use std::process::Command;
 use std::thread;

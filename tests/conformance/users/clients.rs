@@ -16,7 +16,7 @@ use crate::clients::{Etcd, client, installed, is_long_run, run_client};
 use crate::pki::{Files, MUTUAL};
 use crate::programs::program;
 use crate::server::ports::free_address;
-use quoin::etcd::Method;
+use quoin_etcd::Method;
 use serde_json::json;
 use std::ffi::OsStr;
 use std::net::SocketAddr;

@@ -6,7 +6,7 @@ use crate::pki::Files;
 use crate::server::ports::free_address;
 use crate::server::{Server, command};
 use quoin::api::AuthError;
-use quoin::etcd::Method;
+use quoin_etcd::Method;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::thread;

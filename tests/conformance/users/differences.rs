@@ -8,7 +8,7 @@ use crate::pki::Files;
 use crate::programs::program;
 use crate::server::ports::free_address;
 use quoin::api::AuthError;
-use quoin::etcd::Method;
+use quoin_etcd::Method;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 

@@ -6,8 +6,8 @@ use crate::raw::{self, Response, connect, finished, framed, open, request, run_f
 use bytes::Bytes;
 use h2::client::{ResponseFuture, SendRequest};
 use quoin::api::AuthError;
-use quoin::etcd::Method;
-use quoin::limits::{PASSWORDS_WAITING_PER_ADDRESS, PASSWORDS_WAITING_PER_USER};
+use quoin_etcd::Method;
+use quoin_state::limits::{PASSWORDS_WAITING_PER_ADDRESS, PASSWORDS_WAITING_PER_USER};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::thread;

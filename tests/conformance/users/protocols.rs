@@ -6,9 +6,9 @@ use crate::server::{open_tcp, runtime};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use quoin::etcd::json::schema::{GATEWAY_CALLS, GatewayCall};
-use quoin::etcd::{self, Method};
 use quoin::wire::{self, Decoded, Features, FrameDecoder, Login, Reply};
+use quoin_etcd::Method;
+use quoin_etcd::json::schema::{GATEWAY_CALLS, GatewayCall};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -59,7 +59,7 @@ pub fn protobuf(method: Method, body: &Value) -> Vec<u8> {
         method => method,
     });
     let fields = call.map(|call| call.2).unwrap_or_default();
-    etcd::json::to_protobuf(fields, body.to_string().as_bytes()).expect("a valid request")
+    quoin_etcd::json::to_protobuf(fields, body.to_string().as_bytes()).expect("a valid request")
 }
 
 /// Returns the native frame for a request; `None` if that protocol lacks the method.
@@ -68,11 +68,11 @@ pub fn native_frame(method: Method, body: &Value) -> Option<Vec<u8>> {
     let encoded = match method {
         Method::RangeStream => return None,
         Method::Watch => {
-            let request = etcd::watch::decode_watch(&message).expect("valid")?;
+            let request = quoin_etcd::watch::decode_watch(&message).expect("valid")?;
             wire::encode_watch(&request, 2, &mut frame)
         }
         _ => {
-            let decoded = etcd::decode(method, &message).expect("valid")?;
+            let decoded = quoin_etcd::decode(method, &message).expect("valid")?;
             wire::encode_request(&decoded.request, 2, &mut frame)
         }
     };
@@ -275,7 +275,7 @@ impl GrpcCall {
             return Ok(json!({}));
         };
         let mut text = String::new();
-        etcd::json::put_json(&mut text, call.3, &message).expect("a valid response");
+        quoin_etcd::json::put_json(&mut text, call.3, &message).expect("a valid response");
         Ok(serde_json::from_str(&text).expect("JSON"))
     }
 }

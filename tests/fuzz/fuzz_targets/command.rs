@@ -3,6 +3,6 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    quoin::propose::command::fuzz_batch(bytes);
-    quoin::auth::fuzz::fuzz_stored(bytes);
+    quoin_state::command::fuzz_batch(bytes);
+    quoin_state::auth::fuzz::fuzz_stored(bytes);
 });

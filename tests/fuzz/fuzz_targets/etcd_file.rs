@@ -3,5 +3,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    quoin::etcd_file::fuzz::fuzz_file(include_bytes!("../../bbolt/etcd-3.7.3.db"), bytes);
+    quoin_data::etcd_file::fuzz::fuzz_file(include_bytes!("../../bbolt/etcd-3.7.3.db"), bytes);
 });

@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| quoin::wire::fuzz::fuzz_frame(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| quoin_protocol::wire::fuzz::fuzz_frame(bytes));

@@ -3,6 +3,6 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    quoin::etcd::fuzz::fuzz_message(bytes);
-    quoin::auth::fuzz::fuzz_call(bytes);
+    quoin_etcd::fuzz::fuzz_message(bytes);
+    quoin_state::auth::fuzz::fuzz_call(bytes);
 });

@@ -5,15 +5,15 @@ use super::member::Member;
 use super::order::Front;
 use super::{MS, SECOND};
 use crate::values::{value, writer_of};
-use quoin::api::{
+use quoin_node::messages::{
+    FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, ReplicaInput, Reply,
+};
+use quoin_node::propose::waiters::WaiterId;
+use quoin_protocol::api::{
     AlarmAction, AlarmKind, AlarmRequest, CompactRequest, Error, LeaseGrantRequest,
     LeaseRevokeRequest, PutRequest, Request, Response,
 };
-use quoin::node::messages::{
-    FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, ReplicaInput, Reply,
-};
-use quoin::propose::waiters::WaiterId;
-use quoin::rng::Rng;
+use quoin_state::rng::Rng;
 use quoin_storage::mvcc::View;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -361,7 +361,7 @@ impl Clients {
     }
 
     fn reply(&mut self, reply: Reply) {
-        use quoin::node::messages::Outcome as Reported;
+        use quoin_node::messages::Outcome as Reported;
         if reply.waiter.0 == NOBODY {
             if let Reported::Failed { error, .. } = reply.outcome {
                 self.errors.push(error);

@@ -8,8 +8,8 @@ use super::scenarios::{
 };
 use super::{Cluster, MS, SECOND};
 use crate::node::CLUSTER;
-use quoin::node::messages::{FrontId, PeerBody, PeerMessage, ReplicaInput};
-use quoin::propose::waiters::WaiterId;
+use quoin_node::messages::{FrontId, PeerBody, PeerMessage, ReplicaInput};
+use quoin_node::propose::waiters::WaiterId;
 
 /// Ends the leadership: the member hands over, or its process is killed.
 fn depose(cluster: &mut Cluster, leader: usize, is_planned: bool) {

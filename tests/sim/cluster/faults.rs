@@ -3,7 +3,7 @@
 use super::member::Member;
 use super::network::Network;
 use super::{MS, SECOND};
-use quoin::rng::Rng;
+use quoin_state::rng::Rng;
 
 /// How often each fault happens: once in this many seconds, never if 0.
 pub struct Faults {

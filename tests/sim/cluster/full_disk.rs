@@ -8,8 +8,10 @@ use super::scenarios::{
     alarmed, healthy, next_leader, pass_time, put_keys, recovered, renew, wait_for,
 };
 use super::{Cluster, MS, SECOND};
-use quoin::api::{AlarmAction, AlarmKind, AlarmRequest, DeleteRangeRequest, Error, Request};
-use quoin::node::messages::ReplicaInput;
+use quoin_node::messages::ReplicaInput;
+use quoin_protocol::api::{
+    AlarmAction, AlarmKind, AlarmRequest, DeleteRangeRequest, Error, Request,
+};
 
 const MIB: u64 = 1 << 20;
 

@@ -4,9 +4,9 @@
 use super::SECOND;
 use super::member::Member;
 use super::scenarios::grant_lease;
-use quoin::node::messages::{FrontId, LeaseRequests, ReplicaInput};
-use quoin::propose::waiters::WaiterId;
-use quoin::rng::Rng;
+use quoin_node::messages::{FrontId, LeaseRequests, ReplicaInput};
+use quoin_node::propose::waiters::WaiterId;
+use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Leases with lower ids belong to other clients, which also revoke them.

@@ -6,12 +6,12 @@ use super::full_disk::delete_many;
 use super::history::LEASED;
 use super::member::Member;
 use super::scenarios::{LEASE, grant_lease, healthy, leases, next_leader, pass_time, wait_for};
-use quoin::api::{
+use quoin_node::messages::{FrontId, LeaseRequests, ReplicaInput};
+use quoin_node::propose::waiters::WaiterId;
+use quoin_protocol::api::{
     CompactRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, Request, RequestOp,
     TxnRequest,
 };
-use quoin::node::messages::{FrontId, LeaseRequests, ReplicaInput};
-use quoin::propose::waiters::WaiterId;
 use std::collections::BTreeSet;
 
 /// A lease that is revoked after the delete, by the same log entry.

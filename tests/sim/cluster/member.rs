@@ -5,22 +5,22 @@ use super::order::Front;
 use super::{MS, SECOND};
 use crate::node::{Node, Settings, Stopped, TREE};
 use crate::values::value;
-use quoin::api::{PublishMemberRequest, PutRequest, Request};
-use quoin::apply::member_record;
-use quoin::consensus::RaftMessage;
-use quoin::etcd::cluster::MemberRefusal;
-use quoin::limits::APPLY_STEPS_PER_TURN;
-use quoin::node::cluster::roster::Roster;
-use quoin::node::cluster::snapshot;
-use quoin::node::messages::{
+use quoin_etcd::cluster::MemberRefusal;
+use quoin_node::cluster::roster::Roster;
+use quoin_node::cluster::snapshot;
+use quoin_node::consensus::RaftMessage;
+use quoin_node::messages::{
     FrontId, FrontInput, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput,
 };
-use quoin::node::peer::cluster_version::{HASHES, MEMBER_CHANGES, STATE_HASHES, SUPPORTED};
-use quoin::node::replica::{CheckpointConfig, Replica};
-use quoin::propose::MemberRun;
-use quoin::propose::command::BatchBuilder;
-use quoin::propose::waiters::WaiterId;
-use quoin::rng::Rng;
+use quoin_node::peer::cluster_version::{HASHES, MEMBER_CHANGES, STATE_HASHES, SUPPORTED};
+use quoin_node::propose::waiters::WaiterId;
+use quoin_node::replica::{CheckpointConfig, Replica};
+use quoin_protocol::api::{PublishMemberRequest, PutRequest, Request};
+use quoin_state::apply::member_record;
+use quoin_state::command::BatchBuilder;
+use quoin_state::command::MemberRun;
+use quoin_state::limits::APPLY_STEPS_PER_TURN;
+use quoin_state::rng::Rng;
 use quoin_storage::disk::Disk;
 use quoin_storage::disk::sim::{Fault, SimDisk};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
@@ -60,7 +60,7 @@ pub struct Stored {
     /// The term and the index of the last entry in its log.
     pub last_entry: (u64, u64),
     /// Its own record; `None` if it has applied its removal.
-    pub own: Option<quoin::etcd::Member>,
+    pub own: Option<quoin_etcd::Member>,
 }
 
 /// Whether a member can run.
@@ -526,7 +526,7 @@ impl Member {
         let Some(node) = &self.node else {
             return;
         };
-        let record = quoin::etcd::Member {
+        let record = quoin_etcd::Member {
             id: self.id,
             supported_version: self.supported_version,
             ..Default::default()
@@ -547,7 +547,7 @@ impl Member {
     pub fn inspect(&mut self, rng: &mut Rng) -> Stored {
         self.start(rng);
         let node = self.node.as_ref().expect("its disk works");
-        let founder = quoin::etcd::Member {
+        let founder = quoin_etcd::Member {
             id: self.id,
             ..Default::default()
         };
@@ -561,7 +561,7 @@ impl Member {
     }
 
     /// Does what `--force-new-cluster` does before a server serves. Then the power fails.
-    pub fn force(&mut self, own: quoin::etcd::Member, rng: &mut Rng) {
+    pub fn force(&mut self, own: quoin_etcd::Member, rng: &mut Rng) {
         let settings = Settings {
             forced: Some(own),
             ..self.settings()

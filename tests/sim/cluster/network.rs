@@ -1,8 +1,8 @@
 //! The network between members.
 
 use super::{MS, SECOND};
-use quoin::node::messages::PeerMessage;
-use quoin::rng::Rng;
+use quoin_node::messages::PeerMessage;
+use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The messages in flight, and the faults of the network.

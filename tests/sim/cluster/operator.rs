@@ -3,11 +3,11 @@
 
 use super::SECOND;
 use super::member::{Member, Role};
-use quoin::etcd::cluster::{MemberRefusal, MemberRequest};
-use quoin::node::cluster::roster::Roster;
-use quoin::node::messages::{FrontId, ReplicaInput};
-use quoin::propose::waiters::WaiterId;
-use quoin::rng::Rng;
+use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
+use quoin_node::cluster::roster::Roster;
+use quoin_node::messages::{FrontId, ReplicaInput};
+use quoin_node::propose::waiters::WaiterId;
+use quoin_state::rng::Rng;
 use std::collections::BTreeSet;
 
 /// How many bytes of its log a member keeps for others: so few that they often need snapshots.
@@ -45,7 +45,7 @@ impl Operator {
     /// Returns whether every member has a machine, and votes if it was meant to.
     pub fn is_settled(&self, members: &[Member]) -> bool {
         let roster = &self.newest.1;
-        let is_settled = |listed: &quoin::etcd::Member| {
+        let is_settled = |listed: &quoin_etcd::Member| {
             members.iter().any(|member| member.id == listed.id)
                 && listed.is_learner != roster.voters.contains(&listed.id)
         };

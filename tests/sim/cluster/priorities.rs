@@ -5,8 +5,8 @@ use super::history::{Outcome, check_clients};
 use super::member::Member;
 use super::scenarios::{next_leader, pass_time, put, put_many, recovered, wait_for};
 use super::{Cluster, MS, SECOND};
-use quoin::etcd::cluster::MemberRequest;
-use quoin::node::messages::ReplicaInput;
+use quoin_etcd::cluster::MemberRequest;
+use quoin_node::messages::ReplicaInput;
 
 /// Stands for the priority of a member of 0.2.0.
 const OLD: i32 = i32::MIN;

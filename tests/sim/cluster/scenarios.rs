@@ -4,10 +4,12 @@ use super::clients::send_batch;
 use super::history::{LEASED, Operation, Outcome};
 use super::member::{FIRST_BATCH, Member, SEGMENT_BYTES};
 use super::{Cluster, MS, SECOND};
-use quoin::api::{AlarmKind, LeaseGrantRequest, PutRequest, Request, RequestOp, TxnRequest};
-use quoin::apply::alarms;
-use quoin::node::messages::{FrontId, LeaseRequests, ReplicaInput};
-use quoin::propose::waiters::WaiterId;
+use quoin_node::messages::{FrontId, LeaseRequests, ReplicaInput};
+use quoin_node::propose::waiters::WaiterId;
+use quoin_protocol::api::{
+    AlarmKind, LeaseGrantRequest, PutRequest, Request, RequestOp, TxnRequest,
+};
+use quoin_state::apply::alarms;
 
 /// Returns a cluster without faults that has a leader, and the position of the leader.
 pub fn healthy(seed: u64) -> (Cluster, usize) {

@@ -6,10 +6,10 @@ use super::member::{Member, Role};
 use super::network::Network;
 use super::order::Front;
 use crate::node::CLUSTER;
-use quoin::etcd::cluster::MemberRequest;
-use quoin::node::cluster::snapshot::SnapshotSource;
-use quoin::node::messages::{ReplicaInput, TransferStage};
-use quoin::rng::Rng;
+use quoin_etcd::cluster::MemberRequest;
+use quoin_node::cluster::snapshot::SnapshotSource;
+use quoin_node::messages::{ReplicaInput, TransferStage};
+use quoin_state::rng::Rng;
 
 /// A snapshot on its way.
 struct Transfer {

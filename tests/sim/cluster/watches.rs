@@ -6,9 +6,9 @@ use super::order;
 use crate::watching::client::{Spec, Watcher};
 use crate::watching::front_config;
 use crate::watching::history::History;
-use quoin::node::front::{Front, FrontOutput};
-use quoin::node::messages::{FrontId, FrontInput};
-use quoin::rng::Rng;
+use quoin_node::front::{Front, FrontOutput};
+use quoin_node::messages::{FrontId, FrontInput};
+use quoin_state::rng::Rng;
 
 /// The front for watches. The other one belongs to [`super::clients`].
 const FRONT: FrontId = FrontId(1);

@@ -2,8 +2,8 @@
 
 use super::{Harness, KEPT, MIB, SECOND, grant, put, settings};
 use crate::MS;
-use quoin::api::{PutRequest, Request};
-use quoin::node::messages::ReplicaInput;
+use quoin_node::messages::ReplicaInput;
+use quoin_protocol::api::{PutRequest, Request};
 use quoin_storage::disk::sim::SimDisk;
 
 /// Returns long keys that begin with these numbers.

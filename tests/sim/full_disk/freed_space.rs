@@ -2,8 +2,8 @@
 
 use super::{Harness, MIB, SECOND, settings};
 use crate::MS;
-use quoin::api::{CompactRequest, Request};
-use quoin::limits::FREED_SPACE_IDLE_MS;
+use quoin_protocol::api::{CompactRequest, Request};
+use quoin_state::limits::FREED_SPACE_IDLE_MS;
 use quoin_storage::disk::sim::SimDisk;
 
 /// The number of keys; their values take 2 MB.

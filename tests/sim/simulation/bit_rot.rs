@@ -4,7 +4,7 @@
 
 use super::super::node::{Node, Stopped, TREE};
 use super::{MS, Simulation};
-use quoin::node::messages::{FrontId, FrontInput, ReplicaOutput};
+use quoin_node::messages::{FrontId, FrontInput, ReplicaOutput};
 use quoin_storage::disk::Disk;
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::tree::{TreeError, check};

@@ -4,10 +4,10 @@
 //! be exactly the next expected events, up to the end of a revision.
 
 use super::history::{Change, History};
-use quoin::api::{EventKind, OwnedEvent, WatchCreate, WatchRequest, WatchResponse};
-use quoin::client::raw::{Connection, Options, RawReply};
-use quoin::node::front::{ConnectionId, Front, SocketAction};
-use quoin::rng::Rng;
+use quoin_client::raw::{Connection, Options, RawReply};
+use quoin_node::front::{ConnectionId, Front, SocketAction};
+use quoin_protocol::api::{EventKind, OwnedEvent, WatchCreate, WatchRequest, WatchResponse};
+use quoin_state::rng::Rng;
 use std::collections::BTreeMap;
 
 /// The parameters of a watch.

@@ -1,7 +1,7 @@
 //! The true history, derived from the store's states and not from the events that watches read. The
 //! changes of a revision are the difference between its state and the previous one.
 
-use quoin::api::{EventKind, OwnedKeyValue};
+use quoin_protocol::api::{EventKind, OwnedKeyValue};
 use quoin_storage::mvcc::{Horizon, KeyValue, Revision, View};
 use quoin_storage::tree::{Interval, TreeRead};
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 use crate::client::{Client, get};
 use crate::pki::{Files, Identity};
 use crate::server::ports::free_address;
-use quoin::tls::{DialSettings, Dialler};
-use quoin::transport::{Encryption as _, Protocol};
+use quoin_transport::tls::{DialSettings, Dialler};
+use quoin_transport::{Encryption as _, Protocol};
 use rustls::crypto::aws_lc_rs::{default_provider, sign::any_supported_type};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

@@ -6,8 +6,8 @@ use super::ends::{etcdctl_accepts, quoin_accepts};
 use super::maker::{made_by, openssl};
 use crate::pki::{Authority, Files};
 use crate::programs::program;
-use quoin::tls::DialSettings;
-use quoin::tls::pem::Source;
+use quoin_transport::tls::DialSettings;
+use quoin_transport::tls::pem::Source;
 use std::process::Command;
 
 /// What a file contains, and the verdict on it.

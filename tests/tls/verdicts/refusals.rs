@@ -7,8 +7,8 @@ use crate::pki::{Authority, Files, Identity, MUTUAL};
 use crate::programs::program;
 use crate::server::refused;
 use quoin::client::{BlockingClient, ClientOptions, Security, TlsOptions};
-use quoin::tls::DialSettings;
-use quoin::tls::pem::Source;
+use quoin_transport::tls::DialSettings;
+use quoin_transport::tls::pem::Source;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair,
     NameConstraints, SigningKey, date_time_ymd,

@@ -1,8 +1,8 @@
 //! What a watch does not show: the time, the leases and the users.
 
 use super::time::Time;
-use quoin::auth::AuthState;
-use quoin::etcd::pb::{self, Malformed, bytes_of, elements_of, numbers_of};
+use quoin_etcd::pb::{self, Malformed, bytes_of, elements_of, numbers_of};
+use quoin_state::auth::AuthState;
 use std::collections::BTreeMap;
 
 /// One look at the store. Nothing in it has happened after its time or its revision.

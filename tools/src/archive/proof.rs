@@ -5,8 +5,8 @@ use crate::data::scratch::Scratch;
 use crate::data::store_hash::hash_history;
 use crate::error::CommandError;
 use crate::remote::Connection;
-use quoin::api::{Error, Header};
-use quoin::etcd::{Method, pb};
+use quoin_etcd::{Method, pb};
+use quoin_protocol::api::{Error, Header};
 use std::time::Duration;
 
 /// Makes a linearizable read at a revision, or at the newest for 0; returns its header.

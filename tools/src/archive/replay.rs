@@ -6,7 +6,7 @@ use super::segment::{Kind, damaged};
 use crate::data::backup_file::read_changes;
 use crate::error::{CommandError, failed};
 use crate::remote::watch::{Visit, each_event};
-use quoin::data_dir::convert::NewStore;
+use quoin_data::data_dir::convert::NewStore;
 use quoin_storage::mvcc::Revision;
 
 /// The history from a snapshot up to a revision.

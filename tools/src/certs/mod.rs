@@ -7,7 +7,7 @@ use self::owner::{MEMBER_NAME, Owner, assign_ports, contents};
 use self::settings::Settings;
 use crate::error::{CommandError, bad_arguments, failed};
 use clap::Args;
-use quoin::tls::pem::Source;
+use quoin_transport::tls::pem::Source;
 use rcgen::{BasicConstraints, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData as _};
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
@@ -131,7 +131,7 @@ impl Pki<'_> {
     /// Returns the hosts in an existing certificate, in their order; a client has none.
     fn hosts_of(&self, name: &str) -> Result<Vec<String>, String> {
         let certificates = Source::File(self.file(name, "crt")).certificates()?;
-        Ok(quoin::tls::certificate::hosts(&certificates[0]))
+        Ok(quoin_transport::tls::certificate::hosts(&certificates[0]))
     }
 
     /// Returns the members that have certificates here, in the order of their names.
@@ -169,7 +169,7 @@ impl Pki<'_> {
         let key = key.map_err(|error| failed(format_args!("{key_file}: {error}")))?;
         let certificates = cert_file.certificates().map_err(failed)?;
         let own = certificates.iter().find(|der| {
-            quoin::tls::certificate::parse(der).is_ok_and(|it| {
+            quoin_transport::tls::certificate::parse(der).is_ok_and(|it| {
                 it.is_ca() && *it.public_key().subject_public_key.data == *key.der_bytes()
             })
         });

@@ -1,8 +1,8 @@
 //! The members and clients that get certificates, and where members listen.
 
 use crate::error::{CommandError, bad_arguments};
-use quoin::tls::certificate::{self, server_name};
-use quoin::tls::pem::Source;
+use quoin_transport::tls::certificate::{self, server_name};
+use quoin_transport::tls::pem::Source;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose as Usage, IsCa, KeyUsagePurpose};
 use std::collections::BTreeSet;
 use std::iter::once;

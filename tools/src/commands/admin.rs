@@ -7,7 +7,7 @@ use crate::output::AuthStatus;
 use crate::remote::fields::header;
 use crate::remote::fields::{no_fields, number, text};
 use clap::Subcommand;
-use quoin::api::AuthError;
+use quoin_protocol::api::AuthError;
 use serde_json::json;
 
 #[derive(Debug, Subcommand)]

@@ -4,8 +4,8 @@ use crate::error::CommandError;
 use crate::go_text::quote;
 use crate::remote::Remote;
 use crate::sizes;
-use quoin::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
-use quoin::client::BlockingClient;
+use quoin_client::BlockingClient;
+use quoin_protocol::api::{DeleteRangeRequest, PutRequest, Request, RequestOp, TxnRequest};
 use std::collections::BTreeMap;
 
 /// The most bytes in one transaction. By default, quoin and etcd accept 1.5 MiB.

@@ -13,9 +13,9 @@ use crate::remote::fields::{header, no_fields, number, text, texts};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
-use quoin::api::{Alarm, AuthError};
-use quoin::client::{BlockingClient, ClientError, ClientResponse};
-use quoin::etcd::go_duration;
+use quoin_client::{BlockingClient, ClientError, ClientResponse};
+use quoin_etcd::go_duration;
+use quoin_protocol::api::{Alarm, AuthError};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 

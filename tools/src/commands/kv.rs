@@ -6,10 +6,10 @@ use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::go_text::{parse_duration, parse_integer};
 use crate::output::Format;
 use clap::{Args, ValueEnum};
-use quoin::api::{
+use quoin_client::recipes::prefix_end;
+use quoin_protocol::api::{
     CompactRequest, DeleteRangeRequest, PutRequest, RangeRequest, Request, SortOrder, SortTarget,
 };
-use quoin::client::recipes::prefix_end;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal as _, Read as _};
 use std::os::unix::ffi::OsStrExt;

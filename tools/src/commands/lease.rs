@@ -6,8 +6,8 @@ use crate::error::{CommandError, exit, exit_code};
 use crate::go_text::lease_id;
 use crate::output::{Format, LeaseInfo, Revoked};
 use clap::Subcommand;
-use quoin::api::{Error, LeaseTimeToLiveRequest};
-use quoin::client::ClientError;
+use quoin_client::ClientError;
+use quoin_protocol::api::{Error, LeaseTimeToLiveRequest};
 use std::thread;
 use std::time::{Duration, Instant};
 

@@ -2,8 +2,8 @@
 //! memory.
 
 use crate::error::{CommandError, exit, exit_code};
-use quoin::api::{Error, OwnedKeyValue, RangeRequest, RangeResponse};
-use quoin::client::{BlockingClient, ClientError, ClientResponse, RangePages};
+use quoin_client::{BlockingClient, ClientError, ClientResponse, RangePages};
+use quoin_protocol::api::{Error, OwnedKeyValue, RangeRequest, RangeResponse};
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 

@@ -8,7 +8,7 @@ use crate::error::{CommandError, bad_arguments, exit, exit_code};
 use crate::output::{Format, Member, MemberChange, Members};
 use crate::remote::Remote;
 use clap::Args;
-use quoin::etcd::cluster::check_urls;
+use quoin_etcd::cluster::check_urls;
 use serde_json::json;
 use std::thread;
 use std::time::{Duration, Instant};

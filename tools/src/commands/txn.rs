@@ -7,9 +7,11 @@ use crate::go_flags::parse_words;
 use crate::go_text::{NOT_UTF8, unquote, words};
 use crate::input::{self, stdin_line, stdin_line_number};
 use clap::{Args, Parser};
-use quoin::api::{Compare, CompareResult, CompareTarget, Error, Request, RequestOp, TxnRequest};
-use quoin::client::ClientError;
-use quoin::wire::Unencodable;
+use quoin_client::ClientError;
+use quoin_protocol::api::{
+    Compare, CompareResult, CompareTarget, Error, Request, RequestOp, TxnRequest,
+};
+use quoin_protocol::wire::Unencodable;
 use std::io;
 
 #[derive(Debug, Args)]

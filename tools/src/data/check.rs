@@ -3,8 +3,8 @@
 use super::node::{Node, read_error};
 use super::show;
 use crate::error::CommandError;
-use quoin::apply;
-use quoin::data_dir::TREE;
+use quoin_data::data_dir::TREE;
+use quoin_state::apply;
 use quoin_storage::disk::RealDisk;
 use quoin_storage::log::{self, LogOptions};
 use quoin_storage::mvcc;

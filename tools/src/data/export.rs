@@ -3,8 +3,8 @@
 use super::backup_file::{self, BUFFER_BYTES, Backup, snapshot_error};
 use super::part_file::PartFile;
 use crate::error::{CommandError, failed};
-use quoin::etcd_file::layout::is_bolt;
-use quoin::etcd_file::write::{EtcdWriter, HEAD_BYTES};
+use quoin_data::etcd_file::layout::is_bolt;
+use quoin_data::etcd_file::write::{EtcdWriter, HEAD_BYTES};
 use quoin_storage::snapshot::SnapshotReader;
 use sha2::{Digest as _, Sha256};
 use std::fs::File;

@@ -1,7 +1,7 @@
 //! Recognizes files that are not snapshots of quoin or etcd, and says what to do with each.
 
 use crate::error::{CommandError, failed};
-use quoin::etcd_file::layout::is_bolt;
+use quoin_data::etcd_file::layout::is_bolt;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;

@@ -1,9 +1,9 @@
 //! The directories of a stopped server.
 
 use crate::error::{CommandError, failed};
-use quoin::data_dir::stop_record::StopRecord;
-use quoin::data_dir::{DataDir, Identity};
-use quoin::start_error::StartError;
+use quoin_data::data_dir::stop_record::StopRecord;
+use quoin_data::data_dir::{DataDir, Identity};
+use quoin_data::start_error::StartError;
 use quoin_storage::disk::{Disk as _, DiskError, DiskErrorKind, RealDisk};
 use quoin_storage::log::FILE_PREFIX;
 use std::path::Path;

@@ -2,9 +2,9 @@
 
 use super::node::{Node, read_error};
 use crate::error::{CommandError, failed};
-use quoin::data_dir::layout::Layout;
-use quoin::data_dir::relocation::{Relocated, move_store};
-use quoin::data_dir::{IDENTITY, Steps, stop_record};
+use quoin_data::data_dir::layout::Layout;
+use quoin_data::data_dir::relocation::{Relocated, move_store};
+use quoin_data::data_dir::{IDENTITY, Steps, stop_record};
 use quoin_storage::log::{self, LogOptions};
 use std::fs;
 use std::io::{self, Write};

@@ -3,7 +3,7 @@
 use super::node::{Node, read_error};
 use super::part_file::PartFile;
 use crate::error::{CommandError, failed};
-use quoin::data_dir::TREE;
+use quoin_data::data_dir::TREE;
 use quoin_storage::log::{self, Entry, EntryRef, LogItem};
 use quoin_storage::mvcc::{self, Meta, View};
 use quoin_storage::snapshot::SnapshotWriter;

@@ -1,7 +1,7 @@
 //! Temporary data below `TMPDIR`.
 
 use crate::error::{CommandError, failed};
-use quoin::data_dir::convert::NewStore;
+use quoin_data::data_dir::convert::NewStore;
 use std::fmt::Display;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;

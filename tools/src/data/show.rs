@@ -2,8 +2,8 @@
 
 use super::node::read_error;
 use crate::error::{CommandError, failed};
-use quoin::auth::AuthState;
-use quoin::data_dir::{Identity, TREE};
+use quoin_data::data_dir::{Identity, TREE};
+use quoin_state::auth::AuthState;
 use quoin_storage::disk::Disk;
 use quoin_storage::log::{self, LogItem};
 use quoin_storage::mvcc;

@@ -2,9 +2,9 @@
 
 use crate::error::{CommandError, failed};
 use crate::progress::Bar;
-use quoin::apply::hashed_change;
-use quoin::data_dir::convert::NewStore;
-use quoin::etcd::hash::Hasher;
+use quoin_data::data_dir::convert::NewStore;
+use quoin_etcd::hash::Hasher;
+use quoin_state::apply::hashed_change;
 use quoin_storage::mvcc::{self, Revision, View};
 use quoin_storage::tree::{Interval, TreeRead};
 

@@ -3,7 +3,7 @@
 use super::{DataCommand, run};
 use crate::error::CommandError;
 use clap::{FromArgMatches, Subcommand};
-use quoin::data_dir::{DataDir, Identity, TREE};
+use quoin_data::data_dir::{DataDir, Identity, TREE};
 use quoin_storage::disk::{Disk, RealDisk};
 use quoin_storage::log::{EntryRef, HardState, LogOptions, LogWriter};
 use quoin_storage::mvcc::{Meta, REVISION_MAX, WriteTxn};

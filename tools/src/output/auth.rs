@@ -3,7 +3,7 @@
 use super::{Message, Printable, Printer, Table, Value, response_message, text_list};
 use crate::go_text::quote;
 use crate::screen;
-use quoin::api::Header;
+use quoin_protocol::api::Header;
 use std::io;
 
 /// The response of `auth status`.

@@ -2,8 +2,8 @@
 
 use super::{Message, Printable, Printer, Table, Value, response_message, text_list};
 use crate::go_text::quote;
-use quoin::api::{Alarm, AlarmKind, Header};
-use quoin::client::ClientResponse;
+use quoin_client::ClientResponse;
+use quoin_protocol::api::{Alarm, AlarmKind, Header};
 use std::io;
 
 /// The result of `endpoint health` for one endpoint.

@@ -1,11 +1,11 @@
 //! Prints the responses of key-value calls, and what watches report.
 
 use super::{Message, Printable, Printer, Value, header_message, response_message};
-use quoin::api::{
+use quoin_client::ClientResponse;
+use quoin_protocol::api::{
     DeleteRangeResponse, EventKind, Header, OwnedEvent, OwnedKeyValue, PutResponse, RangeResponse,
     Response, TxnResponse,
 };
-use quoin::client::ClientResponse;
 use std::io;
 
 fn pair_message(kv: &OwnedKeyValue) -> Value {

@@ -4,8 +4,10 @@ use super::{Message, Printable, Printer, Value, header_message, response_message
 use crate::go_text::lease_id;
 use crate::go_text::quote;
 use crate::screen;
-use quoin::api::{Header, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseTimeToLiveResponse};
-use quoin::client::ClientResponse;
+use quoin_client::ClientResponse;
+use quoin_protocol::api::{
+    Header, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseTimeToLiveResponse,
+};
 use std::io;
 
 /// A revoked lease.

@@ -3,7 +3,7 @@
 use super::{Message, Printable, Printer, Table, Value, header_message, text_list};
 use crate::go_text::quote;
 use crate::screen;
-use quoin::api::Header;
+use quoin_protocol::api::Header;
 use std::collections::BTreeMap;
 use std::io;
 

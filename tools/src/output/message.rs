@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quoin::etcd::pb::{put_element, put_varint};
+use quoin_etcd::pb::{put_element, put_varint};
 use std::fmt::Write as _;
 
 /// The value of a field.

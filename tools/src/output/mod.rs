@@ -26,7 +26,7 @@ use crate::error::{CommandError, exit, exit_code};
 use crate::go_text::{lease_id, quote};
 use crate::screen;
 use clap::ValueEnum;
-use quoin::api::{Header, OwnedKeyValue};
+use quoin_protocol::api::{Header, OwnedKeyValue};
 use std::fmt::Display;
 use std::io::{self, Write};
 

@@ -3,8 +3,8 @@
 use super::{Message, Printable, Printer, Value, response_message};
 use crate::go_text::quote;
 use crate::screen;
-use quoin::api::Header;
-use quoin::client::recipes::prefix_end;
+use quoin_client::recipes::prefix_end;
+use quoin_protocol::api::Header;
 use std::io;
 
 /// What a permission permits; the numbers are etcd's.

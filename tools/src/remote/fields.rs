@@ -1,6 +1,6 @@
 //! Reads the fields of messages in their JSON form.
 
-use quoin::api::Header;
+use quoin_protocol::api::Header;
 use serde_json::{Value, json};
 
 /// Returns a number: those of 64 bits are strings, and 0 is left out.

@@ -2,7 +2,7 @@
 
 use crate::error::{CommandError, START_THE_SERVER, exit_code};
 use crate::login::Login;
-use quoin::transport::{Connector, TlsRefusal};
+use quoin_transport::{Connector, TlsRefusal};
 use std::fmt::Display;
 use std::io;
 use std::sync::Arc;

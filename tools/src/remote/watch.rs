@@ -1,8 +1,8 @@
 //! The messages of etcd's watches, in protobuf.
 
 use crate::error::CommandError;
-use quoin::api::WatchCreate;
-use quoin::etcd::pb::{self, Fields, Malformed, bytes_of, numbers_of};
+use quoin_etcd::pb::{self, Fields, Malformed, bytes_of, numbers_of};
+use quoin_protocol::api::WatchCreate;
 use quoin_storage::mvcc::{Event, Revision};
 
 /// Receives changes in their order.

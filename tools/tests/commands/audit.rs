@@ -2,8 +2,8 @@
 
 use super::ports::free_address;
 use super::workplace::{Workplace, sh_blocks};
-use quoin::api::{PutRequest, RequestOp, TxnRequest};
-use quoin::client::{BlockingClient, ClientOptions, Security};
+use quoin_client::{BlockingClient, ClientOptions, Security};
+use quoin_protocol::api::{PutRequest, RequestOp, TxnRequest};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{self, Write as _};

@@ -3,7 +3,7 @@
 use super::ports::free_address;
 use super::server::Server;
 use super::workplace::Workplace;
-use quoin::client::{BlockingClient, ClientOptions};
+use quoin_client::{BlockingClient, ClientOptions};
 
 /// Filters that change the form of a text, but not what it says.
 const FORMS: [&str; 7] = [

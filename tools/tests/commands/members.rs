@@ -2,8 +2,8 @@
 
 use super::ports::free_address;
 use super::workplace::{Workplace, sh_blocks};
-use quoin::client::Security;
-use quoin::transport::grpc::{CallError, Channel};
+use quoin_client::Security;
+use quoin_transport::grpc::{CallError, Channel};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

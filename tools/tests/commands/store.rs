@@ -2,8 +2,8 @@
 
 use super::ports::free_address;
 use super::workplace::Workplace;
-use quoin::api::{PutRequest, RequestOp, TxnRequest};
-use quoin::client::{BlockingClient, ClientOptions};
+use quoin_client::{BlockingClient, ClientOptions};
+use quoin_protocol::api::{PutRequest, RequestOp, TxnRequest};
 use serde_json::Value;
 use std::ops::{Deref, DerefMut, Range};
 use std::time::{Duration, Instant};

@@ -2,7 +2,7 @@
 
 use super::store::{Store, assert_says};
 use super::workplace::sh_blocks;
-use quoin::api::LeaseGrantRequest;
+use quoin_protocol::api::LeaseGrantRequest;
 
 /// Runs commands while an undo waits for the answer to its question; returns what it prints.
 fn undo_around(store: &Store, arguments: &str, meanwhile: &str) -> String {

@@ -1,5 +1,5 @@
 //! Puts while a client makes the requests of the dashboard, and puts without one. The requests are
-//! those of the two views that cost most, as if both were open: src/dashboard/page/load.js and
+//! those of the two views that cost most, as if both were open: src/server/dashboard/page/load.js and
 //! changes.js.
 
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};

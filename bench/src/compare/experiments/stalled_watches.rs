@@ -5,9 +5,9 @@ use std::fs;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use quoin::api::CompactRequest;
-use quoin::client::{BlockingClient, ClientOptions};
-use quoin::wire::Reply;
+use quoin_client::{BlockingClient, ClientOptions};
+use quoin_protocol::api::CompactRequest;
+use quoin_protocol::wire::Reply;
 
 use super::Experiment;
 use super::pair::Pair;

@@ -2,14 +2,14 @@
 
 use super::AuthConfig;
 use super::identity::{Caller, Credentials, Identity, Known, Proof};
-use crate::api::{AuthError, Request};
-use crate::apply::replicated_limits::AUTH_NAME_BYTES_MAX;
-use crate::auth::tokens::{Claims, Tokens};
-use crate::auth::{AuthState, Class, Rights, RightsCache, Stamp, Subject, records};
-use crate::limits;
-use crate::node::front::counts::AccessCounts;
-use crate::node::front::turn::PinnedRoot;
+use crate::front::counts::AccessCounts;
+use crate::front::turn::PinnedRoot;
+use crate::login::tokens::{Claims, Tokens};
 use core::net::SocketAddr;
+use quoin_protocol::api::{AuthError, Request};
+use quoin_state::apply::replicated_limits::AUTH_NAME_BYTES_MAX;
+use quoin_state::auth::{AuthState, Class, Rights, RightsCache, Stamp, Subject, records};
+use quoin_state::limits;
 use quoin_storage::mvcc;
 use std::collections::BTreeMap;
 use std::rc::Rc;

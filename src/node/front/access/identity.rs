@@ -3,10 +3,10 @@
 //! A proof belongs to a request, not to its connection: gRPC sends a token with each call. It is kept as
 //! it came, because authentication may be enabled while the request waits.
 
-use crate::auth::tokens::Claims;
-use crate::auth::{AuthState, Rights};
+use crate::login::tokens::Claims;
 use crate::propose::waiters::WaiterId;
 use core::net::SocketAddr;
+use quoin_state::auth::{AuthState, Rights};
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Weak;

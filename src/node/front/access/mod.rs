@@ -8,7 +8,7 @@ pub mod identity;
 pub mod passwords;
 mod turns;
 
-use crate::auth::tokens::{Secret, Tokens};
+use crate::login::tokens::{Secret, Tokens};
 use std::sync::Arc;
 
 /// The settings of a front for users.
@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub struct AuthConfig {
     /// The kind of tokens.
     pub tokens: Arc<Tokens>,
-    /// The cost of new password hashes; one of [`COSTS`](crate::auth::passwords::COSTS).
+    /// The cost of new password hashes; one of [`COSTS`](crate::login::passwords::COSTS).
     pub bcrypt_cost: u32,
     /// New for each run, and unknown outside of the process.
     pub secret: Secret,
@@ -33,7 +33,7 @@ impl AuthConfig {
     pub fn new(secret: Secret) -> AuthConfig {
         AuthConfig {
             tokens: Arc::new(Tokens::Simple(300_000)),
-            bcrypt_cost: crate::auth::passwords::COST_DEFAULT,
+            bcrypt_cost: crate::login::passwords::COST_DEFAULT,
             secret,
             stamps_always: false,
             unapplied_change: None,

@@ -2,17 +2,17 @@
 
 use super::AuthConfig;
 use super::turns::Turns;
-use crate::api::AuthError;
-use crate::auth::passwords::PasswordJob;
-use crate::auth::records::{self, Record};
-use crate::auth::tokens::Login;
-use crate::auth::{AuthState, Change, User};
-use crate::limits;
-use crate::node::front::ids::ConnectionId;
-use crate::node::front::turn::PinnedRoot;
+use crate::front::ids::ConnectionId;
+use crate::front::turn::PinnedRoot;
+use crate::login::passwords::PasswordJob;
+use crate::login::tokens::Login;
 use crate::propose::FrontId;
 use crate::propose::waiters::WaiterId;
 use core::net::IpAddr;
+use quoin_protocol::api::AuthError;
+use quoin_state::auth::records::{self, Record};
+use quoin_state::auth::{AuthState, Change, User};
+use quoin_state::limits;
 use quoin_storage::mvcc;
 use std::sync::Arc;
 

@@ -7,8 +7,8 @@
 //! taken place. Large responses cannot use the whole budget: a part is kept for clients that read
 //! what they are sent.
 
-use crate::api;
-use crate::limits;
+use quoin_protocol::api;
+use quoin_state::limits;
 
 /// The resources that the connections of a front use together; see [`limits::SharedBudget`].
 #[derive(Debug, Default)]

@@ -1,13 +1,13 @@
 //! The finished calls of an HTTP connection, for the runtime to send.
 
-use crate::etcd::Status;
 use bytes::Bytes;
+use quoin_etcd::Status;
 
 /// A call of etcd's API with a response, or a piece of one, that is ready to be sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallResponse {
     /// The stream of the call, as passed to
-    /// [`FrontConnection::call`](crate::node::front::FrontConnection::call).
+    /// [`FrontConnection::call`](crate::front::FrontConnection::call).
     pub stream: u64,
     /// The end of the response's message in [`CallResponses::bytes`]; it begins at the end of the
     /// previous one.
@@ -20,7 +20,7 @@ pub struct CallResponse {
     /// The number of messages; more than one only after [`CallResponses::join_unasked`].
     pub count: usize,
     /// Whether the message is incomplete, or not the last one:
-    /// [`FrontConnection::continue_response`](crate::node::front::FrontConnection::continue_response) produces
+    /// [`FrontConnection::continue_response`](crate::front::FrontConnection::continue_response) produces
     /// more.
     pub more: bool,
 }

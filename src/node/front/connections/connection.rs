@@ -3,12 +3,12 @@
 use super::call_response::CallResponse;
 use super::client_table::ClientKey;
 use super::waiting::FlowState;
-use crate::limits;
-use crate::node::front::access::identity::{Caller, Identity};
-use crate::node::front::ids::LockWorkflowId;
-use crate::node::front::response_streams::task::ConnectionStreams;
+use crate::front::access::identity::{Caller, Identity};
+use crate::front::ids::LockWorkflowId;
+use crate::front::response_streams::task::ConnectionStreams;
 use crate::watch::StreamId;
-use crate::wire::Features;
+use quoin_protocol::wire::Features;
+use quoin_state::limits;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -18,13 +18,13 @@ pub enum SocketAction {
     /// Keep it open.
     Open,
     /// The client uses HTTP: the runtime takes the first bytes from
-    /// [`FrontConnection::take_preamble`](crate::node::front::FrontConnection::take_preamble), passes calls to
-    /// [`FrontConnection::call`](crate::node::front::FrontConnection::call), and sends the messages of
-    /// [`FrontConnection::take_responses`](crate::node::front::FrontConnection::take_responses).
+    /// [`FrontConnection::take_preamble`](crate::front::FrontConnection::take_preamble), passes calls to
+    /// [`FrontConnection::call`](crate::front::FrontConnection::call), and sends the messages of
+    /// [`FrontConnection::take_responses`](crate::front::FrontConnection::take_responses).
     Http(HttpVersion),
     /// Everything is sent: close the sending half, and discard what still arrives.
     CloseWrite,
-    /// Close the socket and call [`Front::disconnect`](crate::node::front::Front::disconnect).
+    /// Close the socket and call [`Front::disconnect`](crate::front::Front::disconnect).
     Close,
 }
 

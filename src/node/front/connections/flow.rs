@@ -13,8 +13,8 @@
 //! connection's reserved part never wait.
 
 use super::clients::{Client, Clients, Shared};
-use crate::limits;
-use crate::node::front::ids::ConnectionId;
+use crate::front::ids::ConnectionId;
+use quoin_state::limits;
 
 const MS: u64 = 1_000_000;
 

@@ -2,9 +2,9 @@
 
 use super::call_response::CallResponse;
 use super::connection::Connection;
-use crate::api;
-use crate::etcd::{self, Status};
-use crate::wire;
+use quoin_etcd::Status;
+use quoin_protocol::api;
+use quoin_protocol::wire;
 
 /// Writes the response to a request.
 pub fn response(
@@ -14,7 +14,7 @@ pub fn response(
     request: u64,
 ) {
     if connection.calls.is_some() {
-        etcd::encode_response(header, response, &mut connection.output);
+        quoin_etcd::encode_response(header, response, &mut connection.output);
         close(connection, request, None);
     } else if wire::encode_response(header, response, request, &mut connection.output).is_err() {
         // This is not expected: the limit on responses is lower than the size of a frame.
@@ -26,7 +26,7 @@ pub fn response(
 #[inline]
 pub fn put(connection: &mut Connection, header: &api::Header, request: u64) {
     if connection.calls.is_some() {
-        etcd::encode_header_only(header, &mut connection.output);
+        quoin_etcd::encode_header_only(header, &mut connection.output);
         close(connection, request, None);
     } else {
         wire::encode_put_reply(header, request, &mut connection.output);
@@ -110,7 +110,7 @@ pub fn leader(
     stream: u64,
     leader: &api::KeyValue<'_>,
 ) {
-    etcd::election::encode_leader_response(header, leader, &mut connection.output);
+    quoin_etcd::election::encode_leader_response(header, leader, &mut connection.output);
     finish_unsolicited(connection, stream);
 }
 
@@ -123,7 +123,7 @@ pub fn watch_created(
     reason: &str,
 ) {
     if connection.calls.is_some() {
-        etcd::watch::encode_created(header, watch, reason, &mut connection.output);
+        quoin_etcd::watch::encode_created(header, watch, reason, &mut connection.output);
         finish_unsolicited(connection, stream);
     } else {
         wire::encode_watch_created(header, watch, reason, stream, &mut connection.output);
@@ -141,7 +141,7 @@ pub fn watch_cancelled(
 ) {
     let out = &mut connection.output;
     if connection.calls.is_some() {
-        etcd::watch::encode_cancelled(header, watch, compact_revision, reason, out);
+        quoin_etcd::watch::encode_cancelled(header, watch, compact_revision, reason, out);
         finish_unsolicited(connection, stream);
     } else {
         wire::encode_watch_cancelled(header, watch, compact_revision, reason, stream, out);
@@ -161,7 +161,7 @@ pub fn watch_progress(
     }
     let watches = if watches.is_empty() { &[-1] } else { watches };
     for watch in watches {
-        etcd::watch::encode_progress(header, *watch, &mut connection.output);
+        quoin_etcd::watch::encode_progress(header, *watch, &mut connection.output);
         finish_unsolicited(connection, stream);
     }
 }

@@ -8,13 +8,13 @@
 
 use super::registry::LockWorkflows;
 use super::workflow::LockEvent;
-use crate::api::{self, RangeRequest, RangeResponse, Response};
-use crate::apply::{self, Failure};
-use crate::limits;
-use crate::node::front::connections::clients::Shared;
-use crate::node::front::ids::LockWorkflowId;
-use crate::node::front::read_revisions::ReadRevisions;
-use crate::node::front::turn::TurnContext;
+use crate::front::connections::clients::Shared;
+use crate::front::ids::LockWorkflowId;
+use crate::front::read_revisions::ReadRevisions;
+use crate::front::turn::TurnContext;
+use quoin_protocol::api::{self, RangeRequest, RangeResponse, Response};
+use quoin_state::apply::{self, Failure};
+use quoin_state::limits;
 use quoin_storage::mvcc::{self, View};
 use quoin_storage::tree::{Interval, Reader, TreeRead};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -17,19 +17,21 @@ use super::requests::pending::{HeldKind, HeldRead, Pending, Waiter, encode_body}
 use super::requests::writes::Writes;
 use super::turn::TurnContext;
 use super::watches::FrontWatches;
-use crate::api::{self, Header, OwnedKeyValue, RangeResponse, Request, Response, WatchCreate};
-use crate::apply::{self, Failure, validate};
-use crate::audit::Call;
-use crate::auth::{Class, Stamp};
-use crate::etcd::election::{
+use key_ages::{KeyAges, KeySearch};
+use quoin_etcd::election::{
     ElectionRequest, LeaderKey, election_status, encode_campaign_response, encode_leader_response,
     encode_lock_response,
 };
-use crate::etcd::{Status, encode_header_only};
-use crate::limits;
-use crate::propose::command::CommandKind;
-use crate::wire::{self, Kind};
-use key_ages::{KeyAges, KeySearch};
+use quoin_etcd::{Status, encode_header_only};
+use quoin_protocol::api::{
+    self, Header, OwnedKeyValue, RangeResponse, Request, Response, WatchCreate,
+};
+use quoin_protocol::wire::{self, Kind};
+use quoin_state::apply::{self, Failure, validate};
+use quoin_state::audit::Call;
+use quoin_state::auth::{Class, Stamp};
+use quoin_state::command::CommandKind;
+use quoin_state::limits;
 use quoin_storage::tree::Reader;
 use registry::LockWorkflows;
 use workflow::{Action, CallKind, LockEvent, LockWorkflow, StoreOp};

@@ -1,9 +1,9 @@
 //! The running lock workflows of a front, and the events that they have not processed yet.
 
 use super::workflow::{CallKind, LockEvent, LockWorkflow};
-use crate::api::{Event, EventKind, Header, KeyValue};
-use crate::node::front::fair_queue::FairQueue;
-use crate::node::front::ids::LockWorkflowId;
+use crate::front::fair_queue::FairQueue;
+use crate::front::ids::LockWorkflowId;
+use quoin_protocol::api::{Event, EventKind, Header, KeyValue};
 use std::collections::BTreeMap;
 
 /// The running workflows of a front.
@@ -99,7 +99,7 @@ impl LockWorkflows {
 
     /// Reports that a workflow's watch was cancelled for its user. If the watch has reported a change
     /// already, the request that follows from it is refused instead.
-    pub fn deny_watch(&mut self, id: LockWorkflowId, error: crate::api::AuthError) {
+    pub fn deny_watch(&mut self, id: LockWorkflowId, error: quoin_protocol::api::AuthError) {
         let is_first = |of: &mut LockWorkflow| !std::mem::replace(&mut of.ignores_events, true);
         if self.get(id).is_some_and(is_first) {
             self.push_event(id, LockEvent::Denied(error));

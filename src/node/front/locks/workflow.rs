@@ -6,17 +6,17 @@
 //! lease, and waits until there is no older key. It watches only the newest of the older keys, so
 //! that each release wakes exactly one waiter.
 
-use crate::api::{
+use crate::front::access::identity::Caller;
+use crate::front::ids::ConnectionId;
+use core::net::SocketAddr;
+use quoin_etcd::Status;
+use quoin_etcd::election::{
+    ElectionRequest, election_denial, election_status, no_leader, not_leader, session_expired,
+};
+use quoin_protocol::api::{
     self, Compare, CompareTarget, DeleteRangeRequest, OwnedKeyValue, PutRequest, RangeRequest,
     Request, RequestOp, Response, SortOrder, SortTarget, TxnRequest, TxnResponse,
 };
-use crate::etcd::Status;
-use crate::etcd::election::{
-    ElectionRequest, election_denial, election_status, no_leader, not_leader, session_expired,
-};
-use crate::node::front::access::identity::Caller;
-use crate::node::front::ids::ConnectionId;
-use core::net::SocketAddr;
 use std::rc::Rc;
 
 /// The kind of call.
@@ -357,7 +357,7 @@ impl LockWorkflow {
     fn create_key(&mut self) -> Action {
         self.state = State::CreatingKey;
         self.key.truncate(self.name_bytes + 1);
-        crate::etcd::election::append_lease(&mut self.key, self.lease);
+        quoin_etcd::election::append_lease(&mut self.key, self.lease);
         Action::Execute(StoreOp::CreateKey)
     }
 

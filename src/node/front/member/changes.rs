@@ -1,13 +1,13 @@
 //! Calls that change the members: each is answered when this member has applied the change.
 
 use super::MemberState;
-use crate::api;
-use crate::etcd::Status;
-use crate::etcd::cluster::{MemberRefusal, MemberRequest, encode_members};
-use crate::limits;
-use crate::node::front::connections::clients::{Client, Clients};
-use crate::node::front::requests::pending::{Pending, RequestInfo, Waiter};
+use crate::front::connections::clients::{Client, Clients};
+use crate::front::requests::pending::{Pending, RequestInfo, Waiter};
 use crate::propose::waiters::WaiterId;
+use quoin_etcd::Status;
+use quoin_etcd::cluster::{MemberRefusal, MemberRequest, encode_members};
+use quoin_protocol::api;
+use quoin_state::limits;
 use quoin_storage::tree::Reader;
 use std::collections::VecDeque;
 

@@ -1,10 +1,10 @@
 //! Calls that move the leadership: each is answered when the chosen member leads.
 
 use super::MemberState;
-use crate::etcd::{Code, Status, maintenance};
-use crate::limits;
-use crate::node::front::connections::clients::{Client, Clients};
-use crate::node::front::ids::ConnectionId;
+use crate::front::connections::clients::{Client, Clients};
+use crate::front::ids::ConnectionId;
+use quoin_etcd::{Code, Status, maintenance};
+use quoin_state::limits;
 use quoin_storage::tree::Reader;
 
 /// A call that waits for the next leader.
@@ -39,7 +39,7 @@ impl LeaderTransfers {
         let refused = match member.check_successor(target, reader) {
             Err(status) => Some(status),
             Ok(()) if self.calls.len() >= limits::LEADER_TRANSFERS => {
-                Some(crate::api::Error::TooManyRequests.into())
+                Some(quoin_protocol::api::Error::TooManyRequests.into())
             }
             Ok(()) if target == member.raft.leader => return finish(client, stream),
             Ok(()) => None,

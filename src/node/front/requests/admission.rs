@@ -2,11 +2,11 @@
 //! served.
 
 use super::operation::{Operation, StoreCall};
-use crate::api;
-use crate::apply::validate::{self, Limits};
-use crate::auth::Class;
-use crate::etcd::Method;
-use crate::node::front::FrontConfig;
+use crate::front::FrontConfig;
+use quoin_etcd::Method;
+use quoin_protocol::api;
+use quoin_state::apply::validate::{self, Limits};
+use quoin_state::auth::Class;
 
 /// The rules by which requests are admitted.
 pub struct Admission {

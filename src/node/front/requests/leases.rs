@@ -3,17 +3,17 @@
 //! published root.
 
 use super::pending::{Pending, RequestInfo, Waiter};
-use crate::api::{self, LeaseKeepAliveResponse, Request, Response};
-use crate::apply::{Failure, LeaseReader};
-use crate::audit::Call;
-use crate::limits;
-use crate::node::front::connections::clients::{Client, Clients};
-use crate::node::front::connections::respond;
-use crate::node::front::response_streams::ResponseStreams;
-use crate::node::front::response_streams::collected::{LeaseList, ResponseParts};
-use crate::node::front::turn::TurnContext;
-use crate::node::messages::{FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest};
-use crate::wire::{self, Kind};
+use crate::front::connections::clients::{Client, Clients};
+use crate::front::connections::respond;
+use crate::front::response_streams::ResponseStreams;
+use crate::front::response_streams::collected::{LeaseList, ResponseParts};
+use crate::front::turn::TurnContext;
+use crate::messages::{FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest};
+use quoin_protocol::api::{self, LeaseKeepAliveResponse, Request, Response};
+use quoin_protocol::wire::{self, Kind};
+use quoin_state::apply::{Failure, LeaseReader};
+use quoin_state::audit::Call;
+use quoin_state::limits;
 use quoin_storage::tree::Reader;
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};

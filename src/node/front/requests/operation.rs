@@ -1,15 +1,15 @@
 //! The requests of all protocols in one form.
 
-use crate::api::{Error, Request, WatchRequest};
-use crate::apply;
-use crate::audit::Query;
-use crate::auth::calls::AuthCall;
-use crate::auth::{Class, Subject};
-use crate::etcd::cluster::MemberRequest;
-use crate::etcd::election::{ElectionRequest, decode_election};
-use crate::etcd::member::Health;
-use crate::etcd::{self, DecodeError, DecodedRequest, Method, Status};
-use crate::wire::{self, Frame, Kind, Malformed};
+use quoin_etcd::cluster::MemberRequest;
+use quoin_etcd::election::{ElectionRequest, decode_election};
+use quoin_etcd::member::Health;
+use quoin_etcd::{DecodeError, DecodedRequest, Method, Status};
+use quoin_protocol::api::{Error, Request, WatchRequest};
+use quoin_protocol::wire::{self, Frame, Kind, Malformed};
+use quoin_state::apply;
+use quoin_state::audit::Query;
+use quoin_state::auth::calls::AuthCall;
+use quoin_state::auth::{Class, Subject};
 
 /// An operation that a client requests.
 pub enum Operation<'a> {
@@ -139,19 +139,19 @@ impl<'a> Operation<'a> {
         let malformed = |error| DecodeError::Malformed(error).on(method);
         Ok(Some(match method {
             Method::Watch => {
-                let request = etcd::watch::decode_watch(message).map_err(malformed)?;
+                let request = quoin_etcd::watch::decode_watch(message).map_err(malformed)?;
                 return Ok(request.map(Operation::Watch));
             }
-            method if etcd::election::is_election(method) => {
+            method if quoin_etcd::election::is_election(method) => {
                 return Ok(decode_election(method, message)?.map(Operation::Lock));
             }
             Method::HealthWatch => Operation::WatchHealth(Health::of(message).map_err(malformed)?),
             Method::AuditPage => Operation::SearchAudit(Query::decode(message).map_err(malformed)?),
             Method::MoveLeader => {
-                Operation::MoveLeader(etcd::maintenance::decode_move_leader(message)?)
+                Operation::MoveLeader(quoin_etcd::maintenance::decode_move_leader(message)?)
             }
             Method::MemberList => {
-                Operation::ListMembers(etcd::maintenance::decode_member_list(message)?)
+                Operation::ListMembers(quoin_etcd::maintenance::decode_member_list(message)?)
             }
             Method::MemberAdd
             | Method::MemberRemove
@@ -161,17 +161,17 @@ impl<'a> Operation<'a> {
             }
             Method::Snapshot => {
                 let has_user_agent =
-                    etcd::maintenance::decode_snapshot(message).map_err(malformed)?;
+                    quoin_etcd::maintenance::decode_snapshot(message).map_err(malformed)?;
                 Operation::Snapshot { has_user_agent }
             }
             Method::Hash | Method::HashKv => {
-                let named = etcd::hash::decode_revision(message);
+                let named = quoin_etcd::hash::decode_revision(message);
                 let named = named.map_err(DecodeError::Malformed)?;
                 let all = method == Method::Hash;
                 let revision = if all { 0 } else { named };
                 Operation::Hash { revision, all }
             }
-            _ => match etcd::decode(method, message).map_err(|error| error.on(method))? {
+            _ => match quoin_etcd::decode(method, message).map_err(|error| error.on(method))? {
                 Some(DecodedRequest {
                     request,
                     deferred_error,

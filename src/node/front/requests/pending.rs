@@ -1,23 +1,23 @@
 //! The requests that wait for the replica: their waiters, the batch of this turn's writes, and the
 //! reads that wait for a barrier.
 
-use crate::api::{self, Request};
-use crate::apply::large_changes;
-use crate::auth::{Change, Stamp};
-use crate::etcd::Method;
-use crate::limits;
-use crate::node::front::access::identity::Caller;
-use crate::node::front::config::{FrontConfig, SnapshotFormat};
-use crate::node::front::connections::budget::Budgets;
-use crate::node::front::connections::clients::{Client, Clients, Shared};
-use crate::node::front::fair_queue::FairQueue;
-use crate::node::front::ids::{ConnectionId, LockWorkflowId};
-use crate::node::front::timings::add_write;
-use crate::node::messages::{FrontId, Outcome, Replies, Reply};
-use crate::propose::MemberRun;
-use crate::propose::command::{BatchBuilder, BatchFull, CommandKind, EncodedBatch};
+use crate::front::access::identity::Caller;
+use crate::front::config::{FrontConfig, SnapshotFormat};
+use crate::front::connections::budget::Budgets;
+use crate::front::connections::clients::{Client, Clients, Shared};
+use crate::front::fair_queue::FairQueue;
+use crate::front::ids::{ConnectionId, LockWorkflowId};
+use crate::front::timings::add_write;
+use crate::messages::{FrontId, Outcome, Replies, Reply};
 use crate::propose::waiters::{WaiterId, Waiters};
-use crate::wire::{self, Kind};
+use quoin_etcd::Method;
+use quoin_protocol::api::{self, Request};
+use quoin_protocol::wire::{self, Kind};
+use quoin_state::apply::large_changes;
+use quoin_state::auth::{Change, Stamp};
+use quoin_state::command::MemberRun;
+use quoin_state::command::{BatchBuilder, BatchFull, CommandKind, EncodedBatch};
+use quoin_state::limits;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
@@ -363,7 +363,7 @@ impl Pending {
         let id = self.waiters.insert(
             deadline_ns,
             Waiter {
-                batch: self.batch.sequence,
+                batch: self.batch.sequence(),
                 ..waiter
             },
         );

@@ -5,10 +5,10 @@
 //! calls for all others are counted together.
 
 use super::operation::Operation;
-use crate::api::{Request, RequestOp, TxnRequest};
-use crate::apply;
-use crate::limits;
-use crate::node::front::ids::ConnectionId;
+use crate::front::ids::ConnectionId;
+use quoin_protocol::api::{Request, RequestOp, TxnRequest};
+use quoin_state::apply;
+use quoin_state::limits;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The calls of one kind for one prefix, since the front began to count.

@@ -6,12 +6,12 @@
 //! operator clears the alarm.
 
 use super::pending::Pending;
-use crate::api::{self, AlarmAction, AlarmKind, AlarmRequest, Request};
-use crate::apply::is_raised;
-use crate::auth::Stamp;
-use crate::limits;
-use crate::node::front::config::FrontConfig;
+use crate::front::config::FrontConfig;
 use crate::propose::waiters::WaiterId;
+use quoin_protocol::api::{self, AlarmAction, AlarmKind, AlarmRequest, Request};
+use quoin_state::apply::is_raised;
+use quoin_state::auth::Stamp;
+use quoin_state::limits;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::Reader;
 

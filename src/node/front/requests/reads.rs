@@ -1,20 +1,20 @@
 //! Range requests and read-only transactions: read from the newest published root, and answered at
 //! once if the response is short.
 
-use crate::api::{self, KvSink as _, RangeResponse, RangeSummary};
-use crate::apply::{self, Failure, RangeReader, StopReason, TxnReader};
-use crate::etcd::{self, range_chunks};
-use crate::limits;
-use crate::node::front::connections::budget::too_long;
-use crate::node::front::connections::clients::Client;
-use crate::node::front::connections::respond;
-use crate::node::front::response_streams::ResponseStreams;
-use crate::node::front::response_streams::collected::ResponseParts;
-use crate::node::front::response_streams::native::{self, BufferedRange};
-use crate::node::front::response_streams::range::StreamedRange;
-use crate::node::front::response_streams::task::StreamTask;
-use crate::node::front::turn::{SliceResult, TurnContext, entries_cost};
-use crate::wire::{RangeEncoder, RangeScratch};
+use crate::front::connections::budget::too_long;
+use crate::front::connections::clients::Client;
+use crate::front::connections::respond;
+use crate::front::response_streams::ResponseStreams;
+use crate::front::response_streams::collected::ResponseParts;
+use crate::front::response_streams::native::{self, BufferedRange};
+use crate::front::response_streams::range::StreamedRange;
+use crate::front::response_streams::task::StreamTask;
+use crate::front::turn::{SliceResult, TurnContext, entries_cost};
+use quoin_etcd::range_chunks;
+use quoin_protocol::api::{self, KvSink as _, RangeResponse, RangeSummary};
+use quoin_protocol::wire::{RangeEncoder, RangeScratch};
+use quoin_state::apply::{self, Failure, RangeReader, StopReason, TxnReader};
+use quoin_state::limits;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::Snapshot;
 
@@ -120,7 +120,7 @@ impl Reads {
                 return stream_at_once(view, header, read.range, out);
             }
             let finished = if client.connection.calls.is_some() {
-                let mut encoder = etcd::RangeEncoder::new(out, header, bytes_max);
+                let mut encoder = quoin_etcd::RangeEncoder::new(out, header, bytes_max);
                 let summary = apply::range(view, read.range, &mut encoder)?;
                 encoder.finish(summary).ok()
             } else {
@@ -231,7 +231,7 @@ fn write_first(
     out: &mut Vec<u8>,
 ) -> Result<bool, Failure> {
     let bytes_max = bytes_max.min(limits::CHUNK_BYTES);
-    let mut encoder = etcd::RangeEncoder::new(out, header, bytes_max);
+    let mut encoder = quoin_etcd::RangeEncoder::new(out, header, bytes_max);
     let stop = parts.read_pairs(view, limits::SLICE_ENTRIES, &mut |kv| {
         encoder.push(*kv);
         !encoder.is_full()

@@ -1,14 +1,14 @@
 //! The size of responses to writes. The size is known only when the write is applied, so memory for
 //! the response is reserved in advance.
 
-use crate::api::{
+use crate::front::connections::clients::Client;
+use crate::front::turn::TurnContext;
+use quoin_protocol::api::{
     self, DeleteRangeRequest, KvSink, OwnedKeyValue, RangeRequest, Request, RequestOp, Response,
     TxnRequest,
 };
-use crate::apply::{self, Failure};
-use crate::limits;
-use crate::node::front::connections::clients::Client;
-use crate::node::front::turn::TurnContext;
+use quoin_state::apply::{self, Failure};
+use quoin_state::limits;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::Snapshot;
 

@@ -3,20 +3,20 @@
 use super::pending::{Pending, RequestInfo, Waiter};
 use super::quota::Quota;
 use super::response_size;
-use crate::api::{self, LeaseGrantRequest, Request, TxnRequest};
-use crate::apply::{self, Failure, validate};
-use crate::auth::Stamp;
-use crate::etcd::Member;
-use crate::limits;
-use crate::node::cluster::roster::Roster;
-use crate::node::front::config::FrontConfig;
-use crate::node::front::connections::clients::Client;
-use crate::node::front::turn::TurnContext;
-use crate::node::loading::{PageWait, probes};
-use crate::node::peer::cluster_version::LONG_DELETES;
-use crate::propose::command::CommandKind;
-use crate::rng::Rng;
-use crate::wire;
+use crate::cluster::roster::Roster;
+use crate::front::config::FrontConfig;
+use crate::front::connections::clients::Client;
+use crate::front::turn::TurnContext;
+use crate::loading::{PageWait, probes};
+use crate::peer::cluster_version::LONG_DELETES;
+use quoin_etcd::Member;
+use quoin_protocol::api::{self, LeaseGrantRequest, Request, TxnRequest};
+use quoin_protocol::wire;
+use quoin_state::apply::{self, Failure, validate};
+use quoin_state::auth::Stamp;
+use quoin_state::command::CommandKind;
+use quoin_state::limits;
+use quoin_state::rng::Rng;
 use quoin_storage::tree::Reader;
 
 /// The state with which a front proposes writes.

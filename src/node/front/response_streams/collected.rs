@@ -1,11 +1,12 @@
 //! Responses that are read over several turns and then encoded in one go: those to read-only
 //! transactions and to lease requests.
 
-use crate::api::{self, Header, LeasesResponse, Response};
-use crate::apply::{Failure, LeaseReader, TxnReader};
-use crate::node::front::connections::budget::too_long;
-use crate::node::front::turn::SliceResult;
-use crate::{etcd, limits, wire};
+use crate::front::connections::budget::too_long;
+use crate::front::turn::SliceResult;
+use quoin_protocol::api::{self, Header, LeasesResponse, Response};
+use quoin_protocol::wire;
+use quoin_state::apply::{Failure, LeaseReader, TxnReader};
+use quoin_state::limits;
 use quoin_storage::mvcc::{View, lease};
 use quoin_storage::tree::TreeRead;
 use std::cell::RefCell;
@@ -166,7 +167,7 @@ impl CollectedResponse {
         }
         let response = self.parts.take_response();
         match self.native {
-            None => etcd::encode_response(&self.header, &response, out),
+            None => quoin_etcd::encode_response(&self.header, &response, out),
             Some(request) => wire::encode_response(&self.header, &response, request, out)
                 .map_err(|_| api::Error::ResponseTooLarge)?,
         }

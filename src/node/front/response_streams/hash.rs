@@ -1,10 +1,10 @@
 //! Computes the hash of the history up to a revision, in slices, with the same result as etcd.
 
-use crate::api::Header;
-use crate::apply::{CompactionHash, Failure, hashed_change};
-use crate::etcd::hash::{self, Hasher};
-use crate::limits;
-use crate::node::front::turn::SliceResult;
+use crate::front::turn::SliceResult;
+use quoin_etcd::hash::{self, Hasher};
+use quoin_protocol::api::Header;
+use quoin_state::apply::{CompactionHash, Failure, hashed_change};
+use quoin_state::limits;
 use quoin_storage::mvcc::state::StateKind;
 use quoin_storage::mvcc::{self, Event, Revision, View};
 use quoin_storage::tree::{Interval, TreeId, TreeRead};

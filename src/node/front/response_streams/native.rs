@@ -2,11 +2,11 @@
 //! length and checksum. So it is written to a separate buffer, slice by slice, and moved to the
 //! output when it is complete.
 
-use crate::api::{self, Header, KvSink as _, RangeSummary};
-use crate::apply::{Failure, RangeReader, StopReason};
-use crate::limits;
-use crate::node::front::turn::SliceResult;
-use crate::wire::{RangeDraft, RangeEncoder};
+use crate::front::turn::SliceResult;
+use quoin_protocol::api::{self, Header, KvSink as _, RangeSummary};
+use quoin_protocol::wire::{RangeDraft, RangeEncoder};
+use quoin_state::apply::{Failure, RangeReader, StopReason};
+use quoin_state::limits;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::TreeRead;
 

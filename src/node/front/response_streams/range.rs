@@ -4,11 +4,11 @@
 //! order, a first pass over the key tree alone does this. For others, the length is known once the
 //! pairs are sorted. In a stream of messages each piece is a message of its own.
 
-use crate::api::{self, Header, RangeSummary};
-use crate::apply::{self, Failure, RangeReader, RangeWalk, StopReason};
-use crate::etcd::{self, range_chunks};
-use crate::limits;
-use crate::node::front::turn::SliceResult;
+use crate::front::turn::SliceResult;
+use quoin_etcd::range_chunks;
+use quoin_protocol::api::{self, Header, RangeSummary};
+use quoin_state::apply::{self, Failure, RangeReader, RangeWalk, StopReason};
+use quoin_state::limits;
 use quoin_storage::mvcc::{self, View};
 use quoin_storage::tree::{TreeId, TreeRead};
 
@@ -195,7 +195,7 @@ impl StreamedRange {
             bytes: *bytes,
         };
         let begun = message.begin(out);
-        begun.map_err(|etcd::TooLong| api::Error::ResponseTooLarge)?;
+        begun.map_err(|quoin_etcd::TooLong| api::Error::ResponseTooLarge)?;
         if let RangeReader::Keys(walk) = &mut self.parts {
             walk.set_limit(*pairs);
         }

@@ -5,14 +5,14 @@
 //! begins when the replica confirms it. The purge is held for a bounded time; after that, the
 //! next compaction ends the snapshot.
 
-use crate::api;
-use crate::apply::Failure;
-use crate::etcd::{Code, Status, maintenance};
-use crate::etcd_file::write::EtcdStream;
-use crate::limits;
-use crate::node::front::config::SnapshotFormat;
-use crate::node::front::ids::ConnectionId;
-use crate::node::front::turn::SliceResult;
+use crate::front::config::SnapshotFormat;
+use crate::front::ids::ConnectionId;
+use crate::front::turn::SliceResult;
+use quoin_data::etcd_file::write::EtcdStream;
+use quoin_etcd::{Code, Status, maintenance};
+use quoin_protocol::api;
+use quoin_state::apply::Failure;
+use quoin_state::limits;
 use quoin_storage::mvcc::{self, Meta, Revision, View};
 use quoin_storage::snapshot::{AuthCopy, SnapshotRecords, SnapshotWriter};
 use quoin_storage::tree::Snapshot;

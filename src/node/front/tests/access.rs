@@ -1,11 +1,11 @@
 //! Permissions on a member that is behind, and while they change.
 
 use super::*;
-use crate::api::{AuthError, WatchCreate, WatchRequest};
-use crate::apply::change_users;
-use crate::auth::{Change, Permission};
-use crate::etcd::{Code, Method, Status, pb};
-use crate::node::front::{CallResponse, Credentials};
+use crate::front::{CallResponse, Credentials};
+use quoin_etcd::{Code, Method, Status, pb};
+use quoin_protocol::api::{AuthError, WatchCreate, WatchRequest};
+use quoin_state::apply::change_users;
+use quoin_state::auth::{Change, Permission};
 
 impl Bench {
     /// Publishes a change of users and roles, as the replica would.
@@ -474,7 +474,7 @@ fn a_candidate_who_loses_the_right_before_its_first_search_leaves_the_line() {
     assert!(bench.results(id).is_empty(), "it deletes its key first");
     let deletion = bench.next_write();
     bench.complete_txn(deletion);
-    let denied = crate::etcd::election::election_denial(AuthError::PermissionDenied);
+    let denied = quoin_etcd::election::election_denial(AuthError::PermissionDenied);
     assert_eq!(bench.results(id), [Err(denied)]);
 }
 
@@ -487,7 +487,7 @@ impl Bench {
 
     /// Reports that a transaction has succeeded at revision 3.
     fn complete_txn(&mut self, waiter: crate::propose::waiters::WaiterId) {
-        let response = crate::api::Response::Txn(crate::api::TxnResponse {
+        let response = quoin_protocol::api::Response::Txn(quoin_protocol::api::TxnResponse {
             succeeded: true,
             responses: Vec::new(),
         });
@@ -529,7 +529,7 @@ fn a_waiter_who_may_no_longer_write_its_key_does_not_get_the_lock() {
     bench.change_users(grant(Permission::READ));
     // The call deletes its key.
     complete(&mut bench);
-    let denied = crate::etcd::election::election_denial(AuthError::PermissionDenied);
+    let denied = quoin_etcd::election::election_denial(AuthError::PermissionDenied);
     assert_eq!(bench.results(id), [Err(denied)]);
 }
 
@@ -555,7 +555,7 @@ fn a_malformed_login_leaves_the_connection_without_a_user() {
 
 #[test]
 fn the_first_change_of_users_waits_a_while_for_the_versions_of_the_members() {
-    let member = |id| crate::etcd::Member {
+    let member = |id| quoin_etcd::Member {
         id,
         ..Default::default()
     };

@@ -2,8 +2,8 @@
 //! use up the budget of others.
 
 use super::*;
-use crate::api::{OwnedKeyValue, RangeResponse, Response, TxnResponse};
-use crate::limits::{MIB, OUTPUT_BYTES_KEPT, OUTPUT_BYTES_PER_FRONT};
+use quoin_protocol::api::{OwnedKeyValue, RangeResponse, Response, TxnResponse};
+use quoin_state::limits::{MIB, OUTPUT_BYTES_KEPT, OUTPUT_BYTES_PER_FRONT};
 
 impl Bench {
     /// Replies to every command with a transaction's response that contains one pair of this size.

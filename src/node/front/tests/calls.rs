@@ -2,10 +2,10 @@
 //! native requests.
 
 use super::*;
-use crate::etcd::pb::{Fields, Value};
-use crate::etcd::{Code, Method, Status, message};
-use crate::node::front::HttpVersion;
-use crate::propose::command::CommandKind;
+use crate::front::HttpVersion;
+use quoin_etcd::pb::{Fields, Value};
+use quoin_etcd::{Code, Method, Status, message};
+use quoin_state::command::CommandKind;
 
 /// The preface of an HTTP/2 client, and the beginning of a frame.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0";

@@ -1,10 +1,10 @@
 //! Work that needs pages which are not in memory.
 
 use super::{Bench, Client};
-use crate::api::{RangeRequest, Request, WatchCreate, WatchRequest, WatchResponse};
-use crate::limits;
-use crate::node::front::{FrontOutput, Part};
-use crate::node::messages::FrontInput;
+use crate::front::{FrontOutput, Part};
+use crate::messages::FrontInput;
+use quoin_protocol::api::{RangeRequest, Request, WatchCreate, WatchRequest, WatchResponse};
+use quoin_state::limits;
 use quoin_storage::disk::Disk;
 
 const KEYS: usize = 2_000;

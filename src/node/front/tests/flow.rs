@@ -1,7 +1,7 @@
 //! Clients that wait while the front is short of memory, or the replica is busy.
 
 use super::*;
-use crate::limits::{KIB, MIB, MemoryPlan};
+use quoin_state::limits::{KIB, MIB, MemoryPlan};
 
 /// Returns the front of a server with 512 MiB.
 fn small_bench() -> Bench {
@@ -149,7 +149,7 @@ fn large_writes_of_others_delay_neither_ordinary_requests_nor_renewals() {
     // The put uses up what the connection may have in flight.
     let value = vec![b'v'; limits::ORDINARY_REQUEST_BYTES - 30];
     let put = Request::Put(PutRequest::new(b"key", &value));
-    let renewal = Request::LeaseKeepAlive(crate::api::LeaseKeepAliveRequest { id: 7 });
+    let renewal = Request::LeaseKeepAlive(quoin_protocol::api::LeaseKeepAliveRequest { id: 7 });
     for (id, request) in [(1, &put), (2, &renewal), (3, &put)] {
         client.raw.request(request, id).unwrap();
     }

@@ -2,9 +2,11 @@
 
 use super::response_stream::ALL;
 use super::*;
-use crate::api::{DeleteRangeResponse, LeaseGrantResponse, PutResponse, Response, TxnResponse};
-use crate::etcd::Method;
-use crate::node::messages::ReplicaInput;
+use crate::messages::ReplicaInput;
+use quoin_etcd::Method;
+use quoin_protocol::api::{
+    DeleteRangeResponse, LeaseGrantResponse, PutResponse, Response, TxnResponse,
+};
 
 /// Returns the waiters of the writes that the replica should drop.
 fn withdrawn(bench: &mut Bench) -> Vec<WaiterId> {

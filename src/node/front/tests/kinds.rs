@@ -1,7 +1,7 @@
 //! The kinds of commands that a front logs.
 
 use super::*;
-use crate::etcd::Member;
+use quoin_etcd::Member;
 
 #[test]
 fn a_delete_in_a_transaction_is_unbounded_only_if_all_members_can_apply_that() {

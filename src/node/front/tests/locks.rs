@@ -1,12 +1,12 @@
 //! The workflow of locks and elections when clients give up, or the store refuses a request.
 
-use crate::api::{
+use crate::front::ConnectionId;
+use crate::front::locks::workflow::{Action, LockEvent, LockWorkflow, StoreOp};
+use quoin_etcd::election::ElectionRequest;
+use quoin_protocol::api::{
     DeleteRangeResponse, Error, LeaseGrantResponse, OwnedKeyValue, PutResponse, RangeResponse,
     Response, TxnResponse,
 };
-use crate::etcd::election::ElectionRequest;
-use crate::node::front::ConnectionId;
-use crate::node::front::locks::workflow::{Action, LockEvent, LockWorkflow, StoreOp};
 
 const LOCK: ElectionRequest<'static> = ElectionRequest::Lock {
     name: b"name",

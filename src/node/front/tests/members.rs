@@ -1,10 +1,10 @@
 //! Tests of a front whose member belongs to a cluster of several.
 
 use super::*;
-use crate::api::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LeasesResponse};
-use crate::etcd::{Code, Member, Method, Status};
-use crate::node::front::HttpVersion;
-use crate::node::messages::{LeaseRequests, LeaseResponses, ReplicaInput};
+use crate::front::HttpVersion;
+use crate::messages::{LeaseRequests, LeaseResponses, ReplicaInput};
+use quoin_etcd::{Code, Member, Method, Status};
+use quoin_protocol::api::{LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, LeasesResponse};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::state::{self, StateKind};
 

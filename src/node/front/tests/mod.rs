@@ -23,18 +23,18 @@ mod streams;
 mod watching;
 
 use super::{ConnectionId, Front, FrontConfig, FrontOutput, Notice, SocketAction};
-use crate::api::{
+use crate::messages::{FrontId, FrontInput, Outcome, RaftStatus, Replies, Reply};
+use crate::propose::waiters::WaiterId;
+use crate::watch::WatchLimits;
+use quoin_client::raw::{Connection, ConnectionError, Options, RawReply};
+use quoin_protocol::api::{
     DeleteRangeRequest, Error, LeaseCheckpointRequest, LeaseExpireRequest, LeaseGrantRequest,
     PublishMemberRequest, PutRequest, RangeRequest, Request, RequestOp, TxnRequest,
 };
-use crate::apply::validate::Limits;
-use crate::client::raw::{Connection, ConnectionError, Options, RawReply};
-use crate::limits;
-use crate::node::messages::{FrontId, FrontInput, Outcome, RaftStatus, Replies, Reply};
-use crate::propose::command::{Batch, CommandKind, EncodedBatch};
-use crate::propose::waiters::WaiterId;
-use crate::watch::WatchLimits;
-use crate::wire;
+use quoin_protocol::wire;
+use quoin_state::apply::validate::Limits;
+use quoin_state::command::{Batch, CommandKind, EncodedBatch};
+use quoin_state::limits;
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::mvcc::{Meta, WriteTxn};
 use quoin_storage::tree::{self, TreeOptions, Writer};
@@ -87,7 +87,7 @@ impl Bench {
             members: Arc::default(),
             has_no_store: false,
             snapshot_format: None,
-            auth: super::AuthConfig::new(crate::auth::tokens::Secret([7; 32])),
+            auth: super::AuthConfig::new(crate::login::tokens::Secret([7; 32])),
         };
         change(&mut config);
         let mut bench = Bench {

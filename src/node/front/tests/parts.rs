@@ -2,11 +2,11 @@
 //! slices must give the same result as reading them in one go.
 
 use super::*;
-use crate::api::{Header, RangeResponse, RangeSummary, Response, SortOrder, SortTarget};
-use crate::apply;
-use crate::etcd::pb::{put_bytes, put_i64, put_u64};
-use crate::etcd::{Method, encode_response};
-use crate::rng::Rng;
+use quoin_etcd::pb::{put_bytes, put_i64, put_u64};
+use quoin_etcd::{Method, encode_response};
+use quoin_protocol::api::{Header, RangeResponse, RangeSummary, Response, SortOrder, SortTarget};
+use quoin_state::apply;
+use quoin_state::rng::Rng;
 use quoin_storage::mvcc::{Horizon, View};
 
 /// The number of keys in the store: a few slices.

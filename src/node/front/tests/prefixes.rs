@@ -2,8 +2,8 @@
 
 use super::response_stream::{ALL, PAIRS, VALUE};
 use super::*;
-use crate::etcd::Method;
-use crate::node::front::{CallCounts, PrefixCounts};
+use crate::front::{CallCounts, PrefixCounts};
+use quoin_etcd::Method;
 
 impl Bench {
     /// Returns the reads and the writes of a prefix.

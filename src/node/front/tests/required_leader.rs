@@ -2,7 +2,7 @@
 
 use super::native_input::frame;
 use super::*;
-use crate::api::{WatchCreate, WatchRequest};
+use quoin_protocol::api::{WatchCreate, WatchRequest};
 
 /// Returns a front with a leader, and a client that has negotiated all features.
 fn negotiated() -> (Bench, Client) {

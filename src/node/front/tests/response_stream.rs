@@ -2,10 +2,10 @@
 
 use super::parts::{key, message};
 use super::*;
-use crate::etcd::pb::{Fields, Value};
-use crate::etcd::{Code, Method, Status};
-use crate::etcd_file::EtcdFile;
-use crate::node::front::{CallResponse, SnapshotFormat};
+use crate::front::{CallResponse, SnapshotFormat};
+use quoin_data::etcd_file::EtcdFile;
+use quoin_etcd::pb::{Fields, Value};
+use quoin_etcd::{Code, Method, Status};
 use quoin_storage::mvcc;
 use quoin_storage::snapshot::SnapshotReader;
 use sha2::{Digest as _, Sha256};
@@ -353,7 +353,7 @@ fn a_native_range_ends_with_its_connection_or_its_revision() {
     bench.compact_at(4);
     bench.purge_up_to(i64::MAX);
     bench.front.begin_turn(bench.now_ns);
-    let compacted = format!("{:?}", Some(crate::api::Error::Compacted));
+    let compacted = format!("{:?}", Some(quoin_protocol::api::Error::Compacted));
     assert_eq!(late.take(&mut bench), [(1, compacted)]);
     assert_eq!(bench.front.clients.shared.budgets.buffered_bytes, 0);
     assert!(bench.front.is_drained());

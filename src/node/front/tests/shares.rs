@@ -2,9 +2,9 @@
 
 use super::members::lease_list_waiters;
 use super::*;
-use crate::etcd::Method;
-use crate::limits::{CALLS, CONNECTIONS_PER_FRONT, INPUT_BYTES, MIB, OUTPUT_BYTES_PER_FRONT};
-use crate::node::messages::LeaseResponses;
+use crate::messages::LeaseResponses;
+use quoin_etcd::Method;
+use quoin_state::limits::{CALLS, CONNECTIONS_PER_FRONT, INPUT_BYTES, MIB, OUTPUT_BYTES_PER_FRONT};
 use std::net::IpAddr;
 
 const LONG_NAME: usize = MIB;

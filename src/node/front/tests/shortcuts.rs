@@ -2,12 +2,12 @@
 //! run single steps of a turn.
 
 use super::*;
-use crate::etcd::Method;
-use crate::node::front::CallResponses;
-use crate::node::front::watches::WatchState;
+use crate::front::CallResponses;
+use crate::front::watches::WatchState;
+use quoin_etcd::Method;
 use std::net::IpAddr;
 
-/// Calls a method of [`FrontConnection`](crate::node::front::FrontConnection), if the connection exists.
+/// Calls a method of [`FrontConnection`](crate::front::FrontConnection), if the connection exists.
 macro_rules! by_id {
     ($($name:ident($($argument:ident: $kind:ty),*) -> $result:ty;)*) => {
         impl Front {

@@ -1,7 +1,7 @@
 //! How native connections end when the server stops, depending on what their clients support.
 
 use super::*;
-use crate::wire::Features;
+use quoin_protocol::wire::Features;
 
 fn stop(bench: &mut Bench) {
     bench.front.step(FrontInput::Stop, bench.now_ns);
@@ -40,7 +40,7 @@ fn notice() -> (u64, String) {
 fn a_lock_call_that_the_stop_ends_returns_its_budget() {
     let mut bench = Bench::new();
     let id = bench.connect_http();
-    bench.call(id, 1, crate::etcd::Method::Lock, b"\x0a\x04name");
+    bench.call(id, 1, quoin_etcd::Method::Lock, b"\x0a\x04name");
     assert!(bench.front.clients.shared.budgets.long_call_bytes > 0);
     stop(&mut bench);
     assert_eq!(bench.front.clients.shared.budgets.long_call_bytes, 0);

@@ -3,10 +3,10 @@
 
 use super::parts::{KEYS, key, message, one_of};
 use super::*;
-use crate::api::{SortOrder, SortTarget};
-use crate::etcd::Method;
-use crate::etcd::pb::{Fields, Value};
-use crate::rng::Rng;
+use quoin_etcd::Method;
+use quoin_etcd::pb::{Fields, Value};
+use quoin_protocol::api::{SortOrder, SortTarget};
+use quoin_state::rng::Rng;
 
 /// The contents of a `RangeResponse`; the header, `more` and `count` only if they are present.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -1,12 +1,12 @@
 //! Watches of a front: their frames, their limits, and the reports to the replica.
 
 use super::{Bench, Client, MS};
-use crate::api::{WatchCreate, WatchRequest, WatchResponse};
-use crate::limits;
-use crate::node::front::SocketAction;
-use crate::node::front::watches::WatchState;
-use crate::node::messages::FrontInput;
-use crate::wire;
+use crate::front::SocketAction;
+use crate::front::watches::WatchState;
+use crate::messages::FrontInput;
+use quoin_protocol::api::{WatchCreate, WatchRequest, WatchResponse};
+use quoin_protocol::wire;
+use quoin_state::limits;
 
 impl Bench {
     pub(super) fn deliver_events(&mut self) {
@@ -175,7 +175,9 @@ fn a_front_takes_on_so_many_watches_and_bytes_of_their_keys() {
         b.watch(&mut bench, b"two", 5);
         assert_eq!(a.receive(&mut bench), [created(5, 1, 0)]);
         assert_eq!(b.receive(&mut bench), [created(5, 1, 0)]);
-        let reason = crate::api::Error::TooManyRequests.message().to_owned();
+        let reason = quoin_protocol::api::Error::TooManyRequests
+            .message()
+            .to_owned();
         let refused = [(5, 1, WatchResponse::Refused { reason })];
         for client in [&mut a, &mut b] {
             client.watch(&mut bench, b"six", 5);

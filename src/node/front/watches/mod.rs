@@ -12,10 +12,10 @@ use super::connections::respond;
 use super::ids::WatchOwner;
 use super::requests::pending::RequestInfo;
 use super::turn::TurnContext;
-use crate::api::{self, AuthError, WatchCreate, WatchRefusal, WatchRequest};
-use crate::limits;
 use crate::watch::{WatchConfig, WatchTurnLimits, Watches};
-use crate::wire;
+use quoin_protocol::api::{self, AuthError, WatchCreate, WatchRefusal, WatchRequest};
+use quoin_protocol::wire;
+use quoin_state::limits;
 use review::Review;
 use std::rc::Rc;
 

@@ -7,18 +7,18 @@
 //! without an error, so a call of etcd's API ends as a whole, with the code Unavailable. The client then
 //! logs in and creates its watches again, and reports those that are refused.
 
-use crate::api::{AuthError, WatchCreate};
-use crate::audit::Call;
-use crate::auth::{AuthState, Class, Subject};
-use crate::etcd::{Code, Status};
-use crate::limits;
-use crate::node::front::access::check::{Moment, Refusal};
-use crate::node::front::connections::clients::{Client, Clients};
-use crate::node::front::connections::respond;
-use crate::node::front::ids::{ConnectionId, WatchOwner};
-use crate::node::front::locks::registry::LockWorkflows;
-use crate::node::front::turn::PinnedRoot;
+use crate::front::access::check::{Moment, Refusal};
+use crate::front::connections::clients::{Client, Clients};
+use crate::front::connections::respond;
+use crate::front::ids::{ConnectionId, WatchOwner};
+use crate::front::locks::registry::LockWorkflows;
+use crate::front::turn::PinnedRoot;
 use crate::watch::Watches;
+use quoin_etcd::{Code, Status};
+use quoin_protocol::api::{AuthError, WatchCreate};
+use quoin_state::audit::Call;
+use quoin_state::auth::{AuthState, Class, Subject};
+use quoin_state::limits;
 use std::collections::VecDeque;
 
 /// The progress of the check.

@@ -1,20 +1,19 @@
 //! Delivers events to watches: writes their messages to the outputs of their connections.
 
 use super::{FrontWatches, output_budget};
-use crate::api::{self, Event, WatchRefusal};
-use crate::auth::AuthState;
-use crate::etcd;
-use crate::limits;
-use crate::node::front::connections::clients::Clients;
-use crate::node::front::connections::connection::{Connection, Phase};
-use crate::node::front::connections::respond;
-use crate::node::front::ids::{LockWorkflowId, WatchOwner};
-use crate::node::front::locks::registry::LockWorkflows;
-use crate::node::front::locks::workflow::LockEvent;
-use crate::node::front::turn::PinnedRoot;
-use crate::node::loading::{PageWait, probes};
+use crate::front::connections::clients::Clients;
+use crate::front::connections::connection::{Connection, Phase};
+use crate::front::connections::respond;
+use crate::front::ids::{LockWorkflowId, WatchOwner};
+use crate::front::locks::registry::LockWorkflows;
+use crate::front::locks::workflow::LockEvent;
+use crate::front::turn::PinnedRoot;
+use crate::loading::{PageWait, probes};
 use crate::watch::{EventBatch, NextRead, TooLarge, WatchSink, event_bytes};
-use crate::wire::{self, EventBlock};
+use quoin_protocol::api::{self, Event, WatchRefusal};
+use quoin_protocol::wire::{self, EventBlock};
+use quoin_state::auth::AuthState;
+use quoin_state::limits;
 use quoin_storage::mvcc::Revision;
 use quoin_storage::mvcc::{Horizon, View};
 use quoin_storage::tree::Reader;
@@ -200,7 +199,7 @@ impl<'f> WatchWriter<'f> {
         let header = self.header(batch.revision);
         if !self.etcd_encoded {
             let events = batch.events.iter().copied();
-            etcd::watch::encode_event_block(events, &mut self.buffers.etcd_block);
+            quoin_etcd::watch::encode_event_block(events, &mut self.buffers.etcd_block);
             self.etcd_encoded = true;
         }
         let bytes = self.buffers.etcd_block.len();
@@ -217,11 +216,17 @@ impl<'f> WatchWriter<'f> {
                 if is_split {
                     self.etcd_encoded = false;
                     let events = part.iter().copied();
-                    etcd::watch::encode_event_block(events, &mut self.buffers.etcd_block);
+                    quoin_etcd::watch::encode_event_block(events, &mut self.buffers.etcd_block);
                 }
                 self.write(owner, |buffers, connection| {
                     let (more, out) = (!rest.is_empty(), &mut connection.output);
-                    etcd::watch::encode_events(&header, *watch, more, &buffers.etcd_block, out);
+                    quoin_etcd::watch::encode_events(
+                        &header,
+                        *watch,
+                        more,
+                        &buffers.etcd_block,
+                        out,
+                    );
                     respond::finish_unsolicited(connection, owner.stream);
                 });
             }
@@ -389,7 +394,7 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
                         self.write(owner, |_, connection| {
                             let (more, out) = (at < last, &mut connection.output);
                             let events = &part.etcd_block;
-                            etcd::watch::encode_events(&header, *watch, more, events, out);
+                            quoin_etcd::watch::encode_events(&header, *watch, more, events, out);
                             respond::finish_unsolicited(connection, owner.stream);
                         });
                     }
@@ -511,7 +516,7 @@ impl LargeRevision {
             return;
         };
         match self.encoding {
-            Encoding::Etcd => etcd::watch::append_event(event, &mut last.etcd_block),
+            Encoding::Etcd => quoin_etcd::watch::append_event(event, &mut last.etcd_block),
             _ => last.native_block.add(event),
         }
         last.bytes += bytes;

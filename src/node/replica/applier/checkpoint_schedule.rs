@@ -1,7 +1,7 @@
 //! Decides when the next checkpoint begins.
 
-use crate::limits;
-use crate::node::replica::config::CheckpointConfig;
+use crate::replica::config::CheckpointConfig;
+use quoin_state::limits;
 use quoin_storage::tree::Writer;
 
 /// The schedule of checkpoints.

@@ -1,17 +1,17 @@
 //! Committed entries on their way to the state machine.
 
 use super::reply_target::ReplyTarget;
-use crate::api::Request;
-use crate::apply::{self, RosterChange};
 use crate::consensus::confchange::Membership;
 use crate::consensus::{Committed, CommittedData};
-use crate::etcd::request_summary;
-use crate::limits::{APPLY_BYTES_MAX, APPLY_COMMANDS_MAX, TURN_BYTES, TURN_COMMANDS_MIN};
-use crate::node::fatal::Fatal;
-use crate::node::messages::FrontId;
-use crate::node::replica::config::ReplicaConfig;
-use crate::propose::command::Batch;
+use crate::fatal::Fatal;
+use crate::messages::FrontId;
 use crate::propose::waiters::WaiterId;
+use crate::replica::config::ReplicaConfig;
+use quoin_etcd::request_summary;
+use quoin_protocol::api::Request;
+use quoin_state::apply::{self, RosterChange};
+use quoin_state::command::Batch;
+use quoin_state::limits::{APPLY_BYTES_MAX, APPLY_COMMANDS_MAX, TURN_BYTES, TURN_COMMANDS_MIN};
 use std::collections::VecDeque;
 
 const _: () = assert!(TURN_BYTES <= APPLY_BYTES_MAX);

@@ -11,9 +11,9 @@
 //!
 //! The purge also waits while a snapshot is sent to another member, however long that takes.
 
-use crate::auth::AuthState;
-use crate::limits;
-use crate::node::messages::{FrontId, FrontInput, ReplicaOutput, TransferStage};
+use crate::messages::{FrontId, FrontInput, ReplicaOutput, TransferStage};
+use quoin_state::auth::AuthState;
+use quoin_state::limits;
 use quoin_storage::mvcc::Horizon;
 
 /// The readers of all fronts; see the module.

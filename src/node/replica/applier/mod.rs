@@ -24,16 +24,16 @@ use self::reply_target::ReplyTarget;
 use self::responses::Responses;
 use self::trial::FittingCommands;
 use super::config::ReplicaConfig;
-use crate::api::Error;
-use crate::apply::{LargeChange, Outcome, RosterChange, SpaceEstimate, Store};
-use crate::auth::AuthState;
 use crate::consensus::{Committed, RaftCore, RecoveredLog};
-use crate::limits;
-use crate::node::fatal::Fatal;
-use crate::node::loading::probes;
-use crate::node::messages::{FrontId, LogRetention, ReplicaOutput};
-use crate::propose::command::Batch;
+use crate::fatal::Fatal;
+use crate::loading::probes;
+use crate::messages::{FrontId, LogRetention, ReplicaOutput};
 use bytes::Bytes;
+use quoin_protocol::api::Error;
+use quoin_state::apply::{LargeChange, Outcome, RosterChange, SpaceEstimate, Store};
+use quoin_state::auth::AuthState;
+use quoin_state::command::Batch;
+use quoin_state::limits;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::CheckpointDone;
@@ -114,7 +114,7 @@ impl Applier {
     }
 
     /// Begins or continues to apply the queued entries. A command that takes long yields to the
-    /// other work of the turn (see [`crate::apply::StateMachine::apply`]). Returns `false` if there
+    /// other work of the turn (see [`quoin_state::apply::StateMachine::apply`]). Returns `false` if there
     /// is nothing to do, or if a checkpoint or a load of pages has to end first.
     pub fn apply(&mut self, now_ns: u64) -> Result<bool, Fatal> {
         self.entries.costliest_request.clear();
@@ -280,7 +280,7 @@ impl Applier {
         self.checkpoints.request();
     }
 
-    /// Like [`crate::apply::StateMachine::estimate_space`], but makes no progress until the pages are
+    /// Like [`quoin_state::apply::StateMachine::estimate_space`], but makes no progress until the pages are
     /// in memory.
     pub fn estimate_space(
         &mut self,

@@ -1,6 +1,6 @@
 //! The applier's work that waits for pages that are not in memory.
 
-use crate::node::loading::{Loading, PageWait};
+use crate::loading::{Loading, PageWait};
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::{Probe, Reader};
 

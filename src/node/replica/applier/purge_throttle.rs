@@ -12,10 +12,10 @@
 //! wait for the core.
 
 use super::reply_target::{ReplyTarget, TreeStateMachine};
-use crate::apply::{Failure, Outcome};
-use crate::limits;
-use crate::node::fatal::Fatal;
-use crate::node::replica::config::ReplicaConfig;
+use crate::fatal::Fatal;
+use crate::replica::config::ReplicaConfig;
+use quoin_state::apply::{Failure, Outcome};
+use quoin_state::limits;
 
 /// Runs the purge within its budget; see the module. Times are in nanoseconds.
 #[derive(Debug, Default)]
@@ -179,7 +179,7 @@ mod tests {
     fn reply() -> (ReplyTarget, Outcome) {
         let outcome = Outcome::Failed {
             revision: 1,
-            error: crate::api::Error::Stopped,
+            error: quoin_protocol::api::Error::Stopped,
         };
         (ReplyTarget::of(0), outcome)
     }

@@ -1,8 +1,8 @@
 //! The waiter for the outcome of a command.
 
-use crate::apply::StateMachine;
-use crate::node::messages::FrontId;
+use crate::messages::FrontId;
 use crate::propose::waiters::WaiterId;
+use quoin_state::apply::StateMachine;
 use quoin_storage::tree::Writer;
 
 /// The state machine of a server.

@@ -2,11 +2,11 @@
 //! this budget from its creation until its front has received it, however busy the front is.
 
 use super::reply_target::ReplyTarget;
-use crate::api::Error;
-use crate::apply::{Outcome, ResponseBudget};
-use crate::limits;
-use crate::node::messages::{FrontId, FrontInput, ReplicaOutput, Replies, Reply};
+use crate::messages::{FrontId, FrontInput, ReplicaOutput, Replies, Reply};
 use crate::propose::waiters::WaiterId;
+use quoin_protocol::api::Error;
+use quoin_state::apply::{Outcome, ResponseBudget};
+use quoin_state::limits;
 
 /// The responses and budgets of all fronts.
 #[derive(Debug)]

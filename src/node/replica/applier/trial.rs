@@ -1,10 +1,10 @@
 //! Tries commands on the store without keeping their changes.
 
 use super::reply_target::TreeStateMachine;
-use crate::apply::{Action, Failure, Store, change_users, execute};
-use crate::node::fatal::Fatal;
-use crate::propose::command::Batch;
+use crate::fatal::Fatal;
 use bytes::Bytes;
+use quoin_state::apply::{Action, Failure, Store, change_users, execute};
+use quoin_state::command::Batch;
 
 /// How many commands fit in the space that is left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -20,16 +20,16 @@
 //! names no member, because an operator would replace the data of the member that it names.
 
 use super::data_range::{DataRange, PartHash, hash_changes, hash_entries};
-use crate::api::AlarmKind;
-use crate::apply::{HistoryHash, is_raised};
 use crate::consensus::{Committed, RaftCore};
-use crate::limits::{self, MEMBERS_MAX};
-use crate::node::fatal::Fatal;
-use crate::node::messages::{HashRequest, HashResponse, PeerBody, StateHashRequest};
-use crate::node::peer::cluster_version::{HASHES, STATE_HASHES, cluster_version};
-use crate::node::replica::applier::Applier;
-use crate::node::replica::config::{MS, ReplicaConfig};
-use crate::propose::MemberRun;
+use crate::fatal::Fatal;
+use crate::messages::{HashRequest, HashResponse, PeerBody, StateHashRequest};
+use crate::peer::cluster_version::{HASHES, STATE_HASHES, cluster_version};
+use crate::replica::applier::Applier;
+use crate::replica::config::{MS, ReplicaConfig};
+use quoin_protocol::api::AlarmKind;
+use quoin_state::apply::{HistoryHash, is_raised};
+use quoin_state::command::MemberRun;
+use quoin_state::limits::{self, MEMBERS_MAX};
 use quoin_storage::mvcc::Revision;
 use std::collections::VecDeque;
 
@@ -436,7 +436,7 @@ fn outvoted<H: Copy + PartialEq>(hashes: &[(u64, H)], voters: &[u64]) -> Vec<u64
 mod tests {
     use super::*;
     use crate::consensus::CommittedData;
-    use crate::node::messages::ClusterId;
+    use crate::messages::ClusterId;
 
     #[test]
     fn no_entry_is_applied_before_the_state_after_the_previous_one_is_hashed() {

@@ -1,13 +1,13 @@
 //! The ranges of data that members compare part by part.
 
-use crate::apply::HistoryHash;
-use crate::node::fatal::Fatal;
-use crate::node::replica::applier::Applier;
-use crate::node::state_hash::hash_state;
+use crate::fatal::Fatal;
+use crate::replica::applier::Applier;
+use crate::state_hash::hash_state;
+use quoin_state::apply::HistoryHash;
 use quoin_storage::mvcc::{Revision, View};
 
 /// The hash of a part, and when it was computed, as in
-/// [`HashResponse::hashed_at`](crate::node::messages::HashResponse::hashed_at).
+/// [`HashResponse::hashed_at`](crate::messages::HashResponse::hashed_at).
 pub type PartHash = (i64, u32);
 
 /// A range of the replicated data.

@@ -6,12 +6,12 @@
 //! for it, as for the large deletes of clients (see `proposals::space`). Both use the extra space,
 //! but one after the other.
 
-use crate::api::GrantedLease;
-use crate::apply::{LargeChange, SpaceEstimate};
-use crate::limits;
-use crate::node::fatal::Fatal;
-use crate::node::replica::applier::Applier;
-use crate::node::replica::config::MS;
+use crate::fatal::Fatal;
+use crate::replica::applier::Applier;
+use crate::replica::config::MS;
+use quoin_protocol::api::GrantedLease;
+use quoin_state::apply::{LargeChange, SpaceEstimate};
+use quoin_state::limits;
 
 const RETRY_NS: u64 = limits::EXPIRY_RETRY_MS * MS;
 

@@ -2,8 +2,8 @@
 
 use super::Leases;
 use crate::consensus::RaftCore;
-use crate::node::messages::{ForwardedLeaseResponses, LeaseRequests, PeerBody, ReplicaOutput};
-use crate::node::replica::config::ReplicaConfig;
+use crate::messages::{ForwardedLeaseResponses, LeaseRequests, PeerBody, ReplicaOutput};
+use crate::replica::config::ReplicaConfig;
 
 impl Leases {
     /// Accepts the lease requests of a front. A sole voter answers them at once. Among several

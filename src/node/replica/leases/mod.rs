@@ -9,16 +9,16 @@ pub mod requests;
 use self::requests::UnansweredRequests;
 use super::applier::TreeStateMachine;
 use super::internal_commands::InternalCommands;
-use crate::api::{GrantedLease, LeaseCheckpointRequest, LeaseExpireRequest, Request};
-use crate::apply::{Failure, LeaseChange};
 use crate::lease::{LeaseProposals, Lessor};
-use crate::limits;
-use crate::node::messages::{
+use crate::messages::{
     ForwardedLeaseResponses, FrontId, FrontInput, LeaseRequests, LeaseResponses, ReplicaOutput,
 };
-use crate::propose::MemberRun;
 use crate::propose::reads::ReadBarriers;
 use crate::propose::waiters::WaiterId;
+use quoin_protocol::api::{GrantedLease, LeaseCheckpointRequest, LeaseExpireRequest, Request};
+use quoin_state::apply::{Failure, LeaseChange};
+use quoin_state::command::MemberRun;
+use quoin_state::limits;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Stands for the front when lease requests wait for a read barrier; no front has this number.

@@ -6,9 +6,9 @@
 //! holders of leases would have to assume that these are lost. So the leader searches the entries
 //! that wait for that command, and renews all leases that none of them revokes.
 
-use crate::api::Request;
 use crate::consensus::{Committed, CommittedData};
-use crate::propose::command::{Batch, CommandKind};
+use quoin_protocol::api::Request;
+use quoin_state::command::{Batch, CommandKind};
 use std::collections::BTreeSet;
 
 /// The leases that are revoked by committed entries which are not applied yet.
@@ -84,9 +84,9 @@ fn revoked_leases(batch: &[u8]) -> Vec<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::LeaseRevokeRequest;
-    use crate::propose::MemberRun;
-    use crate::propose::command::BatchBuilder;
+    use quoin_protocol::api::LeaseRevokeRequest;
+    use quoin_state::command::BatchBuilder;
+    use quoin_state::command::MemberRun;
 
     /// Returns an entry that revokes these leases.
     fn entry(index: u64, leases: &[i64]) -> Committed {

@@ -5,10 +5,10 @@
 //! that arrives twice does no harm: at worst the lease lives a little longer. If there is no leader
 //! for too long, the request is refused, so that the client goes on to another member.
 
-use crate::limits;
-use crate::node::messages::{FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest};
-use crate::node::replica::config::ReplicaConfig;
+use crate::messages::{FrontId, LeaseRequests, LeaseResponses, LeaseTtlRequest};
 use crate::propose::waiters::WaiterId;
+use crate::replica::config::ReplicaConfig;
+use quoin_state::limits;
 use std::collections::BTreeMap;
 
 #[derive(Debug)]

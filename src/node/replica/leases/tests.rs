@@ -1,8 +1,8 @@
 //! Tests of the leader's leases.
 
 use super::*;
-use crate::node::messages::{ClusterId, LeaseTtlRequest};
-use crate::node::replica::config::ReplicaConfig;
+use crate::messages::{ClusterId, LeaseTtlRequest};
+use crate::replica::config::ReplicaConfig;
 
 const FRONT: FrontId = FrontId(1);
 const RUN: MemberRun = MemberRun { member: 2, boot: 1 };

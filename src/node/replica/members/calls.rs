@@ -4,12 +4,12 @@
 //! it has applied the change itself. If it applies an entry of a later term first, the request is
 //! lost, and goes to the next leader. So a request takes effect at most once, as writes do.
 
-use crate::etcd::cluster::{MemberRefusal, MemberRequest};
-use crate::limits;
-use crate::node::cluster::context::CallId;
-use crate::node::messages::{FrontId, FrontInput, ReplicaOutput};
-use crate::propose::MemberRun;
+use crate::cluster::context::CallId;
+use crate::messages::{FrontId, FrontInput, ReplicaOutput};
 use crate::propose::waiters::WaiterId;
+use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
+use quoin_state::command::MemberRun;
+use quoin_state::limits;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The maximum number of runs of members whose requests a leader accepts in one term.

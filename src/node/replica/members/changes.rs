@@ -4,18 +4,18 @@
 //! So its store shows the members that the change will meet, and applying it needs no check.
 
 use super::calls::{LeaderCalls, OwnCalls};
-use crate::apply::RosterChange;
+use crate::cluster::changes::{LeaderView, supports_changes};
+use crate::cluster::context::{self, CallId};
+use crate::cluster::roster::Roster;
 use crate::consensus::RaftCore;
-use crate::etcd::cluster::{MemberRefusal, MemberRequest};
-use crate::node::cluster::changes::{LeaderView, supports_changes};
-use crate::node::cluster::context::{self, CallId};
-use crate::node::cluster::roster::Roster;
-use crate::node::fatal::Fatal;
-use crate::node::messages::{MembershipRequest, PeerBody};
-use crate::node::replica::applier::Applier;
-use crate::node::replica::config::ReplicaConfig;
-use crate::node::replica::reads::local_reads::LocalReads;
-use crate::propose::MemberRun;
+use crate::fatal::Fatal;
+use crate::messages::{MembershipRequest, PeerBody};
+use crate::replica::applier::Applier;
+use crate::replica::config::ReplicaConfig;
+use crate::replica::reads::local_reads::LocalReads;
+use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
+use quoin_state::apply::RosterChange;
+use quoin_state::command::MemberRun;
 
 /// The requests to promote a learner that this member has decided as the leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

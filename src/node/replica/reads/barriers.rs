@@ -1,18 +1,14 @@
 //! Serves the read barriers: those of the fronts, and those of the replica itself.
 
 use super::start_barrier::{START_BARRIER, StartBarrier};
-use crate::node::fatal::Fatal;
-use crate::node::messages::{FrontId, FrontInput, ReplicaOutput};
-use crate::node::replica::Replica;
-use crate::node::replica::leases::LEASE_BARRIER;
-use crate::node::replica::members::changes::roster;
+use crate::fatal::Fatal;
+use crate::messages::{FrontId, FrontInput, ReplicaOutput};
+use crate::replica::Replica;
+use crate::replica::leases::LEASE_BARRIER;
+use crate::replica::members::changes::roster;
 
 impl Replica {
-    pub(in crate::node::replica) fn serve_reads(
-        &mut self,
-        now_ns: u64,
-        out: &mut Vec<ReplicaOutput>,
-    ) {
+    pub(in crate::replica) fn serve_reads(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         (self.leader_tasks.leases).request_barrier(&mut self.reads);
         // A new leader confirms no reads before an entry of its own term is committed, and no
         // member can serve reads before it has applied that entry. So requests wait until then.
@@ -49,7 +45,7 @@ impl Replica {
 
     /// Reports that this member is ready, once it has caught up. In a new cluster it first gives the
     /// others a moment to publish their addresses, so that its first clients find all of them.
-    pub(in crate::node::replica) fn report_ready(
+    pub(in crate::replica) fn report_ready(
         &mut self,
         now_ns: u64,
         out: &mut Vec<ReplicaOutput>,
@@ -68,7 +64,7 @@ impl Replica {
         Ok(())
     }
 
-    pub(in crate::node::replica) fn fail_reads(&mut self, out: &mut Vec<ReplicaOutput>) {
+    pub(in crate::replica) fn fail_reads(&mut self, out: &mut Vec<ReplicaOutput>) {
         let start = &mut self.start_barrier;
         self.reads.fail_all(|(front, token)| match front {
             LEASE_BARRIER => {}
@@ -78,6 +74,6 @@ impl Replica {
     }
 }
 
-pub(in crate::node::replica) fn read_ready(front: FrontId, token: u64, ok: bool) -> ReplicaOutput {
+pub(in crate::replica) fn read_ready(front: FrontId, token: u64, ok: bool) -> ReplicaOutput {
     ReplicaOutput::Front(front, FrontInput::ReadReady { token, ok })
 }

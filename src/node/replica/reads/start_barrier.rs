@@ -1,8 +1,8 @@
 //! The read barrier that shows that a member has caught up with its cluster since its start.
 
-use crate::limits;
-use crate::node::messages::FrontId;
+use crate::messages::FrontId;
 use crate::propose::reads::ReadBarriers;
+use quoin_state::limits;
 
 /// Stands for the front in this read barrier; no front has this number.
 pub const START_BARRIER: FrontId = FrontId(u16::MAX - 1);

@@ -2,12 +2,12 @@
 
 use super::disk_stall::{DiskStall, Progress};
 use super::no_space_alarm::NoSpaceAlarm;
-use crate::api::AlarmKind;
-use crate::apply::is_raised;
 use crate::consensus::RaftCore;
-use crate::node::replica::applier::Applier;
-use crate::node::replica::config::ReplicaConfig;
-use crate::node::replica::writes::proposals::Proposals;
+use crate::replica::applier::Applier;
+use crate::replica::config::ReplicaConfig;
+use crate::replica::writes::proposals::Proposals;
+use quoin_protocol::api::AlarmKind;
+use quoin_state::apply::is_raised;
 
 /// The state of the disks with the log and the store.
 #[derive(Debug, Default)]

@@ -1,10 +1,10 @@
 //! Estimates how much space a batch needs for large changes, before the batch enters the log.
 
-use crate::apply::{SpaceEstimate, large_changes};
-use crate::node::fatal::Fatal;
-use crate::node::replica::applier::Applier;
-use crate::node::replica::writes::in_flight::InFlightBatch;
-use crate::propose::command::{Batch, BatchId, Command};
+use crate::fatal::Fatal;
+use crate::replica::applier::Applier;
+use crate::replica::writes::in_flight::InFlightBatch;
+use quoin_state::apply::{SpaceEstimate, large_changes};
+use quoin_state::command::{Batch, BatchId, Command};
 
 /// Examines one batch after the other. A delete of millions of keys takes several turns.
 #[derive(Debug, Default)]

@@ -6,9 +6,9 @@
 //! once, even if it has space itself: the other members need the rest of their reserves for deletes
 //! and compactions.
 
-use crate::api::Error;
 use crate::consensus::RaftCore;
-use crate::limits;
+use quoin_protocol::api::Error;
+use quoin_state::limits;
 
 /// The state of the alarm; see the module.
 #[derive(Debug, Default)]

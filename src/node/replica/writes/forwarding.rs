@@ -7,11 +7,11 @@
 //! member after a restart. Within the term the leader accepts each batch once. So a write is
 //! applied at most once.
 
-use crate::api::Error;
-use crate::apply::{Action, Origin};
-use crate::node::messages::ForwardedWrites;
-use crate::propose::MemberRun;
-use crate::propose::command::{Batch, BatchId, EncodedBatch, stamped_bytes};
+use crate::messages::ForwardedWrites;
+use quoin_protocol::api::Error;
+use quoin_state::apply::{Action, Origin};
+use quoin_state::command::MemberRun;
+use quoin_state::command::{Batch, BatchId, EncodedBatch, stamped_bytes};
 use std::collections::BTreeMap;
 
 /// The maximum number of fronts of other members that may write in one term. The fronts of a
@@ -84,8 +84,8 @@ pub fn check(writes: ForwardedWrites) -> Option<EncodedBatch> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{DeleteRangeRequest, Request};
-    use crate::propose::command::{BatchBuilder, CommandKind};
+    use quoin_protocol::api::{DeleteRangeRequest, Request};
+    use quoin_state::command::{BatchBuilder, CommandKind};
 
     fn writes(boot: u64, sequence: u64, term: u64) -> ForwardedWrites {
         let run = MemberRun { member: 2, boot };

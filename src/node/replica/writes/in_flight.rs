@@ -1,7 +1,7 @@
 //! The batches of writes that are accepted and not yet applied.
 
-use crate::propose::command::{BatchId, EncodedBatch};
 use bytes::Bytes;
+use quoin_state::command::{BatchId, EncodedBatch};
 use std::collections::VecDeque;
 
 /// A batch of writes from one of this member's fronts or, on the leader, from another member.
@@ -211,7 +211,7 @@ impl InFlightBatches {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::propose::MemberRun;
+    use quoin_state::command::MemberRun;
 
     fn batch(sequence: u64, len: usize) -> InFlightBatch {
         InFlightBatch::new(EncodedBatch {

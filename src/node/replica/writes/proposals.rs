@@ -21,18 +21,18 @@ mod space;
 use super::forwarding::{self, ForwardedBatches};
 use super::in_flight::{InFlightBatch, InFlightBatches, ProposedBatch};
 use super::times::WriteTimes;
-use crate::api::Error;
 use crate::consensus::{ProposeError, RaftCore};
-use crate::limits;
-use crate::node::fatal::Fatal;
-use crate::node::messages::{ForwardedWrites, FrontId, PeerBody, RefusedWrites};
-use crate::node::replica::applier::Applier;
-use crate::node::replica::config::ReplicaConfig;
-use crate::node::replica::space::estimator::SpaceEstimator;
-use crate::node::replica::space::no_space_alarm::NoSpaceAlarm;
-use crate::propose::MemberRun;
-use crate::propose::command::{Batch, BatchId, Command, EncodedBatch};
+use crate::fatal::Fatal;
+use crate::messages::{ForwardedWrites, FrontId, PeerBody, RefusedWrites};
 use crate::propose::waiters::WaiterId;
+use crate::replica::applier::Applier;
+use crate::replica::config::ReplicaConfig;
+use crate::replica::space::estimator::SpaceEstimator;
+use crate::replica::space::no_space_alarm::NoSpaceAlarm;
+use quoin_protocol::api::Error;
+use quoin_state::command::MemberRun;
+use quoin_state::command::{Batch, BatchId, Command, EncodedBatch};
+use quoin_state::limits;
 use std::collections::BTreeSet;
 
 /// What happens if the reserve has not enough space for the next batch.

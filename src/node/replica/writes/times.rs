@@ -1,9 +1,9 @@
 //! When each batch of this member's fronts reaches the stages of a write. The times go to the front with
 //! the replies, for traces and the log. They cost nothing for a single command, and decide nothing.
 
-use crate::node::messages::{AppendRequest, BatchTimes, FrontInput, ReplicaOutput};
-use crate::propose::MemberRun;
-use crate::propose::command::{Batch, BatchId};
+use crate::messages::{AppendRequest, BatchTimes, FrontInput, ReplicaOutput};
+use quoin_state::command::MemberRun;
+use quoin_state::command::{Batch, BatchId};
 use std::collections::VecDeque;
 
 /// Stands for a stage that a batch has not reached.

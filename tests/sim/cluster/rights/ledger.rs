@@ -3,9 +3,9 @@
 //! Each *right* is a role of its own with the permission for a key of its own. It is granted once and
 //! removed once, so a client can tell from the times of these calls what must happen to its own.
 
-use quoin::api::AuthError;
-use quoin::auth::Permission;
-use quoin::etcd::{Method, Status, pb};
+use quoin_etcd::{Method, Status, pb};
+use quoin_protocol::api::AuthError;
+use quoin_state::auth::Permission;
 
 /// The user who gets and loses the rights.
 pub const APP: &str = "app";

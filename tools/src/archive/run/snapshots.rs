@@ -10,7 +10,7 @@ use crate::data::part_file::PartFile;
 use crate::error::CommandError;
 use crate::output::format_bytes;
 use crate::remote::Connection;
-use quoin::etcd::{Method, pb};
+use quoin_etcd::{Method, pb};
 use std::io::Write as _;
 use std::path::Path;
 use std::sync::atomic::Ordering;

@@ -3,8 +3,8 @@
 
 use crate::error::{CommandError, refusal};
 use crate::input::LineReader;
-use quoin::audit::{LineFormatter, Page, Query};
-use quoin::audit_files;
+use quoin_data::audit_files;
+use quoin_state::audit::{LineFormatter, Page, Query};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;

@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::error::CommandError;
 use crate::output::Format;
 use clap::Args;
-use quoin::audit::Page;
+use quoin_state::audit::Page;
 use serde_json::Value;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;

@@ -6,7 +6,7 @@ use crate::diagnosis::{self, Finding};
 use crate::error::{CommandError, refusal};
 use crate::remote::fields::{header, no_fields, number, text, texts};
 use crate::remote::{Page, Remote};
-use quoin::api::{self, AuthError};
+use quoin_protocol::api::{self, AuthError};
 use serde_json::{Value, json};
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _, UdpSocket};

@@ -10,9 +10,9 @@ use crate::remote::Remote;
 use crate::remote::fields::no_fields;
 use crate::remote::watch::events;
 use crate::spool::Spool;
-use quoin::data_dir::convert::{Converted, NewStore, Progress};
-use quoin::data_dir::restore::RestoreOptions;
-use quoin::etcd_file::EtcdFile;
+use quoin_data::data_dir::convert::{Converted, NewStore, Progress};
+use quoin_data::data_dir::restore::RestoreOptions;
+use quoin_data::etcd_file::EtcdFile;
 use quoin_storage::mvcc::lease::LeaseRecord;
 use std::io::{self, Write as _};
 

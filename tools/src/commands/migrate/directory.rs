@@ -2,8 +2,8 @@
 
 use super::console::megabytes;
 use crate::error::{CommandError, failed, refusal};
-use quoin::data_dir::layout::{MEMBER, has_store, is_marked};
-use quoin::data_dir::{IDENTITY, TREE};
+use quoin_data::data_dir::layout::{MEMBER, has_store, is_marked};
+use quoin_data::data_dir::{IDENTITY, TREE};
 use rustix::fs::{FlockOperation, flock, statvfs};
 use std::ffi::OsStr;
 use std::fs::{self, File, OpenOptions};
@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 /// The file for etcd's snapshot. It exists during the whole move, and so marks the directory as one
 /// whose files `--abort` may remove. A running move holds a lock on it.
-const SNAPSHOT: &str = quoin::data_dir::member_folder::MIGRATION;
+const SNAPSHOT: &str = quoin_data::data_dir::member_folder::MIGRATION;
 
 /// The directory of an unfinished move. Dropping it removes the files of the move.
 pub struct Directory {

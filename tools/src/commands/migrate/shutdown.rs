@@ -5,7 +5,7 @@ use super::cluster::{Cluster, Member, UsersVersion, ZERO_KEY};
 use super::console::Console;
 use super::watch::Watch;
 use crate::error::{CommandError, refusal};
-use quoin::transport::grpc::{CallError, Channel};
+use quoin_transport::grpc::{CallError, Channel};
 use serde_json::json;
 use std::io::ErrorKind;
 use std::sync::Arc;

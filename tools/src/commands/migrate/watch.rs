@@ -5,7 +5,7 @@ use super::console::{Console, Patience};
 use crate::error::{CommandError, exit, exit_code};
 use crate::remote::Remote;
 use crate::remote::fields::no_fields;
-use quoin::etcd::pb::{bytes_of, numbers_of};
+use quoin_etcd::pb::{bytes_of, numbers_of};
 use serde_json::{Value, json};
 use std::fmt::Display;
 use std::sync::mpsc::{self, Receiver, TryRecvError};

@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::diagnosis::Presence;
 use crate::error::{CommandError, exit, exit_code};
 use crate::output::{Format, Recovery, Silent, Verdict};
-use quoin::limits::START_CLIENTS_MS;
+use quoin_state::limits::START_CLIENTS_MS;
 use std::thread;
 use std::time::{Duration, Instant};
 

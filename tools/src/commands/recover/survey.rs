@@ -9,7 +9,7 @@ use crate::output::{Member, Silent, Survivor};
 use crate::remote::{Page, Remote};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quoin::api::AuthError;
+use quoin_protocol::api::AuthError;
 use serde_json::json;
 use std::thread;
 

@@ -9,11 +9,11 @@ use crate::data::scratch::scratch_error;
 use crate::error::{CommandError, refusal};
 use crate::go_text::quote;
 use crate::sizes;
-use quoin::api::{
+use quoin_client::{BlockingClient, ClientError};
+use quoin_protocol::api::{
     Compare, CompareTarget, DeleteRangeRequest, Error, PutRequest, RangeRequest, RequestOp,
     TxnRequest,
 };
-use quoin::client::{BlockingClient, ClientError};
 use std::time::{Duration, Instant};
 
 /// The most steps, and about the most bytes, that a server accepts in a transaction by default.

@@ -10,7 +10,7 @@ use crate::data::scratch::{Scratch, scratch_error};
 use crate::error::{CommandError, refusal};
 use crate::go_text::quote;
 use crate::remote::watch::Visit;
-use quoin::api::OwnedKeyValue;
+use quoin_protocol::api::OwnedKeyValue;
 use quoin_storage::tree;
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -9,8 +9,10 @@ use crate::data::scratch::scratch_error;
 use crate::error::CommandError;
 use crate::sizes;
 use crate::spool::Spool;
-use quoin::api::{Compare, CompareTarget, OwnedKeyValue, RangeRequest, RequestOp, TxnRequest};
-use quoin::client::BlockingClient;
+use quoin_client::BlockingClient;
+use quoin_protocol::api::{
+    Compare, CompareTarget, OwnedKeyValue, RangeRequest, RequestOp, TxnRequest,
+};
 
 /// No server accepts a larger transaction.
 const REQUEST_BYTES_MAX: usize = 16 << 20;

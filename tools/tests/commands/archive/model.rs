@@ -5,12 +5,12 @@
 use super::contents::{Contents, restored};
 use crate::ports::free_address;
 use crate::store::{Store, assert_says};
-use quoin::api::{
+use quoin_client::ClientError;
+use quoin_protocol::api::{
     Compare, CompareTarget, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RequestOp,
     TxnRequest,
 };
-use quoin::client::ClientError;
-use quoin::rng::Rng;
+use quoin_state::rng::Rng;
 use serde_json::Value;
 
 struct Test {
@@ -27,7 +27,7 @@ struct Test {
 
 /// Repeats a write that does no harm twice, until its outcome is known.
 fn surely<T>(write: impl Fn() -> Result<T, ClientError>) {
-    use quoin::api::Error::{LeaseExists, LeaseNotFound};
+    use quoin_protocol::api::Error::{LeaseExists, LeaseNotFound};
     assert!((0..20).any(|_| matches!(
         write(),
         Ok(_) | Err(ClientError::Refused(LeaseExists | LeaseNotFound))

@@ -6,7 +6,7 @@ use crate::ports::free_address;
 use crate::workplace::{Workplace, etcd_program};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quoin::etcd_file::layout::is_bolt;
+use quoin_data::etcd_file::layout::is_bolt;
 use quoin_storage::snapshot::{SnapshotEncoder, SnapshotReader, SnapshotRecord};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -1,10 +1,10 @@
 //! Tests how much work one trial does.
 
 use super::*;
-use crate::api::{DeleteRangeRequest, Request};
-use crate::apply::{BatchLimits, StateMachine, StoreTxn};
-use crate::propose::MemberRun;
-use crate::propose::command::BatchBuilder;
+use quoin_protocol::api::{DeleteRangeRequest, Request};
+use quoin_state::apply::{BatchLimits, StateMachine, StoreTxn};
+use quoin_state::command::BatchBuilder;
+use quoin_state::command::MemberRun;
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::mvcc::WriteTxn;
 use quoin_storage::tree::{self, TreeOptions};

@@ -22,17 +22,17 @@
 //! may accept the write: see `no_space_alarm`.
 
 use super::{Proposals, SpaceWait};
-use crate::api::{AlarmKind, Error};
-use crate::apply::{Action, is_raised};
 use crate::consensus::RaftCore;
-use crate::limits;
-use crate::node::fatal::Fatal;
-use crate::node::messages::FrontId;
-use crate::node::replica::applier::Applier;
-use crate::node::replica::space::estimator::{SpaceEstimator, has_large_changes};
-use crate::node::replica::writes::in_flight::InFlightBatch;
-use crate::propose::command::{Batch, Command};
+use crate::fatal::Fatal;
+use crate::messages::FrontId;
+use crate::replica::applier::Applier;
+use crate::replica::space::estimator::{SpaceEstimator, has_large_changes};
+use crate::replica::writes::in_flight::InFlightBatch;
 use bytes::Bytes;
+use quoin_protocol::api::{AlarmKind, Error};
+use quoin_state::apply::{Action, is_raised};
+use quoin_state::command::{Batch, Command};
+use quoin_state::limits;
 
 impl Proposals {
     /// Refuses a batch of this member for which the leader lacks space. The leader may lack it only

@@ -1,0 +1,79 @@
+//! The client library over [`quoin_protocol::wire`]: [`Client`] for tokio programs, [`BlockingClient`] for
+//! threads, and [`raw`] for programs with an event loop of their own.
+//!
+//! A [`WatchStream`] delivers every change exactly once, also across reconnects:
+//!
+//! ```no_run
+//! # mod quoin { pub use {quoin_client as client, quoin_protocol::api}; }
+//! # async fn watches() -> Result<(), quoin::client::ClientError> {
+//! use quoin::api::WatchCreate;
+//! use quoin::client::{Client, ClientOptions, WatchMessage};
+//! let client = Client::new(["localhost:2379"], ClientOptions::default());
+//! let mut stream = client.watch_stream();
+//! stream.watch(&WatchCreate { key: b"a", range_end: b"b", ..WatchCreate::default() });
+//! loop {
+//!     match stream.next().await? {
+//!         WatchMessage::Events { events, .. } => println!("{events:?}"),
+//!         WatchMessage::Ended { reason, .. } => println!("ended: {reason:?}"),
+//!         WatchMessage::Created { .. } | WatchMessage::Progress { .. } => {}
+//!     }
+//! }
+//! # }
+//! ```
+//!
+//! With the feature `tls`, [`Client::with_security`] encrypts the connections; `TlsOptions` has an
+//! example. If the servers have authentication enabled, give the client a user with
+//! [`Security::with_user`].
+//!
+//! A call waits for a connection until its deadline, so it survives a restart of the server. The
+//! first failed attempt is logged at once, as a warning through the `log` crate. The final error
+//! names the servers and says how each attempt failed ([`ClientError::Unreachable`]).
+//!
+//! A server that is stopped gracefully causes no errors: it answers the requests that it has begun
+//! to execute, and the client sends all others to the next server, or to the same one after its
+//! restart.
+//!
+//! A server that is cut off from the leader refuses requests. The client sends a refused request
+//! again, to the next server, unless it is a write that may have had an effect. Until the next
+//! server answers, other calls still use the first one, which may be able to serve them.
+//!
+//! In a cluster, followers forward writes to the leader, which takes longer. So after one or two
+//! seconds the client changes to the leader, if it has the leader's address. It does the same after
+//! each election. Watches stay with their server.
+//!
+//! When the client changes to the leader, each write still takes effect after those that were sent
+//! before it: new writes wait until those in flight have their replies. This usually takes
+//! milliseconds. After half a second the client gives up, sends the writes to its old server, and
+//! tries again a minute later. Reads do not wait. Those in flight are answered on the old connection,
+//! which is closed afterwards.
+//!
+//! The client never resends a write that the server may have executed: its outcome is unknown, and
+//! the call returns [`ClientError::OutcomeUnknown`].
+
+#![forbid(unsafe_code)]
+
+mod asynchronous;
+mod blocking;
+mod deprecated;
+mod error;
+mod options;
+pub mod raw;
+pub mod recipes;
+mod security;
+mod shared;
+#[cfg(feature = "tls")]
+mod tls;
+
+pub use asynchronous::{Client, LeaseKeeper, WatchStream};
+pub use blocking::{BlockingClient, BlockingLeaseKeeper, BlockingWatchStream, PendingRequest};
+#[doc(hidden)]
+pub use deprecated::*;
+pub use error::{ClientError, Unreachable};
+pub use options::ClientOptions;
+pub use security::Security;
+// For quoin-bench, which has an event loop of its own.
+#[doc(hidden)]
+pub use shared::{Account, ConnectionLogin};
+pub use shared::{ClientResponse, LeaseLost, RangePages, WatchEnd, WatchId, WatchMessage};
+#[cfg(feature = "tls")]
+pub use tls::TlsOptions;

@@ -1,0 +1,400 @@
+//! Creates a data directory from a database of etcd, or from single changes. Alarms and members are
+//! left out, because they belong to the old cluster.
+
+use super::convert_state;
+use super::restore::{self, RestoreError, RestoreOptions};
+use super::unfinished::{self, NewDirectory, NewFiles, NewTree};
+use crate::data_dir::DataDir;
+use crate::etcd_file::{EtcdFile, FileError, Users};
+use crate::start_error::StartError;
+use quoin_state::apply::{self, replicated_limits::LEASE_TTL_MAX_S};
+use quoin_state::auth::AuthState;
+use quoin_state::limits;
+use quoin_storage::disk::{Disk, RealDisk};
+use quoin_storage::mvcc::lease::{self, LeaseRecord};
+use quoin_storage::mvcc::state::{self, StateKind};
+use quoin_storage::mvcc::{self, Event, Purger, REVISION_MAX, Revision, View, restore_event};
+use quoin_storage::tree::{TreeId, Txn};
+use std::path::Path;
+use std::sync::Arc;
+
+/// Progress is reported whenever this much more of the file has been read.
+const PROGRESS_BYTES: u64 = 4 * limits::MIB as u64;
+/// The number of bump records that are remembered, the newest ones. Each compaction leaves only one.
+const BUMP_RECORDS_MAX: usize = 64;
+/// The changes that one step of a purge processes; a checkpoint can follow each.
+const PURGE_EVENTS: usize = 4_096;
+
+/// How much of etcd's file has been converted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Progress {
+    /// The bytes that have been read; `total_bytes` in the last report.
+    pub done_bytes: u64,
+    /// The size of the database.
+    pub total_bytes: u64,
+}
+
+/// What a converted store contains.
+#[derive(Debug, Clone, Default)]
+pub struct Converted {
+    /// The newest revision, including [`RestoreOptions::bump_revision`].
+    pub revision: i64,
+    /// The oldest readable revision; -1 if there was no compaction.
+    pub compacted: i64,
+    /// The number of changes in the history.
+    pub events: u64,
+    /// The number of leases.
+    pub leases: u64,
+    /// The leases that etcd had lost, although keys were attached to them. etcd never deletes such
+    /// keys, so these leases were granted with the longest TTL.
+    pub granted_leases: Vec<i64>,
+    /// The state of authentication in etcd, before [`RestoreOptions::disable_auth`].
+    pub auth: AuthState,
+    /// The number of users.
+    pub users: u64,
+    /// The number of roles.
+    pub roles: u64,
+    /// See [`NewStore::bump_records`].
+    pub bump_records: Vec<Revision>,
+}
+
+/// Converts a database of etcd into a data directory, ready for a server to start on; see
+/// [`NewStore::import`] and [`NewStore::complete`].
+pub fn convert(
+    file: &EtcdFile,
+    path: &Path,
+    options: &RestoreOptions,
+    ids: Option<(u64, u64)>,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Converted, RestoreError> {
+    NewStore::import(file, path, progress)?.complete(options, ids)
+}
+
+/// Makes all checks of [`convert`] that do not depend on its options. `scratch` is an empty directory
+/// for temporary data about the keys; their values are not written there.
+pub fn check(file: &EtcdFile, scratch: &Path) -> Result<Converted, RestoreError> {
+    let disk = RealDisk::open_existing(scratch).map_err(StartError::from)?;
+    let disk: Arc<dyn Disk> = Arc::new(disk);
+    let mut contents = Contents::read(file, &disk, false, &mut |_| ())?;
+    contents.finish(&RestoreOptions::default())?;
+    Ok(contents.report)
+}
+
+/// A store that no server accepts yet. If it is dropped before it is completed,
+/// which the caller must do after any error, the directory is left as it was.
+pub struct NewStore {
+    // The fields are dropped in this order: the files are closed, then removed, then unlocked.
+    contents: Contents,
+    files: NewFiles,
+    directory: (DataDir, NewDirectory),
+}
+
+impl NewStore {
+    /// Creates an empty store for a history that is compacted at `compacted`. One that is not
+    /// `for_server` reserves no disk space.
+    pub fn create(path: &Path, compacted: i64, for_server: bool) -> Result<NewStore, RestoreError> {
+        let directory = unfinished::open_directory(path)?;
+        let disk = Arc::new(directory.0.disk()?);
+        let files = NewFiles::begin(&directory.0, disk)?.ok_or(RestoreError::NotEmpty)?;
+        Ok(NewStore {
+            contents: Contents::new(NewTree::create(&files.disk, compacted, for_server)?),
+            files,
+            directory,
+        })
+    }
+
+    /// Copies the history, leases, users and roles of a file into a directory, which must not hold a
+    /// store. The caller checks the file's SHA-256.
+    pub fn import(
+        file: &EtcdFile,
+        path: &Path,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<NewStore, RestoreError> {
+        NewStore::import_into(file, unfinished::open_directory(path)?, progress)
+    }
+
+    /// Like [`NewStore::import`], for a directory that is locked.
+    pub fn import_into(
+        file: &EtcdFile,
+        directory: (DataDir, NewDirectory),
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<NewStore, RestoreError> {
+        let disk = Arc::new(directory.0.disk()?);
+        let files = NewFiles::begin(&directory.0, disk)?.ok_or(RestoreError::NotEmpty)?;
+        let mut contents = Contents::read(file, &files.disk, true, progress)?;
+        contents.tree.flush()?;
+        let total_bytes = file.summary().bytes;
+        progress(Progress {
+            done_bytes: total_bytes,
+            total_bytes,
+        });
+        Ok(NewStore {
+            contents,
+            files,
+            directory,
+        })
+    }
+
+    /// Returns the newest revision.
+    pub fn revision(&self) -> i64 {
+        self.contents.tree.meta.revision
+    }
+
+    /// Returns the oldest readable revision; -1 if there was no compaction.
+    pub fn compacted(&self) -> i64 {
+        self.contents.tree.meta.compacted
+    }
+
+    /// Returns the revisions of the records that `etcdutl snapshot restore --bump-revision` has left
+    /// in the file. They change no key, so the store lacks them, but etcd's `HashKV` includes the last.
+    pub fn bump_records(&self) -> &[Revision] {
+        &self.contents.report.bump_records
+    }
+
+    /// Adds the changes of whole revisions after the newest one, in order.
+    pub fn append(&mut self, events: &[Event<'_>]) -> Result<(), RestoreError> {
+        let (mut main, mut next_sub) = (self.revision(), None);
+        for event in events {
+            let revision = event.revision;
+            let follows = match revision.sub {
+                0 => (main + 1..REVISION_MAX).contains(&revision.main),
+                sub => (revision.main, Some(sub)) == (main, next_sub),
+            };
+            if !follows || event.key.is_empty() {
+                let what = "a change that cannot follow the newest one";
+                return Err(mvcc::Error::corrupt(TreeId::Key, event.key, what).into());
+            }
+            (main, next_sub) = (revision.main, revision.sub.checked_add(1));
+            self.contents.add(event)?;
+        }
+        Ok(())
+    }
+
+    /// Adds a change. The caller has checked that it has a key, and comes after all others.
+    pub fn add(&mut self, event: &Event<'_>) -> Result<(), RestoreError> {
+        Ok(self.contents.add(event)?)
+    }
+
+    /// Makes `revision` the newest one, unless a newer one is.
+    pub fn advance(&mut self, revision: i64) {
+        self.contents.tree.meta.revision = revision.max(self.revision());
+    }
+
+    /// Removes the compacted history, which would count against the quota at the server's start.
+    pub fn purge(&mut self) -> Result<(), RestoreError> {
+        let (tree, mut purger) = (&mut self.contents.tree, Purger::default());
+        while purger.is_pending(&tree.meta) {
+            tree.edit(
+                |txn, meta| match purger.gather(&*txn, meta, PURGE_EVENTS)? {
+                    true => purger.remove(txn, meta, PURGE_EVENTS),
+                    false => Ok(0),
+                },
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Grants the leases that keys have and the store lacks, each with the seconds that `ttl_of` returns.
+    pub fn grant_missing_leases(
+        &mut self,
+        ttl_of: impl FnMut(i64) -> i64,
+    ) -> Result<(), RestoreError> {
+        let tree = &mut self.contents.tree;
+        tree.edit(|txn, meta| convert_state::grant_missing_leases(txn, meta, ttl_of))?;
+        Ok(())
+    }
+
+    /// Gives a store without users those of a snapshot: their summary, and the name and value of each
+    /// record. [`NewStore::complete`] checks them.
+    pub fn add_users(
+        &mut self,
+        summary: AuthState,
+        records: &[(Vec<u8>, Vec<u8>)],
+    ) -> Result<(), RestoreError> {
+        self.contents.tree.edit(|txn, meta| {
+            if summary != AuthState::default() {
+                summary.store(meta);
+            }
+            for (name, value) in records {
+                state::put(txn, StateKind::AUTH, name, value)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Makes `revision` the oldest readable one, unless a newer one is.
+    pub fn compact(&mut self, revision: i64) -> Result<(), RestoreError> {
+        if revision > self.compacted() {
+            mvcc::compact(&mut self.contents.tree.meta, revision)?;
+        }
+        Ok(())
+    }
+
+    /// Replaces all leases.
+    pub fn set_leases(&mut self, leases: &[(i64, LeaseRecord)]) -> Result<(), RestoreError> {
+        let tree = &mut self.contents.tree;
+        tree.edit(|txn, meta| convert_state::remove_leases(txn, meta))?;
+        for (id, record) in leases {
+            tree.edit(|txn, meta| convert_state::put_lease(txn, meta, *id, *record))?;
+        }
+        Ok(())
+    }
+
+    /// Replaces all users and roles, and the state of authentication.
+    pub fn set_users(&mut self, users: &Users) -> Result<(), RestoreError> {
+        Ok(self.contents.set_users(users)?)
+    }
+
+    /// Reads the store.
+    pub fn read<T>(
+        &mut self,
+        read: impl FnOnce(&View<'_, Txn<'_>>) -> Result<T, mvcc::Error>,
+    ) -> Result<T, RestoreError> {
+        let tree = &mut self.contents.tree;
+        Ok(tree.edit(|txn, meta| read(&View::new(&*txn, meta.horizon())))?)
+    }
+
+    /// Writes all changes to the disk, so that [`NewStore::complete`] has little left to write.
+    pub fn flush(&mut self) -> Result<(), RestoreError> {
+        Ok(self.contents.tree.flush()?)
+    }
+
+    /// Makes the store durable, and then gives it its identity. `ids` are those of the cluster and of
+    /// the member; without them, they follow from `options`. The time grows with the leases and
+    /// users, but not with the keys.
+    pub fn complete(
+        mut self,
+        options: &RestoreOptions,
+        ids: Option<(u64, u64)>,
+    ) -> Result<Converted, RestoreError> {
+        self.contents.finish(options)?;
+        let checksum = self.contents.checksum()?;
+        self.contents.tree.flush()?;
+        restore::write_identity(&*self.files.disk, checksum, options, ids)?;
+        self.files.keep(&self.directory.0)?;
+        Ok(self.contents.report)
+    }
+}
+
+/// The tree of a new store, and what has been written to it.
+struct Contents {
+    tree: NewTree,
+    report: Converted,
+    history_crc: crc32fast::Hasher,
+}
+
+impl Contents {
+    fn new(tree: NewTree) -> Contents {
+        Contents {
+            tree,
+            report: Converted::default(),
+            history_crc: crc32fast::Hasher::new(),
+        }
+    }
+
+    /// Copies a file into a new tree. A tree that is not `for_server` gets empty values.
+    fn read(
+        file: &EtcdFile,
+        disk: &Arc<dyn Disk>,
+        for_server: bool,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<Contents, RestoreError> {
+        let (summary, users) = (file.summary(), file.users()?);
+        let mut contents = Contents::new(NewTree::create(disk, summary.compacted, for_server)?);
+        contents.set_users(&users)?;
+        file.try_leases(|id, record| {
+            let tree = &mut contents.tree;
+            let granted = tree.edit(|txn, meta| convert_state::put_lease(txn, meta, id, record));
+            granted.map_err(RestoreError::from)
+        })?;
+        let (mut next_report, total_bytes) = (0, summary.bytes);
+        file.try_events(|event, position| {
+            if position.bytes_read >= next_report {
+                next_report = position.bytes_read + PROGRESS_BYTES;
+                progress(Progress {
+                    done_bytes: position.bytes_read,
+                    total_bytes,
+                });
+            }
+            let value = if for_server { event.value } else { b"" };
+            contents.add_from_file(&Event { value, ..*event }, position.at)
+        })?;
+        contents.tree.meta.revision = summary.revision;
+        Ok(contents)
+    }
+
+    /// Adds the change at the offset `at` of a file.
+    fn add_from_file(&mut self, event: &Event<'_>, at: u64) -> Result<(), RestoreError> {
+        if event.key.is_empty() {
+            let records = &mut self.report.bump_records;
+            if records.len() == BUMP_RECORDS_MAX {
+                records.remove(0);
+            }
+            records.push(event.revision);
+            return Ok(());
+        }
+        self.add(event).map_err(|error| match error {
+            mvcc::Error::Corrupt { what, .. } => {
+                let key = event.key[..event.key.len().min(64)].escape_ascii();
+                let what = format!("the change {} of the key \"{key}\": {what}", event.revision);
+                FileError::damaged(at, what).into()
+            }
+            other => other.into(),
+        })
+    }
+
+    fn add(&mut self, event: &Event<'_>) -> Result<(), mvcc::Error> {
+        let numbers = [event.revision.main, event.version, event.lease].map(i64::to_le_bytes);
+        for part in [numbers.as_flattened(), event.key, event.value] {
+            self.history_crc.update(part);
+        }
+        self.report.events += 1;
+        self.tree.edit(|txn, meta| restore_event(txn, meta, event))
+    }
+
+    fn set_users(&mut self, users: &Users) -> Result<(), mvcc::Error> {
+        let (tree, report) = (&mut self.tree, &mut self.report);
+        (report.users, report.roles) = (users.users.len() as u64, users.roles.len() as u64);
+        report.auth = tree.edit(|txn, meta| convert_state::set_users(txn, meta, users))?;
+        Ok(())
+    }
+
+    /// Grants the leases that are missing, checks the state, and applies the options.
+    fn finish(&mut self, options: &RestoreOptions) -> Result<(), RestoreError> {
+        let report = &mut self.report;
+        self.tree.edit(|txn, meta| {
+            // etcd keeps the keys of a missing lease for ever.
+            report.granted_leases =
+                convert_state::grant_missing_leases(txn, meta, |_| LEASE_TTL_MAX_S)?;
+            report.leases = lease::count(&*txn)?;
+            apply::check_state(&*txn, meta)?;
+            let (from, changes) = (
+                meta.revision,
+                (options.bump_revision, options.mark_compacted),
+            );
+            apply::set_restored_revision(meta, from, changes)?;
+            (report.revision, report.compacted) = (meta.revision, meta.compacted);
+            restore::apply_disable_auth(txn, meta, options)
+        })
+    }
+
+    /// Returns a checksum of the whole store, by which the members of a new cluster notice that they
+    /// were restored from different files.
+    fn checksum(&mut self) -> Result<u64, mvcc::Error> {
+        let mut crc = crc32fast::Hasher::new();
+        self.tree.edit(|txn, meta| {
+            crc.update(&meta.encode());
+            [StateKind::LEASE, StateKind::AUTH]
+                .into_iter()
+                .try_for_each(|kind| {
+                    state::scan(&*txn, kind, b"", &mut |name, value| {
+                        crc.update(name);
+                        crc.update(value);
+                        true
+                    })
+                })
+        })?;
+        let history = self.history_crc.clone().finalize();
+        Ok(u64::from(history) << 32 | u64::from(crc.finalize()))
+    }
+}

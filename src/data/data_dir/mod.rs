@@ -1,0 +1,21 @@
+//! The data directory: its lock and identity, opening and restoring a store, and the ids of members
+//! and clusters.
+
+pub mod convert;
+mod convert_state;
+pub mod directory;
+mod identity;
+pub mod ids;
+pub mod layout;
+pub mod member_folder;
+pub mod paths;
+pub mod relocation;
+pub mod restore;
+pub mod steps;
+pub mod stop_record;
+mod unfinished;
+
+pub use directory::{DataDir, MEMBERS, STAND_IN, TREE};
+pub use identity::{IDENTITY, Identity};
+pub use steps::Steps;
+pub use unfinished::NewDirectory;

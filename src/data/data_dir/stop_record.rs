@@ -1,0 +1,289 @@
+//! The stop record: what a store needs of a log that is in another directory. With it, a copy of a
+//! stopped server's folder `member` starts without that directory. `docs/reference/formats.md` describes its
+//! format.
+
+use crate::data_dir::directory::STOP_RECORD;
+use crate::data_dir::{Identity, TREE};
+use crate::start_error::StartError;
+use quoin_state::apply::Failure;
+use quoin_state::limits::MIB;
+use quoin_storage::disk::Disk;
+use quoin_storage::log::{self, Entry, EntryId, HardState, LogError, LogOptions, LogWriter};
+use quoin_storage::mvcc::Meta;
+use quoin_storage::tree;
+
+const MAGIC: [u8; 8] = *b"quoinend";
+const VERSION: u32 = 1;
+/// The longest file. After a checkpoint, a record has few entries or none.
+const BYTES_MAX: usize = 1024 * MIB;
+
+/// The end of a log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StopRecord {
+    /// That of the store's identity.
+    log_id: u64,
+    hard_state: HardState,
+    /// The last entry that the tree file contains.
+    applied: EntryId,
+    /// The entries after that one.
+    pub entries: Vec<Entry>,
+}
+
+/// Records the end of the log in `log` for the store in `store`. Nothing may write to the log from
+/// now on, before the record is removed. Returns false if there is no log of this store that continues
+/// its tree file.
+pub fn record(store: &dyn Disk, log: &dyn Disk, identity: &Identity) -> Result<bool, StartError> {
+    let Some(record) = StopRecord::of_log(log, identity, applied_index(store)?)? else {
+        return Ok(false);
+    };
+    let bytes = record.encode();
+    if bytes.len() > BYTES_MAX {
+        return Err(StartError::Storage(format!(
+            "the log has {} MiB of entries that the tree file lacks",
+            bytes.len() / MIB
+        )));
+    }
+    store.write_small(STOP_RECORD, &bytes)?;
+    Ok(true)
+}
+
+/// Returns the index of the last entry that the tree file contains.
+fn applied_index(store: &dyn Disk) -> Result<u64, StartError> {
+    let shared = tree::open_read_only(store, TREE)?;
+    let reader = shared.reader().expect("the first reader");
+    let meta = Meta::decode(reader.pin().user_data()).map_err(Failure::from)?;
+    Ok(meta.applied_index)
+}
+
+impl StopRecord {
+    /// Reads the record of a store, if it has one. A record that does not continue the tree file is left
+    /// over from an older copy of the directory, and does not count.
+    pub fn read(store: &dyn Disk, identity: &Identity) -> Result<Option<StopRecord>, StartError> {
+        let Some(bytes) = store.read_small(STOP_RECORD, BYTES_MAX)? else {
+            return Ok(None);
+        };
+        let record = StopRecord::decode(&bytes).ok_or_else(|| {
+            StartError::Storage(format!(
+                "the file '{STOP_RECORD}' in the folder 'member' is damaged, or a newer release has \
+                 written it; if --wal-dir has the log with which the server stopped, delete the file"
+            ))
+        })?;
+        let indexes = record.applied.index..=record.last_index();
+        // Opening the store reports a tree file that cannot be read.
+        let fits = applied_index(store).map_or(true, |applied| indexes.contains(&applied));
+        Ok((fits && record.log_id == identity.log_id).then_some(record))
+    }
+
+    /// Returns the end of a log after the entry `applied`; `None` if it is empty, belongs to another
+    /// store, or lacks that entry.
+    fn of_log(
+        log: &dyn Disk,
+        identity: &Identity,
+        applied: u64,
+    ) -> Result<Option<StopRecord>, LogError> {
+        let options = LogOptions {
+            applied_index: applied,
+            // The second argument is a seed that only new segments use.
+            ..LogOptions::new(identity.segment_id(), 0)
+        };
+        let found = match log::read(log, &options) {
+            Err(LogError::Foreign { .. }) => None,
+            found => found?,
+        };
+        let found = found.filter(|found| found.last_index >= applied.max(1));
+        Ok(found.and_then(|found| {
+            Some(StopRecord {
+                log_id: identity.log_id,
+                hard_state: found.hard_state,
+                applied: EntryId {
+                    index: applied,
+                    term: found.terms.term(applied)?,
+                },
+                entries: found.entries,
+            })
+        }))
+    }
+
+    /// Returns whether `log` holds the log with which the server stopped, undamaged.
+    pub fn is_end_of(&self, log: &dyn Disk, identity: &Identity) -> Result<bool, StartError> {
+        match StopRecord::of_log(log, identity, self.applied.index) {
+            Ok(found) => Ok(found.as_ref() == Some(self)),
+            Err(LogError::Disk(error)) => Err(error.into()),
+            Err(_) => Ok(false),
+        }
+    }
+
+    /// Returns whether `log` is this store's own, and has gone on since the record was written.
+    pub fn is_behind(&self, log: &dyn Disk, identity: &Identity) -> bool {
+        let options = LogOptions {
+            applied_index: u64::MAX,
+            ..LogOptions::new(identity.segment_id(), 0)
+        };
+        let recorded = (self.hard_state.term, self.hard_state.vote != 0);
+        log::read(log, &options)
+            .ok()
+            .flatten()
+            .is_some_and(|found| {
+                let state = (found.hard_state.term, found.hard_state.vote != 0);
+                (state, found.last_index) > (recorded, self.last_index())
+            })
+    }
+
+    /// Makes an empty log end as recorded.
+    pub fn write_to(&self, log: &mut LogWriter) -> Result<(), LogError> {
+        if self.applied.index > 0 {
+            let hard_state = HardState {
+                commit: self.hard_state.commit.min(self.applied.index),
+                ..self.hard_state
+            };
+            log.reset(&hard_state, self.applied)?;
+        }
+        let entries = self.entries.iter().map(Entry::as_ref);
+        log.append(Some(&self.hard_state), entries)
+    }
+
+    /// Returns the index of the last entry.
+    pub fn last_index(&self) -> u64 {
+        self.applied.index + self.entries.len() as u64
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = [&MAGIC[..], &VERSION.to_le_bytes()].concat();
+        let (state, applied) = (self.hard_state, self.applied);
+        let numbers = [self.log_id, state.term, state.vote, state.commit];
+        for number in numbers.into_iter().chain([applied.index, applied.term]) {
+            bytes.extend_from_slice(&number.to_le_bytes());
+        }
+        for entry in &self.entries {
+            bytes.extend_from_slice(&entry.term.to_le_bytes());
+            bytes.push(entry.kind);
+            for part in [&entry.data, &entry.context] {
+                bytes.extend_from_slice(&(part.len() as u32).to_le_bytes());
+                bytes.extend_from_slice(part);
+            }
+        }
+        let crc = crc32fast::hash(&bytes);
+        bytes.extend_from_slice(&crc.to_le_bytes());
+        bytes
+    }
+
+    /// Returns `None` unless the bytes are a record that a log accepts.
+    fn decode(bytes: &[u8]) -> Option<StopRecord> {
+        let (mut rest, crc) = bytes.split_last_chunk()?;
+        let (is_whole, rest) = (crc32fast::hash(rest).to_le_bytes() == *crc, &mut rest);
+        if !is_whole || take(rest)? != MAGIC || take(rest)? != VERSION.to_le_bytes() {
+            return None;
+        }
+        let mut number = || take(rest).map(u64::from_le_bytes);
+        let mut record = StopRecord {
+            log_id: number()?,
+            hard_state: HardState {
+                term: number()?,
+                vote: number()?,
+                commit: number()?,
+            },
+            applied: EntryId {
+                index: number().filter(|index| *index <= u64::MAX / 2)?,
+                term: number()?,
+            },
+            entries: Vec::new(),
+        };
+        let mut term = record.applied.term;
+        while !rest.is_empty() {
+            term = Some(u64::from_le_bytes(take(rest)?)).filter(|next| *next >= term)?;
+            record.entries.push(Entry {
+                index: record.last_index() + 1,
+                term,
+                kind: u8::from_le_bytes(take(rest)?),
+                data: take_with_length(rest)?,
+                context: take_with_length(rest)?,
+            });
+        }
+        (record.hard_state.commit <= record.last_index()).then_some(record)
+    }
+}
+
+fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
+    rest.split_off(..N)?.try_into().ok()
+}
+
+fn take_with_length(rest: &mut &[u8]) -> Option<Vec<u8>> {
+    let length = u32::from_le_bytes(take(rest)?);
+    rest.split_off(..length as usize).map(<[u8]>::to_vec)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quoin_storage::disk::sim::SimDisk;
+    use std::sync::Arc;
+
+    fn example(applied: EntryId) -> StopRecord {
+        StopRecord {
+            log_id: 4,
+            hard_state: HardState {
+                term: 3,
+                vote: 2,
+                commit: applied.index + 1,
+            },
+            applied,
+            entries: vec![Entry {
+                index: applied.index + 1,
+                term: 3,
+                kind: 2,
+                data: b"data".to_vec(),
+                context: b"c".to_vec(),
+            }],
+        }
+    }
+
+    #[test]
+    fn the_format_of_a_stop_record_is_what_it_was() {
+        let record = example(EntryId { index: 7, term: 1 });
+        let mut expected = b"quoinend\x01\0\0\0".to_vec();
+        for number in [4u64, 3, 2, 8, 7, 1, 3] {
+            expected.extend_from_slice(&number.to_le_bytes());
+        }
+        expected.extend_from_slice(b"\x02\x04\0\0\0data\x01\0\0\0c");
+        expected.extend_from_slice(&crc32fast::hash(&expected).to_le_bytes());
+        assert_eq!(record.encode(), expected);
+        assert_eq!(StopRecord::decode(&expected), Some(record));
+        for bit in 0..expected.len() * 8 {
+            let mut flipped = expected.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(StopRecord::decode(&flipped), None, "bit {bit}");
+            assert_eq!(StopRecord::decode(&expected[..bit / 8]), None);
+        }
+    }
+
+    #[test]
+    fn a_new_log_has_the_vote_and_the_entries_that_the_tree_lacks() {
+        let identity = Identity {
+            cluster_id: 1,
+            member_id: 2,
+            log_id: 4,
+            renewed_log_id: 5,
+            restored_state: 0,
+            initialized: true,
+        };
+        for applied in [EntryId::default(), EntryId { index: 7, term: 1 }] {
+            let (record, disk) = (example(applied), SimDisk::new(1));
+            let options = LogOptions {
+                segment_bytes: 64 << 10,
+                ..LogOptions::new(5, 6)
+            };
+            let (mut log, _) = LogWriter::open(Arc::new(disk.clone()), options).unwrap();
+            assert!(!record.is_end_of(&disk, &identity).unwrap());
+            record.write_to(&mut log).unwrap();
+            assert!(record.is_end_of(&disk, &identity).unwrap());
+            assert!(!record.is_behind(&disk, &identity));
+            let later_term = HardState {
+                term: 4,
+                ..record.hard_state
+            };
+            log.append(Some(&later_term), std::iter::empty()).unwrap();
+            assert!(record.is_behind(&disk, &identity));
+            assert!(!record.is_end_of(&disk, &identity).unwrap());
+        }
+    }
+}

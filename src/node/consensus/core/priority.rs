@@ -1,0 +1,166 @@
+//! The preferred leader: a leader hands over to a healthy voter with a higher priority.
+//!
+//! Priorities play no part in elections, so they cannot prevent one. Nothing is stored: each
+//! response to a heartbeat reports the priority, in a field that earlier releases set to 0 and
+//! ignore. Times are in ticks.
+
+use super::RaftCore;
+use quoin_state::limits;
+use raft::eraftpb::{Message, MessageType};
+
+/// In the response to a heartbeat, above the 32 bits of the priority: the sender should not lead now.
+const UNFIT: u64 = 1 << 32;
+
+/// In a heartbeat: the receiver has a higher priority than the leader.
+const PREFERRED: u64 = 1;
+
+impl RaftCore {
+    /// Hands over the leadership if a voter with a higher priority is ready for it. Call it after
+    /// each tick. `is_healthy` says that nothing outside consensus keeps this member from leading,
+    /// and `is_busy` that a handover has to wait.
+    pub fn review_priorities(&mut self, is_healthy: bool, is_busy: bool) {
+        let keeps_up = self.node.raft.raft_log.applied >= self.activity.commits[0];
+        self.priorities.is_fit = is_healthy && keeps_up && self.hears_majority();
+        self.observe_leader();
+        self.observe_preferred();
+        let (now, ticks) = (self.activity.now, self.config.election_ticks as u64);
+        if now.is_multiple_of(ticks.div_ceil(2))
+            && std::mem::take(&mut self.priorities.is_preferred)
+        {
+            self.probe_voters();
+        }
+        // Writes wait during a handover, and are repeated only within an election timeout. So the
+        // next leader may lag by only a small part of one.
+        let lag = ticks.div_ceil(4);
+        if !now.is_multiple_of(lag) {
+            return;
+        }
+        // A voter that has not applied a change of the members would not start the election.
+        let may_begin = self.accepts_proposals() && !is_busy && !self.node.raft.has_pending_conf();
+        if may_begin && let Some(to) = self.ready_voter(lag) {
+            let last_term = self.term() + 1;
+            let attempts = self.priorities.attempts.entry(to).or_default();
+            (attempts.count, attempts.last_term) = (attempts.count.saturating_add(1), last_term);
+            // If the handover fails, the wait begins again.
+            self.priorities.preferred.clear();
+            self.transfer_leader(to);
+        }
+        self.priorities.commit = self.commit_index();
+    }
+
+    /// Adds what the receiver has to know about priorities to a message.
+    pub(super) fn send_priority(&self, message: &mut Message) {
+        match message.get_msg_type() {
+            MessageType::MsgHeartbeat if self.priorities.preferred.contains_key(&message.to) => {
+                message.reject_hint = PREFERRED;
+            }
+            MessageType::MsgHeartbeatResponse => {
+                let flags = if self.priorities.is_fit { 0 } else { UNFIT };
+                message.reject_hint = flags | u64::from(self.config.priority.cast_unsigned());
+            }
+            _ => {}
+        }
+    }
+
+    /// Records what [`RaftCore::send_priority`] has added to a message.
+    pub(super) fn receive_priority(&mut self, message: &Message) {
+        let (from, hint) = (message.from, message.reject_hint);
+        match message.get_msg_type() {
+            _ if message.term != self.term() => {}
+            MessageType::MsgHeartbeat => self.priorities.is_preferred = hint & PREFERRED != 0,
+            MessageType::MsgHeartbeatResponse => {
+                let priority = (hint as u32).cast_signed();
+                let voters = &self.membership.roles.voters;
+                if priority <= self.config.priority || !voters.contains(&from) {
+                    self.priorities.preferred.remove(&from);
+                    return;
+                }
+                let voter = self.priorities.preferred.entry(from).or_default();
+                // `reject` reports a full disk.
+                (voter.priority, voter.is_fit) = (priority, hint & UNFIT == 0 && !message.reject);
+                if !voter.is_fit {
+                    voter.stable = 0;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn hears_majority(&self) -> bool {
+        let voters = &self.membership.roles.voters;
+        voters.iter().filter(|id| self.is_active(**id)).count() > voters.len() / 2
+    }
+
+    /// Makes the other followers send a message, to find out whether this member could win an
+    /// election. Every release refuses a pre-vote for the first term, and changes nothing for it.
+    fn probe_voters(&mut self) {
+        let voters = &self.membership.roles.voters;
+        // Among three voters, this member and the leader are a majority.
+        if voters.len() <= 3 || self.is_log_behind() {
+            return;
+        }
+        let (own, Some(leader)) = (self.config.member, self.other_leader()) else {
+            return;
+        };
+        for to in voters.iter().filter(|id| ![own, leader].contains(id)) {
+            let mut probe = Message::default();
+            probe.set_msg_type(MessageType::MsgRequestPreVote);
+            (probe.from, probe.to, probe.term) = (own, *to, 1);
+            self.node.raft.msgs.push(probe);
+        }
+    }
+
+    /// Counts the term as an attempt of its leader, until it has lasted long enough.
+    fn observe_leader(&mut self) {
+        let (term, leader, leads) = (self.term(), self.leader(), self.is_leader());
+        let (state, voters) = (&mut self.priorities, &self.membership.roles.voters);
+        let is_same = std::mem::replace(&mut state.term, term) == term;
+        state.led = if is_same {
+            state.led + u64::from(leader != 0)
+        } else {
+            0
+        };
+        (state.preferred).retain(|id, _| leads && is_same && voters.contains(id));
+        state.attempts.retain(|id, _| voters.contains(id));
+        if !voters.contains(&leader) {
+            return;
+        }
+        let attempts = state.attempts.entry(leader).or_default();
+        if std::mem::replace(&mut attempts.last_term, term) != term {
+            attempts.count = attempts.count.saturating_add(1);
+        }
+        if state.led >= limits::LONG_TERM_ELECTION_TIMEOUTS * self.config.election_ticks as u64 {
+            attempts.count = 0;
+        }
+    }
+
+    fn observe_preferred(&mut self) {
+        let mut preferred = std::mem::take(&mut self.priorities.preferred);
+        for (id, voter) in &mut preferred {
+            let is_stable = voter.is_fit && self.is_in_sync(*id);
+            voter.stable = if is_stable { voter.stable + 1 } else { 0 };
+        }
+        self.priorities.preferred = preferred;
+    }
+
+    /// Returns the voter with the highest priority among those that have been stable for long
+    /// enough, and lag by at most `lag`.
+    fn ready_voter(&self, lag: u64) -> Option<u64> {
+        let state = &self.priorities;
+        let stable = || state.preferred.iter().filter(|(_, voter)| voter.stable > 0);
+        let highest = stable().map(|(_, voter)| voter.priority).max()?;
+        let wait = limits::STABLE_ELECTION_TIMEOUTS * self.config.election_ticks as u64;
+        let ready = stable().filter(|(id, voter)| {
+            let attempts = state.attempts.get(id).map_or(0, |attempts| attempts.count);
+            // The second choice waits longer, so that one handover is usually enough.
+            let doublings =
+                attempts.min(limits::STABLE_DOUBLINGS) + u32::from(voter.priority < highest);
+            let (heard, progress) = (self.activity.heard.get(id), self.node.raft.prs().get(**id));
+            voter.stable >= wait << doublings
+                && heard.is_some_and(|at| at + lag >= self.activity.now)
+                && progress.is_some_and(|progress| progress.matched >= state.commit)
+        });
+        let best = ready.max_by_key(|(_, voter)| voter.priority);
+        best.map(|(id, _)| *id)
+    }
+}

@@ -1,0 +1,6 @@
+//! How a client proves who it is: with one of the `passwords`, and afterwards with one of the `tokens`.
+
+mod claims;
+pub mod jwt;
+pub mod passwords;
+pub mod tokens;

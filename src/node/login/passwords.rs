@@ -1,0 +1,86 @@
+//! The work with a password, which takes about a tenth of a second and so never runs on a worker.
+
+pub use quoin_state::auth::hash_text::COSTS;
+
+use super::tokens::{Login, Tokens};
+use quoin_protocol::api::AuthError;
+use quoin_state::auth::hash_text;
+use std::sync::Arc;
+
+/// The longest new password. bcrypt ignores the rest of a longer one, and so does a login, because etcd
+/// 3.4 has accepted such passwords.
+pub const PASSWORD_BYTES_MAX: usize = 72;
+/// The cost unless the operator chooses another.
+pub const COST_DEFAULT: u32 = 10;
+
+/// A piece of work for the password thread. Its result depends on nothing else.
+#[expect(missing_docs, reason = "the names say it")]
+pub enum PasswordJob {
+    /// Hashes a new password; `cost` is one of [`COSTS`]. If the user's `current` hash is of this
+    /// password and cost, it is the result: by that, fronts know that the password has stayed the same.
+    Hash {
+        password: Vec<u8>,
+        current: Vec<u8>,
+        cost: u32,
+        salt: [u8; 16],
+    },
+    /// Compares a password with a hash, and issues a token if they match.
+    Login {
+        password: Vec<u8>,
+        hash: Vec<u8>,
+        login: Login,
+        tokens: Arc<Tokens>,
+    },
+}
+
+/// The result of a [`PasswordJob`]: a hash or a token, or why there is none.
+pub struct PasswordResult(pub Result<String, AuthError>);
+
+impl std::fmt::Debug for PasswordResult {
+    /// Leaves out the hash or token.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.as_ref().map(|_| ()).fmt(f)
+    }
+}
+
+impl PasswordJob {
+    /// Does the work.
+    pub fn run(self) -> PasswordResult {
+        PasswordResult(match self {
+            PasswordJob::Hash {
+                password,
+                current,
+                cost,
+                salt,
+            } => hash(&password, &current, cost, salt),
+            PasswordJob::Login {
+                password,
+                hash,
+                login,
+                tokens,
+            } => match matches(&password, &hash) {
+                true => tokens.issue(&login),
+                false => Err(AuthError::LoginFailed),
+            },
+        })
+    }
+}
+
+fn hash(password: &[u8], current: &[u8], cost: u32, salt: [u8; 16]) -> Result<String, AuthError> {
+    if password.len() > PASSWORD_BYTES_MAX {
+        return Err(AuthError::PasswordTooLong);
+    }
+    if current.starts_with(format!("$2a${cost:02}$").as_bytes())
+        && matches(password, current)
+        && let Ok(current) = str::from_utf8(current)
+    {
+        return Ok(current.to_owned());
+    }
+    let parts = bcrypt::hash_with_salt(password, cost, salt).expect("the cost was checked");
+    // This is the version that etcd writes.
+    Ok(parts.format_for_version(bcrypt::Version::TwoA))
+}
+
+fn matches(password: &[u8], hash: &[u8]) -> bool {
+    hash_text::normalize(hash).is_some_and(|hash| bcrypt::verify(password, &hash).unwrap_or(false))
+}

@@ -1,0 +1,152 @@
+//! Reads events in place from a pinned root: whole revisions, within a budget.
+
+use quoin_protocol::api::{Event, EventKind, KeyValue};
+use quoin_storage::mvcc::{self, Error, Revision, View};
+use quoin_storage::tree::{TreeId, TreeRead};
+
+/// The limits of one read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ReadLimits {
+    pub events: usize,
+    pub bytes: usize,
+    /// The maximum number of events of one revision; a revision with more is not read.
+    pub revision: usize,
+}
+
+/// The events of consecutive revisions.
+#[derive(Debug)]
+pub(super) struct HistoryRange<'v> {
+    pub events: Vec<mvcc::Event<'v>>,
+    /// The revision up to which all events have been read.
+    pub through: i64,
+    /// Bytes of the events' keys and values.
+    pub bytes: usize,
+}
+
+#[derive(Debug)]
+pub(super) enum ReadResult<'v> {
+    /// Whole revisions, at least one if there are any.
+    HistoryRange(HistoryRange<'v>),
+    /// The first revision alone has more events than a turn may read.
+    LargeRevision(i64),
+}
+
+/// Reads events from the start of revision `from` on, which may be compacted but not purged.
+pub(super) fn read<'v, T: TreeRead>(
+    view: &View<'v, T>,
+    from: i64,
+    read_limits: ReadLimits,
+) -> Result<ReadResult<'v>, Error> {
+    let mut history = HistoryRange {
+        events: Vec::new(),
+        through: view.horizon().revision,
+        bytes: 0,
+    };
+    // The index of the last revision's first event.
+    let mut last = 0;
+    let mut large_revision = None;
+    let mut one = |event: &mvcc::Event<'v>| {
+        let at = event.revision.main;
+        let spent =
+            history.events.len() >= read_limits.events || history.bytes >= read_limits.bytes;
+        match history.events.last() {
+            Some(before) if before.revision.main == at => {
+                if history.events.len() - last >= read_limits.revision {
+                    large_revision = Some(at);
+                    return Ok(false);
+                }
+            }
+            Some(_) if spent => {
+                history.through = at - 1;
+                return Ok(false);
+            }
+            _ => last = history.events.len(),
+        }
+        history.bytes += event.key.len() + event.value.len();
+        history.events.push(*event);
+        Ok(true)
+    };
+    view.unpurged_events(Revision::first(from), &mut one)?;
+    if let Some(at) = large_revision {
+        history.events.truncate(last);
+        if history.events.is_empty() {
+            return Ok(ReadResult::LargeRevision(at));
+        }
+        history.through = at - 1;
+    }
+    Ok(ReadResult::HistoryRange(history))
+}
+
+/// Returns the changes that contain the previous pairs of these events.
+pub(super) fn previous<'e>(events: impl Iterator<Item = &'e mvcc::Event<'e>>) -> Vec<Revision> {
+    let changes = events.filter(|event| !event.creates());
+    changes.map(|event| event.prev).collect()
+}
+
+/// Converts an event to the form that clients receive.
+pub(super) fn api_event<'v, T: TreeRead>(
+    view: &View<'v, T>,
+    event: &mvcc::Event<'v>,
+    prev_kv: bool,
+) -> Result<Event<'v>, Error> {
+    let prev_kv = match prev_kv && !event.creates() {
+        true => prev(view, event)?,
+        false => None,
+    };
+    if event.tombstone {
+        let kv = KeyValue {
+            key: event.key,
+            mod_revision: event.revision.main,
+            ..KeyValue::default()
+        };
+        let kind = EventKind::Delete;
+        return Ok(Event { kind, kv, prev_kv });
+    }
+    Ok(Event {
+        kind: EventKind::Put,
+        kv: pair(event),
+        prev_kv,
+    })
+}
+
+/// Returns the pair before the event's revision, unless it was purged. As in etcd, earlier changes
+/// of the key within the same revision do not count.
+fn prev<'v, T: TreeRead>(
+    view: &View<'v, T>,
+    event: &mvcc::Event<'v>,
+) -> Result<Option<KeyValue<'v>>, Error> {
+    let wrong = |what| Error::corrupt(TreeId::Revision, event.key, what);
+    // This loop is short: a revision changes a key at most once for each operation of a
+    // transaction.
+    let (mut at, mut direct) = (event.prev, true);
+    loop {
+        match view.event(at)? {
+            Some(prev) if prev.key != event.key || direct && prev.tombstone => {
+                return Err(wrong("an event that does not follow what it names"));
+            }
+            Some(prev) if prev.revision.main < event.revision.main => {
+                return Ok((!prev.tombstone).then(|| pair(&prev)));
+            }
+            // The key was created in this revision. The delete before that may be purged.
+            Some(prev) if prev.creates() && prev.prev.main < event.revision.main => {
+                return Ok(None);
+            }
+            Some(prev) => (at, direct) = (prev.prev, false),
+            None if event.revision.main > view.horizon().compacted => {
+                return Err(wrong("an event whose past is missing"));
+            }
+            None => return Ok(None),
+        }
+    }
+}
+
+fn pair<'v>(event: &mvcc::Event<'v>) -> KeyValue<'v> {
+    KeyValue {
+        key: event.key,
+        create_revision: event.create_revision,
+        mod_revision: event.revision.main,
+        version: event.version,
+        value: event.value,
+        lease: event.lease,
+    }
+}

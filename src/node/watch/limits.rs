@@ -1,0 +1,172 @@
+//! Limits how much of a front's watch capacity one client may use.
+
+use quoin_state::limits;
+
+/// A limit that all clients of a front share, and that none of them can exhaust.
+///
+/// Unlike that of a [`limits::SharedBudget`], the total is a strict limit, even for the reserved
+/// parts. The watches of a closed stream stay in the total until they are removed, but its client
+/// no longer has them, so a client that reconnects again and again could otherwise exceed the total.
+#[derive(Debug, Clone, Copy)]
+pub struct Budget {
+    /// The limit for all clients together.
+    pub total: usize,
+    /// The part reserved for each client.
+    pub reserved: usize,
+    /// The number of clients for which a part is reserved.
+    pub clients: usize,
+    /// A client may use more than `reserved`, up to 1/`share` of what is free and not reserved.
+    pub share: usize,
+}
+
+impl Budget {
+    /// Returns whether a client that uses `own` of the `used` total may add `more`.
+    pub fn allows(&self, used: usize, own: usize, more: usize) -> bool {
+        let reserved_total = self.reserved * self.clients;
+        let free = self.total.saturating_sub(reserved_total + used);
+        used.saturating_add(more) <= self.total
+            && own.saturating_add(more) <= self.reserved.max(free / self.share)
+    }
+}
+
+/// Limits on the watches of a front.
+#[derive(Debug, Clone, Copy)]
+pub struct WatchLimits {
+    /// The number of watches.
+    pub watches: Budget,
+    /// Bytes of watched keys. In the total, equal interests count once.
+    pub key_bytes: Budget,
+    /// The number of watch streams.
+    pub streams: Budget,
+}
+
+impl WatchLimits {
+    /// Returns the limits of a front with these budgets.
+    pub fn new(memory: &limits::FrontMemory) -> WatchLimits {
+        let budget = |total, reserved, share| Budget {
+            total: memory.scale(total),
+            reserved,
+            clients: memory.connections,
+            share,
+        };
+        WatchLimits {
+            watches: budget(
+                limits::WATCHES_PER_FRONT,
+                limits::WATCHES_RESERVED,
+                limits::WATCHES_SHARE,
+            ),
+            key_bytes: budget(
+                limits::WATCH_KEY_BYTES_PER_FRONT,
+                limits::WATCH_KEY_BYTES_RESERVED,
+                limits::WATCHES_SHARE,
+            ),
+            streams: budget(
+                limits::WATCH_STREAMS_PER_FRONT,
+                limits::WATCH_STREAMS_RESERVED,
+                limits::WATCH_STREAMS_SHARE,
+            ),
+        }
+    }
+}
+
+impl Default for WatchLimits {
+    /// Returns the limits of a server with plenty of memory.
+    fn default() -> WatchLimits {
+        WatchLimits::new(&limits::FrontMemory::default())
+    }
+}
+
+/// Limits on the work of one turn; the rest is left for later turns.
+#[derive(Debug, Clone, Copy)]
+pub struct WatchTurnLimits {
+    /// Events read for live watches, and the same number for laggards. Also the maximum number of
+    /// events of one revision that are delivered in one turn.
+    pub events: usize,
+    /// Bytes of keys and values read.
+    pub bytes: usize,
+    /// Deliveries to live watches; an event that is sent to a group of equal watches counts once.
+    pub pairs: usize,
+    /// Live watches that receive events.
+    pub watches: usize,
+    /// Steps of some 100 ns each for moving watches, and the same number for removing them.
+    pub steps: usize,
+    /// A revision with at least this many bytes is encoded over several turns.
+    pub large_revision_bytes: usize,
+    /// The maximum number of runs of sorted keys that are recorded for one large revision; see
+    /// `runs`.
+    pub runs: usize,
+}
+
+impl Default for WatchTurnLimits {
+    /// Returns the limits of a server.
+    fn default() -> WatchTurnLimits {
+        WatchTurnLimits {
+            events: limits::WATCH_EVENTS_PER_TURN,
+            bytes: limits::WATCH_BYTES_PER_TURN,
+            pairs: limits::WATCH_PAIRS_PER_TURN,
+            watches: limits::WATCHES_NOTIFIED_PER_TURN,
+            steps: limits::WATCH_STEPS_PER_TURN,
+            large_revision_bytes: limits::WATCH_LONG_BYTES,
+            runs: limits::WATCH_RUNS_MAX,
+        }
+    }
+}
+
+/// The resources that a client, or one of its streams, uses.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Usage {
+    pub watches: usize,
+    pub key_bytes: usize,
+    pub streams: usize,
+}
+
+impl Usage {
+    pub fn add(&mut self, other: Usage) {
+        self.watches += other.watches;
+        self.key_bytes += other.key_bytes;
+        self.streams += other.streams;
+    }
+
+    /// Subtracts usage that was added before.
+    pub fn subtract(&mut self, other: Usage) {
+        assert!(
+            self.watches >= other.watches
+                && self.key_bytes >= other.key_bytes
+                && self.streams >= other.streams,
+            "{other:?} is part of {self:?}"
+        );
+        self.watches -= other.watches;
+        self.key_bytes -= other.key_bytes;
+        self.streams -= other.streams;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_cannot_take_what_is_kept_for_the_others() {
+        let budget = Budget {
+            total: 800 + 2 * limits::CONNECTIONS_PER_FRONT,
+            reserved: 2,
+            clients: limits::CONNECTIONS_PER_FRONT,
+            share: 2,
+        };
+        // Many clients in turn take as much as they can.
+        let (mut used, mut most) = (0, Vec::new());
+        for _ in 0..100 {
+            let mut own = 0;
+            while budget.allows(used, own, 1) {
+                own += 1;
+                used += 1;
+            }
+            most.push(own);
+        }
+        assert_eq!(most[..4], [267, 178, 118, 79], "of what is free, a part");
+        assert!(most.iter().all(|own| *own >= 2), "{most:?}");
+        assert!(used <= 800 + 2 * 100);
+        assert!(!budget.allows(0, 0, 401), "half of what is free is less");
+        assert!(!budget.allows(budget.total, 0, 1));
+    }
+}

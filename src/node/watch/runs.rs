@@ -1,0 +1,231 @@
+//! Finds the changes of certain keys in a revision with very many changes.
+//!
+//! The changes of a revision are stored in the order in which they were made. Very many changes
+//! usually come from deleting a range, and those are also in key order. So such a revision consists
+//! of a few runs of sorted keys, and each run supports binary search.
+
+use super::history;
+use super::interest::Interest;
+use super::sink::event_bytes;
+use quoin_protocol::api::Event;
+use quoin_storage::mvcc::{Error, Revision, View};
+use quoin_storage::tree::TreeRead;
+
+/// A run of changes in key order: the number of the first one, and the exclusive end.
+#[derive(Debug, Clone, Copy)]
+struct Run {
+    first: u32,
+    end: u32,
+}
+
+/// The runs of one revision, as far as they are known.
+#[derive(Debug)]
+pub(super) struct SortedRuns {
+    pub revision: i64,
+    runs_max: usize,
+    runs: Vec<Run>,
+    /// The first change after the last run; from there on the changes are treated as unsorted.
+    unsorted_from: Option<u32>,
+    /// The next change to examine; `None` when all are done.
+    next: Option<u32>,
+}
+
+/// The events that match an interest in a part of a revision.
+#[derive(Debug)]
+pub(super) struct RevisionPart<'v> {
+    pub events: Vec<Event<'v>>,
+    pub bytes: usize,
+    /// Where to continue; `None` at the end.
+    pub next: Option<u32>,
+}
+
+/// A stream whose first laggards have reached a large revision.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct WaitingStream {
+    pub stream: u32,
+    pub revision: i64,
+    /// The group of watches (those with the same interest) whose events have to be encoded over
+    /// several turns; `None` if the changes of the revision have to be divided into sorted runs first.
+    pub group: Option<u32>,
+}
+
+/// The events of a large revision for one group. They are kept after encoding until no stream
+/// waits.
+#[derive(Debug)]
+pub(super) struct RevisionEncoding {
+    pub group: u32,
+    pub revision: i64,
+    /// The next change to read; `None` when encoding is complete.
+    pub next: Option<u32>,
+    pub events: usize,
+}
+
+impl SortedRuns {
+    /// Creates an empty set of runs. Changes beyond the first `runs_max` runs are treated as
+    /// unsorted.
+    pub fn new(revision: i64, runs_max: usize) -> SortedRuns {
+        SortedRuns {
+            revision,
+            runs_max,
+            runs: Vec::new(),
+            unsorted_from: None,
+            next: Some(0),
+        }
+    }
+
+    /// Returns whether all runs are known.
+    pub fn is_complete(&self) -> bool {
+        self.next.is_none()
+    }
+
+    /// Examines up to `left` more changes.
+    pub fn scan<T: TreeRead>(&mut self, view: &View<'_, T>, left: &mut usize) -> Result<(), Error> {
+        let Some(from) = self.next.take() else {
+            return Ok(());
+        };
+        let mut last = match from {
+            0 => None,
+            from => view.event(self.at(from - 1))?.map(|event| event.key),
+        };
+        view.unpurged_events(self.at(from), &mut |event| {
+            let sub = event.revision.sub;
+            if event.revision.main != self.revision || self.unsorted_from.is_some() {
+                return Ok(false);
+            }
+            if *left == 0 {
+                self.next = Some(sub);
+                return Ok(false);
+            }
+            *left -= 1;
+            let ordered = last.is_some_and(|last| last < event.key);
+            last = Some(event.key);
+            let full = self.runs.len() == self.runs_max;
+            match self.runs.last_mut() {
+                Some(run) if ordered => run.end = sub + 1,
+                _ if full => self.unsorted_from = Some(sub),
+                _ => self.runs.push(Run {
+                    first: sub,
+                    end: sub + 1,
+                }),
+            }
+            Ok(true)
+        })
+    }
+
+    /// Reads the events that match an interest, starting at the change `from`, until `left` changes
+    /// were examined or the events have `bytes` bytes.
+    pub fn read<'v, T: TreeRead>(
+        &self,
+        view: &View<'v, T>,
+        interest: &Interest,
+        from: u32,
+        left: &mut usize,
+        bytes: usize,
+    ) -> Result<RevisionPart<'v>, Error> {
+        let mut part = RevisionPart {
+            events: Vec::new(),
+            bytes: 0,
+            next: Some(from),
+        };
+        while let Some(from) = part.next
+            && *left > 0
+            && part.bytes < bytes
+        {
+            let mut searched = 0;
+            let Some(first) = self.find(view, interest, from, &mut searched)? else {
+                part.next = None;
+                break;
+            };
+            part.next = None;
+            view.unpurged_events(self.at(first), &mut |event| {
+                let sub = event.revision.sub;
+                if event.revision.main != self.revision {
+                    return Ok(false);
+                }
+                let matches_key = interest.matches_key(event.key);
+                let ordered = self
+                    .unsorted_from
+                    .is_none_or(|unsorted_from| sub < unsorted_from);
+                let full = *left == 0 || part.bytes >= bytes;
+                if full || ordered && !matches_key {
+                    part.next = Some(sub);
+                    return Ok(false);
+                }
+                *left -= 1;
+                if matches_key && interest.matches_kind(event.tombstone) {
+                    let api_event = history::api_event(view, event, interest.prev_kv())?;
+                    part.bytes += event_bytes(&api_event);
+                    part.events.push(api_event);
+                }
+                Ok(true)
+            })?;
+            *left = left.saturating_sub(searched);
+        }
+        Ok(part)
+    }
+
+    /// Returns the first change at or after `from` whose key matches the interest. In the unsorted
+    /// part it returns the first change, whatever its key. Adds the number of examined changes to
+    /// `examined`.
+    fn find<T: TreeRead>(
+        &self,
+        view: &View<'_, T>,
+        interest: &Interest,
+        from: u32,
+        examined: &mut usize,
+    ) -> Result<Option<u32>, Error> {
+        let next = self.runs.partition_point(|run| run.end <= from);
+        for run in &self.runs[next..] {
+            let (mut low, mut high) = (run.first.max(from), run.end);
+            let mut before = |sub: u32| {
+                // A look-up counts as two changes, because it costs more than the next change of a
+                // scan.
+                *examined += 2;
+                let change = self.change_from(view, sub, run.end)?;
+                Ok::<_, Error>(change.is_some_and(|(_, key)| key < interest.start()))
+            };
+            if before(high - 1)? {
+                continue;
+            }
+            while low < high {
+                let middle = low + (high - low) / 2;
+                match before(middle)? {
+                    true => low = middle + 1,
+                    false => high = middle,
+                }
+            }
+            if let Some((sub, key)) = self.change_from(view, low, run.end)?
+                && interest.matches_key(key)
+            {
+                return Ok(Some(sub));
+            }
+        }
+        Ok(self
+            .unsorted_from
+            .map(|unsorted_from| unsorted_from.max(from)))
+    }
+
+    fn at(&self, sub: u32) -> Revision {
+        Revision {
+            main: self.revision,
+            sub,
+        }
+    }
+
+    /// Returns the first change at or after `sub` and before `end`. Some numbers may be missing: if
+    /// a transaction changed a key twice, the purge has removed the first of the two changes.
+    fn change_from<'v, T: TreeRead>(
+        &self,
+        view: &View<'v, T>,
+        sub: u32,
+        end: u32,
+    ) -> Result<Option<(u32, &'v [u8])>, Error> {
+        let mut found = None;
+        view.unpurged_events(self.at(sub), &mut |event| {
+            let at = event.revision;
+            found = (at.main == self.revision && at.sub < end).then_some((at.sub, event.key));
+            Ok(false)
+        })?;
+        Ok(found)
+    }
+}

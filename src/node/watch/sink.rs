@@ -1,0 +1,89 @@
+//! The destination of events: the interface between watches and the front that sends their
+//! messages.
+
+use quoin_protocol::api::{Event, WatchRefusal};
+
+/// Events for one or more watches.
+#[derive(Debug, Clone, Copy)]
+pub struct EventBatch<'b> {
+    /// The events in order of revision: all changes of each revision that match the watches.
+    pub events: &'b [Event<'b>],
+    /// The revision for the header: that of the last event or, for laggards, the store's.
+    pub revision: i64,
+    /// Whether the events of one revision may be split over several messages.
+    pub fragment: bool,
+}
+
+/// Returns the bytes of an event's keys and values, including the previous pair.
+pub fn event_bytes(event: &Event<'_>) -> usize {
+    let prev = event.prev_kv.as_ref();
+    let prev = prev.map_or(0, |kv| kv.key.len() + kv.value.len());
+    event.kv.key.len() + event.kv.value.len() + prev
+}
+
+/// The events do not fit in one message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TooLarge;
+
+/// What watches are about to read from the store.
+#[derive(Clone, Copy)]
+pub enum NextRead<'r> {
+    /// The changes from a revision on; at most this many changes and bytes.
+    History(i64, (usize, usize)),
+    /// Single changes. The function lists them, and is called only if that is needed.
+    Events(&'r dyn Fn() -> Vec<quoin_storage::mvcc::Revision>),
+}
+
+/// Receives the messages of a front's watches.
+pub trait WatchSink<O> {
+    /// Returns how many bytes of keys and values may be sent to the owner now. 0 means that the
+    /// client does not keep up; its watches then pause until [`super::Watches::wake`]. A revision
+    /// is not split: unless the result is 0, a lagging watch may receive a revision that is larger.
+    fn budget(&mut self, owner: O) -> usize;
+
+    /// Returns whether a read has to wait for [`super::Watches::pages_loaded`].
+    fn must_wait(&mut self, _read: NextRead<'_>) -> bool {
+        false
+    }
+
+    /// Announces that the next calls of [`WatchSink::send_events`] are for other events than the
+    /// previous ones.
+    fn next_batch(&mut self);
+
+    /// Sends events to watches of a stream: to the first one, and to as many others as there is
+    /// space for. Returns how many watches received the events.
+    fn send_events(
+        &mut self,
+        owner: O,
+        watches: &[i64],
+        batch: &EventBatch<'_>,
+    ) -> Result<usize, TooLarge>;
+
+    /// Begins to encode a revision that is too large for one turn, for watches of this owner.
+    fn begin_encoding(&mut self, owner: O, fragment: bool);
+
+    /// Encodes more events of the revision for which [`WatchSink::begin_encoding`] was called.
+    fn encode_more(&mut self, events: &[Event<'_>]) -> Result<(), TooLarge>;
+
+    /// Returns whether the events encoded since [`WatchSink::begin_encoding`], which was called for
+    /// one owner, can also be sent to this owner.
+    fn can_share_encoded(&mut self, owner: O) -> bool;
+
+    /// Like [`WatchSink::send_events`], for the events encoded since [`WatchSink::begin_encoding`].
+    fn send_encoded(&mut self, owner: O, watches: &[i64], revision: i64)
+    -> Result<usize, TooLarge>;
+
+    /// Drops what was encoded since [`WatchSink::begin_encoding`].
+    fn discard_encoded(&mut self);
+
+    /// Reports that a watch has ended because its next events were compacted. A new watch can start
+    /// at `compact_revision`.
+    fn send_compacted(&mut self, owner: O, watch: i64, compact_revision: i64);
+
+    /// Reports that a watch has ended.
+    fn send_canceled(&mut self, owner: O, watch: i64, why: WatchRefusal);
+
+    /// Reports that these watches of a stream have received everything up to `revision`. An empty
+    /// list means all watches of the stream.
+    fn send_progress(&mut self, owner: O, watches: &[i64], revision: i64);
+}

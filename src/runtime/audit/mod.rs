@@ -1,7 +1,0 @@
-//! Writes the audit log; [`crate::audit`] has its records, and [`crate::audit_files`] reads its files.
-//!
-//! Workers add records to the `queue`, and the `writer` moves them to the `current` file.
-
-mod current;
-pub(super) mod queue;
-pub(super) mod writer;

@@ -1,0 +1,411 @@
+//! Builds the settings from the values of the flags.
+
+use super::error::{FlagError, FlagNotice};
+use super::gates::{self, GateSetting};
+use super::log_rotation;
+use super::retention;
+use super::settings::{ClusterMember, Config, Discovery, DiscoveryService, DnsService};
+use super::tls::{CertificateSettings, Side};
+use super::url::{self, Url};
+use super::value::FlagValue;
+use quoin_state::limits;
+use std::time::Duration;
+
+/// etcd's default for `--initial-cluster`, which sample files repeat.
+const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
+
+/// Stores the value of a flag.
+pub type Setter = fn(&mut ConfigBuilder, FlagValue<'_>) -> Result<(), FlagError>;
+
+/// The settings so far, and the values whose meaning depends on other flags.
+#[derive(Default)]
+pub struct ConfigBuilder {
+    pub config: Config,
+    /// The members of the new cluster; empty if not given.
+    pub initial_cluster: String,
+    /// Where the members find each other; empty if not given.
+    pub discovery_dns: DnsService,
+    pub discovery_service: DiscoveryService,
+    pub compaction_mode: String,
+    pub compaction_retention: String,
+    pub rotates_log: bool,
+    pub log_rotation_json: String,
+    gates: Vec<GateSetting>,
+}
+
+/// Stores a valid value in `setting`.
+pub fn set<T>(setting: &mut T, value: Result<T, FlagError>) -> Result<(), FlagError> {
+    *setting = value?;
+    Ok(())
+}
+
+impl ConfigBuilder {
+    /// Adds a message for the log.
+    pub fn add_notice(&mut self, notice: FlagNotice) {
+        if !self.config.notices.contains(&notice) {
+            self.config.notices.push(notice);
+        }
+    }
+
+    /// Returns `number`, or `max` with a warning if `number` is larger. This is not an error,
+    /// because etcd accepts more.
+    fn at_most(&mut self, value: FlagValue<'_>, number: u64, max: u64) -> u64 {
+        if number > max {
+            self.add_notice(FlagNotice::warn(format!(
+                "--{}: {number} is lowered to {max}, the maximum",
+                value.name
+            )));
+        }
+        number.min(max)
+    }
+
+    pub fn set_quota(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
+        self.config.quota_bytes = match value.number::<i64>()? {
+            0 => Some(limits::QUOTA_BYTES_DEFAULT),
+            quota => u64::try_from(quota)
+                .ok()
+                .map(|quota| self.at_most(value, quota, limits::QUOTA_BYTES_CEILING)),
+        };
+        Ok(())
+    }
+
+    pub fn set_request_bytes(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
+        let max = limits::REQUEST_BYTES_CEILING as u64;
+        let bytes = self.at_most(value, value.number()?, max);
+        self.config.request_bytes_max = usize::try_from(bytes).unwrap_or(usize::MAX);
+        Ok(())
+    }
+
+    pub fn set_streams(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
+        let max = limits::STREAMS_PER_CONNECTION;
+        self.config.streams_max = match value.number::<u32>()? {
+            // As in etcd, both 0 and etcd's default, the largest number, mean no limit.
+            0 | u32::MAX => max,
+            streams => {
+                self.at_most(value, streams.into(), max.into());
+                streams.min(max)
+            }
+        };
+        Ok(())
+    }
+
+    pub fn set_watch_progress(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
+        let min = Duration::from_millis(limits::WATCH_PROGRESS_MS_FLOOR);
+        let interval = match value.duration()? {
+            // As in etcd, 0 selects the default.
+            Duration::ZERO => Duration::from_millis(limits::WATCH_PROGRESS_MS_DEFAULT),
+            interval => interval,
+        };
+        if interval < min {
+            self.add_notice(FlagNotice::warn(format!(
+                "--{}: {interval:?} is raised to {min:?}, the minimum",
+                value.name
+            )));
+        }
+        let millis = interval.max(min).as_millis();
+        self.config.watch_progress_ms = u64::try_from(millis).unwrap_or(u64::MAX);
+        Ok(())
+    }
+
+    pub fn set_slow_call(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
+        let text = value.default;
+        self.config.slow_call_ns = match value.nanos()? {
+            // As in etcd, 0 selects the default.
+            0 => FlagValue { text, ..value }.nanos()?,
+            nanos => nanos,
+        };
+        Ok(())
+    }
+
+    /// Ignores the default of `--initial-cluster` if a discovery is configured, as etcd does in
+    /// configuration files.
+    pub fn prefer_discovery_to_default_cluster(&mut self) {
+        let has_discovery =
+            !self.discovery_dns.domain.is_empty() || !self.discovery_service.endpoints.is_empty();
+        if has_discovery && self.initial_cluster == DEFAULT_CLUSTER {
+            self.initial_cluster.clear();
+        }
+    }
+
+    pub fn set_feature_gates(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
+        let gates = gates::read(value.text)?;
+        self.gates.extend(&gates);
+        for (gate, _, why) in gates.into_iter().filter(|(_, _, why)| !why.is_empty()) {
+            self.add_notice(FlagNotice::info(format!(
+                "the feature gate {gate} has no effect: {why}"
+            )));
+        }
+        Ok(())
+    }
+
+    pub fn set_metrics(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
+        self.config.extensive_metrics = value.text == "extensive";
+        if !["", "basic", "extensive"].contains(&value.text) {
+            self.add_notice(FlagNotice::warn(format!(
+                "--metrics must be basic or extensive; '{}' means basic, as in etcd",
+                value.text
+            )));
+        }
+        Ok(())
+    }
+
+    pub fn set_discovery_endpoints(&mut self, value: FlagValue<'_>) -> Result<(), FlagError> {
+        let endpoints = value.text.split(',').map(str::trim);
+        let endpoints = endpoints.filter(|_| !value.text.is_empty());
+        let checked = endpoints.map(|endpoint| {
+            // As in etcd, the scheme may be missing.
+            let scheme = if endpoint.contains("://") {
+                ""
+            } else {
+                "http://"
+            };
+            url::parse_urls(value.name, &format!("{scheme}{endpoint}"))?;
+            Ok(endpoint.to_owned())
+        });
+        set(&mut self.discovery_service.endpoints, checked.collect())
+    }
+
+    /// Returns how the members find each other; `None` if `--initial-cluster` lists them, or if
+    /// this member is the only one.
+    fn discovery(&mut self) -> Result<Option<Discovery>, FlagError> {
+        let (dns, service) = (&self.discovery_dns, &self.discovery_service);
+        let has_service = !service.token.is_empty() || !service.endpoints.is_empty();
+        let ways = [
+            !self.initial_cluster.is_empty(),
+            !dns.domain.is_empty(),
+            has_service,
+        ];
+        if ways.into_iter().filter(|is_given| *is_given).count() > 1 {
+            return Err(FlagError(
+                "only one of --initial-cluster, --discovery-srv and --discovery-endpoints may name \
+                 the members"
+                    .to_owned(),
+            ));
+        }
+        if has_service && (service.token.is_empty() || service.endpoints.is_empty()) {
+            return Err(FlagError(
+                "--discovery-endpoints and --discovery-token need each other".to_owned(),
+            ));
+        }
+        if has_service && service.cert_file.is_some() != service.key_file.is_some() {
+            return Err(FlagError(
+                "--discovery-cert and --discovery-key need each other".to_owned(),
+            ));
+        }
+        if has_service {
+            // As in etcd, the discovery token is also the cluster token, which distinguishes
+            // clusters with the same URLs.
+            self.config.cluster_token.clone_from(&service.token);
+            return Ok(Some(Discovery::Registry(with_login(service.clone())?)));
+        }
+        Ok((!dns.domain.is_empty()).then(|| Discovery::Dns(dns.clone())))
+    }
+
+    /// Computes the settings that depend on several flags, and checks all settings.
+    pub fn build(mut self) -> Result<Config, FlagError> {
+        let (auto_compaction, warning) =
+            retention::auto_compaction(&self.compaction_mode, &self.compaction_retention)?;
+        self.config.notices.extend(warning.map(FlagNotice::warn));
+        self.config.discovery = self.discovery()?;
+        let mut config = self.config;
+        config.auto_compaction = auto_compaction;
+        config.features = gates::features(&self.gates);
+        let checks = (config.features.iter()).find(|gate| gate.0 == gates::INITIAL_CORRUPT_CHECK);
+        config.corruption_check_at_start = checks.is_some_and(|(_, _, is_on)| *is_on);
+        if config.name.is_empty() {
+            return Err(FlagError("--name must not be empty".to_owned()));
+        }
+        if config.data_dir.as_os_str().is_empty() {
+            if config.name.contains('/') {
+                return Err(FlagError(
+                    "--name contains a '/', so it cannot name the data directory: give --data-dir"
+                        .to_owned(),
+                ));
+            }
+            config.data_dir = format!("{}.etcd", config.name).into();
+        }
+        if config.advertise_client.is_empty() {
+            config.advertise_client.clone_from(&config.listen_client);
+        }
+        // As in etcd, the default stands for this member alone, whatever its name is.
+        let is_default = self.initial_cluster == DEFAULT_CLUSTER && config.name != "default";
+        if !self.initial_cluster.is_empty() && !is_default {
+            let members = parse_members(&self.initial_cluster, &config.name)?;
+            config.cluster_refusal = check_own_entry(&members, &config).err();
+            check_members(&members, &config)?;
+            config.cluster = members;
+        }
+        config
+            .notices
+            .extend(config.tracing.warning().map(FlagNotice::warn));
+        if self.rotates_log {
+            log_rotation::enable(&mut config, &self.log_rotation_json);
+        }
+        check_tls(&mut config)?;
+        check_ranges(&config)?;
+        config.audit.check()?;
+        Ok(config)
+    }
+}
+
+impl Config {
+    /// Stores the members that were found, in the form of `--initial-cluster`. This member advertises
+    /// the URLs at which the others have found it, because its id is computed from them.
+    pub fn set_found_members(&mut self, members: &str) -> Result<(), FlagError> {
+        let members = parse_members(members, &self.name)?;
+        if let Some(own) = members.iter().find(|member| member.name == self.name) {
+            self.advertise_peer.clone_from(&own.peer_urls);
+        }
+        check_own_entry(&members, self)?;
+        check_members(&members, self)?;
+        self.cluster = members;
+        Ok(())
+    }
+}
+
+/// Separates the password from `--discovery-user`, if it has no flag of its own.
+fn with_login(mut service: DiscoveryService) -> Result<DiscoveryService, FlagError> {
+    if service.password.0.is_empty()
+        && let Some((user, password)) = service.user.split_once(':')
+    {
+        (service.user, service.password.0) = (user.to_owned(), password.to_owned());
+    }
+    match service.user.is_empty() == service.password.0.is_empty() {
+        true => Ok(service),
+        false => Err(FlagError(
+            "--discovery-user and --discovery-password need each other".to_owned(),
+        )),
+    }
+}
+
+/// Checks the certificates against the addresses at which the server listens.
+fn check_tls(config: &mut Config) -> Result<(), FlagError> {
+    // It is usual to serve the metrics without TLS, so that causes no warning.
+    let metrics = config.listen_metrics.iter().filter(|url| url.secure);
+    let clients = config
+        .listen_client
+        .iter()
+        .chain(&config.listen_http)
+        .chain(metrics);
+    let clients = config.tls.clients.check(Side::Clients, clients)?;
+    // `check_dialled` decides about the other members' URLs with TLS.
+    let dialled = config.cluster.iter().flat_map(|member| &member.peer_urls);
+    let dialled = dialled.filter(|url| !url.secure && !config.listen_peer.contains(url));
+    let peers = config.listen_peer.iter().chain(dialled);
+    let peers = config.tls.peers.check(Side::Peers, peers)?;
+    config.notices.extend(clients.into_iter().chain(peers));
+    Ok(())
+}
+
+fn check_ranges(config: &Config) -> Result<(), FlagError> {
+    let refuse = |text: String| Err(FlagError(text));
+    if config.request_bytes_max == 0 {
+        // With 0, etcd starts and then waits forever, because the first entry that it writes is too
+        // large.
+        return refuse(
+            "--max-request-bytes must be at least 1: otherwise every write would be refused"
+                .to_owned(),
+        );
+    }
+    if config
+        .fronts
+        .is_some_and(|fronts| fronts > limits::FRONTS_MAX)
+    {
+        return refuse(format!("--fronts must be at most {}", limits::FRONTS_MAX));
+    }
+    if config.heartbeat_ms == 0
+        || config.election_ms < config.heartbeat_ms.saturating_mul(5)
+        || config.election_ms > limits::ELECTION_MS_CEILING
+    {
+        return refuse(format!(
+            "--election-timeout ({}) must be at least five times --heartbeat-interval ({}) and \
+             at most {}",
+            config.election_ms,
+            config.heartbeat_ms,
+            limits::ELECTION_MS_CEILING
+        ));
+    }
+    Ok(())
+}
+
+fn parse_members(cluster: &str, own_name: &str) -> Result<Vec<ClusterMember>, FlagError> {
+    let mut members: Vec<ClusterMember> = Vec::new();
+    for part in cluster.split(',').filter(|part| !part.trim().is_empty()) {
+        let Some((name, url)) = part.split_once('=') else {
+            return Err(FlagError(format!(
+                "--initial-cluster: '{part}' does not have the form NAME=URL"
+            )));
+        };
+        // A list that spans several lines of a configuration file has spaces after its commas.
+        let name = if name == own_name { name } else { name.trim() };
+        let mut peer_urls = url::parse_urls("initial-cluster", url)?;
+        match members.iter_mut().find(|member| member.name == name) {
+            Some(member) => member.peer_urls.append(&mut peer_urls),
+            None => members.push(ClusterMember {
+                name: name.to_owned(),
+                peer_urls,
+            }),
+        }
+    }
+    Ok(members)
+}
+
+/// Returns URLs for a comparison. As in etcd, their order does not matter.
+fn in_order(urls: &[Url]) -> Vec<String> {
+    let mut texts: Vec<String> = urls.iter().map(ToString::to_string).collect();
+    texts.sort_unstable();
+    texts
+}
+
+/// Checks that the members of the cluster include this one.
+fn check_own_entry(members: &[ClusterMember], config: &Config) -> Result<(), FlagError> {
+    let Some(own) = members.iter().find(|member| member.name == config.name) else {
+        return Err(FlagError(format!(
+            "--initial-cluster does not list this member, '{}' (--name)",
+            config.name
+        )));
+    };
+    // Whether two hosts are the same is decided when the server starts, because it needs the DNS.
+    let (listed, advertised) = (&own.peer_urls, &config.advertise_peer);
+    if !url::all_match(listed, advertised, Url::may_equal) {
+        return Err(FlagError::different_own_urls(listed, advertised));
+    }
+    Ok(())
+}
+
+fn check_members(members: &[ClusterMember], config: &Config) -> Result<(), FlagError> {
+    // The id of a member is computed from its URLs. Without this check, the first start would fail
+    // only after it has written the wrong members to the data directory.
+    let urls: Vec<_> = members.iter().map(|m| in_order(&m.peer_urls)).collect();
+    if let Some(at) = (1..urls.len()).find(|at| urls[..*at].contains(&urls[*at])) {
+        return Err(FlagError(format!(
+            "--initial-cluster: '{}' has the same URLs as another member",
+            members[at].name
+        )));
+    }
+    if members.len() > 1 {
+        let mut urls = members.iter().flat_map(|member| &member.peer_urls);
+        urls.try_for_each(|url| check_dialled(url, &config.tls.peers))?;
+    }
+    if members.len() > limits::MEMBERS_MAX {
+        return Err(FlagError(format!(
+            "--initial-cluster lists {} members; a cluster has at most {}",
+            members.len(),
+            limits::MEMBERS_MAX
+        )));
+    }
+    Ok(())
+}
+
+/// Checks that this member can connect to another one at this URL.
+fn check_dialled(url: &Url, certificates: &CertificateSettings) -> Result<(), FlagError> {
+    // A member with a certificate of its own making cannot check those of the others.
+    let is_automatic = certificates.is_automatic && certificates.cert_file.is_none();
+    if !url.secure || certificates.trusted_ca_file.is_some() || is_automatic {
+        return Ok(());
+    }
+    Err(FlagError(format!(
+        "the cluster has a member at '{url}', but TLS between members needs --peer-cert-file and \
+         --peer-trusted-ca-file, or --peer-auto-tls"
+    )))
+}

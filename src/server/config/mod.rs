@@ -1,0 +1,50 @@
+//! The configuration: flags with etcd's names, from the command line, the environment or etcd's
+//! configuration file.
+//!
+//! Reading order: `flags` lists all flags and how each is treated. `parse` and `file` read them, and
+//! `builder` turns them into `settings`.
+
+mod audit;
+mod auth;
+mod builder;
+mod error;
+mod file;
+mod flags;
+mod former;
+mod gates;
+mod help;
+mod log_rotation;
+mod lookup;
+mod number;
+mod parse;
+mod retention;
+mod settings;
+mod spelling;
+mod syntax;
+mod tls;
+mod tracing;
+mod url;
+mod value;
+mod yaml;
+
+pub use audit::AuditSettings;
+pub use auth::{AuthSettings, JwtSettings, Password};
+pub use error::{FlagError, FlagNotice};
+pub use help::help;
+pub use parse::{Command, decode_variables, parse};
+pub use settings::{
+    ClusterMember, Config, Discovery, DiscoveryService, DnsService, Feature, IoBackend,
+};
+pub use tls::{CertificateSettings, Side, TlsSettings};
+pub use tracing::TracingSettings;
+pub use url::{Address, Url, all_match};
+pub use yaml::read_file;
+
+#[cfg(test)]
+mod tests;
+
+#[cfg(test)]
+#[path = "../../../tests/support/reference_page.rs"]
+pub(crate) mod reference_page;
+#[cfg(test)]
+mod reference_tests;

@@ -1,0 +1,7 @@
+//! What only a starting server does with a data directory: it adopts etcd's files, finds the log, and
+//! recovers the store. `quoin_data::data_dir` has what `quoinctl` does, too.
+
+pub mod adoption;
+pub mod book_file;
+pub mod log_directory;
+pub mod storage;

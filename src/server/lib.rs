@@ -1,0 +1,14 @@
+//! The server: everything that connects the state machines of `quoin_node` with a machine.
+//!
+//! [`config`] reads the flags, and [`runtime::server`] serves with them. [`data_dir`] opens the files,
+//! and [`logger`] writes the server's log.
+
+#![deny(unsafe_code)]
+
+pub mod config;
+mod dashboard;
+pub mod data_dir;
+pub mod log_file;
+pub mod logger;
+pub mod runtime;
+pub mod version;

@@ -1,0 +1,64 @@
+//! The messages to the workers, and to the log, checkpoint and main threads.
+//!
+//! | to | messages |
+//! |---|---|
+//! | a worker | [`WorkerInput`] |
+//! | the log thread | [`LogTask`] |
+//! | the log's helper thread | [`LogJob`] |
+//! | the checkpoint thread | [`CheckpointJob`] |
+//! | the main thread | [`LifecycleEvent`] |
+//!
+//! The scrub thread receives and sends no messages. docs/internals/budgets.md lists the bounds of the
+//! queues.
+
+use crate::runtime::network::accept::Accepted;
+use crate::runtime::network::listen::Listener;
+use quoin_node::messages::{FrontInput, ReplicaInput};
+
+pub use quoin_node::log_driver::LogTask;
+pub use quoin_storage::log::{ReadJob, SpareJob};
+pub use quoin_storage::tree::CheckpointJob;
+
+/// Long tasks that the log thread leaves to its helper thread.
+pub enum LogJob {
+    /// Create a segment.
+    Spare(SpareJob),
+    /// Read old entries for another member.
+    Read(ReadJob),
+}
+
+/// The messages with which other threads wake a worker.
+#[derive(Debug)]
+pub enum WorkerInput {
+    /// For the replica.
+    Replica(ReplicaInput),
+    /// For the front.
+    Front(FrontInput),
+    /// Accept connections from these listeners and distribute them among the fronts.
+    Listen(Vec<Listener>),
+    /// A new connection, assigned to this front.
+    Connection(Accepted),
+    /// Accept no new requests, and report when the last response has been sent.
+    Stop,
+}
+
+/// The events of which the main thread is notified.
+#[derive(Debug)]
+pub enum LifecycleEvent {
+    /// The replica has caught up with its cluster, so the server is ready.
+    Ready,
+    /// A signal asks the process to stop.
+    Signal(i32),
+    /// A front has sent its last response.
+    FrontStopped,
+    /// The replica has finished its work, so the process can end.
+    Drained,
+    /// This member was removed from the cluster.
+    Removed,
+    /// The process has to begin again, to install a snapshot or to try its old store.
+    Restart,
+    /// The replica has stopped because the store is damaged; the text says how.
+    Damaged(String),
+    /// A worker has ended, which is always an error.
+    Failed(String),
+}

@@ -1,0 +1,306 @@
+//! System calls that the standard library does not offer. Contains all unsafe code of the runtime
+//! except that of `ring` and `sampling`.
+
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, FromRawFd};
+use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
+use tokio::io::unix::AsyncFd;
+
+pub(super) fn check(result: libc::c_int) -> io::Result<()> {
+    if result < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(())
+}
+
+/// Lets the signals that ask for a stop end the process at once again.
+pub fn reset_stop_signals() {
+    for signal in [libc::SIGTERM, libc::SIGINT] {
+        // SAFETY: the default action runs no code of this process.
+        unsafe { libc::signal(signal, libc::SIG_DFL) };
+    }
+}
+
+/// Replaces this process by a new run of the same program, with the same id and arguments, and
+/// with `variable` set to `value` in its environment. Returns only if that fails.
+pub fn run_again(variable: &str, value: &str) -> io::Error {
+    use std::os::unix::process::CommandExt as _;
+    // A socket that survived would leave its client waiting.
+    let open = std::fs::read_dir("/proc/self/fd")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let numbers = open.filter_map(|entry| entry.file_name().to_str()?.parse::<libc::c_int>().ok());
+    for descriptor in numbers.filter(|number| *number > 2) {
+        // SAFETY: the call only sets a flag, and fails if the descriptor has been closed.
+        unsafe { libc::fcntl(descriptor, libc::F_SETFD, libc::FD_CLOEXEC) };
+    }
+    // The path gives the process its name, but an upgrade may have removed that file.
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut command = std::process::Command::new(program.unwrap_or("/proc/self/exe".into()));
+    let mut arguments = std::env::args_os();
+    command.arg0(arguments.next().unwrap_or_default());
+    command.args(arguments).env(variable, value).exec()
+}
+
+/// Reads what a socket has received, without waiting; returns the number of bytes.
+pub fn receive_now(socket: &impl AsFd, bytes: &mut [u8]) -> io::Result<usize> {
+    let (descriptor, start) = (socket.as_fd().as_raw_fd(), bytes.as_mut_ptr().cast());
+    // SAFETY: the descriptor is open for as long as `socket` is borrowed, and the call writes at most
+    // `bytes.len()` bytes.
+    let count = unsafe { libc::recv(descriptor, start, bytes.len(), libc::MSG_DONTWAIT) };
+    usize::try_from(count).map_err(|_| io::Error::last_os_error())
+}
+
+/// Creates an eventfd.
+pub fn event_file() -> io::Result<std::fs::File> {
+    // SAFETY: plain integers.
+    let descriptor = unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) };
+    check(descriptor)?;
+    // SAFETY: the descriptor is new, so nothing else owns it.
+    Ok(unsafe { std::fs::File::from_raw_fd(descriptor) })
+}
+
+/// Returns how many bytes a socket has accepted and the other side has not received yet.
+pub fn unreceived(socket: &impl AsFd) -> io::Result<i32> {
+    let descriptor = socket.as_fd().as_raw_fd();
+    let mut bytes: libc::c_int = 0;
+    // SAFETY: the descriptor is open for as long as `socket` is borrowed, and the call writes one int
+    // to `bytes`.
+    check(unsafe { libc::ioctl(descriptor, libc::TIOCOUTQ, &raw mut bytes) })?;
+    Ok(bytes)
+}
+
+fn read_limit(which: libc::__rlimit_resource_t) -> io::Result<libc::rlimit> {
+    let mut limit = libc::rlimit {
+        rlim_cur: 0,
+        rlim_max: 0,
+    };
+    // SAFETY: the kernel writes the result to `limit`, which has the right type.
+    check(unsafe { libc::getrlimit(which, &mut limit) })?;
+    Ok(limit)
+}
+
+/// Raises a soft limit to its hard limit and returns the new value; `u64::MAX` means no limit.
+fn raise_limit(which: libc::__rlimit_resource_t) -> io::Result<u64> {
+    let mut limit = read_limit(which)?;
+    if limit.rlim_cur < limit.rlim_max {
+        let raised = libc::rlimit {
+            rlim_cur: limit.rlim_max,
+            ..limit
+        };
+        // SAFETY: `raised` is a valid limit.
+        if unsafe { libc::setrlimit(which, &raised) } == 0 {
+            limit = raised;
+        }
+    }
+    Ok(limit.rlim_cur)
+}
+
+/// Returns how many bytes of memory may be locked.
+pub fn locked_memory_limit() -> io::Result<u64> {
+    raise_limit(libc::RLIMIT_MEMLOCK)
+}
+
+/// Returns how many files may be open.
+pub fn open_files_limit() -> io::Result<u64> {
+    raise_limit(libc::RLIMIT_NOFILE)
+}
+
+/// Returns the limit of the address space in bytes, if there is one.
+pub fn address_space_limit() -> Option<u64> {
+    let bytes = read_limit(libc::RLIMIT_AS).ok()?.rlim_cur;
+    (bytes != libc::RLIM_INFINITY).then_some(bytes)
+}
+
+/// If the address space is limited, makes all threads share one heap of the C library. It would
+/// reserve 64 MiB of addresses for each thread, although only the TLS library uses it much.
+pub fn save_address_space() {
+    if address_space_limit().is_some() {
+        #[cfg(target_env = "gnu")]
+        // SAFETY: plain integers; the call takes the allocator's lock.
+        unsafe {
+            libc::mallopt(libc::M_ARENA_MAX, 1);
+        }
+    }
+}
+
+/// Returns how many files are open.
+pub fn open_files() -> io::Result<u64> {
+    // Since Linux 6.2, the size of this directory is the number of its files; before, it was 0.
+    // Listing 16 000 files takes more than ten milliseconds.
+    if let Ok(directory) = std::fs::metadata("/proc/self/fd")
+        && directory.len() > 0
+    {
+        return Ok(directory.len());
+    }
+    match std::fs::read_dir("/proc/self/fd") {
+        Ok(files) => Ok(files.count() as u64),
+        // There is no /proc in a plain chroot. The kernel gives a new file the lowest free number,
+        // which is the number of open files unless there are gaps.
+        Err(_) => Ok(std::fs::File::open("/")?.as_raw_fd() as u64),
+    }
+}
+
+/// The number of cores that a thread can be restricted to.
+pub const CORES_MAX: usize = CpuSet::MAX_CPU;
+
+/// Returns the cores that this process may use, in ascending order.
+pub fn allowed_cores() -> io::Result<Vec<usize>> {
+    let set = sched_getaffinity(None)?;
+    let cores = 0..CORES_MAX;
+    Ok(cores.filter(|core| set.is_set(*core)).collect())
+}
+
+/// Restricts the calling thread to these cores, which must be among the [`allowed_cores`].
+pub fn pin_thread(cores: &[usize]) -> io::Result<()> {
+    let mut set = CpuSet::new();
+    for core in cores {
+        set.set(*core);
+    }
+    Ok(sched_setaffinity(None, &set)?)
+}
+
+/// Gives a non-blocking listening socket to the epoll executor of this thread.
+pub fn listener_on_epoll(
+    socket: std::net::TcpListener,
+) -> io::Result<AsyncFd<std::net::TcpListener>> {
+    // SAFETY: the socket owns its descriptor, which stays the same and open until it is dropped.
+    Ok(unsafe { AsyncFd::register(socket) }?)
+}
+
+/// Gives the calling thread the lowest priority for processor and disk. If the kernel refuses,
+/// nothing changes.
+pub fn lower_priority() {
+    const IOPRIO_WHO_PROCESS: libc::c_int = 1;
+    const IOPRIO_BEST_EFFORT_LOWEST: libc::c_int = (2 << 13) | 7;
+    // SAFETY: plain integers; 0 names the calling thread in both calls.
+    unsafe {
+        libc::setpriority(libc::PRIO_PROCESS, 0, 10);
+        libc::syscall(
+            libc::SYS_ioprio_set,
+            IOPRIO_WHO_PROCESS,
+            0,
+            IOPRIO_BEST_EFFORT_LOWEST,
+        );
+    }
+}
+
+/// Asks the kernel to schedule the calling thread in slices of `slice_ns`. The thread gets no more
+/// processor time than others, but runs sooner when it wakes next to threads that have just begun a
+/// long slice. Kernels before 6.12 do not support this. If the kernel refuses, nothing changes.
+pub fn prefer_short_slices(slice_ns: u64) {
+    const SCHED_OTHER: u32 = 0;
+    // SAFETY: all zeros is a valid value of this struct of plain integers.
+    let mut attributes: libc::sched_attr = unsafe { std::mem::zeroed() };
+    let size = size_of::<libc::sched_attr>();
+    // SAFETY: the kernel writes the result to `attributes`, which has `size` bytes; 0 means the
+    // calling thread.
+    let known = unsafe { libc::syscall(libc::SYS_sched_getattr, 0, &raw mut attributes, size, 0) };
+    if known != 0 || attributes.sched_policy != SCHED_OTHER {
+        return;
+    }
+    attributes.sched_runtime = slice_ns;
+    // SAFETY: `attributes` is complete, and contains its own size.
+    unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
+}
+
+/// Makes a write beyond the file size limit (RLIMIT_FSIZE) fail with an error that can be reported,
+/// instead of silently ending the process.
+pub fn ignore_file_size_signal() {
+    // SAFETY: no handler is installed; a failure would leave the signal as it is.
+    unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
+}
+
+/// The data for the message of the bus error handler; set once, before the handler is installed.
+static MAP_START: AtomicUsize = AtomicUsize::new(0);
+static MAP_LEN: AtomicUsize = AtomicUsize::new(0);
+static MAP_FILE: AtomicPtr<String> = AtomicPtr::new(std::ptr::null_mut());
+
+/// Makes the process name the page file in its last message if a read through the memory map fails.
+/// That happens if the disk cannot deliver a page, or if another program has truncated the file.
+pub fn report_bus_errors(map_start: usize, map_len: usize, file: String) -> io::Result<()> {
+    MAP_START.store(map_start, Ordering::Relaxed);
+    MAP_LEN.store(map_len, Ordering::Relaxed);
+    // Never freed: the handler may run until the process ends.
+    MAP_FILE.store(Box::into_raw(Box::new(file)), Ordering::Release);
+    // SAFETY: all zeros is an empty mask and no flags.
+    let mut action: libc::sigaction = unsafe { std::mem::zeroed() };
+    action.sa_flags = libc::SA_SIGINFO;
+    action.sa_sigaction = on_bus_error as *const () as usize;
+    // SAFETY: `action` is complete, and the handler makes only calls that are allowed in a signal
+    // handler.
+    check(unsafe { libc::sigaction(libc::SIGBUS, &action, std::ptr::null_mut()) })
+}
+
+/// The bus error handler. It only writes to standard error and ends the process, which is allowed
+/// in a signal handler.
+extern "C" fn on_bus_error(
+    _signal: libc::c_int,
+    info: *mut libc::siginfo_t,
+    _context: *mut libc::c_void,
+) {
+    // SAFETY: the kernel passes valid information with SA_SIGINFO.
+    let address = unsafe { (*info).si_addr() } as usize;
+    let start = MAP_START.load(Ordering::Relaxed);
+    let inside = address
+        .checked_sub(start)
+        .filter(|offset| *offset < MAP_LEN.load(Ordering::Relaxed));
+    // SAFETY: either null or the string leaked by `report_bus_errors`.
+    let file = unsafe { MAP_FILE.load(Ordering::Acquire).as_ref() };
+    write_stderr(b"fatal: the system could not deliver a page of memory (SIGBUS)");
+    if let (Some(offset), Some(file)) = (inside, file) {
+        write_stderr(b": ");
+        write_stderr(file.as_bytes());
+        write_stderr(b" at byte ");
+        write_number(offset);
+        write_stderr(b"; the disk failed, or another program truncated the file");
+    }
+    write_stderr(b". See: quoin explain 'The disk fails'\n");
+    // SAFETY: ends the process at once, which is the purpose.
+    unsafe { libc::_exit(2) }
+}
+
+fn write_stderr(text: &[u8]) {
+    // SAFETY: writes from a valid slice; a failure leaves nothing to be done.
+    unsafe { libc::write(libc::STDERR_FILENO, text.as_ptr().cast(), text.len()) };
+}
+
+fn write_number(mut number: usize) {
+    let mut digits = [b'0'; 20];
+    let mut at = digits.len();
+    loop {
+        at -= 1;
+        digits[at] = b'0' + (number % 10) as u8;
+        number /= 10;
+        if number == 0 {
+            break;
+        }
+    }
+    write_stderr(&digits[at..]);
+}
+
+#[cfg(test)]
+#[path = "../../../../tests/support/skip.rs"]
+mod skip;
+
+#[cfg(test)]
+mod tests {
+    use super::{allowed_cores, prefer_short_slices};
+
+    #[test]
+    fn a_wish_for_short_slices_changes_nothing_else() {
+        // SAFETY: getpriority takes plain integers; 0 names the calling thread.
+        let nice = || unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) };
+        let before = (nice(), allowed_cores().unwrap());
+        prefer_short_slices(100_000);
+        assert_eq!((nice(), allowed_cores().unwrap()), before);
+        let name = std::fs::read_to_string("/proc/thread-self/sched").unwrap_or_default();
+        // Kernels that support the request show the slice in this file.
+        match name.lines().find(|line| line.starts_with("se.slice")) {
+            Some(line) => assert!(line.ends_with(" 100000"), "{line}"),
+            None => super::skip::skip("the kernel does not show time slices"),
+        }
+    }
+}

@@ -1,0 +1,265 @@
+//! A worker's front, and what the tasks of its connections share.
+//!
+//! The tasks pass what they receive to the front and request a turn of the worker's event loop. The
+//! turn runs after the tasks that are ready now, so it sends the output of all of them.
+
+use crate::runtime::async_io::Mutex;
+use crate::runtime::async_io::task::store_waker;
+use crate::runtime::machine::clock::Clock;
+use crate::runtime::machine::memory;
+use crate::runtime::network::access::HttpAccess;
+use crate::runtime::network::client_log::ClientAddress;
+use crate::runtime::network::connection_tasks::ConnectionTasks;
+use crate::runtime::network::transport::Transport;
+use crate::runtime::observability::exposition;
+use crate::runtime::observability::log_limit::LogLimit;
+use crate::runtime::observability::metrics::{Metrics, WorkerMetrics};
+use crate::runtime::observability::prefix_page;
+use quoin_node::front::{ConnectionId, Front, Timings};
+use quoin_node::messages::{FrontId, FrontInput};
+use quoin_node::replica::Replica;
+use quoin_state::limits;
+use std::cell::{Cell, RefCell};
+use std::fmt::Display;
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Waker};
+
+/// Requests a turn of the worker's event loop.
+#[derive(Default)]
+pub struct TurnSignal {
+    raised: Cell<bool>,
+    waker: RefCell<Option<Waker>>,
+}
+
+impl TurnSignal {
+    fn raise(&self) {
+        if self.raised.replace(true) {
+            return;
+        }
+        if let Some(waker) = &*self.waker.borrow() {
+            waker.wake_by_ref();
+        }
+    }
+
+    /// Begins a turn: the next request wakes the event loop again.
+    pub fn begin_turn(&self, cx: &Context<'_>) {
+        store_waker(&mut self.waker.borrow_mut(), cx.waker());
+        self.raised.set(false);
+    }
+}
+
+/// A front and its connections; see the module.
+pub struct FrontContext {
+    pub id: FrontId,
+    pub front: RefCell<Front>,
+    pub clock: Clock,
+    /// The rules for HTTP clients.
+    pub access: Arc<HttpAccess>,
+    /// The counters of the whole server.
+    pub metrics: Arc<Metrics>,
+    /// The counters of this worker.
+    pub counters: Arc<WorkerMetrics>,
+    /// Limits the log lines about clients.
+    pub log_limit: Rc<LogLimit>,
+    /// The replica, if it runs on this worker.
+    replica: Option<Rc<RefCell<Replica>>>,
+    /// Wakes the event loop.
+    pub signal: TurnSignal,
+    /// Wakes the tasks of the connections.
+    pub tasks: ConnectionTasks,
+    /// The buffer for reads from sockets.
+    pub scratch: RefCell<Vec<u8>>,
+    /// The client address of each connection, by slot; a closed connection's entry stays until the
+    /// slot is reused.
+    client_addresses: RefCell<Vec<Option<(ConnectionId, SocketAddr)>>>,
+    /// The number of calls of [`FrontContext::begin_http_request`].
+    http_requests: Cell<u64>,
+    /// When the front stopped accepting requests.
+    stopping_since_ns: Cell<Option<u64>>,
+    /// Each HTTP/2 connection whose client may send further calls holds a clone.
+    pub grpc_callers: Rc<()>,
+    /// Held by the closed connection whose streams are being freed.
+    pub closing: Mutex<()>,
+}
+
+impl FrontContext {
+    /// Creates the context of the front `id`, which has no connections yet.
+    pub fn new(
+        id: FrontId,
+        mut front: Front,
+        clock: Clock,
+        access: Arc<HttpAccess>,
+        (metrics, counters): (Arc<Metrics>, Arc<WorkerMetrics>),
+        log_limit: Rc<LogLimit>,
+        replica: Option<Rc<RefCell<Replica>>>,
+    ) -> FrontContext {
+        // Each worker has a front, except that of the replica if there are several.
+        front.limit_memory(memory::plan(metrics.workers.len() - 1).front);
+        let (settings, seed) = (&metrics.settings, RandomState::new().hash_one(id.0));
+        let slow_ns = settings.slow_call_ns.min(settings.slow_turn_ns);
+        *front.timings() = Timings::new(settings.traces.settings.rate(), slow_ns, seed);
+        FrontContext {
+            id,
+            front: RefCell::new(front),
+            clock,
+            access,
+            metrics,
+            counters,
+            log_limit,
+            replica,
+            signal: TurnSignal::default(),
+            tasks: ConnectionTasks::default(),
+            scratch: RefCell::new(vec![0; limits::READ_BYTES_PER_TURN]),
+            client_addresses: RefCell::new(Vec::new()),
+            http_requests: Cell::new(0),
+            stopping_since_ns: Cell::new(None),
+            grpc_callers: Rc::new(()),
+            closing: Mutex::new(()),
+        }
+    }
+
+    /// Requests a turn of the worker's event loop after the tasks that are ready now.
+    pub fn request_turn(&self) {
+        self.signal.raise();
+    }
+
+    /// Counts a message of an HTTP client, or a piece of a long response, and requests a turn.
+    pub fn begin_http_request(&self) {
+        self.http_requests.set(self.http_requests.get() + 1);
+        self.request_turn();
+    }
+
+    /// Returns the number of requests since the start, over all protocols, plus the number of times
+    /// that the executor has turned to another connection.
+    pub fn activity(&self) -> u64 {
+        self.front.borrow().counts().native + self.http_requests.get() + self.tasks.switches()
+    }
+
+    /// Requests a turn if the front has something to do.
+    pub fn request_turn_for_work(&self) {
+        if self.front.borrow().has_work() {
+            self.request_turn();
+        }
+    }
+
+    /// Accepts no new requests; the connections close when everything has been answered.
+    pub fn stop(&self, now_ns: u64) {
+        self.stopping_since_ns.set(Some(now_ns));
+        self.front.borrow_mut().step(FrontInput::Stop, now_ns);
+    }
+
+    /// Whether the server is stopping.
+    pub fn is_stopping(&self) -> bool {
+        self.stopping_since_ns.get().is_some()
+    }
+
+    /// Whether the server is stopping and this front has finished: all requests are answered, and
+    /// gRPC clients have confirmed that they send their further calls to other servers. If the
+    /// process ended earlier, the calls that are on their way would fail.
+    pub fn has_stopped(&self) -> bool {
+        let Some(since_ns) = self.stopping_since_ns.get() else {
+            return false;
+        };
+        // One of the references is this struct's own.
+        let has_callers = Rc::strong_count(&self.grpc_callers) > 1;
+        let waited_ns = self.clock.now_ns().saturating_sub(since_ns);
+        let may_wait = waited_ns < limits::STOP_CALLS_MS * 1_000_000;
+        !(has_callers && may_wait) && self.front.borrow().is_drained()
+    }
+
+    /// Registers a connection; `None` if the front has too many, which is logged.
+    pub fn connect(&self, transport: &Transport) -> Option<ConnectionId> {
+        let (peer, per_front) = (transport.peer, transport.per_front);
+        let (now_ns, mut front) = (self.clock.now_ns(), self.front.borrow_mut());
+        front.limit_connections(per_front);
+        let connected = front.connect(peer.map(|peer| peer.ip()), now_ns);
+        if let Some(mut connection) = connected.and_then(|id| front.connection(id)) {
+            connection.set_address(peer);
+            if transport.listener_kind.is_http_only() {
+                connection.require_http1();
+            }
+        }
+        if front.has_work() {
+            // The turn also closes the connection that this one replaces, if there is one.
+            self.request_turn();
+        }
+        let Some(id) = connected else {
+            self.log_refusal(
+                ClientAddress(peer),
+                format_args!(
+                    "the worker that would serve it has {} connections, which is the maximum",
+                    front.counts().connections
+                ),
+            );
+            return None;
+        };
+        let mut client_addresses = self.client_addresses.borrow_mut();
+        if client_addresses.len() <= id.slot() {
+            client_addresses.resize(id.slot() + 1, None);
+        }
+        client_addresses[id.slot()] = peer.map(|peer| (id, peer));
+        Some(id)
+    }
+
+    pub fn disconnect(&self, id: ConnectionId) {
+        self.tasks.remove(id);
+        let mut front = self.front.borrow_mut();
+        front.disconnect(id);
+        if front.has_work() || self.is_stopping() {
+            self.request_turn();
+        }
+    }
+
+    /// Returns the client of a connection, for the log.
+    pub fn client(&self, id: ConnectionId) -> ClientAddress {
+        let client_addresses = self.client_addresses.borrow();
+        let noted = client_addresses.get(id.slot()).copied().flatten();
+        ClientAddress(noted.filter(|(of, _)| *of == id).map(|(_, peer)| peer))
+    }
+
+    /// Logs why a client was refused, unless too many lines were logged in this second.
+    pub fn log_refusal(&self, client: ClientAddress, why: impl Display) {
+        if self.log_limit.may_log() {
+            crate::log_warn!("{client} was refused: {why}");
+        }
+    }
+
+    /// Publishes the counters of this worker's front.
+    pub fn publish_front(&self) {
+        self.counters.publish_front(self.front.borrow().counts());
+    }
+
+    /// Publishes how many calls this worker has counted for each prefix. The front counts from an
+    /// operator's first request until some time after the last one.
+    pub fn publish_prefixes(&self) {
+        let is_wanted = self.metrics.counts_prefixes(self.clock.now_ns());
+        let mut front = self.front.borrow_mut();
+        if is_wanted || !front.prefix_counts().is_empty() {
+            front.count_prefixes(is_wanted);
+            self.counters.publish_prefixes(front.prefix_counts());
+        }
+    }
+
+    /// Returns the counts of all workers by prefix, and makes the workers count.
+    pub fn prefixes_text(&self) -> String {
+        self.metrics.request_prefixes(self.clock.now_ns());
+        self.publish_prefixes();
+        prefix_page::text(&self.metrics)
+    }
+
+    /// Returns the text of `/metrics`.
+    pub fn metrics_text(&self) -> String {
+        self.publish_front();
+        if let Some(replica) = &self.replica {
+            self.counters.publish_replica(replica.borrow().counts());
+        }
+        let (member_metrics, keys) = {
+            let front = self.front.borrow();
+            (front.member_metrics(), front.keys())
+        };
+        exposition::text(&self.metrics, &member_metrics, keys)
+    }
+}

@@ -1,0 +1,64 @@
+//! Converts messages to and from JSON, and sends long texts in pieces.
+
+use super::exchange::UnsentBytes;
+use crate::runtime::async_io::task::run_blocking;
+use bytes::Bytes;
+use quoin_state::limits;
+
+/// Converts `bytes` bytes: directly if they are few, otherwise on another thread, so that the
+/// executor can serve others.
+pub async fn convert_text<R: Send + 'static>(
+    bytes: usize,
+    convert: impl FnOnce() -> R + Send + 'static,
+) -> R {
+    match bytes <= limits::JSON_BYTES_INLINE {
+        true => convert(),
+        false => run_blocking(convert).await,
+    }
+}
+
+/// The part of a text that the codec has not received yet.
+#[derive(Default)]
+pub struct UnsentText {
+    rest: Bytes,
+    unsent_bytes: Option<UnsentBytes>,
+}
+
+impl UnsentText {
+    /// Creates a text; `unsent_bytes` are those of the message from which it was converted, if any.
+    pub fn new(text: impl Into<Bytes>, unsent_bytes: Option<UnsentBytes>) -> UnsentText {
+        UnsentText {
+            rest: text.into(),
+            unsent_bytes,
+        }
+    }
+
+    /// Creates a text that is part of the program, without copying it.
+    pub fn from_static(text: &'static str) -> UnsentText {
+        UnsentText {
+            rest: text.into(),
+            unsent_bytes: None,
+        }
+    }
+
+    /// The length of the rest.
+    pub fn len(&self) -> usize {
+        self.rest.len()
+    }
+
+    /// Takes the next piece; `None` at the end.
+    pub fn next_piece(&mut self) -> Option<Bytes> {
+        if self.rest.is_empty() {
+            return None;
+        }
+        let count = self.rest.len().min(limits::STREAM_SEND_BYTES);
+        let piece = self.rest.split_to(count);
+        if let Some(unsent_bytes) = &mut self.unsent_bytes {
+            // The front counts the bytes of the message, and the text is longer. So each byte of the
+            // text releases half a byte, and the last piece releases the rest.
+            let is_last = self.rest.is_empty();
+            unsent_bytes.release(if is_last { usize::MAX } else { count / 2 });
+        }
+        Some(piece)
+    }
+}

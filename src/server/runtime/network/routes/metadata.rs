@@ -1,0 +1,47 @@
+//! The gRPC metadata of a call through the JSON gateway: the headers that begin with
+//! `Grpc-Metadata-`.
+
+use crate::runtime::network::connection::ConnectionHandle;
+use crate::runtime::network::timed_call::{self, Sample};
+use crate::runtime::network::token::CallToken;
+use crate::runtime::observability::metrics::client_version_index;
+use http::HeaderValue;
+use http::request::Parts;
+use quoin_etcd::Status;
+use quoin_protocol::api;
+
+/// The metadata that has an effect on a call.
+#[derive(Debug, Clone)]
+pub struct Metadata {
+    /// Whether the call is refused without a leader, and a stream ends when there has been none for a
+    /// while.
+    pub requires_leader: bool,
+    /// The client's version, as an index for the metrics.
+    pub version: usize,
+    pub token: CallToken,
+    pub sample: Sample,
+}
+
+impl Metadata {
+    pub fn read(handle: &ConnectionHandle, head: &Parts) -> Metadata {
+        // As in etcd, the first value counts, but values that gRPC cannot carry are skipped.
+        let first = |name: &str| {
+            let mut values = head.headers.get_all(name).iter().map(HeaderValue::as_bytes);
+            values.find(|value| value.iter().all(|byte| (b' '..=b'~').contains(byte)))
+        };
+        Metadata {
+            sample: timed_call::sample(&handle.context, &head.headers),
+            token: CallToken::of_http1(&head.headers),
+            requires_leader: first("grpc-metadata-hasleader") == Some(b"true"),
+            version: client_version_index(first("grpc-metadata-client-api-version")),
+        }
+    }
+
+    /// Returns the error for a new call that requires a leader while there is none.
+    pub fn check_leader(&self, handle: &ConnectionHandle) -> Result<(), Status> {
+        match self.requires_leader && !handle.has_leader() {
+            true => Err(api::Error::NoLeader.into()),
+            false => Ok(()),
+        }
+    }
+}

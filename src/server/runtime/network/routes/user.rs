@@ -1,0 +1,28 @@
+//! The check of the user for the pages under `/quoin/` and `/debug/pprof/`.
+
+use super::body::{Body, refusal_response};
+use super::exchange::Exchange;
+use http::Response;
+use quoin_etcd::Method;
+use quoin_etcd::timeout::NO_DEADLINE_NS;
+use quoin_node::front::Credentials;
+use quoin_protocol::api::AuthError;
+use std::rc::Rc;
+
+/// Returns the refusal, unless the front permits the client to call `method`.
+pub async fn refusal(
+    exchange: &Rc<Exchange>,
+    by: Credentials<'_>,
+    method: Method,
+) -> Option<Response<Body>> {
+    // Such a certificate only admits a machine, and a person has yet to log in. The calls of etcd's
+    // API take its name as that of a user without rights.
+    let (handle, now_ns) = (&exchange.handle, exchange.handle.now_ns());
+    if matches!(by, Credentials::Certificate)
+        && handle.with_front(|front| front.has_certificate_of_nobody(now_ns))
+    {
+        return Some(refusal_response(&AuthError::UserEmpty.into()));
+    }
+    let check = exchange.call(by, method, &[], NO_DEADLINE_NS).await;
+    check.err().map(|status| refusal_response(&status))
+}

@@ -1,0 +1,174 @@
+//! Follows the members in the store: keeps the links, the port for peers and the book in step with
+//! them, and notices when this member is removed.
+
+use super::failure::START_ANEW;
+use super::incoming::IncomingPeers;
+use super::links::Links;
+use crate::config::Url;
+use crate::runtime::channels::messages::LifecycleEvent;
+use crate::runtime::machine::spawn::start_thread;
+use crate::runtime::network::listen::{self, PeerListener};
+use quoin_data::start_error::StartError;
+use quoin_etcd::Member;
+use quoin_node::cluster::roster::Roster;
+use quoin_state::apply::Failure;
+use quoin_state::auth::AuthState;
+use quoin_storage::mvcc::Meta;
+use quoin_storage::tree::Reader;
+use quoin_transport::sync::lock;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The pause between two looks at the store.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// A problem that lasts is logged again after this time.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long a member that has applied its own removal goes on, unless another one confirms the
+/// removal. A member that restarts meanwhile may need its vote to learn of it.
+const REMOVED_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The thread and its data.
+pub struct MemberFollower {
+    pub incoming: IncomingPeers,
+    /// `None` if this member has no store, and so no connections but those for a snapshot.
+    pub reader: Option<Reader>,
+    /// The members as they were known at the start.
+    pub known: Vec<Member>,
+    /// See [`Book::forced_at`](quoin_node::cluster::book::Book::forced_at).
+    pub forced_at: u64,
+    /// The addresses for peers, until they are open, and whether their ports may be shared.
+    pub unopened: (Vec<Url>, bool),
+    pub started: Instant,
+    /// Whether only members can connect to the addresses for peers.
+    pub requires_certificates: bool,
+    /// Whether these addresses are a way around the permissions of users, and the log says so.
+    pub is_exposed: bool,
+}
+
+impl MemberFollower {
+    fn links(&self) -> &Arc<Links> {
+        &self.incoming.links
+    }
+
+    /// Accepts connections on these sockets from now on.
+    pub fn accept(&mut self, listeners: Vec<PeerListener>) -> Result<(), StartError> {
+        for listener in listeners {
+            self.unopened.0.clear();
+            let incoming = self.incoming.clone();
+            start_thread("quoin-peers", &[], move || incoming.accept(&listener))?;
+        }
+        Ok(())
+    }
+
+    /// Runs until this member is removed.
+    pub fn run(mut self) {
+        let (mut removed_at, mut logged_at) = (None, None::<Instant>);
+        let local = Arc::clone(&self.links().local);
+        while !local.is_removed.load(Ordering::Relaxed)
+            && removed_at.is_none_or(|at: Instant| at.elapsed() < REMOVED_PATIENCE)
+        {
+            let problem = self.step().err().or_else(|| self.review_founding());
+            if let Some(problem) =
+                problem.filter(|_| logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL))
+            {
+                crate::log_warn!("{problem}");
+                logged_at = Some(Instant::now());
+            }
+            if local.roster().removed.contains(&local.id) {
+                removed_at.get_or_insert_with(Instant::now);
+            }
+            thread::sleep(PAUSE);
+        }
+        crate::log_warn!(
+            "the data directory belongs to member {:x}, which was removed; if this server was added \
+             again, {START_ANEW}",
+            local.id
+        );
+        self.links().process.events.send(LifecycleEvent::Removed);
+    }
+
+    /// Reads the members, unless the store is not to be believed yet.
+    pub fn read(&self) -> Result<Option<Roster>, Failure> {
+        let Some(tree) = self.reader.as_ref().map(Reader::pin) else {
+            return Ok(None);
+        };
+        let (meta, own) = (Meta::decode(tree.user_data())?, self.links().local.id);
+        let roster = Roster::read(&tree, &meta.conf_state, own, &self.known)?;
+        Ok((meta.applied_index >= self.forced_at).then_some(roster))
+    }
+
+    fn step(&mut self) -> Result<(), String> {
+        let links = Arc::clone(self.links());
+        let roster = self.read().map_err(|failure| {
+            (links.process.metrics.has_damaged_read)
+                .fetch_or(failure.is_damage(), Ordering::Relaxed);
+            format!("the members cannot be read: {failure}")
+        })?;
+        let Some(roster) = roster else {
+            return Ok(());
+        };
+        links.local.set_roster(roster.clone());
+        links.follow(&roster);
+        let has_others = roster.members.len() > 1;
+        self.review_exposure(has_others);
+        let stored = match roster.member(links.local.id) {
+            Some(_) => links
+                .local
+                .book
+                .update(|book| book.members = roster.members),
+            None => Ok(()),
+        };
+        if has_others && !self.unopened.0.is_empty() {
+            let opened = listen::open_for_peers(&self.unopened.0, self.unopened.1);
+            let accepted = opened.and_then(|listeners| self.accept(listeners));
+            accepted
+                .map_err(|error| format!("the other members cannot reach this one: {error}"))?;
+        }
+        stored.map_err(|error| format!("the list of members is not stored: {error}"))
+    }
+
+    /// Warns when the cluster gets users while its members need no certificates, or the reverse.
+    fn review_exposure(&mut self, has_others: bool) {
+        let is_exposed = has_others
+            && !self.requires_certificates
+            && self.reader.as_ref().and_then(has_users) == Some(true);
+        if !std::mem::replace(&mut self.is_exposed, is_exposed) && is_exposed {
+            crate::log_warn!(
+                "authentication is enabled, but members need no certificates, so anyone who can connect \
+                 to --listen-peer-urls can read and change every key: use https:// there, with \
+                 --peer-trusted-ca-file (quoin explain 'The server is open to everyone')"
+            );
+        }
+    }
+
+    /// Returns for which founders this member waits, if any, and passes that on to `/readyz`.
+    fn review_founding(&self) -> Option<String> {
+        let Links { local, process, .. } = &**self.links();
+        let (missing, roster) = (local.directories.missing(), local.roster());
+        let members = missing.iter().filter_map(|id| roster.member(*id));
+        let names: Vec<String> = members
+            .map(|member| format!("'{}' at {}", member.name, member.peer_urls.join(" or ")))
+            .collect();
+        let waiting = (!local.directories.takes_part()).then(|| {
+            format!(
+                "a new cluster begins when all its members have started, and this one waits for {}; \
+                 with --found-with-majority on each member, a majority is enough",
+                names.join(" and ")
+            )
+        });
+        *lock(&process.metrics.founding) = waiting.clone().unwrap_or_default();
+        // Founders that start together reach each other within this time.
+        waiting.filter(|_| self.started.elapsed() >= Duration::from_secs(1))
+    }
+}
+
+/// Returns whether authentication is enabled; `None` if the store is damaged, which its other readers
+/// report.
+pub fn has_users(reader: &Reader) -> Option<bool> {
+    let state = AuthState::of_root(reader.pin().user_data());
+    state.ok().map(|state| state.is_enabled)
+}

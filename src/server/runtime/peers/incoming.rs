@@ -1,0 +1,219 @@
+//! Accepts the connections of the other members.
+
+use super::connection::{
+    HELLO_TIMEOUT, check_versions, open_stream, read_hello, read_opening, send_opening,
+};
+use super::failure::PeerFailure;
+use super::links::Links;
+use super::receive::receive;
+use super::reporter::Reporter;
+use super::strangers::{Strangers, check_address};
+use super::stream::PeerStream;
+use super::{pages, transfer};
+use crate::runtime::machine::os;
+use crate::runtime::network::listen::{self, PeerListener};
+use quoin_node::peer::cluster_version::MEMBER_CHANGES;
+use quoin_node::peer::frame::Hello;
+use quoin_node::peer::member_frame::{Lane, Opening, Purpose, Welcome};
+use quoin_state::limits;
+use quoin_transport::sync::lock;
+use socket2::SockRef;
+use std::io::Read;
+use std::net::{IpAddr, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The maximum number of open connections, including those of strangers. Each member uses two, but
+/// connections that it has abandoned may still be open here.
+const CONNECTIONS_MAX: usize = 64;
+
+/// The pause after a failed accept.
+const PAUSE: Duration = Duration::from_millis(1);
+
+/// Accepts connections from other members; see the module.
+#[derive(Clone)]
+pub struct IncomingPeers {
+    pub links: Arc<Links>,
+    pub reporter: Arc<Reporter>,
+    /// The number of snapshots that are being sent.
+    pub transfers: Arc<AtomicUsize>,
+    /// Whether the certificate of a member must name the address from which it connects.
+    pub checks_addresses: bool,
+}
+
+impl IncomingPeers {
+    /// Accepts connections for the life of the process, and starts a thread for each.
+    pub fn accept(self, listener: &PeerListener) {
+        let secure = listener.secure;
+        let (open, strangers) = (Arc::new(()), Arc::<Strangers>::default());
+        loop {
+            let Ok((socket, address)) = SockRef::from(&listener.socket).accept() else {
+                thread::sleep(PAUSE);
+                continue;
+            };
+            let (socket, address) = (TcpStream::from(socket), address.as_socket());
+            let address = address.map(listen::unmapped);
+            if Arc::strong_count(&open) > CONNECTIONS_MAX {
+                continue;
+            }
+            let Ok(stranger) = strangers.add(&socket, address.map(|at| at.ip())) else {
+                continue;
+            };
+            let (peers, permit) = (self.clone(), Arc::clone(&open));
+            let serve = move || {
+                os::prefer_short_slices(limits::SLICE_NS);
+                match peers.introduce(socket, secure, address.map(|at| at.ip())) {
+                    Ok(None) => {}
+                    Ok(Some((stream, hello))) => {
+                        drop(stranger);
+                        if let Err(failure) = peers.serve(stream, hello) {
+                            crate::log_warn!("a connection from another member ended: {failure}");
+                        }
+                    }
+                    Err(failure) if stranger.may_log() => {
+                        let address =
+                            address.map_or("this machine".to_owned(), |at| at.to_string());
+                        crate::log_warn!(
+                            "a connection from {address} to the address for peers was refused: {failure}"
+                        );
+                    }
+                    Err(_) => {}
+                }
+                drop(permit);
+            };
+            let name = "quoin-peer-in".to_owned();
+            if let Err(error) = thread::Builder::new().name(name).spawn(serve) {
+                crate::log_warn!("a connection from another member was refused: {error}");
+            }
+        }
+    }
+
+    /// Completes the handshake, if there is one, and reads the first frame; `None` if the other end is
+    /// no member, and has received its answer. A connection over a Unix socket has no address.
+    fn introduce(
+        &self,
+        socket: TcpStream,
+        secure: bool,
+        address: Option<IpAddr>,
+    ) -> Result<Option<(PeerStream, Hello)>, PeerFailure> {
+        let (local, deadline) = (&self.links.local, Instant::now() + HELLO_TIMEOUT);
+        let stream = open_stream(socket, local.tls.as_deref(), secure, None, deadline)?;
+        let (mut first, roster) = ([0; 4], local.roster());
+        stream.reader(Some(deadline)).read_exact(&mut first)?;
+        let hello = match &first {
+            b"GET " => None,
+            _ => Some(read_hello(&mut first.chain(stream.reader(Some(deadline))))?),
+        };
+        if let Some(admission) = stream.admission().filter(|_| self.checks_addresses)
+            && let Some(address) = address
+        {
+            // A question about the members names no cluster, so it never leads to another question.
+            let may_ask = hello.is_some_and(|hello| hello.cluster == local.cluster);
+            let reported = may_ask.then(|| self.links.reported_members());
+            check_address(
+                admission,
+                address,
+                &roster.members,
+                reported.into_iter().flatten(),
+            )?;
+        }
+        match hello {
+            None => pages::answer(&stream, &roster, deadline)?,
+            // A server that is about to join knows no ids yet.
+            Some(Hello { from: 0, .. }) => {
+                let (answer, mut bytes) = (local.hello(0), Vec::new());
+                answer.encode(&mut bytes);
+                answer.encode_opening(&Opening::Members(roster.members.clone()), &mut bytes);
+                stream.write_all(&bytes)?;
+            }
+            Some(hello) => return Ok(Some((stream, hello))),
+        }
+        Ok(None)
+    }
+
+    /// Answers a hello, and returns the answer if the other end may go on.
+    fn answer(&self, stream: &PeerStream, hello: &Hello) -> Result<Hello, PeerFailure> {
+        let (local, roster) = (&self.links.local, self.links.local.roster());
+        let mut answer = local.hello(hello.from);
+        let (is_current, is_removed) = (
+            hello.supported_version >= MEMBER_CHANGES,
+            roster.removed.contains(&hello.from),
+        );
+        // Members may have joined while this one was away, unless it is the only voter.
+        let may_be_member = roster.member(hello.from).is_some()
+            || is_removed
+            || is_current && roster.voters != [local.id];
+        let is_for_this = (hello.cluster, hello.to) == (answer.cluster, answer.from);
+        let is_admitted = is_for_this && may_be_member && hello.from != local.id;
+        answer.directory = match is_admitted {
+            true => local.admit_directory(hello.from, hello.directory),
+            false => 0,
+        };
+        // Send this member's identity even if the two do not belong to the same cluster, so that
+        // the other member can log the difference.
+        let mut bytes = Vec::new();
+        answer.encode(&mut bytes);
+        if is_admitted && is_current {
+            let welcome = Welcome {
+                directory: local.directory,
+                leader: self.links.process.metrics.replica().leader,
+                is_removed,
+            };
+            answer.encode_opening(&Opening::Welcome(welcome), &mut bytes);
+        }
+        stream.write_all(&bytes)?;
+        if !is_admitted {
+            let mismatch = PeerFailure::mismatch(&answer, hello, hello.to, local.id);
+            return Err(mismatch.unwrap_or(PeerFailure::Stranger(hello.from)));
+        }
+        check_versions(&answer, hello)?;
+        if answer.directory != hello.directory && answer.directory != 0 && hello.directory != 0 {
+            return Err(PeerFailure::LostData(hello.from));
+        }
+        match is_removed {
+            true => Err(PeerFailure::Removed(hello.from)),
+            false => Ok(answer),
+        }
+    }
+
+    fn serve(&self, stream: PeerStream, hello: Hello) -> Result<(), PeerFailure> {
+        let answer = self.answer(&stream, &hello)?;
+        let opening = match hello.supported_version >= MEMBER_CHANGES {
+            true => read_opening(&stream, Instant::now() + HELLO_TIMEOUT),
+            false => Ok(Opening::Purpose(Purpose::Send(Lane::Urgent), Vec::new())),
+        };
+        let (purpose, urls) = match opening {
+            Ok(Opening::Purpose(purpose, urls)) => (purpose, urls),
+            Ok(_) => return Err(PeerFailure::Unexpected),
+            // The other member has only checked whether this one runs, or which one leads.
+            Err(failure) if failure.is_ended() => return Ok(()),
+            Err(failure) => return Err(failure),
+        };
+        let (local, process) = (&self.links.local, &self.links.process);
+        let link = || {
+            self.links
+                .admit(hello.from, &urls)
+                .ok_or(PeerFailure::Stranger(hello.from))
+        };
+        match purpose {
+            Purpose::Send(lane) => receive(stream, &*link()?, lane, local, process),
+            Purpose::Receive(lane) => *lock(&link()?.lanes[lane as usize].offered) = Some(stream),
+            Purpose::Report(has_own) => self.reporter.answer(&stream, &answer, has_own),
+            Purpose::Snapshot(applied_min) => {
+                let reply = |found| send_opening(&stream, &answer, &Opening::SnapshotAnswer(found));
+                transfer::send(
+                    &stream,
+                    &hello,
+                    applied_min,
+                    &reply,
+                    local,
+                    process,
+                    &self.transfers,
+                )?;
+            }
+        }
+        Ok(())
+    }
+}

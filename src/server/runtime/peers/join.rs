@@ -1,0 +1,128 @@
+//! The first step of a server that joins a running cluster: it finds out which member it is.
+
+use super::addresses::have_same_address;
+use super::connection::{check_versions, greet, read_opening};
+use super::failure::PeerFailure;
+use super::local::parse_urls;
+use crate::config::{Config, Url};
+use crate::runtime::tls::TlsContext;
+use quoin_data::start_error::StartError;
+use quoin_etcd::Member;
+use quoin_node::cluster::changes::may_claim;
+use quoin_node::messages::ClusterId;
+use quoin_node::peer::cluster_version::{MEMBER_CHANGES, SUPPORTED};
+use quoin_node::peer::frame::Hello;
+use quoin_node::peer::member_frame::Opening;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// How long the others may take to answer, and to know the new member.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// How long they may take to replace an earlier member with the same URLs.
+const REPLACEMENT_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The cluster that a server joins.
+pub struct JoinedCluster {
+    pub cluster: ClusterId,
+    /// The id of the server.
+    pub member: u64,
+    pub members: Vec<Member>,
+}
+
+/// Asks the members in `--initial-cluster` for the one that was added with this server's URLs.
+pub fn find_own_member(
+    config: &Config,
+    tls: Option<&TlsContext>,
+) -> Result<JoinedCluster, StartError> {
+    let own: Vec<String> = config
+        .advertise_peer
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    let started = Instant::now();
+    loop {
+        let (mut failures, mut used) = (Vec::new(), None);
+        for other in config
+            .cluster
+            .iter()
+            .filter(|other| other.name != config.name)
+        {
+            let (cluster, members) = match ask_for_members(&other.peer_urls, tls) {
+                Ok(answer) => answer,
+                Err(failure) => {
+                    failures.push(format!("'{}' does not answer: {failure}", other.name));
+                    continue;
+                }
+            };
+            match member_at(&members, &config.advertise_peer) {
+                Some(member) if may_claim(member, 0) => {
+                    return Ok(JoinedCluster {
+                        cluster,
+                        member: member.id,
+                        members,
+                    });
+                }
+                Some(member) => used = Some(member.id),
+                None => failures.push(format!(
+                    "'{}' knows no member at {}; add it first with 'quoinctl member add'",
+                    other.name,
+                    own.join(",")
+                )),
+            }
+        }
+        let path = config.data_dir.display();
+        match used {
+            Some(member) if started.elapsed() >= REPLACEMENT_PATIENCE => {
+                return Err(StartError::LostData(format!(
+                    "the data directory {path} is empty, but member {member:x} is no new member: \
+                     check whether its disk is mounted; if the data is gone, run 'quoinctl member \
+                     replace {member:x}'"
+                )));
+            }
+            None if started.elapsed() >= PATIENCE => {
+                return Err(StartError::NotJoined(format!(
+                    "--initial-cluster-state is 'existing' and the data directory {path} is empty, \
+                     but the server cannot join the cluster: {}",
+                    failures.join("; ")
+                )));
+            }
+            _ => thread::sleep(Duration::from_millis(50)),
+        }
+    }
+}
+
+/// Returns the member that has one of these URLs; otherwise the only one with the same address.
+fn member_at<'m>(members: &'m [Member], urls: &[Url]) -> Option<&'m Member> {
+    let has_url = |member: &Member, is_same: fn(&Url, &Url) -> bool| {
+        let known = parse_urls(&member.peer_urls);
+        (known.iter()).any(|known| urls.iter().any(|url| is_same(known, url)))
+    };
+    let exact = members.iter().find(|member| has_url(member, Url::eq));
+    exact.or_else(|| {
+        let is_same = |a: &Url, b: &Url| have_same_address(a, b) == Ok(true);
+        let mut found = members.iter().filter(|member| has_url(member, is_same));
+        found.next().filter(|_| found.next().is_none())
+    })
+}
+
+/// Asks a member for its cluster and all members.
+pub fn ask_for_members(
+    urls: &[Url],
+    tls: Option<&TlsContext>,
+) -> Result<(ClusterId, Vec<Member>), PeerFailure> {
+    let hello = Hello {
+        cluster: ClusterId(0),
+        from: 0,
+        to: 0,
+        supported_version: SUPPORTED,
+        cluster_version: MEMBER_CHANGES,
+        directory: 0,
+    };
+    let (stream, answer, deadline) = greet(urls, tls, &hello)?;
+    check_versions(&hello, &answer)?;
+    match read_opening(&stream, deadline)? {
+        Opening::Members(members) => Ok((answer.cluster, members)),
+        _ => Err(PeerFailure::Unexpected),
+    }
+}

@@ -1,0 +1,164 @@
+//! This member, as it introduces itself to the others.
+
+use super::directories::Directories;
+use crate::config::Url;
+use crate::data_dir::book_file::BookFile;
+use crate::runtime::tls::TlsContext;
+use quoin_etcd::{Member, url};
+use quoin_node::cluster::roster::Roster;
+use quoin_node::messages::ClusterId;
+use quoin_node::peer::cluster_version::SUPPORTED;
+use quoin_node::peer::frame::Hello;
+use quoin_transport::sync::lock;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
+
+/// See the module.
+pub struct LocalMember {
+    pub cluster: ClusterId,
+    pub id: u64,
+    /// The number of its data directory.
+    pub directory: u32,
+    pub book: Arc<BookFile>,
+    pub directories: Directories,
+    pub tls: Option<Arc<TlsContext>>,
+    /// Whether another member has reported that this one was removed.
+    pub is_removed: AtomicBool,
+    roster: Mutex<Arc<Roster>>,
+}
+
+impl LocalMember {
+    /// Begins with the members in the book.
+    pub fn new(
+        cluster: ClusterId,
+        id: u64,
+        book: Arc<BookFile>,
+        directories: Directories,
+        tls: Option<Arc<TlsContext>>,
+    ) -> LocalMember {
+        let known = book.get();
+        let roster = Roster {
+            members: known.members,
+            ..Roster::default()
+        };
+        LocalMember {
+            cluster,
+            id,
+            directory: known.directory,
+            book,
+            directories,
+            tls,
+            is_removed: AtomicBool::new(false),
+            roster: Mutex::new(Arc::new(roster)),
+        }
+    }
+
+    /// Returns the members, as last seen in the store.
+    pub fn roster(&self) -> Arc<Roster> {
+        Arc::clone(&lock(&self.roster))
+    }
+
+    pub fn set_roster(&self, roster: Roster) {
+        *lock(&self.roster) = Arc::new(roster);
+    }
+
+    /// Returns the first frame for another member.
+    pub fn hello(&self, to: u64) -> Hello {
+        Hello {
+            cluster: self.cluster,
+            from: self.id,
+            to,
+            supported_version: SUPPORTED,
+            cluster_version: self.roster().version,
+            directory: self.directory,
+        }
+    }
+
+    /// Returns the data directory that another member must have; 0 if it is not known.
+    pub fn directory_of(&self, member: u64) -> u32 {
+        match self
+            .roster()
+            .member(member)
+            .map_or(0, |member| member.directory)
+        {
+            0 => self.directories.recorded(member),
+            known => known,
+        }
+    }
+
+    /// Returns the directory that a member must have, after it has connected with `directory`. That of
+    /// a founder is recorded now; that of an added member is in the log, which may not be applied
+    /// here yet. The result is 0 if nothing can be recorded.
+    pub fn admit_directory(&self, member: u64, directory: u32) -> u32 {
+        match self.roster().member(member) {
+            Some(known) if known.directory != 0 => known.directory,
+            Some(Member {
+                is_added: false, ..
+            }) => self.directories.record(member, directory),
+            _ => directory,
+        }
+    }
+
+    /// Stores that another member has recorded this member's directory. Several connections learn
+    /// that at the same time, and none of them returns before it is durable: the log then reports the
+    /// connection, and from that line on this member can restart without the other one.
+    pub fn store_confirmation(&self, member: u64) {
+        if self.directories.missing().contains(&member) {
+            // If the book cannot be written, this member only has to ask again after a restart.
+            let _ = self.book.update(|book| {
+                if !book.confirmed_by.contains(&member) {
+                    book.confirmed_by.push(member);
+                }
+            });
+        }
+        self.directories.recorded_by(member);
+    }
+}
+
+/// Returns those of these URLs that are valid.
+pub fn parse_urls(urls: &[String]) -> Vec<Url> {
+    urls.iter()
+        .filter_map(|text| url::parse(text).ok())
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quoin_node::cluster::book::Book;
+    use quoin_storage::disk::{Disk, sim::SimDisk};
+    use std::thread;
+    use std::time::Duration;
+
+    #[test]
+    fn no_connection_goes_on_before_its_confirmation_is_durable() {
+        let simulated = SimDisk::new(1);
+        let disk: Arc<dyn Disk> = Arc::new(simulated.clone());
+        let member = |id| Member {
+            id,
+            ..Member::default()
+        };
+        let book = Book {
+            log_id: 7,
+            members: vec![member(1), member(2)],
+            ..Book::default()
+        };
+        let book = Arc::new(BookFile::new(&disk, book));
+        let directories = Directories::open(disk, 7, vec![2], 0).unwrap();
+        let local = LocalMember::new(ClusterId(7), 1, book, directories, None);
+        thread::scope(|scope| {
+            // This update holds the file, as one on a slow disk does.
+            let slow = local.book.update(|_| {
+                let lanes = [(); 2].map(|()| scope.spawn(|| local.store_confirmation(2)));
+                thread::sleep(Duration::from_millis(200));
+                assert!(lanes.iter().all(|lane| !lane.is_finished()));
+                assert!(!local.directories.takes_part());
+            });
+            slow.unwrap();
+        });
+        assert!(local.directories.takes_part());
+        let disk: Arc<dyn Disk> = Arc::new(simulated.crash());
+        let book = BookFile::read(&disk, 7).unwrap().unwrap();
+        assert_eq!(book.get().confirmed_by, [2]);
+    }
+}

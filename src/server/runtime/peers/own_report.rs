@@ -1,0 +1,78 @@
+//! Measures this member for its report. That takes system calls, so no worker does it.
+
+use super::fetch::MissingStore;
+use super::process::Process;
+use crate::runtime::observability::metrics::Metrics;
+use crate::version::VERSION;
+use quoin_etcd::MemberStatus;
+use quoin_node::peer::report::Report;
+use quoin_storage::mvcc::Meta;
+use quoin_transport::sync::lock;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+
+/// The facts of a report that do not change while the process runs.
+pub struct OwnReport {
+    pub data_dir: PathBuf,
+    pub quota_bytes: Option<u64>,
+    pub leader_priority: i32,
+    pub missing_store: Option<MissingStore>,
+}
+
+impl OwnReport {
+    /// Returns the current report; `None` if the store has no slot for another reader.
+    pub fn measure(&self, process: &Process) -> Option<Report> {
+        let (metrics, replica) = (&process.metrics, process.metrics.replica());
+        let reader = process.tree.reader()?;
+        let meta = Meta::decode(reader.pin().user_data());
+        let is_damaged = meta.is_err()
+            || metrics.has_found_damage()
+            || matches!(self.missing_store, Some(MissingStore::Damaged { .. }));
+        let meta = meta.unwrap_or_default();
+        let allocated_bytes = process.tree.page_file().allocated_bytes().unwrap_or(0);
+        let sizes = MemberStatus {
+            total_bytes: allocated_bytes + replica.unflushed_bytes,
+            live_bytes: meta.live_bytes,
+            ..MemberStatus::default()
+        };
+        let (disk_free_bytes, disk_bytes) = self.disk_space();
+        Some(Report {
+            version: VERSION.to_owned(),
+            // The replica publishes its counts only once per tick.
+            committed: replica.commit_index.max(meta.applied_index),
+            applied: meta.applied_index,
+            revision: meta.revision,
+            used_bytes: sizes.size_in_use(),
+            file_bytes: sizes.size(),
+            quota_bytes: self.quota_bytes.unwrap_or(0),
+            disk_free_bytes,
+            disk_bytes,
+            disk_full: replica.disk_full,
+            damaged: is_damaged,
+            audit_failing: metrics.settings.audit.is_failing.load(Ordering::Relaxed) != 0,
+            needs_snapshot: replica.needs_snapshot || self.missing_store.is_some(),
+            transfer: *lock(&metrics.reports.transfer),
+            certificates: first_expiries(metrics),
+            leader_priority: self.leader_priority,
+        })
+    }
+
+    /// Returns the free bytes and the size of the file system; zeros if it does not report them.
+    fn disk_space(&self) -> (u64, u64) {
+        rustix::fs::statvfs(&self.data_dir).map_or((0, 0), |found| {
+            let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+            (bytes(found.f_bavail), bytes(found.f_blocks))
+        })
+    }
+}
+
+/// Returns the first expiry in each file, because a file of authorities may have hundreds.
+fn first_expiries(metrics: &Metrics) -> Vec<(String, i64)> {
+    let mut files = BTreeMap::new();
+    for expiry in metrics.settings.tls.iter().flat_map(|side| side.expiries()) {
+        let first = files.entry(expiry.file).or_insert(expiry.seconds);
+        *first = expiry.seconds.min(*first);
+    }
+    files.into_iter().collect()
+}

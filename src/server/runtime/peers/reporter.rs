@@ -1,0 +1,99 @@
+//! Asks the members for their reports, and answers their questions.
+//!
+//! Each question has its own connection and thread, so a dead member delays no other answer. Failures
+//! are not logged: the connections for messages have the same ones, and log them.
+
+use super::connection::{HELLO_TIMEOUT, connect, read_opening, send_opening};
+use super::failure::PeerFailure;
+use super::local::{LocalMember, parse_urls};
+use super::own_report::OwnReport;
+use super::process::Process;
+use super::stream::PeerStream;
+use crate::runtime::machine::spawn::start_thread;
+use crate::runtime::observability::reports::{ROUND, Reports};
+use quoin_node::peer::frame::Hello;
+use quoin_node::peer::member_frame::{Opening, Purpose};
+use quoin_node::peer::report::Report;
+use quoin_transport::sync::lock;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// See the module.
+pub struct Reporter {
+    pub local: Arc<LocalMember>,
+    pub process: Arc<Process>,
+    pub own: OwnReport,
+}
+
+impl Reporter {
+    fn reports(&self) -> &Reports {
+        &self.process.metrics.reports
+    }
+
+    /// Begins the rounds, for the life of the process.
+    pub fn run(self: Arc<Self>) {
+        let limit = self.own.missing_store.map_or(Duration::MAX, |_| ROUND);
+        loop {
+            if !self.reports().wait_for_request(limit) && !self.sends_own() {
+                continue;
+            }
+            let roster = self.local.roster();
+            let members: Vec<u64> = roster.members.iter().map(|member| member.id).collect();
+            for member in self.reports().begin_round(&members) {
+                let reporter = Arc::clone(&self);
+                let ask = move || reporter.reports().finish(member, reporter.ask(member));
+                if start_thread("quoin-report", &[], ask).is_err() {
+                    self.reports().finish(member, None);
+                }
+            }
+        }
+    }
+
+    /// Returns whether this member sends its report without being asked. Without a store it accepts no
+    /// connections, so the others could not show the progress of its snapshot.
+    fn sends_own(&self) -> bool {
+        self.own.missing_store.is_some() && lock(&self.reports().transfer).is_some()
+    }
+
+    fn ask(&self, member: u64) -> Option<Report> {
+        if member == self.local.id {
+            return self.own.measure(&self.process);
+        }
+        let urls = parse_urls(&self.local.roster().member(member)?.peer_urls);
+        let opened = connect(&urls, &self.local, member).ok()?;
+        // An earlier release has no report. It takes a connection without messages for a check.
+        opened.welcome?;
+        let sends_own = self.sends_own();
+        let stream = opened.state(&self.local, Purpose::Report(sends_own)).ok()?;
+        if sends_own {
+            self.send(&stream, &self.local.hello(member))?;
+        }
+        receive(&stream).ok()
+    }
+
+    /// Answers the member to which this one has sent `hello`. If `has_own`, its report comes first.
+    pub fn answer(&self, stream: &PeerStream, hello: &Hello, has_own: bool) {
+        if has_own {
+            let Ok(report) = receive(stream) else {
+                return;
+            };
+            // Unknown members must not fill the memory.
+            if self.local.roster().member(hello.to).is_some() {
+                self.reports().insert(hello.to, report);
+            }
+        }
+        self.send(stream, hello);
+    }
+
+    fn send(&self, stream: &PeerStream, hello: &Hello) -> Option<()> {
+        let report = Box::new(self.own.measure(&self.process)?);
+        send_opening(stream, hello, &Opening::Report(report)).ok()
+    }
+}
+
+fn receive(stream: &PeerStream) -> Result<Report, PeerFailure> {
+    match read_opening(stream, Instant::now() + HELLO_TIMEOUT)? {
+        Opening::Report(report) => Ok(*report),
+        _ => Err(PeerFailure::Unexpected),
+    }
+}

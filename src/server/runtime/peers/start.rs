@@ -1,0 +1,106 @@
+//! Starts the threads of the connections between members.
+
+use super::fetch::{Fetcher, MissingStore};
+use super::follow::MemberFollower;
+use super::incoming::IncomingPeers;
+use super::links::Links;
+use super::local::LocalMember;
+use super::own_report::OwnReport;
+use super::process::Process;
+use super::reporter::Reporter;
+use super::senders::PeerSenders;
+use crate::config::Url;
+use crate::runtime::machine::spawn::start_thread;
+use crate::runtime::network::listen::PeerListener;
+use quoin_data::start_error::StartError;
+use quoin_storage::disk::Disk;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+/// How to reach the other members.
+pub struct PeerSettings {
+    pub local: LocalMember,
+    /// The sockets on which this member accepts connections from the others; none while it is alone.
+    pub listeners: Vec<PeerListener>,
+    /// The addresses of these sockets, and whether their ports may be shared.
+    pub addresses: (Vec<Url>, bool),
+    /// Whether the certificate of a member must name the address from which it connects.
+    pub checks_addresses: bool,
+    /// Whether every address for peers requires a certificate from an authority.
+    pub requires_certificates: bool,
+    /// The data directory, for snapshots.
+    pub disk: Arc<dyn Disk>,
+    pub missing_store: Option<MissingStore>,
+    /// The path of the data directory and the quota, for this member's report.
+    pub space: (PathBuf, Option<u64>),
+    /// The priority for the report of this member.
+    pub leader_priority: i32,
+}
+
+/// Starts the threads. From then on, `senders` has a link to each other member.
+pub fn start(
+    settings: PeerSettings,
+    process: Process,
+    senders: PeerSenders,
+) -> Result<(), StartError> {
+    let (local, process) = (Arc::new(settings.local), Arc::new(process));
+    let book = local.book.get();
+    process
+        .metrics
+        .repairs
+        .store(book.repairs, Ordering::Relaxed);
+    let links = Arc::new(Links {
+        local: Arc::clone(&local),
+        process: Arc::clone(&process),
+        senders: senders.clone(),
+        guests: Default::default(),
+    });
+    let reporter = Arc::new(Reporter {
+        local: Arc::clone(&local),
+        process: Arc::clone(&process),
+        own: OwnReport {
+            data_dir: settings.space.0,
+            quota_bytes: settings.space.1,
+            leader_priority: settings.leader_priority,
+            missing_store: settings.missing_store,
+        },
+    });
+    let mut follower = MemberFollower {
+        incoming: IncomingPeers {
+            links: Arc::clone(&links),
+            reporter: Arc::clone(&reporter),
+            transfers: Arc::default(),
+            checks_addresses: settings.checks_addresses,
+        },
+        reader: process
+            .tree
+            .reader()
+            .filter(|_| settings.missing_store.is_none()),
+        known: book.members,
+        forced_at: book.forced_at,
+        unopened: settings.addresses,
+        started: Instant::now(),
+        requires_certificates: settings.requires_certificates,
+        is_exposed: false,
+    };
+    // The first connections must meet the cluster version, and the first messages their links. The
+    // thread reports a store that cannot be read.
+    if let Ok(Some(roster)) = follower.read() {
+        local.set_roster(roster.clone());
+        links.follow(&roster);
+    }
+    follower.accept(settings.listeners)?;
+    start_thread("quoin-members", &[], move || follower.run())?;
+    start_thread("quoin-reports", &[], move || reporter.run())?;
+    let cores = process.background_cores.clone();
+    let fetcher = Fetcher {
+        local,
+        process,
+        senders,
+        disk: settings.disk,
+        missing: settings.missing_store,
+    };
+    start_thread("quoin-snapshot", &cores, move || fetcher.run())
+}

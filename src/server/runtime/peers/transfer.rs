@@ -1,0 +1,161 @@
+//! Sends a snapshot to another member, on the thread of its connection.
+
+use super::failure::PeerFailure;
+use super::local::LocalMember;
+use super::process::Process;
+use super::stream::PeerStream;
+use crate::runtime::machine::os;
+use quoin_etcd::cluster::MemberRequest;
+use quoin_node::cluster::snapshot::SnapshotSource;
+use quoin_node::messages::{ReplicaInput, TransferStage};
+use quoin_node::peer::frame::Hello;
+use quoin_state::apply::Failure;
+use quoin_state::limits;
+use quoin_storage::mvcc;
+use quoin_storage::tree::Reader;
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// How long the cluster may take to record the data directory of a new member.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
+
+const TICK: Duration = Duration::from_millis(limits::TICK_MS);
+
+/// Holds the purge and the log for a transfer, until it is dropped.
+struct Hold<'h> {
+    process: &'h Process,
+    transfers: &'h AtomicUsize,
+    end: TransferStage,
+}
+
+impl<'h> Hold<'h> {
+    fn begin(process: &'h Process, transfers: &'h AtomicUsize) -> Option<Hold<'h>> {
+        let add = |count| (count < limits::SNAPSHOT_TRANSFERS).then_some(count + 1);
+        transfers
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .ok()?;
+        process.pass_on(ReplicaInput::SendingSnapshot(TransferStage::Begun), 0);
+        // If the replica takes longer, and purges meanwhile, the snapshot notices that and fails.
+        thread::sleep(TICK);
+        Some(Hold {
+            process,
+            transfers,
+            end: TransferStage::Failed,
+        })
+    }
+}
+
+impl Drop for Hold<'_> {
+    fn drop(&mut self) {
+        self.process
+            .pass_on(ReplicaInput::SendingSnapshot(self.end), 0);
+        self.transfers.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Serves the request of the sender of `hello` for a snapshot that contains the entry `applied_min`.
+/// `reply` sends the length of the snapshot, or why there is none.
+pub fn send(
+    stream: &PeerStream,
+    hello: &Hello,
+    applied_min: u64,
+    reply: &dyn Fn(Result<u64, String>) -> io::Result<()>,
+    local: &LocalMember,
+    process: &Process,
+    transfers: &AtomicUsize,
+) -> Result<(), PeerFailure> {
+    let begun = claim(hello, local, process).and_then(|()| {
+        let busy = "it is sending other snapshots";
+        let hold = Hold::begin(process, transfers).ok_or(busy)?;
+        let reader = process.tree.reader().ok_or(busy)?;
+        let source = SnapshotSource::begin(&reader, local.cluster.0, local.id, applied_min);
+        let source = source.map_err(|error| failed(error, process))?;
+        Ok((hold, reader, source.ok_or("its data is too old")?))
+    });
+    reply(
+        begun
+            .as_ref()
+            .map(|(_, _, source)| source.remaining())
+            .map_err(String::clone),
+    )?;
+    let Ok((mut hold, reader, source)) = begun else {
+        return Ok(());
+    };
+    let (member, bytes, started) = (hello.from, source.remaining(), Instant::now());
+    crate::log_info!("sending a snapshot of {bytes} bytes to member {member:x}");
+    let sending = process.metrics.snapshots_sent.begin(member);
+    stream.limit_sending(Duration::from_millis(limits::SNAPSHOT_STALL_MS))?;
+    // The thread ends with the connection.
+    let _ = os::pin_thread(&process.background_cores);
+    os::lower_priority();
+    let copied = copy(source, &reader, stream, process);
+    if copied.is_ok() {
+        hold.end = TransferStage::Sent;
+        sending.succeed();
+    }
+    match copied {
+        Ok(()) => crate::log_info!(
+            "sent the snapshot to member {member:x} in {} ms",
+            started.elapsed().as_millis()
+        ),
+        Err(why) => crate::log_warn!("the snapshot for member {member:x} is incomplete: {why}"),
+    }
+    Ok(())
+}
+
+fn copy(
+    mut source: SnapshotSource,
+    reader: &Reader,
+    stream: &PeerStream,
+    process: &Process,
+) -> Result<(), String> {
+    let mut part = Vec::new();
+    while source.remaining() > 0 {
+        part.clear();
+        let read = source.step(reader, &mut part);
+        read.map_err(|error| failed(error, process))?;
+        stream.write_all(&part).map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// Describes an error of the store. If it is damaged, this member needs a snapshot itself.
+fn failed(error: mvcc::Error, process: &Process) -> String {
+    let (text, failure) = (error.to_string(), Failure::from(error));
+    process
+        .metrics
+        .has_damaged_read
+        .fetch_or(failure.is_damage(), Ordering::Relaxed);
+    text
+}
+
+/// Waits until the store has the data directory of an added member. A snapshot lets that member take
+/// part, and from then on the cluster must refuse any other directory with its id.
+fn claim(hello: &Hello, local: &LocalMember, process: &Process) -> Result<(), String> {
+    let (started, mut has_asked) = (Instant::now(), false);
+    loop {
+        let roster = local.roster();
+        let member = roster
+            .member(hello.from)
+            .ok_or("it does not know this member yet")?;
+        match member.directory {
+            known if known == hello.directory || !member.is_added => return Ok(()),
+            0 if started.elapsed() < CLAIM_TIMEOUT => {}
+            0 => return Err("the cluster has no quorum to record this member".to_owned()),
+            _ => return Err(PeerFailure::LostData(hello.from).to_string()),
+        }
+        if !std::mem::replace(&mut has_asked, true) {
+            let request = MemberRequest::Claim(hello.from, hello.directory);
+            process.pass_on(
+                ReplicaInput::ChangeMembers {
+                    waiter: None,
+                    request,
+                },
+                0,
+            );
+        }
+        thread::sleep(TICK / 4);
+    }
+}

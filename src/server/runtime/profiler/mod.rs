@@ -1,0 +1,66 @@
+//! Takes profiles for `go tool pprof`, one at a time, on a thread of its own.
+//!
+//! `processor` and `heap` collect stacks, and `format` names their functions and encodes them.
+//! docs/internals/decisions/profiles.md gives the reasons for the design.
+
+mod format;
+mod heap;
+mod processor;
+
+use crate::runtime::async_io::oneshot;
+use crate::runtime::machine::{sampling, spawn::start_thread};
+use quoin_data::start_error::StartError;
+use std::io::{self, ErrorKind};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::time::Duration;
+
+/// What a profile shows.
+#[derive(Debug, Clone, Copy)]
+pub enum Subject {
+    /// Where the threads use the processor during this time.
+    Processor(Duration),
+    /// Where the memory that is in use was allocated.
+    Heap,
+}
+
+type Request = (Subject, oneshot::Sender<io::Result<Vec<u8>>>);
+
+// Signal handlers and the allocator belong to the whole process, and so does the profiler.
+static REQUESTS: OnceLock<SyncSender<Request>> = OnceLock::new();
+static IS_BUSY: AtomicBool = AtomicBool::new(false);
+
+/// Starts the sampling of allocations, and the profiler's thread on these cores.
+pub fn start(cores: &[usize]) -> Result<(), StartError> {
+    if let Err(error) = sampling::sample_allocations() {
+        crate::log_warn!("--enable-pprof: the allocator cannot profile the heap: {error}");
+    }
+    let (sender, requests) = sync_channel::<Request>(1);
+    let _ = REQUESTS.set(sender);
+    start_thread("quoin-profiler", cores, move || {
+        for (subject, reply) in requests {
+            let profile = match subject {
+                Subject::Processor(time) => processor::profile(time, || reply.is_closed()),
+                Subject::Heap => heap::profile(),
+            };
+            let encoded = profile.and_then(|profile| profile.encode());
+            // Before the reply, after which the client may ask again at once.
+            IS_BUSY.store(false, Ordering::Release);
+            let _ = reply.send(encoded);
+        }
+    })
+}
+
+/// Returns a profile, or [`ErrorKind::ResourceBusy`] while another is taken. Dropping the future ends
+/// the sampling.
+pub async fn take(subject: Subject) -> io::Result<Vec<u8>> {
+    let requests = REQUESTS.get().ok_or(ErrorKind::Unsupported)?;
+    if IS_BUSY.swap(true, Ordering::Acquire) {
+        return Err(ErrorKind::ResourceBusy.into());
+    }
+    let (reply, profile) = oneshot::channel();
+    // A failure drops `reply`, which ends the wait below.
+    let _ = requests.try_send((subject, reply));
+    profile.await.map_err(io::Error::other)?
+}

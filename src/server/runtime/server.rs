@@ -1,0 +1,283 @@
+//! The life of a server, from its start to its stop.
+
+use crate::config::Config;
+use crate::logger;
+use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
+use crate::runtime::machine::clock::Clock;
+use crate::runtime::machine::os;
+use crate::runtime::network::listen::Listener;
+use crate::runtime::observability::maintenance::RECEIVED_VARIABLE;
+use crate::runtime::observability::notify;
+use crate::runtime::startup::exposure::Exposure;
+use crate::runtime::startup::threads::{self, RunningThreads};
+use crate::runtime::startup::{self, OpenedServer};
+use crate::version::VERSION;
+use quoin_data::start_error::StartError;
+use quoin_node::messages::ReplicaInput;
+use quoin_state::limits;
+use std::io;
+use std::time::{Duration, Instant};
+
+/// Runs a server until it is asked to stop. An error means that it never served a client.
+pub fn serve(config: &Config) -> Result<(), StartError> {
+    let clock = Clock::start();
+    os::ignore_file_size_signal();
+    os::save_address_space();
+    notify::limit_start();
+    crate::log_info!("quoin {VERSION} starts as member '{}'", config.name);
+    for notice in &config.notices {
+        logger::log(
+            notice.level,
+            concat!(file!(), ":", line!()),
+            format_args!("{}", notice.text),
+        );
+    }
+    let OpenedServer {
+        node,
+        placement,
+        executors,
+        core_claim: _claimed,
+        listeners,
+        directories,
+    } = startup::open(config, clock)?;
+    // Probes and operators have to reach a member that catches up, however long that takes.
+    let own = node
+        .front
+        .members
+        .iter()
+        .find(|member| member.id == node.front.member_id);
+    let serves_at_once = node.front.has_no_store || own.is_some_and(|own| own.is_learner);
+    let exposure = Exposure::new(config, &listeners, node.tree.clone());
+    let threads = threads::start(node, &placement, executors, clock)?;
+    threads.serve(listeners, &exposure, serves_at_once)?;
+    if directories.needs_stop_record() {
+        threads.log_gate.close();
+        if let Err(error) = directories.record_stop() {
+            crate::log_warn!(
+                "a copy of the folder 'member' starts only together with --wal-dir, because the end of \
+                 the log could not be recorded: {error}"
+            );
+        }
+    }
+    Ok(())
+}
+
+impl RunningThreads {
+    /// Serves clients until a signal asks the server to stop. Clients that connect before the server
+    /// is ready wait, because they might treat the first errors as final. They wait only for a while:
+    /// the last member of a cluster is never ready, but its data and metrics are needed most. If
+    /// another member leads, the fronts accept no gRPC clients until this one is ready.
+    fn serve(
+        &self,
+        listeners: Vec<Listener>,
+        exposure: &Exposure,
+        serves_at_once: bool,
+    ) -> Result<(), StartError> {
+        let limit = Duration::from_millis(limits::START_CLIENTS_MS);
+        let started = Instant::now();
+        let services: Vec<String> = listeners.iter().map(Listener::describe).collect();
+        announce_dashboard(&listeners);
+        let mut listeners = Some(listeners);
+        if serves_at_once {
+            self.accept_clients(&mut listeners);
+        }
+        let mut arrived = Vec::new();
+        loop {
+            let left = listeners
+                .is_some()
+                .then(|| limit.saturating_sub(started.elapsed()));
+            if !self.events.wait_take(&mut arrived, left) {
+                crate::log_warn!(
+                    "the server is not ready after {} s, because it has no leader or is still \
+                     applying its log; it now serves {}, but only what needs no leader, and no gRPC \
+                     clients if another member leads (quoin explain 'The majority is lost')",
+                    limit.as_secs(),
+                    services.join(", ")
+                );
+                self.accept_clients(&mut listeners);
+            }
+            for event in arrived.drain(..) {
+                match event {
+                    LifecycleEvent::Ready => {
+                        self.accept_clients(&mut listeners);
+                        announce_ready(&services, exposure);
+                    }
+                    LifecycleEvent::Signal(signal) => {
+                        crate::log_info!("received signal {signal}: stopping");
+                        notify::send_state(notify::STOPPING);
+                        self.stop_or_abort(signal);
+                        return Ok(());
+                    }
+                    LifecycleEvent::Removed => {
+                        crate::log_warn!(
+                            "the member has been permanently removed from the cluster: stopping; \
+                             its data directory is of no further use"
+                        );
+                        notify::send_state(notify::STOPPING);
+                        self.replica
+                            .send(WorkerInput::Replica(ReplicaInput::Abandon));
+                        self.stop_or_abort(libc::SIGTERM);
+                        return Ok(());
+                    }
+                    LifecycleEvent::Restart => {
+                        return match self.stop() {
+                            Stop::Signalled(_) | Stop::Done(true) => Ok(()),
+                            Stop::Late | Stop::Done(false) => self.run_again(),
+                        };
+                    }
+                    LifecycleEvent::Damaged(what) => return self.repair(&what),
+                    // No client has been served yet, so an ordinary error is enough.
+                    LifecycleEvent::Failed(what) if listeners.is_some() => {
+                        return Err(StartError::system("a worker ended")(io::Error::other(what)));
+                    }
+                    LifecycleEvent::Failed(what) => {
+                        logger::fatal(format_args!("a worker ended: {what}"))
+                    }
+                    LifecycleEvent::FrontStopped | LifecycleEvent::Drained => {}
+                }
+            }
+        }
+    }
+
+    /// Accepts connections from now on, unless the server already does.
+    fn accept_clients(&self, listeners: &mut Option<Vec<Listener>>) {
+        if let Some(listeners) = listeners.take() {
+            self.fronts[0].send(WorkerInput::Listen(listeners));
+        }
+    }
+
+    /// Begins again without the damaged store, if another member can send a copy.
+    fn repair(&self, what: &str) -> Result<(), StartError> {
+        let has_others = self.book.get().members.len() > 1;
+        if !has_others || self.book.update(|book| book.is_damaged = true).is_err() {
+            logger::fatal(format_args!("the server cannot continue: {what}"));
+        }
+        crate::log_error!("the store is damaged: {what} (quoin explain 'The data is damaged')");
+        self.run_again()
+    }
+
+    /// Replaces this process by a new one, unless a signal has asked it to stop. This is the main
+    /// thread, whose cores the new process inherits. A service manager notices nothing.
+    fn run_again(&self) -> Result<(), StartError> {
+        crate::log_info!("the server starts again");
+        notify::clear_status();
+        os::reset_stop_signals();
+        let mut arrived = Vec::new();
+        logger::flush();
+        self.events
+            .wait_take(&mut arrived, Some(Duration::from_millis(5)));
+        if arrived
+            .iter()
+            .any(|event| matches!(event, LifecycleEvent::Signal(_)))
+        {
+            return Ok(());
+        }
+        Err(StartError::system("the server cannot start itself again")(
+            os::run_again(RECEIVED_VARIABLE, &self.metrics.snapshots_received.encode()),
+        ))
+    }
+
+    /// Stops. Ends the process instead if that takes too long or a second signal arrives.
+    fn stop_or_abort(&self, signal: i32) {
+        match self.stop() {
+            Stop::Done(_) => {}
+            Stop::Signalled(signal) => {
+                let what = format_args!("a second signal arrived, so the process ends at once");
+                logger::abort_shutdown(signal, what)
+            }
+            Stop::Late => logger::abort_shutdown(
+                signal,
+                format_args!(
+                    "the stop took longer than {} s, so the process ends now; the log contains all \
+                     acknowledged writes",
+                    limits::STOP_DEADLINE_MS / 1_000
+                ),
+            ),
+        }
+    }
+
+    /// Answers the waiting requests, and writes a checkpoint.
+    fn stop(&self) -> Stop {
+        let started = Instant::now();
+        for front in &self.fronts {
+            front.send(WorkerInput::Stop);
+        }
+        let (mut serving_fronts, mut is_draining) = (self.fronts.len(), false);
+        let (mut arrived, mut had_signal, mut is_drained) = (Vec::new(), false, false);
+        loop {
+            let limit_ms = if is_draining {
+                limits::STOP_DEADLINE_MS
+            } else {
+                limits::STOP_CLIENTS_MS
+            };
+            let left = Duration::from_millis(limit_ms).saturating_sub(started.elapsed());
+            if is_draining && is_drained {
+                self.audit.iter().for_each(|audit| audit.close());
+                self.metrics.settings.traces.flush();
+                crate::log_info!("stopped after {} ms", started.elapsed().as_millis());
+                return Stop::Done(had_signal);
+            }
+            if is_draining && left.is_zero() {
+                return Stop::Late;
+            }
+            if !is_draining && (serving_fronts == 0 || left.is_zero()) {
+                if serving_fronts > 0 {
+                    crate::log_warn!(
+                        "the server does not wait any longer for clients that have not read their responses"
+                    );
+                }
+                self.replica.send(WorkerInput::Replica(ReplicaInput::Drain));
+                is_draining = true;
+                continue;
+            }
+            self.events.wait_take(&mut arrived, Some(left));
+            for event in arrived.drain(..) {
+                let is_repetition =
+                    started.elapsed() >= Duration::from_millis(limits::STOP_REPEAT_MS);
+                match event {
+                    LifecycleEvent::Signal(signal) if is_repetition => {
+                        return Stop::Signalled(signal);
+                    }
+                    LifecycleEvent::Signal(_) => had_signal = true,
+                    LifecycleEvent::FrontStopped => serving_fronts -= 1,
+                    LifecycleEvent::Drained => is_drained = true,
+                    LifecycleEvent::Damaged(what) if self.book.has_had_others() => {
+                        crate::log_error!("the store is damaged: {what}");
+                        return Stop::Done(had_signal);
+                    }
+                    LifecycleEvent::Damaged(what) => {
+                        logger::fatal(format_args!("the server cannot continue: {what}"))
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+}
+
+/// Logs the addresses of the dashboard. This precedes the lines of `announce_ready`, because the page
+/// also shows why a server is not ready.
+fn announce_dashboard(listeners: &[Listener]) {
+    for url in listeners.iter().flat_map(|each| &each.dashboard_url) {
+        crate::log_info!("the dashboard is at {url}");
+    }
+}
+
+/// Reports to the log and to the service manager that the server is ready.
+fn announce_ready(services: &[String], exposure: &Exposure) {
+    exposure.warn();
+    for service in services {
+        crate::log_info!("ready to serve {service}");
+    }
+    notify::send_state(notify::READY);
+}
+
+/// How a stop has ended.
+enum Stop {
+    /// The replica has nothing left to do. The flag says whether a signal has arrived meanwhile.
+    Done(bool),
+    /// The time is up.
+    Late,
+    /// This signal has arrived long after the stop began, so somebody is impatient.
+    Signalled(i32),
+}

@@ -1,0 +1,187 @@
+//! Derives the settings of the parts of a server from its flags and its data.
+
+use super::member::OpenedMember;
+use super::store::Store;
+use crate::config::Config;
+use crate::runtime::audit::writer::{AuditWriter, MemberStart};
+use crate::runtime::machine::memory;
+use crate::runtime::peers::{Directories, LocalMember, PeerSettings};
+use crate::runtime::tls::TlsContext;
+use crate::version::VERSION;
+use quoin_data::data_dir::ids;
+use quoin_data::start_error::StartError;
+use quoin_node::consensus::bootstrap_log;
+use quoin_node::front::AuthConfig;
+use quoin_node::front::{FrontConfig, WatchLimits};
+use quoin_node::login::tokens::{Secret, Tokens};
+use quoin_node::messages::{ClusterId, FrontId};
+use quoin_node::replica::ReplicaConfig;
+use quoin_state::apply::validate;
+use quoin_state::audit::ChangeRecorder;
+use quoin_state::command::MemberRun;
+use quoin_storage::disk::Disk;
+use std::sync::Arc;
+
+pub fn front(
+    config: &Config,
+    member: &OpenedMember,
+    store: &Store,
+    boot: u64,
+    auth: AuthConfig,
+) -> Result<FrontConfig, StartError> {
+    let identity = &member.identity;
+    Ok(FrontConfig {
+        front: FrontId(0),
+        cluster_id: identity.cluster_id,
+        member_id: identity.member_id,
+        boot,
+        limits: validate::Limits {
+            txn_ops: config.txn_ops_max,
+            request_bytes: config.request_bytes_max,
+            lease_ttl_min: validate::lease_ttl_min(
+                config.election_ticks() as u64,
+                config.heartbeat_ms,
+            ),
+        },
+        quota_bytes: config.quota_bytes,
+        watch_limits: WatchLimits::default(),
+        watch_progress_ns: config.watch_progress_ms.saturating_mul(1_000_000),
+        seed: ids::random()?,
+        hash_seed: ids::random()?,
+        version: VERSION,
+        election_ns: config.election_ms * 1_000_000,
+        members: member.book.get().members.into(),
+        has_no_store: store.missing.is_some(),
+        snapshot_format: config.snapshot_format,
+        auth,
+    })
+}
+
+/// Returns the settings of the fronts for users.
+pub fn auth(config: &Config, tokens: Tokens) -> Result<AuthConfig, StartError> {
+    Ok(AuthConfig {
+        tokens: Arc::new(tokens),
+        bcrypt_cost: config.auth.bcrypt_cost,
+        ..AuthConfig::new(secret()?)
+    })
+}
+
+fn secret() -> Result<Secret, StartError> {
+    let mut bytes = [0; 32];
+    for part in bytes.chunks_mut(size_of::<u64>()) {
+        part.copy_from_slice(&ids::random()?.to_le_bytes());
+    }
+    Ok(Secret(bytes))
+}
+
+pub fn replica(
+    config: &Config,
+    member: &OpenedMember,
+    store: &Store,
+    boot: u64,
+    fronts: usize,
+) -> ReplicaConfig {
+    let (identity, book) = (&member.identity, member.book.get());
+    let plan = memory::plan(fronts);
+    memory::log_plan(&plan);
+    let fronts = u16::try_from(fronts).unwrap_or(u16::MAX);
+    let run = MemberRun {
+        member: identity.member_id,
+        boot,
+    };
+    let mut settings = ReplicaConfig::single_member(ClusterId(identity.cluster_id), run, fronts);
+    (settings.voters, settings.members) = (book.founders, book.members.into());
+    settings.change_rules = config.change_rules;
+    settings.core.election_ticks = config.election_ticks();
+    settings.core.priority = config.leader_priority;
+    settings.checkpoint.entries = config.snapshot_count.unwrap_or(u64::MAX);
+    settings.checkpoint.unflushed_bytes = plan.unflushed_bytes_checkpoint;
+    settings.checkpoint.unflushed_bytes_pause = plan.unflushed_bytes_pause;
+    settings.core.tail_bytes = plan.front.scale_late(settings.core.tail_bytes);
+    settings.log_bytes_kept = config.catch_up_log_bytes;
+    settings.tick_ns = config.heartbeat_ms * 1_000_000;
+    settings.auto_compaction = config.auto_compaction;
+    settings.corruption_check_ns = config.corruption_check_ns;
+    settings.corruption_check_at_start = config.corruption_check_at_start;
+    if store.missing.is_some() {
+        // The replica of a stand-in waits for a leader that does not exist.
+        settings.voters = vec![!identity.member_id | 1];
+        (
+            settings.checkpoint.reserve_kept,
+            settings.corruption_check_at_start,
+        ) = (0, false);
+    }
+    settings
+}
+
+/// Returns how to reach the other members, and how they reach this one.
+pub fn peers(
+    config: &Config,
+    member: OpenedMember,
+    store: &Store,
+    disk: &Arc<dyn Disk>,
+    tls: Option<Arc<TlsContext>>,
+) -> Result<PeerSettings, StartError> {
+    let OpenedMember {
+        identity,
+        book,
+        mut listeners,
+        ..
+    } = member;
+    let known = book.get();
+    // Every log begins in the first term, and a member stores a newer term before it votes or
+    // acknowledges an entry. So a log in the first term belongs to a new member.
+    let is_new =
+        store.missing.is_none() && store.recovered.hard_state.term <= bootstrap_log().0.term;
+    let is_missing =
+        |id: &u64| is_new && *id != identity.member_id && !known.confirmed_by.contains(id);
+    let missing = known.founders.iter().copied().filter(is_missing).collect();
+    let missing_max = match config.founds_with_majority {
+        true => known.founders.len().saturating_sub(1) / 2,
+        false => 0,
+    };
+    let directories = Directories::open(Arc::clone(disk), identity.log_id, missing, missing_max)?;
+    if store.missing.is_some() || known.members.len() == 1 {
+        listeners.clear();
+    }
+    let cluster = ClusterId(identity.cluster_id);
+    Ok(PeerSettings {
+        local: LocalMember::new(
+            cluster,
+            identity.member_id,
+            Arc::new(book),
+            directories,
+            tls,
+        ),
+        listeners,
+        addresses: (config.listen_peer.clone(), config.reuse_port),
+        checks_addresses: !config.tls.skips_peer_addresses,
+        requires_certificates: config.tls.peers.trusted_ca_file.is_some()
+            && config.listen_peer.iter().all(|url| url.secure),
+        disk: Arc::clone(disk),
+        missing_store: store.missing,
+        space: (config.data_dir.clone(), config.quota_bytes),
+        leader_priority: config.leader_priority,
+    })
+}
+
+/// Opens the audit log, if the member has one. A stand-in has none, because its log is not the member's.
+pub fn open_audit(
+    config: &Config,
+    member: &OpenedMember,
+    store: &Store,
+) -> Result<Option<(AuditWriter, ChangeRecorder)>, StartError> {
+    let start = MemberStart {
+        cluster_id: member.identity.cluster_id,
+        member_id: member.identity.member_id,
+        applied_index: store.machine.meta().applied_index,
+        last_index: store.recovered.last_index,
+    };
+    let path = config
+        .audit
+        .path
+        .as_deref()
+        .filter(|_| store.missing.is_none());
+    path.map(|path| AuditWriter::open(path, &config.audit, start))
+        .transpose()
+}

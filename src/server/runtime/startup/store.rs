@@ -1,0 +1,291 @@
+//! Opens the log and the tree of a member: installs a snapshot that it has received, removes the other
+//! members if it is told to, and stands in for a store that has yet to arrive.
+
+use super::member::OpenedMember;
+use crate::config::Config;
+use crate::data_dir::storage::Storage;
+use crate::runtime::machine::{memory, os};
+use crate::runtime::peers::MissingStore;
+use crate::runtime::startup::requirements;
+use quoin_data::data_dir::{DataDir, Identity, STAND_IN, TREE, ids};
+use quoin_data::start_error::StartError;
+use quoin_node::cluster::force;
+use quoin_node::cluster::install::{InstallError, Installation, MemberFiles, install};
+use quoin_node::consensus::RecoveredLog;
+use quoin_node::consensus::confchange::{KIND_CHANGE, Membership};
+use quoin_node::replica::TreeStateMachine;
+use quoin_state::apply::{BatchLimits, StateMachine, version_floor};
+use quoin_state::limits;
+use quoin_storage::disk::{Disk, RealDisk};
+use quoin_storage::log::{LogOptions, LogWriter};
+use quoin_storage::tree::{self, TreeHandle, TreeOptions};
+use std::sync::Arc;
+use std::time::Instant;
+
+/// The directories of the tree and of the log.
+pub struct Disks {
+    pub data: Arc<dyn Disk>,
+    pub log: Arc<dyn Disk>,
+}
+
+/// A recovered log and tree.
+pub struct Store {
+    pub log: LogWriter,
+    pub recovered: RecoveredLog,
+    pub machine: TreeStateMachine,
+    pub tree: TreeHandle,
+    /// If so, log and tree are only an empty stand-in, with which the member can answer probes.
+    pub missing: Option<MissingStore>,
+}
+
+fn tree_options() -> TreeOptions {
+    TreeOptions {
+        unflushed_bytes_max: memory::plan(1).unflushed_bytes_pause
+            + (limits::UNFLUSHED_BYTES_MAX - limits::UNFLUSHED_BYTES_PAUSE),
+        reserve_file_bytes: limits::TREE_RESERVE_BYTES,
+        ..TreeOptions::default()
+    }
+}
+
+fn log_options(identity: &Identity) -> Result<LogOptions, StartError> {
+    // The seed of the log must stay secret, so it is a random number of its own: clients can compute
+    // other seeds from what they see, such as lease ids.
+    Ok(LogOptions::new(identity.segment_id(), ids::random()?))
+}
+
+impl Store {
+    /// See the module.
+    pub fn open(
+        config: &Config,
+        dir: &DataDir,
+        disks: &Disks,
+        member: &mut OpenedMember,
+    ) -> Result<Store, StartError> {
+        // There usually is none. One that stays is noticed when the next one is created.
+        let _ = std::fs::remove_dir_all(dir.store_path().join(STAND_IN));
+        let is_installed = install_snapshot(disks, &mut member.identity)?;
+        let (identity, book) = (member.identity, member.book.get());
+        // A member must start on a full disk. The book is written as soon as that is possible.
+        let _ = member.book.update(|book| book.is_damaged = false);
+        if book.founders.is_empty() && !identity.initialized {
+            return stand_in(dir, MissingStore::Joining);
+        }
+        let must_force = member.book.has_had_others()
+            && (book.is_forcing || config.forces_new_cluster && !book.was_forced);
+        let may_repair = identity.initialized && book.members.len() > 1 && !must_force;
+        let opened = match book.is_damaged && may_repair && !is_installed {
+            true => Err((
+                StartError::DamagedTree("the tree file is damaged".into()),
+                true,
+            )),
+            false => Store::recover(dir, disks, identity)
+                .and_then(|mut store| store.check_members(dir, member).map(|()| store))
+                .map_err(|error| (error, false)),
+        };
+        let mut store = match opened {
+            Ok(store) => store,
+            Err((StartError::DamagedTree(what), can_open)) if may_repair => {
+                let log_base = intact_log(disks, &identity, &what)?;
+                crate::log_error!("{what}; the log is intact, so this member repairs itself");
+                return stand_in(dir, MissingStore::Damaged { log_base, can_open });
+            }
+            Err((error, _)) => return Err(error),
+        };
+        requirements::warn_if_tree_is_limited(store.tree.size_limit(), config.quota_bytes);
+        if must_force {
+            store.force(member)?;
+        } else if config.forces_new_cluster && book.members.len() > 1 {
+            crate::log_warn!(
+                "--force-new-cluster has no effect, because the last start had it, too; remove it. To \
+                 force a new cluster again, start the member once without the flag, stop it, and \
+                 start it with the flag (quoin explain 'The majority is lost')"
+            );
+        }
+        let noted = member
+            .book
+            .update(|book| book.was_forced = config.forces_new_cluster);
+        if book.was_forced && !config.forces_new_cluster && noted.is_ok() {
+            crate::log_info!("--force-new-cluster acts again at the next start that has it");
+        }
+        Ok(store)
+    }
+
+    fn recover(dir: &DataDir, disks: &Disks, identity: Identity) -> Result<Store, StartError> {
+        let started = Instant::now();
+        let Storage {
+            log,
+            recovered,
+            writer,
+            shared,
+        } = Storage::open(
+            dir,
+            Arc::clone(&disks.data),
+            Arc::clone(&disks.log),
+            identity,
+            log_options(&identity)?,
+            tree_options(),
+        )?;
+        report_map_errors(&shared, dir)?;
+        let machine = StateMachine::open(writer, BatchLimits::default())?;
+        let (revision, applied) = (machine.meta().revision, machine.meta().applied_index);
+        crate::log_info!(
+            "recovered revision {revision} and applied index {applied}; the log has {} entries up \
+             to index {}; this took {} ms",
+            recovered.last_index - recovered.terms.base().index,
+            recovered.last_index,
+            started.elapsed().as_millis()
+        );
+        Ok(Store {
+            log,
+            recovered,
+            machine,
+            tree: shared,
+            missing: None,
+        })
+    }
+
+    /// Returns the ids of the members as of the last applied entry.
+    fn member_ids(&self, member: &OpenedMember) -> Vec<u64> {
+        // A new member has stored none yet. The replica reports a membership that cannot be decoded.
+        let stored = Membership::decode(&self.machine.meta().conf_state);
+        stored.map_or_else(|_| member.book.get().founders, |stored| stored.ids())
+    }
+
+    /// Refuses to serve alone where the operator expects a cluster, and no change of the members
+    /// explains the difference.
+    fn check_members(&mut self, dir: &DataDir, member: &OpenedMember) -> Result<(), StartError> {
+        let has_changed = version_floor(&self.machine.store_mut().begin())? > 0
+            || Membership::decode(&self.machine.meta().conf_state)
+                .is_ok_and(|stored| !stored.removed.is_empty())
+            || self
+                .recovered
+                .entries
+                .iter()
+                .any(|entry| entry.kind == KIND_CHANGE);
+        let what = if has_changed {
+            return Ok(());
+        } else if member.is_listed_with_others {
+            "a server that runs alone, but the flags list several members"
+        } else if self.member_ids(member) != member.book.get().founders {
+            "a member that an earlier version has started without the others of its cluster"
+        } else {
+            return Ok(());
+        };
+        let path = dir.path().to_owned();
+        Err(StartError::OtherCluster { path, what })
+    }
+
+    /// Removes all other members. The data directory gets a new number first, so the others refuse
+    /// it from then on, and the next start completes what a crash interrupts.
+    fn force(&mut self, member: &OpenedMember) -> Result<(), StartError> {
+        let (id, ids, directory) = (
+            member.identity.member_id,
+            self.member_ids(member),
+            (ids::random()? as u32).max(1),
+        );
+        member.book.update(|book| {
+            book.members.retain(|member| member.id == id);
+            book.members
+                .iter_mut()
+                .for_each(|own| (own.directory, own.is_learner) = (directory, false));
+            (book.directory, book.is_forcing) = (directory, true);
+        })?;
+        let own = member.book.get().members.pop();
+        let own =
+            own.ok_or_else(|| StartError::Storage("the list of members lacks this one".into()))?;
+        force::remove_others(&mut self.log, &mut self.recovered, &own, ids)?;
+        let last = self.recovered.last_index;
+        member.book.update(|book| {
+            (book.is_forcing, book.was_forced, book.forced_at) = (false, true, last)
+        })?;
+        crate::log_warn!(
+            "--force-new-cluster: this member has removed all others, and goes on with its log up to \
+             entry {last}; remove the flag, and add new members with empty data directories"
+        );
+        Ok(())
+    }
+}
+
+/// Installs a snapshot that the last process has received; returns whether there was one.
+fn install_snapshot(disks: &Disks, identity: &mut Identity) -> Result<bool, StartError> {
+    let files = MemberFiles {
+        disk: &disks.data,
+        tree: (TREE, &tree_options()),
+        log: (&disks.log, &log_options(identity)?),
+        has_had_log: identity.initialized,
+    };
+    let initialized = Identity {
+        initialized: true,
+        ..*identity
+    };
+    let installed =
+        install(&files, &mut || initialized.store(&*disks.data)).map_err(|error| match error {
+            InstallError::Log(error) => error.into(),
+            InstallError::Tree(error) => error.into(),
+            lost @ InstallError::LogLost => StartError::LostData(lost.to_string()),
+        })?;
+    match installed {
+        Installation::Nothing => {}
+        Installation::Discarded => {
+            crate::log_warn!("the received snapshot is damaged or too old, and was removed")
+        }
+        Installation::Installed(index) => {
+            crate::log_info!("installed the snapshot up to entry {index}");
+            *identity = initialized;
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the entry after which the log begins. Fails if the log is damaged or gone, too: the member
+/// has then forgotten its votes, and no snapshot helps. `damage` is that of the tree.
+fn intact_log(disks: &Disks, identity: &Identity, damage: &str) -> Result<u64, StartError> {
+    let options = LogOptions {
+        applied_index: u64::MAX,
+        ..log_options(identity)?
+    };
+    let (_, recovered) = LogWriter::open(Arc::clone(&disks.log), options)?;
+    match recovered.last_index {
+        0 => Err(StartError::LostData(format!(
+            "{damage}; {}",
+            InstallError::LogLost
+        ))),
+        _ => Ok(recovered.terms.base().index),
+    }
+}
+
+fn stand_in(dir: &DataDir, missing: MissingStore) -> Result<Store, StartError> {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(&dir.store_path().join(STAND_IN))?);
+    let options = TreeOptions {
+        address_space_bytes: 64 << 20,
+        unflushed_bytes_max: 4 << 20,
+        reserve_file_bytes: 0,
+        ..TreeOptions::default()
+    };
+    let (writer, tree) = tree::open(Arc::clone(&disk), TREE, options)?;
+    let options = LogOptions {
+        segment_bytes: 64 << 10,
+        ..LogOptions::new(ids::random()?, ids::random()?)
+    };
+    let (mut log, recovered) = LogWriter::open(disk, options)?;
+    let mut recovered = RecoveredLog::from(recovered);
+    recovered.bootstrap(&mut log)?;
+    let machine = StateMachine::open(writer, BatchLimits::default())?;
+    Ok(Store {
+        log,
+        recovered,
+        machine,
+        tree,
+        missing: Some(missing),
+    })
+}
+
+/// Makes the process name the tree file in its last message if a read through the memory map fails.
+fn report_map_errors(shared: &TreeHandle, dir: &DataDir) -> Result<(), StartError> {
+    let file = shared.page_file();
+    let path = dir.store_path().join(TREE).display().to_string();
+    os::report_bus_errors(file.map().address(), file.map().address_space(), path).map_err(
+        StartError::system("the handler of bus errors cannot be installed"),
+    )
+}

@@ -1,0 +1,322 @@
+//! Starts all threads of a server, and connects them with queues.
+
+use crate::data_dir::book_file::BookFile;
+use crate::runtime::async_io::executor::IdleExecutor;
+use crate::runtime::audit::queue::AuditQueue;
+use crate::runtime::channels::messages::{CheckpointJob, LifecycleEvent, LogTask, WorkerInput};
+use crate::runtime::channels::queue::{self, QueueBounds, Receiver, Sender};
+use crate::runtime::machine::clock::Clock;
+use crate::runtime::machine::os;
+use crate::runtime::machine::spawn::start_thread;
+use crate::runtime::observability::metrics::Metrics;
+use crate::runtime::observability::notify;
+use crate::runtime::observability::tracing::exporter;
+use crate::runtime::peers::{self, PeerSenders};
+use crate::runtime::startup::Node;
+use crate::runtime::threads::audit_threads::AuditThreads;
+use crate::runtime::threads::checkpoint_thread::CheckpointThread;
+use crate::runtime::threads::load_thread::LoadThread;
+use crate::runtime::threads::log_jobs_thread::LogJobsThread;
+use crate::runtime::threads::log_thread::{LogGate, LogThread};
+use crate::runtime::threads::password_thread;
+use crate::runtime::threads::placement::Placement;
+use crate::runtime::threads::scrub_thread::ScrubThread;
+use crate::runtime::threads::senders::ThreadSenders;
+use crate::runtime::threads::worker::{Helpers, Worker, WorkerParts};
+use quoin_data::start_error::StartError;
+use quoin_node::front::FrontConfig;
+use quoin_node::messages::{FrontInput, ReplicaInput};
+use quoin_state::limits;
+use quoin_storage::log::LogWriter;
+use quoin_storage::tree::TreeHandle;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+/// The running threads, as the main thread uses them.
+pub struct RunningThreads {
+    pub events: Receiver<LifecycleEvent>,
+    /// The worker of the replica.
+    pub replica: Sender<WorkerInput>,
+    /// The workers of the fronts, by number.
+    pub fronts: Vec<Sender<WorkerInput>>,
+    pub book: Arc<BookFile>,
+    pub audit: Option<Arc<AuditQueue>>,
+    pub log_gate: LogGate,
+    pub metrics: Arc<Metrics>,
+}
+
+/// The receiving ends of the queues.
+struct Receivers {
+    events: Receiver<LifecycleEvent>,
+    log: Receiver<LogTask>,
+    checkpoints: Receiver<Box<CheckpointJob>>,
+}
+
+/// A worker's inbox: both ends of its queue.
+type Inbox = (Sender<WorkerInput>, Receiver<WorkerInput>);
+
+/// Starts the threads; `executors` are those of the workers, in their order.
+pub fn start(
+    node: Node,
+    placement: &Placement,
+    executors: Vec<IdleExecutor>,
+    clock: Clock,
+) -> Result<RunningThreads, StartError> {
+    let inboxes: Vec<Inbox> = placement.workers.iter().map(|_| create_inbox()).collect();
+    // The first worker runs the replica.
+    let (replica, _) = &inboxes[0];
+    let cores = placement.workers.iter().map(|worker| worker.core);
+    let metrics = Arc::new(Metrics::new(cores, node.metrics));
+    notify::follow_leader(&metrics);
+    let book = Arc::clone(&node.peers.local.book);
+    let peers = PeerSenders::default();
+    let (senders, receivers) = create_queues(placement, &inboxes, peers.clone());
+    forward_signals(senders.events.clone())?;
+    let process = peers::Process {
+        tree: node.tree.clone(),
+        replica: replica.clone(),
+        events: senders.events.clone(),
+        metrics: Arc::clone(&metrics),
+        background_cores: placement.background_cores.clone(),
+    };
+    peers::start(node.peers, process, peers)?;
+    let starter = Starter {
+        tree: &node.tree,
+        senders: &senders,
+        placement,
+        metrics: &metrics,
+    };
+    start_exporter(&metrics, placement, clock)?;
+    let log_gate = starter.start_log(node.log, receivers.log)?;
+    let start_audit =
+        |writer| AuditThreads::start(writer, &senders.fronts, &placement.background_cores);
+    let audit = node.audit.map(start_audit).transpose()?;
+    let records = audit.as_ref().map(|audit| Arc::clone(&audit.records));
+    starter.start_tree_threads(receivers.checkpoints, records.clone())?;
+    let mut replica = node.replica;
+    replica.probe_with(node.tree.reader().expect("the first readers have slots"));
+    let mut replica = Some(replica);
+    let workers = placement.workers.iter().zip(&metrics.workers);
+    for (((worker, counters), (sender, inbox)), executor) in workers.zip(inboxes).zip(executors) {
+        let parts = WorkerParts {
+            helpers: starter.start_helpers(&sender, worker.front.is_some(), replica.is_some())?,
+            front: worker.front.map(|front| FrontConfig {
+                front,
+                ..node.front.clone()
+            }),
+            replica: replica.take(),
+            tree: node.tree.clone(),
+            access: Arc::clone(&node.access),
+            metrics: (Arc::clone(&metrics), Arc::clone(counters)),
+            inbox,
+            senders: senders.clone(),
+            audit: audit.clone(),
+            clock,
+            polls: placement.polls,
+        };
+        start_worker(executor, parts)?;
+    }
+    Ok(RunningThreads {
+        events: receivers.events,
+        replica: senders.replica,
+        fronts: senders.fronts,
+        book,
+        audit: records,
+        log_gate,
+        metrics,
+    })
+}
+
+fn start_exporter(
+    metrics: &Metrics,
+    placement: &Placement,
+    clock: Clock,
+) -> Result<(), StartError> {
+    let queue = Arc::clone(&metrics.settings.traces);
+    match queue.settings.is_enabled {
+        true => start_thread("quoin-traces", &placement.background_cores, move || {
+            exporter::run(&queue, clock)
+        }),
+        false => Ok(()),
+    }
+}
+
+fn create_inbox() -> Inbox {
+    queue::bounded(QueueBounds {
+        requests: limits::QUEUE_MESSAGES,
+        bytes: limits::QUEUE_BYTES,
+        replies: limits::QUEUE_REPLIES,
+    })
+}
+
+/// Creates all queues except the inboxes of the workers and the queues to the other members.
+fn create_queues(
+    placement: &Placement,
+    inboxes: &[Inbox],
+    peers: PeerSenders,
+) -> (ThreadSenders, Receivers) {
+    let (event_sender, events) = queue::bounded(QueueBounds::items(
+        limits::QUEUE_EVENTS,
+        limits::QUEUE_EVENTS,
+    ));
+    let (log_sender, log) = queue::bounded(QueueBounds::items(
+        limits::LOG_QUEUE_REQUESTS,
+        limits::LOG_QUEUE_REQUESTS,
+    ));
+    // One checkpoint is written at a time.
+    let (checkpoint_sender, checkpoints) = queue::bounded(QueueBounds::items(0, 1));
+    let workers = placement.workers.iter().zip(inboxes);
+    let fronts = workers.filter(|(worker, _)| worker.front.is_some());
+    let senders = ThreadSenders {
+        log: log_sender,
+        checkpoint: checkpoint_sender,
+        replica: inboxes[0].0.clone(),
+        fronts: fronts.map(|(_, (sender, _))| sender.clone()).collect(),
+        events: event_sender,
+        peers,
+    };
+    let receivers = Receivers {
+        events,
+        log,
+        checkpoints,
+    };
+    (senders, receivers)
+}
+
+/// Starts a worker on the executor that runs its event loop and the tasks of its connections.
+fn start_worker(executor: IdleExecutor, parts: WorkerParts) -> Result<(), StartError> {
+    let events = parts.senders.events.clone();
+    let main = move || async move {
+        os::prefer_short_slices(limits::WORKER_SLICE_NS);
+        Worker::new(parts).run().await;
+    };
+    let executor = executor.run(main);
+    // An executor runs for the life of the process: if it ends, it has failed.
+    start_thread("quoin-join", &[], move || {
+        events.send(LifecycleEvent::Failed(executor.join()));
+    })
+}
+
+/// Starts the threads that serve the workers.
+struct Starter<'s> {
+    tree: &'s TreeHandle,
+    senders: &'s ThreadSenders,
+    placement: &'s Placement,
+    metrics: &'s Arc<Metrics>,
+}
+
+impl Starter<'_> {
+    /// Starts a thread that loads pages for each part of a worker. They are separate, so that writes do
+    /// not wait for the pages of reads.
+    fn start_helpers(
+        &self,
+        worker: &Sender<WorkerInput>,
+        has_front: bool,
+        has_replica: bool,
+    ) -> Result<Helpers, StartError> {
+        let start = |is_needed: bool, ended| {
+            let thread = LoadThread {
+                file: self.tree.page_file(),
+                worker: worker.clone(),
+                ended,
+                metrics: Arc::clone(self.metrics),
+            };
+            (is_needed.then(|| thread.start(&self.placement.background_cores))).transpose()
+        };
+        let passwords = || password_thread::start(worker.clone(), &self.placement.background_cores);
+        Ok(Helpers {
+            passwords: has_front.then(passwords).transpose()?,
+            front: start(has_front, |ok| {
+                WorkerInput::Front(FrontInput::PagesLoaded(ok))
+            })?,
+            replica: start(has_replica, |ok| {
+                WorkerInput::Replica(ReplicaInput::PagesLoaded(ok))
+            })?,
+        })
+    }
+
+    /// Starts the log thread, and its helper.
+    fn start_log(
+        &self,
+        writer: LogWriter,
+        tasks: Receiver<LogTask>,
+    ) -> Result<LogGate, StartError> {
+        // At most one segment is created at a time, and at most one read runs.
+        let (job_sender, jobs) = queue::bounded(QueueBounds::items(0, 2));
+        let replica = self.senders.replica.clone();
+        let segment_bytes_used = Arc::new(AtomicU64::new(0));
+        let used = Arc::clone(&segment_bytes_used);
+        let thread = LogThread::new(
+            writer,
+            tasks.polling(self.placement.log_polls()),
+            replica,
+            job_sender,
+            used,
+            Arc::clone(self.metrics),
+        );
+        let core = self.placement.is_pinned.then_some(self.placement.log_core);
+        let gate = LogGate::default();
+        let own_gate = gate.clone();
+        start_thread("quoin-log", core.as_slice(), move || {
+            os::prefer_short_slices(limits::SLICE_NS);
+            thread.run(&own_gate);
+        })?;
+        let thread = LogJobsThread {
+            jobs,
+            log: self.senders.log.clone(),
+            replica: self.senders.replica.clone(),
+            segment_bytes_used,
+        };
+        start_thread(
+            "quoin-segments",
+            &self.placement.background_cores,
+            move || {
+                thread.run();
+            },
+        )?;
+        Ok(gate)
+    }
+
+    /// Starts the threads that write and check the tree file.
+    fn start_tree_threads(
+        &self,
+        jobs: Receiver<Box<CheckpointJob>>,
+        audit: Option<Arc<AuditQueue>>,
+    ) -> Result<(), StartError> {
+        let thread = CheckpointThread {
+            jobs,
+            audit,
+            tree: self.tree.clone(),
+            replica: self.senders.replica.clone(),
+            metrics: Arc::clone(self.metrics),
+        };
+        start_thread(
+            "quoin-checkpt",
+            &self.placement.background_cores,
+            move || {
+                thread.run();
+            },
+        )?;
+        let thread = ScrubThread {
+            reader: self.tree.reader().expect("the first readers have slots"),
+            metrics: Arc::clone(self.metrics),
+        };
+        start_thread("quoin-scrub", &self.placement.background_cores, move || {
+            thread.run();
+        })
+    }
+}
+
+/// Forwards the signals that ask the process to stop to the main thread.
+fn forward_signals(events: Sender<LifecycleEvent>) -> Result<(), StartError> {
+    let failed = StartError::system("signals cannot be watched");
+    let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(failed)?;
+    start_thread("quoin-signals", &[], move || {
+        for signal in signals.forever() {
+            // If the queue is full, enough signals are waiting.
+            let _ = events.try_send(LifecycleEvent::Signal(signal));
+        }
+    })
+}

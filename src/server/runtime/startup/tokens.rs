@@ -1,0 +1,81 @@
+//! Reads the keys with which tokens are signed and verified.
+
+use crate::config::{AuthSettings, JwtSettings};
+use quoin_data::start_error::StartError;
+use quoin_node::login::jwt::{Jwt, KeyError};
+use quoin_node::login::tokens::Tokens;
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+/// A larger file was probably named by mistake.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Returns the kind of tokens that the operator has chosen.
+pub fn open(settings: &AuthSettings) -> Result<Tokens, StartError> {
+    match &settings.jwt {
+        None => Ok(Tokens::Simple(settings.simple_ttl_ms)),
+        Some(jwt) => open_jwt(jwt)
+            .map(Tokens::Jwt)
+            .map_err(StartError::TokenKeys),
+    }
+}
+
+fn open_jwt(settings: &JwtSettings) -> Result<Jwt, String> {
+    let JwtSettings {
+        method,
+        private_key,
+        public_key,
+        ttl_ms,
+    } = settings;
+    let describe = |option: &str, path: &Option<PathBuf>| {
+        let path = path.as_deref().unwrap_or(Path::new(""));
+        format!("the file {} ({option})", path.display())
+    };
+    let (private_file, public_file) = (
+        describe("priv-key", private_key),
+        describe("pub-key", public_key),
+    );
+    let private = private_key
+        .as_deref()
+        .map(read)
+        .transpose()
+        .map_err(|error| {
+            // Nothing distinguishes a secret from a relative path.
+            let may_be_secret = method.is_symmetric()
+                && private_key
+                    .iter()
+                    .all(|path| path.is_relative() && !path.exists());
+            match may_be_secret {
+                true => format!("priv-key must name a file that contains the secret: {error}"),
+                false => format!("{private_file} cannot be read: {error}"),
+            }
+        })?;
+    let public = public_key.as_deref().map(read).transpose();
+    let public = public.map_err(|error| format!("{public_file} cannot be read: {error}"))?;
+    let name = method.name();
+    Jwt::new(*method, private.as_deref(), public.as_deref(), *ttl_ms).map_err(|error| match error {
+        KeyError::Missing if method.is_symmetric() => {
+            format!("{name} needs priv-key, a file with the secret")
+        }
+        KeyError::Missing => {
+            format!("{name} needs priv-key, or pub-key if the server only verifies tokens")
+        }
+        KeyError::Private(what) => format!("{private_file} {what}"),
+        KeyError::Public(what) => format!("{public_file} {what}"),
+        KeyError::Mismatch => format!(
+            "the keys in {private_file} and {public_file} are no pair; priv-key alone is enough"
+        ),
+    })
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?
+        .take(FILE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)?;
+    match bytes.len() as u64 > FILE_BYTES_MAX {
+        true => Err(io::Error::other("it is longer than 1 MiB")),
+        false => Ok(bytes),
+    }
+}

@@ -1,0 +1,47 @@
+//! A worker's link to the replica: a call if both run on the same worker, a message otherwise.
+
+use crate::runtime::channels::messages::WorkerInput;
+use crate::runtime::channels::queue::Sender;
+use quoin_node::messages::{ReplicaInput, ReplicaOutput};
+use quoin_node::replica::Replica;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+/// Where the replica runs.
+pub enum ReplicaLink {
+    /// On this worker.
+    Local {
+        /// The replica; `/metrics` reads its counters, too.
+        replica: Rc<RefCell<Replica>>,
+        /// The messages that the replica has produced in this turn.
+        outputs: Vec<ReplicaOutput>,
+    },
+    /// On another worker, with this inbox.
+    Remote(Sender<WorkerInput>),
+}
+
+impl ReplicaLink {
+    /// Whether the replica accepts a message now.
+    pub fn has_capacity(&self) -> bool {
+        match self {
+            ReplicaLink::Local { .. } => true,
+            ReplicaLink::Remote(inbox) => inbox.has_capacity(),
+        }
+    }
+
+    /// Passes a message to the replica.
+    pub fn send(&mut self, input: ReplicaInput, now_ns: u64) {
+        match self {
+            ReplicaLink::Local { replica, outputs } => {
+                replica.borrow_mut().step(now_ns, input, outputs);
+            }
+            ReplicaLink::Remote(inbox) => {
+                let bytes = match &input {
+                    ReplicaInput::Propose(batch) => batch.bytes.len(),
+                    _ => 0,
+                };
+                inbox.send_sized(WorkerInput::Replica(input), bytes);
+            }
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Decides when a worker's clock ticks. Waking up is nearly all that an idle server does, so a worker
+//! that nothing else has woken for a while ticks less often.
+
+use quoin_state::limits;
+
+const TICK_NS: u64 = limits::TICK_MS * 1_000_000;
+const IDLE_TICK_NS: u64 = 4 * TICK_NS;
+/// A worker is idle after this many ticks without a turn between them.
+const IDLE_AFTER_TICKS: u32 = 40;
+
+/// The schedule of a worker's ticks.
+#[derive(Debug, Default)]
+pub struct Ticks {
+    last_ns: Option<u64>,
+    /// When the worker's timer ends.
+    planned_ns: u64,
+    quiet_ticks: u32,
+}
+
+/// A tick that is due.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Tick {
+    /// How long after its planned time it has come.
+    pub late_ns: u64,
+    /// Whether it is the first in its second.
+    pub begins_second: bool,
+}
+
+impl Ticks {
+    /// Returns the tick of a turn, if it has one. After a stall, several ticks count as one.
+    pub fn begin_turn(&mut self, now_ns: u64) -> Option<Tick> {
+        self.quiet_ticks = match now_ns < self.planned_ns {
+            true => 0,
+            false => self.quiet_ticks.saturating_add(1),
+        };
+        if self
+            .last_ns
+            .is_some_and(|last_ns| now_ns < last_ns + TICK_NS)
+        {
+            return None;
+        }
+        let last_ns = self.last_ns.replace(now_ns);
+        Some(Tick {
+            late_ns: last_ns.map_or(0, |_| now_ns.saturating_sub(self.planned_ns)),
+            begins_second: now_ns / 1_000_000_000 != last_ns.unwrap_or(0) / 1_000_000_000,
+        })
+    }
+
+    /// Returns when the timer has to end, if that has changed. `needed_ns` is when the replica or a
+    /// connection needs the next tick.
+    pub fn end_turn(&mut self, needed_ns: u64) -> Option<u64> {
+        let last_ns = self.last_ns?;
+        let planned_ns = match self.quiet_ticks < IDLE_AFTER_TICKS {
+            true => last_ns + TICK_NS,
+            false => needed_ns.clamp(last_ns + TICK_NS, last_ns + IDLE_TICK_NS),
+        };
+        (std::mem::replace(&mut self.planned_ns, planned_ns) != planned_ns).then_some(planned_ns)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ticks_are_rare_only_while_nothing_happens_and_nothing_is_due() {
+        let (mut ticks, mut now_ns) = (Ticks::default(), 7);
+        let mut sleep = |needed_in_ns: u64| {
+            assert_eq!(ticks.begin_turn(now_ns).unwrap().late_ns, 0);
+            let pause_ns = ticks.end_turn(now_ns + needed_in_ns).unwrap() - now_ns;
+            now_ns += pause_ns;
+            pause_ns
+        };
+        assert!((1..IDLE_AFTER_TICKS).all(|_| sleep(9 * TICK_NS) == TICK_NS));
+        assert_eq!(
+            [0, 2, 9].map(|due| sleep(due * TICK_NS) / TICK_NS),
+            [1, 2, 4]
+        );
+        // A request arrives right after the last tick.
+        let last_ns = now_ns - IDLE_TICK_NS;
+        assert_eq!(ticks.begin_turn(last_ns + 1), None);
+        assert_eq!(ticks.end_turn(u64::MAX), Some(last_ns + TICK_NS));
+        assert_eq!(ticks.begin_turn(last_ns + 2), None);
+        assert_eq!(ticks.end_turn(u64::MAX), None);
+        assert_eq!(
+            ticks.begin_turn(last_ns + 9 * TICK_NS).unwrap().late_ns,
+            8 * TICK_NS
+        );
+    }
+}

@@ -1,0 +1,54 @@
+//! Decides whether the check that a front has made still holds when its command is applied.
+//!
+//! The front has judged the request by an older state. Two things may have changed since: the user may
+//! have lost a right, and a lease may have got keys. Everything else about permissions stays out of the
+//! log, so that a later release can correct it.
+
+use super::command::{Action, Origin};
+use super::failure::Failure;
+use crate::auth::{AuthState, Need, RightsCache, Subject};
+use quoin_protocol::api::{AuthError, Request};
+use quoin_storage::mvcc::Meta;
+use quoin_storage::tree::TreeRead;
+
+/// Returns why a command that is about to begin is refused, if it is. No alarm changes this.
+#[inline]
+pub(super) fn refusal(
+    tree: &impl TreeRead,
+    meta: &Meta,
+    rights: &mut RightsCache,
+    action: &Action<'_>,
+    origin: &Origin<'_>,
+) -> Result<Option<AuthError>, Failure> {
+    let state = AuthState::decode(&meta.extra)?;
+    let stamp = match origin {
+        _ if !state.is_enabled => return Ok(None),
+        Origin::Replica => return Ok(None),
+        Origin::Stamped(stamp) if stamp.is_by_member => return Ok(None),
+        Origin::Stamped(stamp) if stamp.revision != 0 => stamp,
+        _ if matches!(action.request(), Some(Request::PublishMember(_))) => return Ok(None),
+        Origin::Stamped(_) | Origin::Unstamped => return Ok(Some(AuthError::UserEmpty)),
+    };
+    let mut leases = Vec::new();
+    if let Some(request) = action.request() {
+        Subject::Store(request).needs(&mut |need| {
+            if let Need::WriteLease(id) = need {
+                leases.push(id);
+            }
+        });
+    }
+    if stamp.revision == state.revision && leases.is_empty() {
+        return Ok(None);
+    }
+    let rights = rights.get((tree, state), stamp.user)?;
+    if stamp.revision != state.revision && stamp.revision < rights.restricted_revision {
+        return Ok(Some(AuthError::OldRevision));
+    }
+    leases.dedup();
+    for id in leases {
+        if !rights.has(tree, Need::WriteLease(id))? {
+            return Ok(Some(AuthError::PermissionDenied));
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,88 @@
+//! A command of the log, decoded.
+
+use super::{LargeChange, large_changes, validate};
+use crate::auth::{Change, Stamp};
+use crate::command;
+use crate::command::{BatchId, CommandKind, INTERNAL_FRONT, TxnBound};
+use quoin_protocol::api::Request;
+use quoin_protocol::wire::Malformed;
+
+/// One command of an entry.
+#[derive(Debug, Clone)]
+pub struct Command<'e, W> {
+    /// Returned with the outcome; not used here.
+    pub waiter: W,
+    /// What the command does.
+    pub action: Action<'e>,
+    /// Who has asked for it.
+    pub origin: Origin<'e>,
+}
+
+/// What a command does.
+#[derive(Debug, Clone)]
+pub enum Action<'e> {
+    /// It executes a request, which is decoded but not validated. The bound applies to a transaction.
+    Store(Request<'e>, TxnBound),
+    /// It changes users or roles.
+    Auth(Box<Change>),
+}
+
+impl<'e> Action<'e> {
+    /// Decodes the body of a command.
+    #[inline]
+    pub fn decode(command: &command::Command<'e>) -> Result<Action<'e>, Malformed> {
+        match command.kind {
+            CommandKind::Auth => Change::decode(command.body)
+                .map(|change| Action::Auth(Box::new(change)))
+                .ok_or(Malformed::BadValue("change of users")),
+            kind => Ok(Action::Store(command.request()?, kind.txn_bound())),
+        }
+    }
+
+    /// Returns the request, unless the command changes users or roles.
+    #[inline]
+    pub fn request(&self) -> Option<&Request<'e>> {
+        match self {
+            Action::Store(request, _) => Some(request),
+            Action::Auth(_) => None,
+        }
+    }
+
+    /// Returns whether the command is refused on a full disk.
+    pub fn adds_data(&self) -> bool {
+        match self {
+            Action::Store(request, _) => validate::adds_data(request),
+            Action::Auth(change) => change.adds_data(),
+        }
+    }
+
+    /// Returns the changes of keys that may be far larger than the command.
+    pub fn large_changes(&self) -> Vec<LargeChange<'_>> {
+        self.request().map(large_changes).unwrap_or_default()
+    }
+}
+
+/// Who has asked for a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin<'e> {
+    /// The replica of a member, for example to let a lease expire.
+    Replica,
+    /// A front that had neither permissions to check nor an audit log.
+    Unstamped,
+    /// A front, for this client.
+    Stamped(Stamp<'e>),
+}
+
+impl<'e> Origin<'e> {
+    /// Decodes the origin of a command in the batch with this id.
+    #[inline]
+    pub fn decode(batch: BatchId, command: &command::Command<'e>) -> Result<Origin<'e>, Malformed> {
+        match command.stamp {
+            [] if batch.front == INTERNAL_FRONT => Ok(Origin::Replica),
+            [] => Ok(Origin::Unstamped),
+            stamp => Stamp::decode(stamp)
+                .map(Origin::Stamped)
+                .ok_or(Malformed::BadValue("stamp")),
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Executes commands of the log. `run` lists all of them.
+
+use super::failure::Failure;
+use super::outcome::Outcome;
+use super::progress::{CommandProgress, CommandStatus};
+use super::response_limit::ResponseLimit;
+use super::txn::{ReadLimit, write_txn};
+use super::{alarm, compaction_hash, delete_range, lease, member, put, validate};
+use crate::command::TxnBound;
+use crate::limits;
+use quoin_protocol::api::{Error, Request};
+use quoin_storage::mvcc::{Meta, REVISION_MAX, WriteTxn};
+use quoin_storage::tree::TreeWrite;
+
+/// Runs or continues one command of the log inside a transaction of the tree. Returns `None` if the
+/// command needs another turn. The tree's transaction must then stay open, and nothing else may be
+/// written in it.
+///
+/// A refused command has an outcome, too, and has changed nothing. After an error (the store is
+/// damaged, or has no space left) the tree's transaction must be dropped, and `meta` must be reset
+/// to its state before that transaction.
+///
+/// `budget` limits the pairs in responses, and may be shared with other commands. The size of this
+/// response is subtracted from it. The last part of the budget is kept for small responses. See
+/// `ResponseLimit` for a response that does not fit.
+///
+/// `steps` is the number of keys that may still be deleted in this turn. Other work that can take
+/// long, such as copying a long value, counts as several keys. `unfinished` is the progress of a
+/// command that needs another turn.
+pub fn execute<T: TreeWrite>(
+    tree: &mut T,
+    meta: &mut Meta,
+    request: &Request<'_>,
+    bound: TxnBound,
+    budget: &mut usize,
+    unfinished: &mut Option<CommandProgress>,
+    steps: &mut u64,
+) -> Result<Option<Outcome>, Failure> {
+    let mut progress = match unfinished.take() {
+        Some(progress) => CommandProgress {
+            remaining: None,
+            ..progress
+        },
+        None => {
+            // Alarms are replicated state, so this check has the same result on every member, even
+            // if one has a full disk.
+            let allowed = validate::replicated(request).and_then(|()| alarm::check(meta, request));
+            if let Err(error) = allowed {
+                let revision = meta.revision;
+                return Ok(Some(Outcome::Failed { revision, error }));
+            }
+            let large = budget.saturating_sub(limits::RESPONSE_BYTES_KEPT);
+            let small = (*budget).min(limits::RESPONSE_BYTES_SMALL);
+            let most = match request {
+                Request::Txn(_) => limits::TXN_RESPONSE_BYTES_MAX,
+                _ => limits::RESPONSE_BYTES_MAX,
+            };
+            CommandProgress::new(ResponseLimit::new(large.max(small).min(most)))
+        }
+    };
+    let reads = ReadLimit::replicated(bound);
+    let (revision, compacted) = (meta.revision, meta.compacted);
+    let done = run(tree, meta, request, reads, &mut progress, steps);
+    check_revisions(request, revision, compacted, meta);
+    let revision = meta.revision;
+    Ok(Some(match done {
+        Ok(CommandStatus::Paused) => {
+            *unfinished = Some(progress);
+            return Ok(None);
+        }
+        Ok(CommandStatus::NoResponse) => Outcome::NoResponse { revision },
+        Ok(CommandStatus::Responded(response)) => match progress.response_limit.finish() {
+            Ok(used) => {
+                *budget -= used;
+                let response = Box::new(response);
+                Outcome::Done { revision, response }
+            }
+            Err(error) => Outcome::Failed { revision, error },
+        },
+        Err(Failure::Refused(error)) if error != Error::NoSpace => {
+            Outcome::Failed { revision, error }
+        }
+        Err(failure) => return Err(failure),
+    }))
+}
+
+/// Checks how a command has moved the store from its earlier revision and compacted revision.
+#[inline]
+fn check_revisions(request: &Request<'_>, revision: i64, compacted: i64, meta: &Meta) {
+    let most = match request {
+        // Each lease ends in a revision of its own.
+        Request::LeaseExpire(expire) => expire.leases.len() as i64,
+        _ => 1,
+    };
+    assert!(
+        (0..=most).contains(&(meta.revision - revision)),
+        "a {} has moved the revision from {revision} to {}",
+        request.name(),
+        meta.revision
+    );
+    assert!(
+        (compacted..=meta.revision).contains(&meta.compacted),
+        "a {} has moved the compacted revision from {compacted} to {}",
+        request.name(),
+        meta.compacted
+    );
+}
+
+/// Runs or continues a command. This is the table of all commands; those that change keys are
+/// wrapped in [`revision`].
+#[inline]
+fn run<T: TreeWrite>(
+    tree: &mut T,
+    meta: &mut Meta,
+    request: &Request<'_>,
+    reads: ReadLimit,
+    progress: &mut CommandProgress,
+    steps: &mut u64,
+) -> Result<CommandStatus, Failure> {
+    match request {
+        Request::Put(put) => revision(tree, meta, progress, |store, progress| {
+            put::run(store, put, &mut progress.response_limit, steps)
+        }),
+        Request::DeleteRange(delete) => revision(tree, meta, progress, |store, progress| {
+            delete_range::run(store, delete, progress, steps)
+        }),
+        Request::Txn(txn) => revision(tree, meta, progress, |store, progress| {
+            write_txn(store, txn, reads, progress, steps)
+        }),
+        Request::Compact(compact) => compaction_hash::compact(tree, meta, compact),
+        Request::Alarm(alarm) => alarm::run(tree, meta, alarm),
+        Request::LeaseGrant(grant) => lease::grant(tree, meta, grant),
+        Request::LeaseRevoke(revoke) => lease::revoke(tree, meta, revoke, progress, steps),
+        Request::LeaseExpire(expire) => lease::expire(tree, meta, expire, progress, steps),
+        Request::LeaseCheckpoint(checkpoint) => lease::checkpoint(tree, checkpoint),
+        Request::PublishMember(request) => member::publish(tree, request),
+        // Reads are never logged. If one is in the log all the same, it has no effect.
+        Request::Range(_)
+        | Request::LeaseKeepAlive(_)
+        | Request::LeaseTimeToLive(_)
+        | Request::Leases => Err(Failure::Refused(Error::Unimplemented)),
+    }
+}
+
+/// Runs or continues a command that creates one revision.
+#[inline]
+fn revision<T: TreeWrite>(
+    tree: &mut T,
+    meta: &mut Meta,
+    progress: &mut CommandProgress,
+    write: impl FnOnce(&mut WriteTxn<'_, T>, &mut CommandProgress) -> Result<CommandStatus, Failure>,
+) -> Result<CommandStatus, Failure> {
+    // Commands about leases are exempt from this check, because a refused expiry would be retried
+    // for ever. There cannot be enough leases to use up the revisions above this limit.
+    if meta.revision >= REVISION_MAX {
+        return Err(Failure::Refused(Error::RevisionsExhausted));
+    }
+    let mut store = progress.begin_or_resume(tree, meta);
+    let written = write(&mut store, progress);
+    match &written {
+        Ok(CommandStatus::Paused) => progress.next = Some(store.pause()),
+        Ok(_) => {
+            store.finish();
+        }
+        // Commands are atomic because everything that could cause a refusal is checked before the
+        // first write.
+        Err(Failure::Refused(error)) if *error != Error::NoSpace => {
+            assert!(
+                !store.changed(),
+                "a command was refused after it had written: {error}"
+            );
+        }
+        Err(_) => {}
+    }
+    written
+}

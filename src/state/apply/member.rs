@@ -1,0 +1,60 @@
+//! The records of members: those that they publish about themselves, and those that changes of the
+//! membership write.
+
+use super::failure::Failure;
+use super::progress::CommandStatus;
+use quoin_protocol::api::PublishMemberRequest;
+use quoin_storage::mvcc::state::{self, StateKind};
+use quoin_storage::tree::{TreeRead, TreeWrite};
+
+/// Stores the record of a member, and replaces the previous one.
+pub(super) fn publish<T: TreeWrite>(
+    tree: &mut T,
+    request: &PublishMemberRequest<'_>,
+) -> Result<CommandStatus, Failure> {
+    let name = request.member_id.to_be_bytes();
+    state::put(tree, StateKind::MEMBER, &name, request.record)?;
+    Ok(CommandStatus::NoResponse)
+}
+
+/// Returns the record that a member has published last.
+pub fn member_record(tree: &impl TreeRead, member_id: u64) -> Result<Option<&[u8]>, Failure> {
+    let name = member_id.to_be_bytes();
+    Ok(state::get(tree, StateKind::MEMBER, &name)?)
+}
+
+/// What a change of the membership stores besides the roles.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RosterChange {
+    /// The member that is changed.
+    pub member: u64,
+    /// Its new record; `None` if it is removed.
+    pub record: Option<Vec<u8>>,
+    /// The cluster version never falls below this again.
+    pub version_floor: u8,
+}
+
+/// Stores a change of the membership.
+pub(super) fn change<T: TreeWrite>(tree: &mut T, change: &RosterChange) -> Result<(), Failure> {
+    let name = change.member.to_be_bytes();
+    if let Some(record) = &change.record {
+        state::put(tree, StateKind::ROSTER, &name, record)?;
+    } else {
+        state::remove(tree, StateKind::ROSTER, &name)?;
+        state::remove(tree, StateKind::MEMBER, &name)?;
+    }
+    let floor = version_floor(tree)?.max(change.version_floor);
+    Ok(state::put(tree, StateKind::ROSTER, b"", &[floor])?)
+}
+
+/// Returns the record that the last change of a member has written.
+pub fn roster_record(tree: &impl TreeRead, member_id: u64) -> Result<Option<&[u8]>, Failure> {
+    let name = member_id.to_be_bytes();
+    Ok(state::get(tree, StateKind::ROSTER, &name)?)
+}
+
+/// Returns the lowest version that the cluster may have; 0 if its members have never changed.
+pub fn version_floor(tree: &impl TreeRead) -> Result<u8, Failure> {
+    let stored = state::get(tree, StateKind::ROSTER, b"")?;
+    Ok(stored.and_then(<[u8]>::first).copied().unwrap_or(0))
+}

@@ -1,0 +1,616 @@
+//! Applies committed log entries to the store, each exactly once, and returns the outcomes.
+
+use super::access;
+use super::audit;
+use super::command::{Action, Command};
+use super::compaction_hash::CompactionHash;
+use super::counts::Counts;
+use super::damage::{CommandId, Damage, or_if_damaged};
+use super::execute::execute;
+use super::failure::Failure;
+use super::lease::{LeaseChange, append_changes, append_failures};
+use super::member::{self, RosterChange};
+use super::outcome::Outcome;
+use super::progress::{CommandProgress, RemainingKeys};
+use super::space_estimate::{LargeChange, SpaceEstimate};
+use super::store::{Store, StoreTxn};
+use super::users::change_users;
+use crate::audit::ChangeRecorder;
+use crate::auth::RightsCache;
+use quoin_protocol::api::{Error, GrantedLease, Request};
+use quoin_storage::mvcc::lease::{self, LeaseRecord};
+use quoin_storage::mvcc::{self, Meta, PurgeReads, Purger};
+use quoin_storage::page::{self, CACHE_LINE};
+use quoin_storage::tree::{TreeRead, WARM_KEYS};
+
+/// Number of cache lines that are prefetched of a put's value. The processor itself fetches the
+/// rest of a longer value in time.
+const VALUE_LINES: usize = 8;
+
+/// One committed log entry.
+#[derive(Debug, Clone)]
+pub struct Entry<'e, W> {
+    /// The index of the entry in the log.
+    pub index: u64,
+    /// The term of the leader that wrote it.
+    pub term: u64,
+    /// The length of the entry's data.
+    pub bytes: usize,
+    /// The voters after this entry, if it changes them, in the encoding of consensus.
+    pub conf_state: Option<Vec<u8>>,
+    /// The record of the member that this entry changes.
+    pub roster: Option<RosterChange>,
+    /// The commands, in order.
+    pub commands: Vec<Command<'e, W>>,
+}
+
+/// Limits on a transaction of the tree, and on a turn. The limits on commands and bytes are checked
+/// between entries, so one entry may exceed them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BatchLimits {
+    /// Commands in one transaction.
+    pub commands: usize,
+    /// Bytes of entries in one transaction.
+    pub bytes: usize,
+    /// Steps that a call of [`StateMachine::apply`] takes before it pauses; see [`execute`].
+    pub steps: u64,
+}
+
+impl Default for BatchLimits {
+    fn default() -> BatchLimits {
+        BatchLimits {
+            commands: crate::limits::APPLY_COMMANDS_MAX,
+            bytes: crate::limits::APPLY_BYTES_MAX,
+            steps: crate::limits::APPLY_STEPS_PER_TURN,
+        }
+    }
+}
+
+/// The memory budgets for the pairs in responses to commands.
+///
+/// They are local to a member and not replicated: a response that does not fit is replaced by
+/// `ResponseTooLarge`, but its write is applied all the same.
+pub trait ResponseBudget<W> {
+    /// Returns the remaining budget that this waiter shares with others; each response is
+    /// subtracted from it.
+    fn budget_for(&mut self, waiter: W) -> &mut usize;
+}
+
+/// A single budget for all waiters.
+impl<W> ResponseBudget<W> for usize {
+    fn budget_for(&mut self, _: W) -> &mut usize {
+        self
+    }
+}
+
+/// Owns the write side of a store and applies what the log has committed.
+///
+/// Each transaction of the tree also stores the index of the last applied entry. After a crash the
+/// entries that follow the last durable root are applied again, so each takes effect exactly once.
+/// The outcomes do not depend on how entries are grouped into transactions.
+///
+/// **Space.** A command that is in the log is always applied, on every member and after every
+/// crash, because its outcome must not depend on one member's disk. So commands that add data are
+/// refused for lack of space before they enter the log; [`validate::adds_data`] identifies them.
+/// Those already in the log use the reserve. If even that is used up, applying fails with
+/// `NoSpace`, and the process ends.
+///
+/// [`validate::adds_data`]: super::validate::adds_data
+#[derive(Debug)]
+pub struct StateMachine<S, W> {
+    store: S,
+    /// The state as last committed.
+    meta: Meta,
+    limits: BatchLimits,
+    /// A suspended transaction.
+    open: Option<OpenTxn<W>>,
+    purger: Purger,
+    /// Physical compactions whose replies wait for the purge.
+    purging: Vec<(W, Outcome)>,
+    /// Changes of leases since they were last taken.
+    lease_changes: Vec<LeaseChange>,
+    counts: Counts,
+    rights: RightsCache,
+    /// Records the changes, if the member has an audit log.
+    pub audit: Option<ChangeRecorder>,
+    /// Says whether commands that meet damage may fail.
+    pub damage: Damage,
+}
+
+/// A transaction of the tree that is not published yet. It spans several turns if one of its
+/// commands takes long, or has met damage.
+#[derive(Debug)]
+struct OpenTxn<W> {
+    /// The state to commit, up to the last completed entry.
+    meta: Meta,
+    /// Whether all commands are executed, and only the publication is left.
+    is_committed: bool,
+    /// The number of completed commands of the next entry.
+    commands: usize,
+    /// The progress of the next command, if it has begun.
+    unfinished: Option<CommandProgress>,
+    /// The results of the completed commands; see the fields of [`StateMachine`].
+    outcomes: Vec<(W, Outcome)>,
+    purging: Vec<(W, Outcome)>,
+    lease_changes: Vec<LeaseChange>,
+}
+
+impl<W: Copy> OpenTxn<W> {
+    fn new(meta: Meta) -> OpenTxn<W> {
+        OpenTxn {
+            meta,
+            is_committed: false,
+            commands: 0,
+            unfinished: None,
+            outcomes: Vec::new(),
+            purging: Vec::new(),
+            lease_changes: Vec::new(),
+        }
+    }
+
+    /// Returns the command that is being executed, or is next.
+    fn command(&self) -> CommandId {
+        CommandId {
+            index: self.meta.applied_index + 1,
+            at: self.commands,
+        }
+    }
+
+    /// Completes the next command, which has met damage.
+    fn fail(&mut self, command: &Command<'_, W>) {
+        let (revision, error) = (self.meta.revision, Error::Corrupt);
+        (self.outcomes).push((command.waiter, Outcome::Failed { revision, error }));
+        if let Some(request) = command.action.request() {
+            append_failures(request, &mut self.lease_changes);
+        }
+        self.commands += 1;
+    }
+
+    /// Completes the next command, which was executed.
+    #[inline]
+    fn complete(&mut self, command: &Command<'_, W>, outcome: Outcome) {
+        let mut waits = false;
+        if let Action::Store(request, _) = &command.action {
+            if !matches!(outcome, Outcome::Failed { .. } | Outcome::Denied { .. }) {
+                append_changes(request, self.command().index, &mut self.lease_changes);
+            }
+            waits = waits_for_purge(request, &outcome) && self.meta.purge_pending();
+        }
+        match waits {
+            true => self.purging.push((command.waiter, outcome)),
+            false => self.outcomes.push((command.waiter, outcome)),
+        }
+        self.commands += 1;
+    }
+}
+
+impl<S: Store, W: Copy> StateMachine<S, W> {
+    /// Opens a store in the state of its last commit or, after a crash, of its last checkpoint.
+    pub fn open(mut store: S, limits: BatchLimits) -> Result<StateMachine<S, W>, Failure> {
+        let user_data = store.user_data().to_vec();
+        let txn = store.begin();
+        let meta = Meta::open(&txn, &user_data)?;
+        let purger = Purger::open(&txn)?;
+        drop(txn);
+        Ok(StateMachine {
+            store,
+            meta,
+            limits,
+            purger,
+            open: None,
+            purging: Vec::new(),
+            lease_changes: Vec::new(),
+            counts: Counts::default(),
+            rights: RightsCache::default(),
+            audit: None,
+            damage: Damage::default(),
+        })
+    }
+
+    /// Returns the current state: revisions, applied index, and counters.
+    pub fn meta(&self) -> &Meta {
+        &self.meta
+    }
+
+    /// Returns counters of what was applied since the start.
+    pub fn counts(&self) -> &Counts {
+        &self.counts
+    }
+
+    /// Returns the store.
+    pub fn store(&self) -> &S {
+        &self.store
+    }
+
+    /// Returns the store for checkpoints. Data must be changed only by [`StateMachine::apply`]: the
+    /// next commit does not take other changes into account.
+    pub fn store_mut(&mut self) -> &mut S {
+        &mut self.store
+    }
+
+    /// Applies entries, which must follow the ones applied before without a gap. Entries that were
+    /// already applied are skipped and have no outcomes. When a transaction of the tree is
+    /// published, the outcomes of its commands are pushed in order. The outcome of a physical
+    /// compaction comes later, from [`StateMachine::continue_purge`].
+    ///
+    /// Returns whether all entries are applied. If not, a command takes more than one turn or has met
+    /// [`Damage`], or this turn has done enough work. Repeat the call then, with the same entries or
+    /// with those after [`Meta::applied_index`]; see also [`StateMachine::is_paused`].
+    ///
+    /// After an error, everything up to [`Meta::applied_index`] is applied, `outcomes` contains its
+    /// results, and nothing else was changed. The process must stop.
+    pub fn apply(
+        &mut self,
+        entries: &[Entry<'_, W>],
+        budget: &mut impl ResponseBudget<W>,
+        outcomes: &mut Vec<(W, Outcome)>,
+    ) -> Result<bool, Failure> {
+        let mut steps = self.limits.steps;
+        loop {
+            if self.store.is_withholding() {
+                return Ok(false);
+            }
+            if let Some(open) = self.open.take_if(|open| open.is_committed) {
+                self.published(open, outcomes);
+            }
+            let applied = match &self.open {
+                Some(open) => open.meta.applied_index,
+                None => self.meta.applied_index,
+            };
+            let rest = &entries[entries.partition_point(|entry| entry.index <= applied)..];
+            if rest.is_empty() {
+                return Ok(true);
+            }
+            if steps == 0 {
+                return Ok(false);
+            }
+            let batch = &rest[..self.batch_len(rest)];
+            let open = self.open.take();
+            let mut open = open.unwrap_or_else(|| OpenTxn::new(self.meta.clone()));
+            // After an error, the transaction and its results are dropped.
+            match self.try_batch(batch, &mut open, budget, &mut steps) {
+                Ok(is_committed) => {
+                    self.open = Some(OpenTxn {
+                        is_committed,
+                        ..open
+                    })
+                }
+                Err(failure) if !may_fail(entries, open.command()) => return Err(failure),
+                Err(failure) => {
+                    self.damage.fail_command(open.command(), failure)?;
+                    if let Some(recorder) = &mut self.audit {
+                        recorder.undo();
+                    }
+                    return Ok(false);
+                }
+            }
+        }
+    }
+
+    /// Passes on the results of a transaction that is published.
+    fn published(&mut self, mut open: OpenTxn<W>, outcomes: &mut Vec<(W, Outcome)>) {
+        assert_eq!(open.commands, 0, "a part of an entry was published");
+        assert!(
+            open.unfinished.is_none(),
+            "a part of a command was published"
+        );
+        assert!(
+            open.meta.applied_index > self.meta.applied_index,
+            "nothing was applied"
+        );
+        self.meta = open.meta;
+        self.damage.applied(self.meta.applied_index);
+        outcomes.append(&mut open.outcomes);
+        self.purging.append(&mut open.purging);
+        self.lease_changes.append(&mut open.lease_changes);
+    }
+
+    /// Returns whether a command is suspended. Until it is complete, nothing else may begin a
+    /// transaction of the store.
+    pub fn is_paused(&self) -> bool {
+        self.open.is_some()
+    }
+
+    /// Returns the keys that a suspended command deletes next.
+    pub fn remaining_keys(&self) -> Option<&RemainingKeys> {
+        self.open
+            .as_ref()?
+            .unfinished
+            .as_ref()?
+            .remaining
+            .as_deref()
+    }
+
+    /// Returns how many of the entries, at least one, share the next transaction of the tree.
+    fn batch_len(&self, entries: &[Entry<'_, W>]) -> usize {
+        let (mut commands, mut bytes) = (0, 0);
+        let full = entries.iter().position(|entry| {
+            let full = commands >= self.limits.commands || bytes >= self.limits.bytes;
+            commands += entry.commands.len();
+            bytes += entry.bytes;
+            full
+        });
+        full.unwrap_or(entries.len()).max(1)
+    }
+
+    /// Continues a transaction with the next commands of these entries; returns whether all were run
+    /// and committed.
+    fn try_batch(
+        &mut self,
+        entries: &[Entry<'_, W>],
+        open: &mut OpenTxn<W>,
+        budget: &mut impl ResponseBudget<W>,
+        steps: &mut u64,
+    ) -> Result<bool, Failure> {
+        let mut txn = self.store.begin();
+        let commands = entries.iter().map(|entry| entry.commands.len());
+        open.outcomes.reserve(commands.sum());
+        for entry in entries {
+            assert_eq!(entry.index, open.command().index, "the log has a gap");
+            let term = open.meta.applied_term;
+            assert!(entry.term >= term, "the terms of the log fall");
+            while let Some(command) = entry.commands.get(open.commands) {
+                if open.commands.is_multiple_of(WARM_KEYS) {
+                    prefetch(&txn, &entry.commands[open.commands..]);
+                }
+                if self.damage.has_failed(open.command()) {
+                    open.fail(command);
+                    continue;
+                }
+                let is_new = !self.damage.is_repeated(open.command());
+                let recorder = self.audit.as_mut().filter(|_| is_new);
+                let (rights, budget) = (&mut self.rights, budget.budget_for(command.waiter));
+                let Some(outcome) =
+                    run_command(&mut txn, open, command, rights, recorder, budget, steps)?
+                else {
+                    txn.suspend();
+                    return Ok(false);
+                };
+                if let Some(request) = command.action.request().filter(|_| is_new) {
+                    self.counts.record(request, &outcome);
+                }
+                open.complete(command, outcome);
+            }
+            open.commands = 0;
+            let meta = &mut open.meta;
+            meta.applied_index = entry.index;
+            meta.applied_term = entry.term;
+            if let Some(conf_state) = &entry.conf_state {
+                meta.conf_state.clone_from(conf_state);
+            }
+            if let Some(change) = &entry.roster {
+                if let Some(recorder) = &mut self.audit {
+                    recorder.member(entry.index, change.member, change.record.as_deref());
+                }
+                member::change(&mut txn, change)?;
+            }
+        }
+        let committed = match self.damage.has_failed_commands() {
+            true => txn.commit_when_durable(&open.meta.encode()),
+            false => txn.commit(&open.meta.encode()),
+        };
+        committed.map_err(mvcc::Error::from)?;
+        Ok(true)
+    }
+
+    /// Begins a transaction of the store for another purpose than commands.
+    fn begin(&mut self) -> S::Txn<'_> {
+        assert!(self.open.is_none(), "a command is being applied");
+        self.store.begin()
+    }
+
+    /// Visits all leases.
+    pub fn leases(&mut self, visit: &mut dyn FnMut(i64, LeaseRecord)) -> Result<(), Failure> {
+        Ok(lease::all(&self.begin(), visit)?)
+    }
+
+    /// Returns the number of keys that are attached to a lease.
+    pub fn lease_keys(&mut self, id: i64) -> Result<u64, Failure> {
+        let count = lease::key_count(&self.begin(), id);
+        or_if_damaged(count.map_err(Failure::from), 0)
+    }
+
+    /// Returns how many leases, counted from the first, have at most `keys_max` keys together.
+    /// Returns at least one if there is any lease.
+    pub fn leases_with_keys(
+        &mut self,
+        leases: &[GrantedLease],
+        keys_max: u64,
+    ) -> Result<usize, Failure> {
+        if leases.len() <= 1 {
+            return Ok(leases.len());
+        }
+        let txn = self.begin();
+        let mut keys = 0;
+        for (at, of) in leases.iter().enumerate() {
+            keys += or_if_damaged(lease::key_count(&txn, of.id).map_err(Failure::from), 0)?;
+            if keys > keys_max {
+                return Ok(at.max(1));
+            }
+        }
+        Ok(leases.len())
+    }
+
+    /// Continues to estimate how much space these changes need; see [`SpaceEstimate`]. Commands
+    /// that are applied before them may write values of up to `pending_len` bytes. Returns whether
+    /// the estimate is complete.
+    pub fn estimate_space(
+        &mut self,
+        changes: &[LargeChange<'_>],
+        pending_len: usize,
+        estimate: &mut SpaceEstimate,
+        steps: &mut u64,
+    ) -> Result<bool, Failure> {
+        let is_complete = estimate.advance(&self.begin(), changes, pending_len, steps);
+        or_if_damaged(is_complete, true)
+    }
+
+    /// Appends the changes of leases since the last call to `into`, in order. Call this after each
+    /// [`StateMachine::apply`].
+    pub fn take_lease_changes(&mut self, into: &mut Vec<LeaseChange>) {
+        into.append(&mut self.lease_changes);
+    }
+
+    /// Returns whether [`StateMachine::continue_purge`] has work to do.
+    pub fn has_purge_work(&self) -> bool {
+        self.purger.is_pending(&self.meta)
+    }
+
+    /// Returns what [`StateMachine::continue_purge`] reads next, once the history is hashed.
+    pub fn purge_reads(&mut self, events: usize) -> PurgeReads {
+        self.purger.next_reads(&self.meta, events)
+    }
+
+    /// Purges history that compactions have made unreadable: hashes, reads or removes at most
+    /// `events` events, in a transaction of its own. Call this between batches while
+    /// [`StateMachine::has_purge_work`]. Returns the number of removed revisions. When nothing is
+    /// left to purge, pushes the outcomes of physical compactions.
+    ///
+    /// If this fails, nothing has changed, and it may be repeated later. After damage, the physical
+    /// compactions fail, too.
+    pub fn continue_purge(
+        &mut self,
+        events: usize,
+        outcomes: &mut Vec<(W, Outcome)>,
+    ) -> Result<u64, Failure> {
+        if !self.has_purge_work() {
+            return Ok(0);
+        }
+        let before = self.meta.clone();
+        let purged = self.purge(events).map_err(Failure::from);
+        if purged.as_ref().is_err_and(Failure::is_damage) {
+            let (revision, error) = (before.revision, Error::Corrupt);
+            let failed = |(waiter, _)| (waiter, Outcome::Failed { revision, error });
+            outcomes.extend(self.purging.drain(..).map(failed));
+        }
+        // Each member purges at its own pace, so a purge must leave the replicated position alone.
+        let position = |meta: &Meta| (meta.applied_index, meta.revision, meta.compacted);
+        assert_eq!(
+            position(&self.meta),
+            position(&before),
+            "a purge has moved the store"
+        );
+        if purged.is_err() {
+            self.meta = before;
+            self.purger = Purger::open(&self.store.begin())?;
+        } else if !self.has_purge_work() {
+            outcomes.append(&mut self.purging);
+        }
+        purged
+    }
+
+    fn purge(&mut self, events: usize) -> Result<u64, mvcc::Error> {
+        assert!(self.open.is_none(), "a command is being applied");
+        let mut txn = self.store.begin();
+        let hash = CompactionHash::load(&txn)?;
+        if let Some(hash) = hash.filter(|hash| !hash.is_complete(self.meta.compacted)) {
+            hash.step(&mut txn, self.meta.horizon(), events)?;
+            txn.commit(&self.meta.encode())?;
+            return Ok(0);
+        }
+        // The removal begins in a step of its own, because only then is it known what it reads.
+        let had_batch = self.purger.has_batch();
+        if !self.purger.gather(&txn, &self.meta, events)? || !had_batch {
+            return Ok(0);
+        }
+        let removed = self.purger.remove(&mut txn, &mut self.meta, events)?;
+        txn.commit(&self.meta.encode())?;
+        Ok(removed)
+    }
+}
+
+/// Checks a command, begins or continues it as [`execute`] does, and records it for the audit log.
+#[inline]
+fn run_command<W>(
+    tree: &mut impl StoreTxn,
+    open: &mut OpenTxn<W>,
+    command: &Command<'_, W>,
+    rights: &mut RightsCache,
+    mut recorder: Option<&mut ChangeRecorder>,
+    budget: &mut usize,
+    steps: &mut u64,
+) -> Result<Option<Outcome>, Failure> {
+    let (meta, unfinished) = (&mut open.meta, &mut open.unfinished);
+    let (action, mut refusal) = (&command.action, None);
+    // A command that was suspended has been checked.
+    if unfinished.is_none() {
+        if let Some(recorder) = &mut recorder {
+            recorder.begin(tree, meta, action.request())?;
+        }
+        refusal = access::refusal(tree, meta, rights, action, &command.origin)?;
+    }
+    let revision = meta.revision;
+    let outcome = match (action, refusal) {
+        _ if *steps == 0 => None,
+        (_, Some(error)) => Some(Outcome::Denied { revision, error }),
+        (Action::Auth(change), None) => Some(change_users(tree, meta, change)?),
+        (Action::Store(request, bound), None) => {
+            execute(tree, meta, request, *bound, budget, unfinished, steps)?
+        }
+    };
+    if let Some(recorder) = recorder {
+        audit::record(recorder, tree, meta, command, outcome.as_ref())?;
+    }
+    Ok(outcome)
+}
+
+/// Prefetches into the processor's cache the memory that the next commands access first. Skips
+/// commands whose first key is not known yet.
+fn prefetch<W>(tree: &impl TreeRead, commands: &[Command<'_, W>]) {
+    let mut keys: [&[u8]; WARM_KEYS] = [b""; WARM_KEYS];
+    let mut found = 0;
+    let next = commands.iter().take(WARM_KEYS);
+    for request in next.filter_map(|command| command.action.request()) {
+        keys[found] = match request {
+            Request::Put(put) => {
+                let lines = put.value.chunks(CACHE_LINE).take(VALUE_LINES);
+                lines.for_each(|line| page::prefetch(line.as_ptr()));
+                put.key
+            }
+            Request::DeleteRange(delete) => delete.key,
+            Request::Txn(txn) => match &txn.compare[..] {
+                [first, ..] => first.key,
+                [] => continue,
+            },
+            _ => continue,
+        };
+        found += 1;
+    }
+    // Prefetching gains nothing for a single key.
+    if found > 1 {
+        mvcc::warm_keys(tree, &keys[..found]);
+    }
+}
+
+/// Returns whether the other commands of these entries can be applied without this one.
+fn may_fail<W>(entries: &[Entry<'_, W>], id: CommandId) -> bool {
+    let entry = entries.iter().find(|entry| entry.index == id.index);
+    let command = entry.and_then(|entry| entry.commands.get(id.at));
+    let is_dispensable = |command: &Command<'_, W>| match &command.action {
+        Action::Auth(_) => true,
+        Action::Store(request, _) => match request {
+            // If the table of leases is damaged, the server cannot tell which keys have to expire.
+            Request::LeaseCheckpoint(_) => false,
+            Request::Range(_)
+            | Request::Put(_)
+            | Request::DeleteRange(_)
+            | Request::Txn(_)
+            | Request::Compact(_)
+            | Request::LeaseGrant(_)
+            | Request::LeaseRevoke(_)
+            | Request::LeaseKeepAlive(_)
+            | Request::LeaseTimeToLive(_)
+            | Request::Leases
+            | Request::LeaseExpire(_)
+            | Request::Alarm(_)
+            | Request::PublishMember(_) => true,
+        },
+    };
+    // If the members change, another one may apply the command, too.
+    command.is_some_and(is_dispensable) && entries.iter().all(|entry| entry.conf_state.is_none())
+}
+
+fn waits_for_purge(request: &Request<'_>, outcome: &Outcome) -> bool {
+    let physical = matches!(request, Request::Compact(compact) if compact.physical);
+    physical && matches!(outcome, Outcome::Done { .. })
+}

@@ -1,0 +1,98 @@
+//! Checks a transaction before it runs, against the state before it.
+
+use super::cost::ReadLimit;
+use super::path::{BranchPath, BranchWalk};
+use crate::apply::failure::Failure;
+use crate::apply::intervals::{End, IntervalSet, interval_end};
+use crate::apply::lease;
+use crate::command::TxnBound;
+use quoin_protocol::api::{
+    DeleteRangeRequest, Error, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
+use quoin_storage::mvcc::View;
+use quoin_storage::tree::TreeRead;
+
+/// Refuses a transaction that would exceed its bound in the current state. Returns how
+/// many keys this check has visited. Other errors are reported when the transaction runs.
+pub fn check_reads<T: TreeRead>(
+    view: &View<'_, T>,
+    txn: &TxnRequest<'_>,
+    bound: TxnBound,
+) -> Result<u64, Failure> {
+    let mut reads = ReadLimit::admitting(bound);
+    let path = BranchPath::of(view, txn, &mut reads)?;
+    let mut deleted = IntervalSet::default();
+    match check(view, txn, &mut path.walk(), &mut deleted, &mut reads) {
+        Err(Failure::Refused(Error::TxnTooCostly)) => Err(Error::TxnTooCostly.into()),
+        Err(Failure::Broken(error)) => Err(Failure::Broken(error)),
+        Ok(()) | Err(Failure::Refused(_)) => Ok(reads.used()),
+    }
+}
+
+/// Checks everything that could cause a refusal, against the state before the transaction: after
+/// its first write nothing may fail. `deleted` contains the keys deleted so far. The cost of the
+/// reads is subtracted from `reads`.
+pub(super) fn check<'t, T: TreeRead>(
+    view: &View<'_, T>,
+    txn: &'t TxnRequest<'_>,
+    walk: &mut BranchWalk<'_>,
+    deleted: &mut IntervalSet<'t>,
+    reads: &mut ReadLimit,
+) -> Result<(), Failure> {
+    let (_, ops) = walk.next_branch(txn);
+    for op in ops {
+        match op {
+            RequestOp::Range(range) => {
+                check_range(view, range)?;
+                reads.range(view, range)?;
+            }
+            RequestOp::Put(put) => check_put(view, put, deleted)?,
+            RequestOp::DeleteRange(delete) => {
+                reads.delete(view, delete)?;
+                deleted.insert(delete.key, end(delete));
+            }
+            RequestOp::Txn(nested) => check(view, nested, walk, deleted, reads)?,
+        }
+    }
+    Ok(())
+}
+
+fn end<'k>(delete: &DeleteRangeRequest<'k>) -> End<'k> {
+    match (delete.range_end, interval_end(delete.range_end)) {
+        ([], _) => End::After(delete.key),
+        (_, Some(end)) => End::Before(end),
+        (_, None) => End::Open,
+    }
+}
+
+/// Checks the revision of a range. A negative one is compared like any other; in a range request
+/// outside a transaction it would stand for the newest revision.
+fn check_range<T: TreeRead>(view: &View<'_, T>, range: &RangeRequest<'_>) -> Result<(), Error> {
+    let horizon = view.horizon();
+    if range.revision == 0 {
+        Ok(())
+    } else if range.revision > horizon.revision {
+        Err(Error::FutureRevision)
+    } else if range.revision < horizon.compacted {
+        Err(Error::Compacted)
+    } else {
+        Ok(())
+    }
+}
+
+/// Checks a put. If it keeps the value or lease, the key must exist before the transaction, and no
+/// earlier operation of the transaction may delete it. Such a delete is possible only if it is
+/// open-ended or in a nested transaction; etcd panics then.
+fn check_put<T: TreeRead>(
+    view: &View<'_, T>,
+    put: &PutRequest<'_>,
+    deleted: &IntervalSet<'_>,
+) -> Result<(), Failure> {
+    lease::check(view.tree(), put.lease)?;
+    if (put.ignore_value || put.ignore_lease)
+        && (deleted.contains(put.key) || view.latest(put.key)?.is_none())
+    {
+        return Err(Failure::Refused(Error::KeyNotFound));
+    }
+    Ok(())
+}

@@ -1,0 +1,217 @@
+//! Limits how much a transaction may read.
+//!
+//! While a transaction is applied, every other write waits. So the keys that it will access are
+//! counted before it changes anything, and a transaction with more than [`TXN_KEYS_MAX`] is
+//! refused. Whether its deletes count depends on the kind of its command: they take as many turns
+//! as they need, while a read takes place in one.
+//!
+//! When a log entry is applied, every member must come to the same result, also after a restart. So
+//! only replicated state counts then: keys that exist. When a request is admitted, entries of
+//! deleted keys that have to be read count, too; their number depends on how far the member's purge
+//! has progressed. Reads of the newest revision skip pages that contain only deleted keys. Without
+//! that, a transaction on an interval could take seconds to apply if millions of keys were deleted
+//! there after it was admitted.
+
+use crate::apply::failure::Failure;
+use crate::apply::intervals::{interval_end, is_empty};
+use crate::apply::range::{limit, passes};
+use crate::apply::replicated_limits::{
+    HISTORY_STEPS, TXN_KEYS_MAX, VALUE_BYTES_PER_STEP, VALUE_STEPS,
+};
+use crate::command::TxnBound;
+use quoin_protocol::api::{
+    Compare, CompareTarget, DeleteRangeRequest, Error, RangeRequest, SortOrder, SortTarget,
+};
+use quoin_storage::mvcc::{self, Revision, ScanItem, View};
+use quoin_storage::tree::{Interval, TreeRead};
+
+/// The number of keys that a transaction may still visit.
+#[derive(Debug)]
+pub struct ReadLimit {
+    left: u64,
+    /// The number of tree entries that may still be read, including those of deleted keys.
+    entries: u64,
+    bound: TxnBound,
+    /// The keys in the intervals of the deletes so far, if those do not count.
+    deleted: u64,
+}
+
+/// Looks at a key; returns its cost, and whether to continue.
+type Visit<'a> = dyn FnMut(&ScanItem<'_>) -> Result<(u64, bool), mvcc::Error> + 'a;
+
+impl ReadLimit {
+    /// Returns the limit for a command in the log.
+    pub fn replicated(bound: TxnBound) -> ReadLimit {
+        ReadLimit {
+            left: match bound {
+                TxnBound::Nothing => u64::MAX,
+                TxnBound::Reads | TxnBound::ReadsAndDeletes => TXN_KEYS_MAX,
+            },
+            entries: u64::MAX,
+            bound,
+            deleted: 0,
+        }
+    }
+
+    /// Returns the limit for a request that is being admitted.
+    pub fn admitting(bound: TxnBound) -> ReadLimit {
+        ReadLimit {
+            entries: TXN_KEYS_MAX,
+            ..ReadLimit::replicated(bound)
+        }
+    }
+
+    /// Returns the cost of all reads and deletes so far, in keys visited.
+    pub fn used(&self) -> u64 {
+        match self.bound {
+            TxnBound::Nothing => 0,
+            _ => TXN_KEYS_MAX - self.left.min(self.entries),
+        }
+    }
+
+    fn take(&mut self, steps: u64) -> Result<(), Error> {
+        let left = self.left.checked_sub(steps);
+        self.left = left.ok_or(Error::TxnTooCostly)?;
+        Ok(())
+    }
+
+    /// Subtracts the cost of a range operation.
+    pub fn range<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        request: &RangeRequest<'_>,
+    ) -> Result<(), Failure> {
+        let interval = interval(request.key, request.range_end);
+        let Some(interval) = interval.filter(|_| self.bound != TxnBound::Nothing) else {
+            return Ok(());
+        };
+        if request.revision > 0 && self.deleted > TXN_KEYS_MAX {
+            // At a given revision the deleted keys still exist, and finding or counting them means
+            // reading every one of these deletes.
+            return Err(Error::TxnTooCostly.into());
+        }
+        let revision = view.resolve(request.revision)?;
+        let is_old = revision < view.horizon().revision;
+        let by_key = request.sort_target == SortTarget::Key;
+        let by_value = request.sort_target == SortTarget::Value;
+        let sorts = !by_key && (request.sort_order != SortOrder::None || request.has_filters());
+        let (given, mut passed, mut more) = (limit(request.limit), 0, request.count_only);
+        if !request.count_only {
+            if !is_old && (sorts || given == usize::MAX) {
+                self.check_count(view, interval)?;
+            }
+            let descending = by_key && request.sort_order == SortOrder::Descend;
+            self.scan(view, interval, revision, descending, &mut |item| {
+                let mut steps = if is_old { HISTORY_STEPS } else { 1 };
+                if passes(request, &item.latest) {
+                    passed += 1;
+                    more = passed > given;
+                    if by_value || !more && !request.keys_only {
+                        steps += value_steps(item.latest.value_len.into());
+                    }
+                }
+                Ok((steps, sorts || !more))
+            })?;
+        }
+        if is_old && more {
+            // Counting the keys at an older revision requires reading the changes since.
+            let (mut events, left) = (0, self.left);
+            view.events(Revision::first(revision + 1), &mut |_| {
+                events += 1;
+                Ok(events <= left)
+            })?;
+            self.take(events)?;
+        }
+        Ok(())
+    }
+
+    /// Subtracts the cost of a delete operation.
+    pub fn delete<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        request: &DeleteRangeRequest<'_>,
+    ) -> Result<(), Failure> {
+        match (interval(request.key, request.range_end), self.bound) {
+            (Some(interval), TxnBound::Reads) => {
+                self.deleted = self.deleted.saturating_add(view.count_at(interval, 0)?);
+                Ok(())
+            }
+            (Some(interval), TxnBound::ReadsAndDeletes) => {
+                self.check_count(view, interval)?;
+                self.scan(view, interval, 0, false, &mut |_| Ok((1, true)))
+            }
+            (None, _) | (_, TxnBound::Nothing) => Ok(()),
+        }
+    }
+
+    /// Visits the keys of a condition's interval until `visit` returns `false`.
+    pub fn compare<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        compare: &Compare<'_>,
+        visit: &mut dyn FnMut(&ScanItem<'_>) -> Result<bool, mvcc::Error>,
+    ) -> Result<(), Failure> {
+        let Some(interval) = interval(compare.key, compare.range_end) else {
+            return Ok(());
+        };
+        self.scan(view, interval, 0, false, &mut |item| {
+            let steps = match compare.target {
+                CompareTarget::Value(operand) => {
+                    1 + value_steps(operand.len().min(item.latest.value_len as usize) as u64)
+                }
+                _ => 1,
+            };
+            Ok((steps, visit(item)?))
+        })
+    }
+
+    /// Refuses an interval that has more keys than may be visited. The tree stores the number of
+    /// keys, so this check visits none of them.
+    fn check_count<T: TreeRead>(
+        &self,
+        view: &View<'_, T>,
+        interval: Interval<'_>,
+    ) -> Result<(), Failure> {
+        match view.count_at(interval, 0)? > self.left {
+            true => Err(Error::TxnTooCostly.into()),
+            false => Ok(()),
+        }
+    }
+
+    /// Visits the keys of an interval. `visit` returns the cost, and whether to continue.
+    fn scan<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        interval: Interval<'_>,
+        revision: i64,
+        descending: bool,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), Failure> {
+        let ReadLimit { left, entries, .. } = self;
+        let (mut is_exceeded, mut continues) = (false, true);
+        let rest = view.scan_part(interval, revision, descending, entries, &mut |item| {
+            let (steps, more) = visit(item)?;
+            is_exceeded = steps > *left;
+            *left = left.saturating_sub(steps);
+            continues = more;
+            Ok(more && !is_exceeded)
+        })?;
+        match is_exceeded || rest.is_some() && continues {
+            true => Err(Error::TxnTooCostly.into()),
+            false => Ok(()),
+        }
+    }
+}
+
+fn value_steps(bytes: u64) -> u64 {
+    VALUE_STEPS + bytes / VALUE_BYTES_PER_STEP
+}
+
+/// Returns the requested interval, if it is more than a single key.
+fn interval<'k>(key: &'k [u8], range_end: &'k [u8]) -> Option<Interval<'k>> {
+    let interval = Interval {
+        start: key,
+        end: interval_end(range_end),
+    };
+    (!range_end.is_empty() && !is_empty(interval)).then_some(interval)
+}

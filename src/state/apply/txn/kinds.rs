@@ -1,0 +1,50 @@
+//! Classifies transactions by their requests alone.
+
+use quoin_protocol::api::{RequestOp, TxnRequest};
+
+/// Returns whether a transaction only reads, so that it needs no log entry. A transaction with a
+/// nested one counts as a write, as in etcd.
+pub fn is_read_only(txn: &TxnRequest<'_>) -> bool {
+    ops(txn).all(|op| matches!(op, RequestOp::Range(_)))
+}
+
+/// Returns whether a read-only transaction may be served from this member's state without a
+/// barrier.
+///
+/// In etcd this also applies to a transaction with only compares; here such a transaction is
+/// linearizable.
+pub fn is_serializable(txn: &TxnRequest<'_>) -> bool {
+    let serializable = |op: &RequestOp<'_>| match op {
+        RequestOp::Range(range) => range.serializable,
+        _ => false,
+    };
+    ops(txn).next().is_some() && ops(txn).all(serializable)
+}
+
+fn ops<'t, 'r>(txn: &'t TxnRequest<'r>) -> impl Iterator<Item = &'t RequestOp<'r>> {
+    txn.success.iter().chain(&txn.failure)
+}
+
+/// Returns whether a transaction may access more than single keys; see `check_reads`.
+pub fn has_intervals(txn: &TxnRequest<'_>) -> bool {
+    let compares = txn
+        .compare
+        .iter()
+        .any(|compare| !compare.range_end.is_empty());
+    compares
+        || ops(txn).any(|op| match op {
+            RequestOp::Range(range) => !range.range_end.is_empty(),
+            RequestOp::DeleteRange(delete) => !delete.range_end.is_empty(),
+            RequestOp::Put(_) => false,
+            RequestOp::Txn(nested) => has_intervals(nested),
+        })
+}
+
+/// Returns whether a transaction may delete more than single keys.
+pub fn deletes_intervals(txn: &TxnRequest<'_>) -> bool {
+    ops(txn).any(|op| match op {
+        RequestOp::DeleteRange(delete) => !delete.range_end.is_empty(),
+        RequestOp::Txn(nested) => deletes_intervals(nested),
+        RequestOp::Range(_) | RequestOp::Put(_) => false,
+    })
+}

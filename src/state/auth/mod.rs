@@ -1,0 +1,32 @@
+//! Users, roles and permissions. docs/internals/decisions/access.md has the reasons for the design.
+//!
+//! - `state` and `records` are what the store contains, and `change` is how the log changes it.
+//! - `class` says what each request needs, and `rights` whether a user has that.
+//! - `stamp` is the note of that check, with which a write enters the log.
+//! - `calls` has the messages of etcd's Auth service.
+//! - `hash_text` is the form in which the hash of a password is stored.
+
+pub mod calls;
+mod change;
+mod class;
+#[cfg(test)]
+mod format_tests;
+#[doc(hidden)]
+pub mod fuzz;
+pub mod hash_text;
+mod key_set;
+pub mod records;
+mod rights;
+mod stamp;
+mod state;
+
+pub use change::Change;
+pub use class::{Class, Need, Subject};
+pub use key_set::KeySet;
+pub use records::{Permission, Role, User};
+pub use rights::{Rights, RightsCache};
+pub use stamp::Stamp;
+pub use state::AuthState;
+
+/// The name of the role that may do everything, and of the user who must have it.
+pub const ROOT: &str = "root";

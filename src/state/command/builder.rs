@@ -1,0 +1,224 @@
+//! Builds batches.
+
+use super::format::{
+    BATCH_HEADER, BOOT_AT, BatchId, COMMAND_HEADER, COUNT_AT, CommandKind, FRONT_AT, KIND_AT,
+    MAX_BODY, MEMBER_AT, MemberRun, SEQUENCE_AT, STAMP_HEADER, STAMPED, VERSION, WAITER_AT,
+};
+use bytes::Bytes;
+use quoin_protocol::api::Request;
+use quoin_protocol::wire;
+
+/// Collects the writes of one front into a batch.
+#[derive(Debug)]
+pub struct BatchBuilder {
+    run: MemberRun,
+    front: u16,
+    /// The sequence number of the batch being built.
+    pub(super) sequence: u64,
+    /// The limits of a batch. A command that is longer than `max_bytes` gets a batch of its own.
+    max_bytes: usize,
+    max_commands: u32,
+    /// Empty, or the header (with the count still missing) and the commands so far.
+    bytes: Vec<u8>,
+    count: u32,
+    longest_command: usize,
+    /// The capacity for the next batch: the size of the last one, but at most `max_bytes`.
+    reserve: usize,
+}
+
+/// A complete batch.
+#[derive(Debug, Clone)]
+pub struct EncodedBatch {
+    /// The id of the batch.
+    pub id: BatchId,
+    /// The number of commands.
+    pub count: u32,
+    /// The length of the longest command's body, in bytes.
+    pub longest_command: usize,
+    /// Whether a command may make a change that is far larger than itself. The builder does not
+    /// examine the commands, and sets this to `true`.
+    pub may_change_much: bool,
+    /// The encoded batch.
+    pub bytes: Bytes,
+}
+
+/// The command was not added, because the batch is full. Take the batch, then add the command
+/// again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BatchFull;
+
+/// Returns the bytes that a stamp adds to its command.
+pub fn stamped_bytes(stamp: &[u8]) -> usize {
+    match stamp.len() {
+        0 => 0,
+        len => STAMP_HEADER + len,
+    }
+}
+
+impl BatchBuilder {
+    /// Creates a builder for one front in one run of a member. A batch contains at most
+    /// `max_commands` commands, and at most `max_bytes` bytes unless it is a single command.
+    pub fn new(run: MemberRun, front: u16, max_bytes: usize, max_commands: u32) -> Self {
+        assert!(max_commands > 0, "a batch holds at least one command");
+        BatchBuilder {
+            run,
+            front,
+            sequence: 1,
+            max_bytes,
+            max_commands,
+            bytes: Vec::new(),
+            count: 0,
+            longest_command: 0,
+            reserve: BATCH_HEADER,
+        }
+    }
+
+    /// Adds a command.
+    ///
+    /// If the command does not fit in the batch, it is refused and nothing changes; an empty batch
+    /// accepts any valid command.
+    ///
+    /// # Panics
+    /// If the body is longer than [`MAX_BODY`]; fronts refuse such requests much earlier.
+    #[inline]
+    pub fn push(&mut self, waiter: u64, kind: CommandKind, body: &[u8]) -> Result<(), BatchFull> {
+        self.push_stamped(waiter, &[], kind, body)
+    }
+
+    /// Like [`BatchBuilder::push`], for a waiter and the stamp of its command, which may be empty.
+    #[inline]
+    pub fn push_stamped(
+        &mut self,
+        waiter: u64,
+        stamp: &[u8],
+        kind: CommandKind,
+        body: &[u8],
+    ) -> Result<(), BatchFull> {
+        self.push_header(waiter, stamp, kind, body.len())?;
+        self.bytes.extend_from_slice(body);
+        Ok(())
+    }
+
+    /// Adds a write as a command, like [`BatchBuilder::push`]. If the caller has no encoded `body`,
+    /// the request is encoded directly into the batch.
+    ///
+    /// # Panics
+    /// If the request is not a write, or if [`wire::body_bytes`] returns an error for it.
+    #[inline]
+    pub fn push_request(
+        &mut self,
+        waiter: u64,
+        request: &Request<'_>,
+        body: Option<&[u8]>,
+    ) -> Result<(), BatchFull> {
+        let kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
+        self.push_request_as(waiter, &[], kind, request, body)
+    }
+
+    /// Like [`BatchBuilder::push_request`], with a stamp and a choice of the kind of command.
+    #[inline]
+    pub fn push_request_as(
+        &mut self,
+        waiter: u64,
+        stamp: &[u8],
+        kind: CommandKind,
+        request: &Request<'_>,
+        body: Option<&[u8]>,
+    ) -> Result<(), BatchFull> {
+        debug_assert_eq!(kind.wire_kind(), Some(wire::request_kind(request)));
+        if let Some(body) = body {
+            return self.push_stamped(waiter, stamp, kind, body);
+        }
+        let body_bytes = wire::body_bytes(request).expect("the length was checked");
+        self.push_header(waiter, stamp, kind, body_bytes)?;
+        let start = self.bytes.len();
+        wire::write_body(request, &mut self.bytes);
+        // With a wrong length in the log, no member could apply this entry or any later one.
+        assert_eq!(self.bytes.len() - start, body_bytes, "measured as written");
+        Ok(())
+    }
+
+    /// Adds the header and the stamp of a command whose body follows.
+    #[inline]
+    fn push_header(
+        &mut self,
+        waiter: u64,
+        stamp: &[u8],
+        kind: CommandKind,
+        body_bytes: usize,
+    ) -> Result<(), BatchFull> {
+        let body_bytes = body_bytes + stamped_bytes(stamp);
+        assert!(body_bytes <= MAX_BODY, "a body of {body_bytes} bytes");
+        let grown = self.bytes.len() + COMMAND_HEADER + body_bytes;
+        if self.count == 0 {
+            self.begin(body_bytes);
+        } else if self.count == self.max_commands || grown > self.max_bytes {
+            return Err(BatchFull);
+        }
+        let mut header = [0; COMMAND_HEADER];
+        header[..KIND_AT].copy_from_slice(&(body_bytes as u32).to_le_bytes());
+        header[KIND_AT] = kind as u8 | if stamp.is_empty() { 0 } else { STAMPED };
+        header[WAITER_AT..].copy_from_slice(&waiter.to_le_bytes());
+        self.bytes.extend_from_slice(&header);
+        if !stamp.is_empty() {
+            let len = u16::try_from(stamp.len()).expect("the names of users are short");
+            self.bytes.extend(len.to_le_bytes());
+            self.bytes.extend_from_slice(stamp);
+        }
+        self.count += 1;
+        self.longest_command = self.longest_command.max(body_bytes);
+        Ok(())
+    }
+
+    /// Returns the sequence number of the batch being built.
+    #[inline]
+    pub fn sequence(&self) -> u64 {
+        self.sequence
+    }
+
+    /// Returns whether the batch contains no commands.
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    /// Returns the number of bytes so far, including headers.
+    pub fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Completes the batch and starts the next one; returns `None` if it is empty.
+    pub fn take(&mut self) -> Option<EncodedBatch> {
+        if self.count == 0 {
+            return None;
+        }
+        let mut bytes = std::mem::take(&mut self.bytes);
+        bytes[COUNT_AT..COUNT_AT + 4].copy_from_slice(&self.count.to_le_bytes());
+        self.reserve = bytes.len().min(self.max_bytes);
+        let built = EncodedBatch {
+            id: BatchId {
+                run: self.run,
+                front: self.front,
+                sequence: self.sequence,
+            },
+            count: self.count,
+            longest_command: std::mem::take(&mut self.longest_command),
+            may_change_much: true,
+            bytes: bytes.into(),
+        };
+        self.sequence += 1;
+        self.count = 0;
+        Some(built)
+    }
+
+    fn begin(&mut self, first_body: usize) {
+        let first = BATCH_HEADER + COMMAND_HEADER + first_body;
+        self.bytes.reserve_exact(self.reserve.max(first));
+        let mut header = [0; BATCH_HEADER];
+        header[0] = VERSION;
+        header[FRONT_AT..COUNT_AT].copy_from_slice(&self.front.to_le_bytes());
+        header[MEMBER_AT..BOOT_AT].copy_from_slice(&self.run.member.to_le_bytes());
+        header[BOOT_AT..SEQUENCE_AT].copy_from_slice(&self.run.boot.to_le_bytes());
+        header[SEQUENCE_AT..].copy_from_slice(&self.sequence.to_le_bytes());
+        self.bytes.extend_from_slice(&header);
+    }
+}

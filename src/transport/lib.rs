@@ -1,0 +1,25 @@
+//! Connections to a server, over TCP or a Unix socket, with or without TLS. The client library, the
+//! tools and the discovery of members all open theirs here.
+//!
+//! Reading order: an [`Endpoint`] says where to connect, and a [`Connector`] how to encrypt.
+//! [`BlockingStream`] and [`AsyncStream`] are the open connections. `grpc` makes calls on them,
+//! `tls` checks certificates for both ends, and `dns` finds servers.
+
+#![deny(unsafe_code)]
+
+mod asynchronous;
+mod blocking;
+mod connector;
+#[cfg(feature = "grpc")]
+pub mod dns;
+mod endpoint;
+#[cfg(feature = "grpc")]
+pub mod grpc;
+pub mod sync;
+#[cfg(feature = "tls")]
+pub mod tls;
+
+pub use asynchronous::AsyncStream;
+pub use blocking::{BlockingStream, connect_unix};
+pub use connector::{Connector, Encryption, Protocol, Session, Socket, TlsRefusal};
+pub use endpoint::{Endpoint, Location, split_endpoints, with_default_scheme};
