@@ -1,5 +1,5 @@
-//! Checks the project's structural rules: which module may use which, where time, randomness and
-//! I/O may enter, and how long a file may be.
+//! Checks the structural rules that Cargo and the compiler cannot: the direction within a crate, where
+//! time, randomness and I/O may enter, how long a file may be, and the names in the manual.
 
 mod docs;
 mod imports;
@@ -13,65 +13,48 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// External crates that only a few places may use: the crate, and the path prefixes where it is
-/// allowed.
-const QUARANTINED: &[(&str, &[&str])] = &[
-    ("glommio", &["src/runtime/async_io/"]),
-    (
-        "io_uring",
-        &["storage/src/disk/ring.rs", "src/runtime/async_io/ring.rs"],
-    ),
-    ("jsonwebtoken", &["src/auth/jwt/"]),
-    ("raft", &["src/consensus/"]),
+/// External crates that only a part of a crate may use: the external crate, the folder of ours, and
+/// the prefixes of the paths in it.
+const QUARANTINED: &[(&str, &str, &[&str])] = &[
+    ("io_uring", "storage/src/", &["disk/ring.rs"]),
+    ("jsonwebtoken", "src/node/", &["login/jwt/"]),
+    ("raft", "src/node/", &["consensus/"]),
+    ("glommio", "src/server/", &["runtime/async_io/"]),
+    ("io_uring", "src/server/", &["runtime/async_io/ring.rs"]),
+    ("h2", "src/server/", &["runtime/network/http2"]),
+    ("hyper", "src/server/", &["runtime/network/http"]),
     (
         "rustls",
+        "src/server/",
         &[
-            "src/tls/",
-            "src/runtime/tls/",
-            "src/runtime/network/tls/",
-            "src/runtime/peers/stream.rs",
+            "runtime/tls/",
+            "runtime/network/tls/",
+            "runtime/peers/stream.rs",
         ],
     ),
     (
-        "h2",
-        &["src/runtime/network/http2", "src/transport/grpc.rs"],
-    ),
-    ("hyper", &["src/runtime/network/http"]),
-    (
         "tokio",
+        "src/server/",
         &[
-            "src/client/",
-            "src/dns.rs",
-            "src/runtime/async_io/",
-            "src/transport/",
-            "src/runtime/machine/os.rs",
-            // The traits through which the HTTP/2 codec accesses a socket.
-            "src/runtime/network/http_io.rs",
+            "runtime/async_io/",
+            "runtime/machine/os.rs",
+            "runtime/network/http_io.rs",
         ],
     ),
 ];
 
 /// Folders whose code receives time, randomness and I/O as inputs.
 const PURE: &[&str] = &[
-    "src/api.rs",
-    "src/api/",
-    "src/rng.rs",
-    "src/wire/",
-    "src/etcd/",
-    "src/etcd_file/write/",
-    "src/propose/",
-    "src/consensus/",
-    "src/apply/",
-    "src/audit/",
-    "src/auth/",
-    "src/watch/",
-    "src/lease/",
-    "src/node/",
-    "storage/src/log/",
-    "storage/src/page/",
-    "storage/src/tree/",
-    "storage/src/mvcc/",
-    "storage/src/snapshot/",
+    "src/protocol",
+    "src/etcd",
+    "src/state",
+    "src/data/etcd_file/write",
+    "src/node",
+    "storage/src/log",
+    "storage/src/page",
+    "storage/src/tree",
+    "storage/src/mvcc",
+    "storage/src/snapshot",
 ];
 
 /// Names that must not occur in the folders above.
@@ -151,6 +134,16 @@ fn sources(folders: &[&str]) -> Vec<(String, String)> {
     found
 }
 
+/// Like [`sources`], without tests and comments.
+fn product_sources(folders: &[&str]) -> Vec<(String, String)> {
+    let product = sources(folders)
+        .into_iter()
+        .filter(|(name, _)| !is_test_file(name));
+    product
+        .map(|(name, text)| (name, product_code(&text)))
+        .collect()
+}
+
 /// Returns the text before the test module, without comment lines.
 fn product_code(text: &str) -> String {
     // Skip a module of tests that has a file of its own: it is only declared here, often at the
@@ -226,14 +219,9 @@ fn long_functions(code: &str, lines_max: usize) -> Vec<(String, usize)> {
 #[test]
 fn functions_fit_on_a_screen() {
     let mut wrong = Vec::new();
-    for (name, text) in sources(&["src", "storage/src", "bench/src", "tools/src"]) {
-        if !is_test_file(&name) {
-            let long = long_functions(&product_code(&text), FUNCTION_LINES_MAX);
-            wrong.extend(
-                long.iter()
-                    .map(|(f, lines)| format!("{name}: `{f}` has {lines} lines")),
-            );
-        }
+    for (name, code) in product_sources(&["src", "storage/src", "bench/src", "tools/src"]) {
+        let long = long_functions(&code, FUNCTION_LINES_MAX).into_iter();
+        wrong.extend(long.map(|(f, lines)| format!("{name}: `{f}` has {lines} lines")));
     }
     report(wrong);
 }
@@ -247,54 +235,25 @@ fn the_length_of_a_function_includes_its_signature() {
 
 #[test]
 fn there_are_no_import_cycles() {
-    for base in ["src", "storage/src", "bench/src", "tools/src"] {
-        let sources: Vec<(String, String)> = sources(&[base])
-            .into_iter()
-            .filter(|(name, _)| !is_test_file(name))
-            .map(|(name, text)| (name, product_code(&text)))
-            .collect();
-        let import_cycles = imports::import_cycles(base, &sources);
-        report(import_cycles.into_iter().flatten().collect());
-    }
-}
-
-/// Returns whether code includes a file from a folder `tests`.
-fn includes_from_tests(code: &str) -> bool {
-    let inclusions = ["path = ", "include!(", "include_str!(", "include_bytes!("];
-    let mut rests = inclusions
+    let roots = files(&root().join("src"), "toml");
+    let roots = roots
         .iter()
-        .flat_map(|start| code.split(start).skip(1));
-    rests.any(|rest| {
-        let inclusion = rest.split([';', ']']).next().unwrap_or(rest);
-        inclusion.contains("/tests/") || inclusion.contains("\"tests/")
-    })
-}
-
-/// Tests may include files of the load tool, but it must build without them.
-#[test]
-fn the_load_tool_includes_nothing_from_the_tests() {
-    let mut wrong = sources(&["bench"]);
-    wrong.retain(|(_, text)| includes_from_tests(text));
-    let advice = |(name, _)| format!("{name}: move what it includes from tests/ to bench/");
-    report(wrong.into_iter().map(advice).collect());
-}
-
-#[test]
-fn the_inclusion_check_sees_modules_and_macros() {
-    assert!(includes_from_tests(
-        "#[path = \"../../tests/a.rs\"]\nmod a;"
-    ));
-    assert!(includes_from_tests("include_str!(\n\"../../tests/a\"\n);"));
-    assert!(!includes_from_tests("include_str!(\"a\"); // ../tests/a"));
+        .filter_map(|manifest| manifest.parent()?.strip_prefix(root()).ok()?.to_str());
+    for base in roots.chain(["storage/src", "bench/src", "tools/src"]) {
+        let cycles = imports::import_cycles(base, &product_sources(&[base]));
+        report(cycles.into_iter().flatten().collect());
+    }
 }
 
 #[test]
 fn quarantined_crates_stay_in_their_folder() {
     let mut wrong = Vec::new();
-    for (name, text) in sources(&["src", "storage/src"]) {
-        let code = product_code(&text);
-        for (krate, homes) in QUARANTINED {
-            if names_crate(&code, krate) && !homes.iter().any(|home| name.starts_with(home)) {
+    for (krate, folder, homes) in QUARANTINED {
+        for (name, code) in product_sources(&[folder]) {
+            let is_home = homes
+                .iter()
+                .any(|home| name[folder.len()..].starts_with(home));
+            if names_crate(&code, krate) && !is_home {
                 wrong.push(format!("{name}: `{krate}` belongs in {homes:?}"));
             }
         }
@@ -312,11 +271,7 @@ fn the_crate_check_tells_a_crate_from_a_module() {
 #[test]
 fn pure_folders_take_time_chance_and_io_as_inputs() {
     let mut wrong = Vec::new();
-    for (name, text) in sources(&["src", "storage/src"]) {
-        if !PURE.iter().any(|p| name.starts_with(p)) || is_test_file(&name) {
-            continue;
-        }
-        let code = product_code(&text);
+    for (name, code) in product_sources(PURE) {
         wrong.extend(
             IMPURE
                 .iter()

@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_missing_file_is_found() {
-        let page = "See `wire/frame`, `src/api.rs`, `/health`, `src/no_such_file.rs` and \
+        let page = "See `protocol/wire/frame`, `src/protocol/api/mod.rs`, `/health`, `src/no_such_file.rs` and \
             `tools/compare --rows a/b`.";
         let missing = missing_paths(Path::new(ROOT), page);
         assert_eq!(missing, ["`src/no_such_file.rs` does not exist"]);
