@@ -12,7 +12,7 @@ use quoin_state::command::MemberRun;
 use quoin_state::command::{BatchId, EncodedBatch};
 use quoin_storage::mvcc::Revision;
 
-pub use quoin_state::apply::Outcome;
+pub use quoin_state::apply::{Outcome, OutcomeKind};
 
 pub use crate::consensus::{AppendRequest, LogEntry};
 pub use crate::propose::FrontId;

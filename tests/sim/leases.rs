@@ -4,7 +4,7 @@ use super::node::{Node, Settings, run};
 use super::rules::settings;
 use super::{MS, SECOND};
 use quoin_node::messages::{
-    FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, Outcome, ReplicaInput, ReplicaOutput,
+    FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, OutcomeKind, ReplicaInput, ReplicaOutput,
 };
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{
@@ -131,11 +131,11 @@ impl Harness {
                         let failed = replies
                             .list
                             .iter()
-                            .filter(|reply| matches!(reply.outcome, Outcome::Failed { .. }));
+                            .filter(|reply| matches!(reply.outcome.kind, OutcomeKind::Failed(_)));
                         self.failed += failed.count();
                         let refused = replies.list.iter().filter(|reply| {
                             let error = Error::NoSpace;
-                            matches!(reply.outcome, Outcome::Failed { error: e, .. } if e == error)
+                            matches!(reply.outcome.kind, OutcomeKind::Failed(e) if e == error)
                         });
                         let meta = self.node.replica.state_machine().meta();
                         if !is_raised(meta, AlarmKind::NoSpace) {

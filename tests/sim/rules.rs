@@ -7,7 +7,7 @@ use quoin_etcd::cluster::MemberRequest;
 use quoin_node::consensus::RaftMessage;
 use quoin_node::consensus::confchange::Membership;
 use quoin_node::messages::{
-    ClusterId, FrontId, FrontInput, LeaseRequests, Outcome, PeerBody, PeerMessage, RaftStatus,
+    ClusterId, FrontId, FrontInput, LeaseRequests, OutcomeKind, PeerBody, PeerMessage, RaftStatus,
     RefusedWrites, ReplicaInput, ReplicaOutput, Reply,
 };
 use quoin_node::propose::waiters::WaiterId;
@@ -101,7 +101,7 @@ fn replies(out: Vec<ReplicaOutput>) -> Vec<Reply> {
 
 fn refusals(replies: &[Reply], with: Error) -> usize {
     let refused =
-        |reply: &&Reply| matches!(reply.outcome, Outcome::Failed { error, .. } if error == with);
+        |reply: &&Reply| matches!(reply.outcome.kind, OutcomeKind::Failed(error) if error == with);
     replies.iter().filter(refused).count()
 }
 
@@ -186,8 +186,8 @@ fn answers_wait_for_the_disk() {
     let replies = replies(node.turn(0).expect("nothing fails"));
     let revisions: Vec<_> = replies
         .iter()
-        .map(|reply| match reply.outcome {
-            Outcome::NoResponse { revision } => (reply.waiter.0, revision),
+        .map(|reply| match reply.outcome.kind {
+            OutcomeKind::NoResponse => (reply.waiter.0, reply.outcome.revision),
             ref other => panic!("{other:?}"),
         })
         .collect();
@@ -204,7 +204,7 @@ fn what_arrives_before_the_first_turn_is_served() {
     assert!(
         replies
             .iter()
-            .all(|reply| matches!(reply.outcome, Outcome::NoResponse { .. })),
+            .all(|reply| matches!(reply.outcome.kind, OutcomeKind::NoResponse)),
         "{replies:?}"
     );
 }
@@ -257,7 +257,7 @@ fn a_log_that_is_behind_is_given_no_more_appends_and_the_writes_gather() {
     assert!(node.appends_waiting() <= LOG_QUEUE_REQUESTS);
     let answers = replies(settle(&mut node, 0));
     assert_eq!(answers.len() as u64, count);
-    let served = |reply: &Reply| matches!(reply.outcome, Outcome::NoResponse { .. });
+    let served = |reply: &Reply| matches!(reply.outcome.kind, OutcomeKind::NoResponse);
     assert!(answers.iter().all(served));
 }
 
@@ -472,8 +472,8 @@ fn forward_without_space(node: &mut Node, batch: ReplicaInput) -> Vec<(u64, Erro
     let refused = PeerBody::WritesRefused(RefusedWrites { id, error });
     node.send(peer_message(leader, refused));
     let replies = replies(settle(node, 0)).into_iter();
-    let errors = replies.map(|reply| match reply.outcome {
-        Outcome::Failed { error, .. } => (reply.waiter.0, error),
+    let errors = replies.map(|reply| match reply.outcome.kind {
+        OutcomeKind::Failed(error) => (reply.waiter.0, error),
         other => panic!("{other:?}"),
     });
     errors.collect()

@@ -7,7 +7,7 @@ use super::journal::{Command, Journal, OpState};
 use super::node::{FRONTS, Node, Settings, Stopped, run};
 use super::rules;
 use super::values::value;
-use quoin_node::messages::{FrontId, FrontInput, Outcome, ReplicaInput, ReplicaOutput, Reply};
+use quoin_node::messages::{FrontId, FrontInput, OutcomeKind, ReplicaInput, ReplicaOutput, Reply};
 use quoin_node::propose::waiters::Waiters;
 use quoin_node::replica::CheckpointConfig;
 use quoin_protocol::api::{
@@ -384,9 +384,10 @@ impl Simulation {
     fn reply(&mut self, front: usize, reply: Reply) {
         let number = self.fronts[front].waiters.take(reply.waiter);
         let number = number.expect("an answer to somebody who waits");
-        let (state, unchanged) = match reply.outcome {
-            Outcome::NoResponse { revision } => (OpState::Acked(revision), false),
-            Outcome::Done { revision, response } => {
+        let revision = reply.outcome.revision;
+        let (state, unchanged) = match reply.outcome.kind {
+            OutcomeKind::NoResponse => (OpState::Acked(revision), false),
+            OutcomeKind::Done(response) => {
                 let unchanged = match *response {
                     Response::DeleteRange(delete) => delete.deleted == 0,
                     Response::Txn(txn) => !txn.succeeded,
@@ -395,10 +396,8 @@ impl Simulation {
                 };
                 (OpState::Acked(revision), unchanged)
             }
-            Outcome::Failed { error, .. } if error.has_unknown_outcome() => {
-                (OpState::Unknown, false)
-            }
-            Outcome::Failed { .. } | Outcome::Denied { .. } => (OpState::Refused, false),
+            OutcomeKind::Failed(error) if error.has_unknown_outcome() => (OpState::Unknown, false),
+            OutcomeKind::Failed(_) | OutcomeKind::Denied(_) => (OpState::Refused, false),
         };
         self.update_trace(number as u64);
         self.journal.record_outcome(number, state, unchanged);

@@ -14,6 +14,7 @@ use crate::propose::waiters::WaiterId;
 use core::net::IpAddr;
 use quoin_protocol::api::{self, AuthError};
 use quoin_protocol::wire;
+use quoin_state::apply::Envelope;
 use quoin_state::apply::replicated_limits::AUTH_NAME_BYTES_MAX;
 use quoin_state::auth::calls::{self, AuthCall, Query};
 use quoin_state::auth::{Change, Stamp};
@@ -89,15 +90,15 @@ impl AuthCalls {
         if info.bytes > limits::REQUEST_BYTES_DEFAULT {
             return Err(api::Error::RequestTooLarge);
         }
-        let mut stamp = Vec::new();
-        info.stamp.inspect(|of| of.encode(&mut stamp));
+        let mut envelope = Vec::new();
+        info.envelope.encode(&mut envelope);
         if let Some(password) = password {
-            let purpose = Purpose::Change(change.clone(), stamp);
+            let purpose = Purpose::Change(change.clone(), envelope);
             return self.queue(client, pending, info, password, purpose);
         }
         let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
         let waiter = pending.add(client, Waiter::new(client, info), deadline_ns)?;
-        pending.propose_change(waiter, &stamp, change);
+        pending.propose_change(waiter, &envelope, change);
         Ok(())
     }
 
@@ -206,15 +207,15 @@ impl AuthCalls {
                     // The proposal may be lost, so it is repeated while a login waits.
                     if now_ns >= self.passwords.next_key_ns {
                         self.passwords.next_key_ns = now_ns + limits::DEADLINE_SCAN_MS * MS;
-                        let mut stamp = Vec::new();
-                        Stamp {
+                        let stamp = Stamp {
                             is_by_member: true,
                             unix_ms,
                             ..Stamp::default()
-                        }
-                        .encode(&mut stamp);
+                        };
+                        let mut envelope = Vec::new();
+                        Envelope::new(Some(stamp)).encode(&mut envelope);
                         let change = self.passwords.new_key(state);
-                        pending.propose_change(WaiterId::NONE, &stamp, &change);
+                        pending.propose_change(WaiterId::NONE, &envelope, &change);
                     }
                     self.passwords.current = Some(call);
                     return None;
@@ -260,7 +261,7 @@ fn finish(
     result: Result<String, Refusal>,
 ) {
     let (user, result) = match (call.purpose, result) {
-        (Purpose::Change(mut change, stamp), Ok(new)) if pending.is_waiting(call.waiter) => {
+        (Purpose::Change(mut change, envelope), Ok(new)) if pending.is_waiting(call.waiter) => {
             if let Change::AddUser {
                 hash: Some(hash), ..
             }
@@ -268,7 +269,7 @@ fn finish(
             {
                 *hash = new.into_bytes();
             }
-            return pending.propose_change(call.waiter, &stamp, &change);
+            return pending.propose_change(call.waiter, &envelope, &change);
         }
         (Purpose::Change(..), result) => (None, result),
         (Purpose::Login(user), result) => (Some(user), result),

@@ -16,6 +16,7 @@ use quoin_etcd::Method;
 use quoin_etcd::election::election_denial;
 use quoin_protocol::api::{self, WatchRequest};
 use quoin_protocol::wire::{Frame, Login};
+use quoin_state::apply::Envelope;
 use quoin_state::auth::calls::{AuthCall, Query};
 use quoin_state::auth::{Change, Class};
 use quoin_storage::mvcc::Meta;
@@ -48,7 +49,7 @@ impl Router {
             timeout_ms: frame.timeout_ms,
             body: Some(frame.body),
             caller: caller.as_ref(),
-            stamp: None,
+            envelope: Envelope::default(),
         };
         let served = match Operation::from_frame(frame) {
             Ok(operation) => self.serve(client, info, freshness, &operation, turn),
@@ -201,11 +202,8 @@ impl Router {
         let stamp = access.stamp(&clearance, info.caller, address, now_ns);
         // A token that nobody has verified must not count if authentication is enabled later.
         let caller = (info.caller).filter(|of| clearance.rights.is_some() || !of.has_token());
-        let info = RequestInfo {
-            stamp,
-            caller,
-            ..info
-        };
+        let mut info = RequestInfo { caller, ..info };
+        info.envelope.origin = stamp.into();
         observe(client, &info, operation);
         if admitted.is_ok() {
             client.audit_verdict(info.caller, operation, None);

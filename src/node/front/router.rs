@@ -30,7 +30,7 @@ use super::timings::Part;
 use super::turn::TurnContext;
 use super::watches::writer::{self as watch_writer, EventBuffers};
 use super::watches::{FrontWatches, WatchState};
-use crate::messages::{Outcome, ReplicaInput, Replies, Reply};
+use crate::messages::{OutcomeKind, ReplicaInput, Replies, Reply};
 use quoin_etcd::Method;
 use quoin_etcd::range_chunks::range_stream_error;
 use quoin_protocol::api::{self, Request};
@@ -373,27 +373,23 @@ impl Router {
         clients: &mut Clients,
         reader: &Reader,
     ) {
-        let revision = reply.outcome.revision();
+        let revision = reply.outcome.revision;
         let header = clients.shared.header_at(revision);
         let Some(waiter) = (self.pending).take(reply.waiter, &mut clients.shared.budgets) else {
             return;
         };
-        if let Outcome::Denied { error, .. } = reply.outcome {
-            clients.shared.access.counts.add_refusal(error);
+        let mut outcome = reply.outcome;
+        match outcome.kind {
+            OutcomeKind::Denied(error) => clients.shared.access.counts.add_refusal(error),
+            _ if waiter.no_space => outcome.kind = OutcomeKind::Failed(api::Error::NoSpace),
+            _ => {}
         }
-        let outcome = match waiter.no_space && !matches!(reply.outcome, Outcome::Denied { .. }) {
-            true => Outcome::Failed {
-                revision,
-                error: api::Error::NoSpace,
-            },
-            false => reply.outcome,
-        };
         if let Some(lock_workflow) = waiter.lock_workflow {
-            let event = match outcome {
-                Outcome::Done { response, .. } => LockEvent::Done(revision, *response),
-                Outcome::Failed { error, .. } => LockEvent::Failed(error),
-                Outcome::Denied { error, .. } => LockEvent::Denied(error),
-                Outcome::NoResponse { .. } => {
+            let event = match outcome.kind {
+                OutcomeKind::Done(response) => LockEvent::Done(revision, *response),
+                OutcomeKind::Failed(error) => LockEvent::Failed(error),
+                OutcomeKind::Denied(error) => LockEvent::Denied(error),
+                OutcomeKind::NoResponse => {
                     LockEvent::Done(revision, api::Response::Put(Default::default()))
                 }
             };
@@ -404,20 +400,20 @@ impl Router {
         };
         let request = waiter.request;
         waiter.time_write(&outcome, replies, client.shared);
-        client.count_answer(request, |client| match outcome {
-            Outcome::Done { response, .. } if !response_size::fits(client, &response) => {
+        client.count_answer(request, |client| match outcome.kind {
+            OutcomeKind::Done(response) if !response_size::fits(client, &response) => {
                 client.refuse(request, api::Error::ResponseTooLarge);
             }
-            Outcome::NoResponse { .. } => {
+            OutcomeKind::NoResponse => {
                 client.write(|connection| respond::put(connection, &header, request));
             }
-            Outcome::Done { response, .. } => client.write(|connection| {
+            OutcomeKind::Done(response) => client.write(|connection| {
                 respond::response(connection, &header, &response, request);
             }),
-            Outcome::Failed { error, .. } => {
+            OutcomeKind::Failed(error) => {
                 client.write(|connection| respond::refusal(connection, &header, error, request));
             }
-            Outcome::Denied { error, .. } => {
+            OutcomeKind::Denied(error) => {
                 // If the token has ended meanwhile, say that: more clients log in again after this error.
                 let caller = waiter.caller.as_ref();
                 let (access, now_ns) = (&mut client.shared.access, client.shared.now_ns);

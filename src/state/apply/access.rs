@@ -4,7 +4,8 @@
 //! have lost a right, and a lease may have got keys. Everything else about permissions stays out of the
 //! log, so that a later release can correct it.
 
-use super::command::{Action, Origin};
+use super::command::Action;
+use super::envelope::Origin;
 use super::failure::Failure;
 use crate::auth::{AuthState, Need, RightsCache, Subject};
 use quoin_protocol::api::{AuthError, Request};

@@ -1,7 +1,8 @@
 //! Passes the commands that are applied on to the audit log.
 
-use super::command::{Action, Command, Origin};
-use super::outcome::Outcome;
+use super::command::{Action, Command};
+use super::envelope::Origin;
+use super::outcome::{Outcome, OutcomeKind};
 use crate::audit::{Author, ChangeRecorder};
 use quoin_storage::mvcc::{Error, Meta};
 use quoin_storage::tree::TreeRead;
@@ -15,7 +16,7 @@ pub(super) fn record<W>(
     command: &Command<'_, W>,
     outcome: Option<&Outcome>,
 ) -> Result<(), Error> {
-    let author = &match command.origin {
+    let author = &match command.envelope.origin {
         Origin::Unstamped => Author::default(),
         Origin::Replica => Author {
             is_automatic: true,
@@ -28,19 +29,19 @@ pub(super) fn record<W>(
             is_automatic: stamp.is_by_member,
         },
     };
-    match (&command.action, outcome) {
+    match (&command.action, outcome.map(|outcome| &outcome.kind)) {
         (Action::Auth(_), None) => {}
-        (Action::Auth(change), Some(Outcome::Denied { error, .. })) => {
+        (Action::Auth(change), Some(OutcomeKind::Denied(error))) => {
             recorder.users(author, change, Some(*error))
         }
         (Action::Auth(change), Some(_)) => recorder.users(author, change, None),
-        (Action::Store(request, _), Some(Outcome::Denied { error, .. })) => {
+        (Action::Store(request, _), Some(OutcomeKind::Denied(error))) => {
             recorder.refused(author, request, *error)
         }
         (Action::Store(request, _), outcome) => {
             // A command may have changed keys although it has failed, if only its response is too large.
             recorder.keys(tree, meta, author, request)?;
-            if matches!(outcome, Some(Outcome::Done { .. })) {
+            if matches!(outcome, Some(OutcomeKind::Done(_))) {
                 recorder.succeeded(tree, author, request)?;
             }
         }

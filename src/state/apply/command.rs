@@ -1,9 +1,9 @@
 //! A command of the log, decoded.
 
-use super::{LargeChange, large_changes, validate};
-use crate::auth::{Change, Stamp};
+use super::{Envelope, LargeChange, large_changes, validate};
+use crate::auth::Change;
 use crate::command;
-use crate::command::{BatchId, CommandKind, INTERNAL_FRONT, TxnBound};
+use crate::command::{CommandKind, TxnBound};
 use quoin_protocol::api::Request;
 use quoin_protocol::wire::Malformed;
 
@@ -14,8 +14,8 @@ pub struct Command<'e, W> {
     pub waiter: W,
     /// What the command does.
     pub action: Action<'e>,
-    /// Who has asked for it.
-    pub origin: Origin<'e>,
+    /// What it carries beside that.
+    pub envelope: Envelope<'e>,
 }
 
 /// What a command does.
@@ -59,30 +59,5 @@ impl<'e> Action<'e> {
     /// Returns the changes of keys that may be far larger than the command.
     pub fn large_changes(&self) -> Vec<LargeChange<'_>> {
         self.request().map(large_changes).unwrap_or_default()
-    }
-}
-
-/// Who has asked for a command.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Origin<'e> {
-    /// The replica of a member, for example to let a lease expire.
-    Replica,
-    /// A front that had neither permissions to check nor an audit log.
-    Unstamped,
-    /// A front, for this client.
-    Stamped(Stamp<'e>),
-}
-
-impl<'e> Origin<'e> {
-    /// Decodes the origin of a command in the batch with this id.
-    #[inline]
-    pub fn decode(batch: BatchId, command: &command::Command<'e>) -> Result<Origin<'e>, Malformed> {
-        match command.stamp {
-            [] if batch.front == INTERNAL_FRONT => Ok(Origin::Replica),
-            [] => Ok(Origin::Unstamped),
-            stamp => Stamp::decode(stamp)
-                .map(Origin::Stamped)
-                .ok_or(Malformed::BadValue("stamp")),
-        }
     }
 }

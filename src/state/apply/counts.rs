@@ -1,6 +1,6 @@
 //! Counters of applied commands, by kind.
 
-use super::outcome::Outcome;
+use super::outcome::{Outcome, OutcomeKind};
 use quoin_protocol::api::{Request, Response};
 
 /// The number of bounds in the histogram of TTLs. The last is 97 days, as in etcd.
@@ -36,14 +36,14 @@ impl Counts {
     /// Counts an applied command.
     #[inline]
     pub fn record(&mut self, request: &Request<'_>, outcome: &Outcome) {
-        match (request, outcome) {
-            (_, Outcome::Failed { .. } | Outcome::Denied { .. }) => {}
+        match (request, &outcome.kind) {
+            (_, OutcomeKind::Failed(_) | OutcomeKind::Denied(_)) => {}
             (Request::Put(put), _) => {
                 self.puts += 1;
                 self.put_bytes += (put.key.len() + put.value.len()) as u64;
             }
             (Request::DeleteRange(_), _) => self.deletes += 1,
-            (Request::Txn(_), Outcome::Done { response, .. }) => self.record_response(response),
+            (Request::Txn(_), OutcomeKind::Done(response)) => self.record_response(response),
             (Request::LeaseGrant(grant), _) => self.record_grant(grant.ttl.max(1).unsigned_abs()),
             (Request::LeaseRevoke(_), _) => self.leases_revoked += 1,
             (Request::LeaseExpire(expire), _) => {

@@ -1,7 +1,7 @@
 //! Executes commands of the log. `run` lists all of them.
 
 use super::failure::Failure;
-use super::outcome::Outcome;
+use super::outcome::{Outcome, OutcomeKind};
 use super::progress::{CommandProgress, CommandStatus};
 use super::response_limit::ResponseLimit;
 use super::txn::{ReadLimit, write_txn};
@@ -46,8 +46,7 @@ pub fn execute<T: TreeWrite>(
             // if one has a full disk.
             let allowed = validate::replicated(request).and_then(|()| alarm::check(meta, request));
             if let Err(error) = allowed {
-                let revision = meta.revision;
-                return Ok(Some(Outcome::Failed { revision, error }));
+                return Ok(Some(OutcomeKind::Failed(error).at(meta.revision)));
             }
             let large = budget.saturating_sub(limits::RESPONSE_BYTES_KEPT);
             let small = (*budget).min(limits::RESPONSE_BYTES_SMALL);
@@ -62,26 +61,23 @@ pub fn execute<T: TreeWrite>(
     let (revision, compacted) = (meta.revision, meta.compacted);
     let done = run(tree, meta, request, reads, &mut progress, steps);
     check_revisions(request, revision, compacted, meta);
-    let revision = meta.revision;
-    Ok(Some(match done {
+    let kind = match done {
         Ok(CommandStatus::Paused) => {
             *unfinished = Some(progress);
             return Ok(None);
         }
-        Ok(CommandStatus::NoResponse) => Outcome::NoResponse { revision },
+        Ok(CommandStatus::NoResponse) => OutcomeKind::NoResponse,
         Ok(CommandStatus::Responded(response)) => match progress.response_limit.finish() {
             Ok(used) => {
                 *budget -= used;
-                let response = Box::new(response);
-                Outcome::Done { revision, response }
+                OutcomeKind::Done(Box::new(response))
             }
-            Err(error) => Outcome::Failed { revision, error },
+            Err(error) => OutcomeKind::Failed(error),
         },
-        Err(Failure::Refused(error)) if error != Error::NoSpace => {
-            Outcome::Failed { revision, error }
-        }
+        Err(Failure::Refused(error)) if error != Error::NoSpace => OutcomeKind::Failed(error),
         Err(failure) => return Err(failure),
-    }))
+    };
+    Ok(Some(kind.at(meta.revision)))
 }
 
 /// Checks how a command has moved the store from its earlier revision and compacted revision.

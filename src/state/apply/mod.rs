@@ -16,6 +16,7 @@ mod compaction_hash;
 mod counts;
 mod damage;
 mod delete_range;
+mod envelope;
 pub mod execute;
 mod failure;
 mod history_hash;
@@ -42,17 +43,18 @@ pub mod validate;
 mod tests;
 
 pub use alarm::{alarms, is_raised};
-pub use command::{Action, Command, Origin};
+pub use command::{Action, Command};
 pub use compaction_hash::CompactionHash;
 pub use counts::Counts;
 pub use damage::Damage;
+pub use envelope::{Envelope, Origin};
 pub use execute::execute;
 pub use failure::Failure;
 pub use history_hash::{HistoryHash, hashed_change};
 pub use lease::LeaseChange;
 pub use lease_reader::LeaseReader;
 pub use member::{RosterChange, member_record, roster_record, version_floor};
-pub use outcome::Outcome;
+pub use outcome::{Outcome, OutcomeKind};
 pub use progress::{CommandProgress, RemainingKeys};
 pub use range::{PairSize, RangeReader, RangeWalk, StopReason, key_only, range};
 pub use restore::{

@@ -1,48 +1,43 @@
 //! The result of a command.
+//!
+//! The types of responses belong to the client library, and never get another field. So whatever the
+//! state machine has to tell a front about a write goes into the [`Outcome`]. Only this file
+//! constructs one: the code between the two passes it on whole.
 
 use quoin_protocol::api::{AuthError, Error, Response};
 
-/// The result of a command.
+/// The result of a command; see the module.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Outcome {
-    /// Success without a response: a put that did not request the previous pair, or a command of
-    /// the leader.
-    NoResponse {
-        /// The store's revision after the command.
-        revision: i64,
-    },
-    /// Any other success.
-    Done {
-        /// The store's revision after the command.
-        revision: i64,
-        /// The response.
-        response: Box<Response>,
-    },
-    /// The command was refused. One exception: with [`Error::ResponseTooLarge`] it was applied, and
-    /// only the response is missing.
-    Failed {
-        /// The store's revision after the command.
-        revision: i64,
-        /// The reason.
-        error: Error,
-    },
-    /// The command was refused for its user, or a change of users or roles was refused.
-    Denied {
-        /// The store's revision.
-        revision: i64,
-        /// The reason.
-        error: AuthError,
-    },
+#[non_exhaustive]
+pub struct Outcome {
+    /// The store's revision after the command.
+    pub revision: i64,
+    /// How the command has ended.
+    pub kind: OutcomeKind,
 }
 
-impl Outcome {
-    /// Returns the store's revision after the command.
-    pub fn revision(&self) -> i64 {
-        match self {
-            Outcome::NoResponse { revision }
-            | Outcome::Done { revision, .. }
-            | Outcome::Failed { revision, .. }
-            | Outcome::Denied { revision, .. } => *revision,
+/// How a command has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum OutcomeKind {
+    /// Success without a response: a put that did not request the previous pair, or a command of
+    /// the leader.
+    NoResponse,
+    /// Any other success.
+    Done(Box<Response>),
+    /// The command was refused. One exception: with [`Error::ResponseTooLarge`] it was applied, and
+    /// only the response is missing.
+    Failed(Error),
+    /// The command was refused for its user, or a change of users or roles was refused.
+    Denied(AuthError),
+}
+
+impl OutcomeKind {
+    /// Returns the outcome of a command that has left the store at this revision.
+    #[inline]
+    pub fn at(self, revision: i64) -> Outcome {
+        Outcome {
+            revision,
+            kind: self,
         }
     }
 }

@@ -10,7 +10,7 @@ use super::execute::execute;
 use super::failure::Failure;
 use super::lease::{LeaseChange, append_changes, append_failures};
 use super::member::{self, RosterChange};
-use super::outcome::Outcome;
+use super::outcome::{Outcome, OutcomeKind};
 use super::progress::{CommandProgress, RemainingKeys};
 use super::space_estimate::{LargeChange, SpaceEstimate};
 use super::store::{Store, StoreTxn};
@@ -159,7 +159,7 @@ impl<W: Copy> OpenTxn<W> {
     /// Completes the next command, which has met damage.
     fn fail(&mut self, command: &Command<'_, W>) {
         let (revision, error) = (self.meta.revision, Error::Corrupt);
-        (self.outcomes).push((command.waiter, Outcome::Failed { revision, error }));
+        (self.outcomes).push((command.waiter, OutcomeKind::Failed(error).at(revision)));
         if let Some(request) = command.action.request() {
             append_failures(request, &mut self.lease_changes);
         }
@@ -171,7 +171,10 @@ impl<W: Copy> OpenTxn<W> {
     fn complete(&mut self, command: &Command<'_, W>, outcome: Outcome) {
         let mut waits = false;
         if let Action::Store(request, _) = &command.action {
-            if !matches!(outcome, Outcome::Failed { .. } | Outcome::Denied { .. }) {
+            if !matches!(
+                outcome.kind,
+                OutcomeKind::Failed(_) | OutcomeKind::Denied(_)
+            ) {
                 append_changes(request, self.command().index, &mut self.lease_changes);
             }
             waits = waits_for_purge(request, &outcome) && self.meta.purge_pending();
@@ -480,7 +483,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         let purged = self.purge(events).map_err(Failure::from);
         if purged.as_ref().is_err_and(Failure::is_damage) {
             let (revision, error) = (before.revision, Error::Corrupt);
-            let failed = |(waiter, _)| (waiter, Outcome::Failed { revision, error });
+            let failed = |(waiter, _)| (waiter, OutcomeKind::Failed(error).at(revision));
             outcomes.extend(self.purging.drain(..).map(failed));
         }
         // Each member purges at its own pace, so a purge must leave the replicated position alone.
@@ -537,12 +540,12 @@ fn run_command<W>(
         if let Some(recorder) = &mut recorder {
             recorder.begin(tree, meta, action.request())?;
         }
-        refusal = access::refusal(tree, meta, rights, action, &command.origin)?;
+        refusal = access::refusal(tree, meta, rights, action, &command.envelope.origin)?;
     }
     let revision = meta.revision;
     let outcome = match (action, refusal) {
         _ if *steps == 0 => None,
-        (_, Some(error)) => Some(Outcome::Denied { revision, error }),
+        (_, Some(error)) => Some(OutcomeKind::Denied(error).at(revision)),
         (Action::Auth(change), None) => Some(change_users(tree, meta, change)?),
         (Action::Store(request, bound), None) => {
             execute(tree, meta, request, *bound, budget, unfinished, steps)?
@@ -612,5 +615,5 @@ fn may_fail<W>(entries: &[Entry<'_, W>], id: CommandId) -> bool {
 
 fn waits_for_purge(request: &Request<'_>, outcome: &Outcome) -> bool {
     let physical = matches!(request, Request::Compact(compact) if compact.physical);
-    physical && matches!(outcome, Outcome::Done { .. })
+    physical && matches!(outcome.kind, OutcomeKind::Done(_))
 }

@@ -1,7 +1,7 @@
 //! Executes changes of users and roles. Refusals are checked in the order in which etcd checks them.
 
 use super::failure::Failure;
-use super::outcome::Outcome;
+use super::outcome::{Outcome, OutcomeKind};
 use super::replicated_limits::{AUTH_BYTES_MAX, AUTH_NAME_BYTES_MAX};
 use crate::auth::records::{self, Record};
 use crate::auth::{AuthState, Change, Permission, ROOT, Role, User};
@@ -31,11 +31,11 @@ pub fn change_users<T: TreeWrite>(
                 editor.state, before,
                 "{change:?} was refused after it had written"
             );
-            return Ok(Outcome::Denied { revision, error });
+            return Ok(OutcomeKind::Denied(error).at(revision));
         }
         Err(Stop::Failed(error)) => return Err(error.into()),
     }
-    Ok(Outcome::NoResponse { revision })
+    Ok(OutcomeKind::NoResponse.at(revision))
 }
 
 /// Why a change has not been made.

@@ -6,7 +6,7 @@ use super::order::Front;
 use super::{MS, SECOND};
 use crate::values::{value, writer_of};
 use quoin_node::messages::{
-    FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, ReplicaInput, Reply,
+    FrontId, FrontInput, LeaseRequests, LeaseTtlRequest, OutcomeKind, ReplicaInput, Reply,
 };
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{
@@ -361,28 +361,27 @@ impl Clients {
     }
 
     fn reply(&mut self, reply: Reply) {
-        use quoin_node::messages::Outcome as Reported;
         if reply.waiter.0 == NOBODY {
-            if let Reported::Failed { error, .. } = reply.outcome {
+            if let OutcomeKind::Failed(error) = reply.outcome.kind {
                 self.errors.push(error);
             }
             return;
         }
         let number = reply.waiter.0 as usize;
-        let done = |revision, changed| Outcome::Done {
-            revision,
+        let done = |changed| Outcome::Done {
+            revision: reply.outcome.revision,
             changed,
             found: None,
         };
-        let outcome = match reply.outcome {
-            Reported::NoResponse { revision } => done(revision, true),
-            Reported::Done { revision, response } => match *response {
-                Response::DeleteRange(delete) => done(revision, delete.deleted > 0),
-                Response::Txn(txn) => done(revision, txn.succeeded),
+        let outcome = match reply.outcome.kind {
+            OutcomeKind::NoResponse => done(true),
+            OutcomeKind::Done(response) => match *response {
+                Response::DeleteRange(delete) => done(delete.deleted > 0),
+                Response::Txn(txn) => done(txn.succeeded),
                 other => panic!("nobody has asked for {other:?}"),
             },
-            Reported::Failed { error, .. } if error.has_unknown_outcome() => Outcome::Unknown,
-            Reported::Failed { .. } | Reported::Denied { .. } => Outcome::Refused,
+            OutcomeKind::Failed(error) if error.has_unknown_outcome() => Outcome::Unknown,
+            OutcomeKind::Failed(_) | OutcomeKind::Denied(_) => Outcome::Refused,
         };
         self.end(number, outcome);
     }

@@ -24,7 +24,7 @@ const KEY: u64 = 2;
 pub enum Purpose {
     /// A login of this user.
     Login(String),
-    /// This change, which is proposed with this stamp when it has the hash.
+    /// This change, which is proposed with this envelope when it has the hash.
     Change(Change, Vec<u8>),
 }
 

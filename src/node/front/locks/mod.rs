@@ -27,9 +27,9 @@ use quoin_protocol::api::{
     self, Header, OwnedKeyValue, RangeResponse, Request, Response, WatchCreate,
 };
 use quoin_protocol::wire::{self, Kind};
-use quoin_state::apply::{self, Failure, validate};
+use quoin_state::apply::{self, Envelope, Failure, validate};
 use quoin_state::audit::Call;
-use quoin_state::auth::{Class, Stamp};
+use quoin_state::auth::Class;
 use quoin_state::command::CommandKind;
 use quoin_state::limits;
 use quoin_storage::tree::Reader;
@@ -396,7 +396,8 @@ fn send_store_op(
         true => (shared.access).own_stamp(&user, lock_workflow.address, shared.now_ns),
         false => (shared.access).stamp(&clearance, caller, lock_workflow.address, shared.now_ns),
     };
-    if body.len() + stamp.map_or(0, Stamp::command_bytes) > limits::COMMAND_BYTES_MAX {
+    let envelope = &Envelope::new(stamp);
+    if body.len() + envelope.command_bytes() > limits::COMMAND_BYTES_MAX {
         return Err(api::Error::RequestTooLarge.into());
     }
     let command = CommandKind::from_wire(kind);
@@ -425,8 +426,8 @@ fn send_store_op(
     let held = lock_workflow.bytes;
     let waiter = (context.pending).insert(&mut shared.budgets, waiter, held, deadline_ns)?;
     match command {
-        Some(_) if fits => (context.pending).propose(waiter, stamp, &request, Some(&body)),
-        Some(_) => quota.raise_alarm(context.pending, waiter, stamp),
+        Some(_) if fits => (context.pending).propose(waiter, envelope, &request, Some(&body)),
+        Some(_) => quota.raise_alarm(context.pending, waiter, envelope),
         None => context
             .pending
             .hold_read(HeldRead::new(waiter, HeldKind::Keys(kind), body)),

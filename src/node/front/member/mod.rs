@@ -14,13 +14,12 @@ use crate::cluster::roster::Roster;
 use crate::messages::{FrontId, RaftStatus};
 use crate::peer::cluster_version::USERS;
 use crate::propose::waiters::WaiterId;
-use quoin_etcd::Member;
 use quoin_etcd::http::MemberMetrics;
 use quoin_etcd::maintenance::{self, MemberContext};
-use quoin_etcd::{Code, MemberStatus, Method, Status};
+use quoin_etcd::{Code, Member, MemberStatus, Method, Status};
 use quoin_protocol::api::{AlarmKind, PublishMemberRequest, Request};
 use quoin_protocol::wire::{self, Kind};
-use quoin_state::apply::{Failure, alarms, is_raised, member_record};
+use quoin_state::apply::{Envelope, Failure, alarms, is_raised, member_record};
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
 use quoin_storage::mvcc::{Horizon, Meta, View};
@@ -238,7 +237,7 @@ impl MemberState {
                 record: &record,
             });
             // If the command is lost, the next call of this function proposes it again.
-            pending.propose(WaiterId::NONE, None, &request, None);
+            pending.propose(WaiterId::NONE, &Envelope::default(), &request, None);
         }
     }
 

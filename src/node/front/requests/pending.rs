@@ -8,13 +8,13 @@ use crate::front::connections::clients::{Client, Clients, Shared};
 use crate::front::fair_queue::FairQueue;
 use crate::front::ids::{ConnectionId, LockWorkflowId};
 use crate::front::timings::add_write;
-use crate::messages::{FrontId, Outcome, Replies, Reply};
+use crate::messages::{FrontId, Outcome, OutcomeKind, Replies, Reply};
 use crate::propose::waiters::{WaiterId, Waiters};
 use quoin_etcd::Method;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{self, Kind};
-use quoin_state::apply::large_changes;
-use quoin_state::auth::{Change, Stamp};
+use quoin_state::apply::{Envelope, large_changes};
+use quoin_state::auth::Change;
 use quoin_state::command::MemberRun;
 use quoin_state::command::{BatchBuilder, BatchFull, CommandKind, EncodedBatch};
 use quoin_state::limits;
@@ -34,8 +34,8 @@ pub struct RequestInfo<'a> {
     pub body: Option<&'a [u8]>,
     /// Who has sent the request, if anyone has said so.
     pub caller: Option<&'a Rc<Caller>>,
-    /// The stamp for a write, once the request has been admitted, if it needs one.
-    pub stamp: Option<Stamp<'a>>,
+    /// What a write takes to the log. Its origin is set when the request is admitted.
+    pub envelope: Envelope<'a>,
 }
 
 impl<'a> RequestInfo<'a> {
@@ -47,7 +47,7 @@ impl<'a> RequestInfo<'a> {
             timeout_ms: 0,
             body: None,
             caller,
-            stamp: None,
+            envelope: Envelope::default(),
         }
     }
 
@@ -164,10 +164,10 @@ impl Waiter {
         {
             add_write(timing, self.since_ns, batch, replies.applied_ns);
         }
-        timing.error = match outcome {
-            Outcome::Failed { error, .. } => Some(error.message()),
-            Outcome::Denied { error, .. } => Some(error.message()),
-            Outcome::Done { .. } | Outcome::NoResponse { .. } => None,
+        timing.error = match &outcome.kind {
+            OutcomeKind::Failed(error) => Some(error.message()),
+            OutcomeKind::Denied(error) => Some(error.message()),
+            OutcomeKind::Done(_) | OutcomeKind::NoResponse => None,
         };
     }
 
@@ -228,8 +228,8 @@ pub struct Pending {
     pub front: FrontId,
     waiters: Waiters<Waiter>,
     batch: BatchBuilder,
-    /// A buffer for the stamp of a command.
-    stamp: Vec<u8>,
+    /// A buffer for the envelope of a command.
+    envelope: Vec<u8>,
     /// See [`EncodedBatch::may_change_much`].
     may_change_much: bool,
     full_batches: VecDeque<EncodedBatch>,
@@ -272,7 +272,7 @@ impl Pending {
                 limits::BATCH_BYTES_MAX,
                 limits::BATCH_COMMANDS_MAX as u32,
             ),
-            stamp: Vec::new(),
+            envelope: Vec::new(),
             may_change_much: false,
             full_batches: VecDeque::new(),
             full_bytes: 0,
@@ -453,35 +453,35 @@ impl Pending {
     pub fn propose(
         &mut self,
         waiter: WaiterId,
-        stamp: Option<Stamp<'_>>,
+        envelope: &Envelope<'_>,
         request: &Request<'_>,
         body: Option<&[u8]>,
     ) {
         let kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
-        self.propose_as(waiter, stamp, kind, request, body);
+        self.propose_as(waiter, envelope, kind, request, body);
     }
 
     /// Like [`Pending::propose`], for a request that has several kinds of commands.
     pub fn propose_as(
         &mut self,
         waiter: WaiterId,
-        stamp: Option<Stamp<'_>>,
+        envelope: &Envelope<'_>,
         kind: CommandKind,
         request: &Request<'_>,
         body: Option<&[u8]>,
     ) {
-        let mut encoded = std::mem::take(&mut self.stamp);
+        let mut encoded = std::mem::take(&mut self.envelope);
         encoded.clear();
-        stamp.inspect(|stamp| stamp.encode(&mut encoded));
+        envelope.encode(&mut encoded);
         self.push(|batch| batch.push_request_as(waiter.0, &encoded, kind, request, body));
-        self.stamp = encoded;
+        self.envelope = encoded;
         self.may_change_much |= !large_changes(request).is_empty();
     }
 
-    /// Adds a change of users or roles to the batch of this turn, with its encoded stamp.
-    pub fn propose_change(&mut self, waiter: WaiterId, stamp: &[u8], change: &Change) {
+    /// Adds a change of users or roles to the batch of this turn, with its encoded envelope.
+    pub fn propose_change(&mut self, waiter: WaiterId, envelope: &[u8], change: &Change) {
         let body = change.encode();
-        self.push(|batch| batch.push_stamped(waiter.0, stamp, CommandKind::Auth, &body));
+        self.push(|batch| batch.push_stamped(waiter.0, envelope, CommandKind::Auth, &body));
     }
 
     #[inline]

@@ -9,8 +9,8 @@ use super::pending::Pending;
 use crate::front::config::FrontConfig;
 use crate::propose::waiters::WaiterId;
 use quoin_protocol::api::{self, AlarmAction, AlarmKind, AlarmRequest, Request};
+use quoin_state::apply::Envelope;
 use quoin_state::apply::is_raised;
-use quoin_state::auth::Stamp;
 use quoin_state::limits;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::Reader;
@@ -72,13 +72,13 @@ impl Quota {
         }
     }
 
-    /// Proposes to raise the alarm, in place of the write with this waiter and stamp.
-    pub fn raise_alarm(&self, pending: &mut Pending, waiter: WaiterId, stamp: Option<Stamp<'_>>) {
+    /// Proposes to raise the alarm, in place of the write with this waiter and envelope.
+    pub fn raise_alarm(&self, pending: &mut Pending, waiter: WaiterId, envelope: &Envelope<'_>) {
         let request = Request::Alarm(AlarmRequest {
             action: AlarmAction::Activate,
             member_id: self.member_id,
             alarm: Some(AlarmKind::NoSpace),
         });
-        pending.propose(waiter, stamp, &request, None);
+        pending.propose(waiter, envelope, &request, None);
     }
 }

@@ -13,7 +13,6 @@ use quoin_etcd::Member;
 use quoin_protocol::api::{self, LeaseGrantRequest, Request, TxnRequest};
 use quoin_protocol::wire;
 use quoin_state::apply::{self, Failure, validate};
-use quoin_state::auth::Stamp;
 use quoin_state::command::CommandKind;
 use quoin_state::limits;
 use quoin_state::rng::Rng;
@@ -92,7 +91,7 @@ impl Writes {
         if validate::adds_data(request) && !self.quota.fits(info.bytes, turn.reader)? {
             waiter.no_space = true;
             let waiter = pending.add(client, waiter, deadline_ns)?;
-            self.quota.raise_alarm(pending, waiter, info.stamp);
+            self.quota.raise_alarm(pending, waiter, &info.envelope);
             return Ok(());
         }
         waiter.response_bytes = response_size::reserve(client, request, turn)?;
@@ -100,9 +99,9 @@ impl Writes {
             Some(body) => Ok(body.len()),
             None => wire::body_bytes(request),
         };
-        if !body_bytes.is_ok_and(|bytes| {
-            bytes + info.stamp.map_or(0, Stamp::command_bytes) <= limits::COMMAND_BYTES_MAX
-        }) {
+        if !body_bytes
+            .is_ok_and(|bytes| bytes + info.envelope.command_bytes() <= limits::COMMAND_BYTES_MAX)
+        {
             return Err(api::Error::RequestTooLarge);
         }
         let waiter = pending.add(client, waiter, deadline_ns)?;
@@ -110,7 +109,7 @@ impl Writes {
         let (mut wait, at) = (PageWait::default(), (turn.reader, client.shared.now_ns));
         (client.shared.loading).must_wait(&mut wait, at, |view| probes::request(view, request));
         turn.charge_entries(client.shared.loading.visits());
-        pending.propose_as(waiter, info.stamp, kind, request, info.body);
+        pending.propose_as(waiter, &info.envelope, kind, request, info.body);
         Ok(())
     }
 }

@@ -13,7 +13,10 @@ impl Bench {
         let mut meta = Meta::decode(self.writer.user_data()).unwrap();
         let mut txn = self.writer.begin();
         let outcome = change_users(&mut txn, &mut meta, &change).unwrap();
-        assert!(matches!(outcome, Outcome::NoResponse { .. }), "{outcome:?}");
+        assert!(
+            matches!(outcome.kind, OutcomeKind::NoResponse),
+            "{outcome:?}"
+        );
         txn.commit(&meta.encode());
         self.front.step(FrontInput::Published, self.now_ns);
     }
@@ -491,10 +494,7 @@ impl Bench {
             succeeded: true,
             responses: Vec::new(),
         });
-        let outcome = Outcome::Done {
-            revision: 3,
-            response: Box::new(response),
-        };
+        let outcome = OutcomeKind::Done(Box::new(response)).at(3);
         self.reply(vec![Reply { waiter, outcome }], 0);
         (0..5).for_each(|_| self.turn());
     }
@@ -586,10 +586,7 @@ fn a_write_that_a_new_password_overtakes_reports_that_its_token_has_ended() {
         user: "app".into(),
         hash: Vec::new(),
     });
-    let outcome = Outcome::Denied {
-        revision: 1,
-        error: AuthError::OldRevision,
-    };
+    let outcome = OutcomeKind::Denied(AuthError::OldRevision).at(1);
     bench.reply(vec![Reply { waiter, outcome }], 0);
     assert_eq!(bench.results(id), [Err(AuthError::InvalidToken.into())]);
 }

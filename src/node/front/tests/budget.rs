@@ -23,10 +23,7 @@ impl Bench {
                 succeeded: true,
                 responses: vec![Response::Range(range)],
             });
-            let outcome = Outcome::Done {
-                revision: 2,
-                response: Box::new(response),
-            };
+            let outcome = OutcomeKind::Done(Box::new(response)).at(2);
             self.reply(vec![Reply { waiter, outcome }], bytes);
         }
     }

@@ -117,10 +117,7 @@ fn the_writes_of_a_cancelled_lock_call_are_withdrawn_but_not_the_deletion_of_its
     let mut bench = Bench::new();
     let id = bench.connect_http();
     let reply = |bench: &mut Bench, batches: &[EncodedBatch], response| {
-        let outcome = Outcome::Done {
-            revision: 2,
-            response: Box::new(response),
-        };
+        let outcome = OutcomeKind::Done(Box::new(response)).at(2);
         let waiter = Bench::waiters(batches)[0];
         bench.reply(vec![Reply { waiter, outcome }], 0);
     };

@@ -23,7 +23,7 @@ mod streams;
 mod watching;
 
 use super::{ConnectionId, Front, FrontConfig, FrontOutput, Notice, SocketAction};
-use crate::messages::{FrontId, FrontInput, Outcome, RaftStatus, Replies, Reply};
+use crate::messages::{FrontId, FrontInput, OutcomeKind, RaftStatus, Replies, Reply};
 use crate::propose::waiters::WaiterId;
 use crate::watch::WatchLimits;
 use quoin_client::raw::{Connection, ConnectionError, Options, RawReply};
@@ -180,7 +180,7 @@ impl Bench {
         waiters
             .map(|waiter| Reply {
                 waiter,
-                outcome: Outcome::NoResponse { revision: 2 },
+                outcome: OutcomeKind::NoResponse.at(2),
             })
             .collect()
     }

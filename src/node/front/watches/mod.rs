@@ -125,7 +125,7 @@ impl FrontWatches {
         let header = client.shared.header_at(revision);
         match (request, client.connection.stream(number)) {
             (WatchRequest::Create(create), _) => {
-                let permitted_at = info.stamp.map_or(0, |stamp| stamp.revision);
+                let permitted_at = info.envelope.stamp().map_or(0, |stamp| stamp.revision);
                 let owner = WatchOwner {
                     connection: client.id,
                     stream: number,

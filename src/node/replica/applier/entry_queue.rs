@@ -160,7 +160,7 @@ impl QueuedEntry {
                 commands.push(apply::Command {
                     waiter,
                     action: apply::Action::decode(&command).map_err(malformed)?,
-                    origin: apply::Origin::decode(batch.id(), &command).map_err(malformed)?,
+                    envelope: apply::Envelope::decode(batch.id(), &command).map_err(malformed)?,
                 });
             }
         }

@@ -175,12 +175,10 @@ impl PurgeThrottle {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::messages::OutcomeKind;
 
     fn reply() -> (ReplyTarget, Outcome) {
-        let outcome = Outcome::Failed {
-            revision: 1,
-            error: quoin_protocol::api::Error::Stopped,
-        };
+        let outcome = OutcomeKind::Failed(quoin_protocol::api::Error::Stopped).at(1);
         (ReplyTarget::of(0), outcome)
     }
 

@@ -5,7 +5,7 @@ use super::reply_target::ReplyTarget;
 use crate::messages::{FrontId, FrontInput, ReplicaOutput, Replies, Reply};
 use crate::propose::waiters::WaiterId;
 use quoin_protocol::api::Error;
-use quoin_state::apply::{Outcome, ResponseBudget};
+use quoin_state::apply::{Outcome, OutcomeKind, ResponseBudget};
 use quoin_state::limits;
 
 /// The responses and budgets of all fronts.
@@ -59,7 +59,7 @@ impl Responses {
     pub fn refuse(&mut self, front: FrontId, waiter: u64, revision: i64, error: Error) {
         let reply = Reply {
             waiter: WaiterId(waiter),
-            outcome: Outcome::Failed { revision, error },
+            outcome: OutcomeKind::Failed(error).at(revision),
         };
         self.push(front, reply);
     }

@@ -9,7 +9,7 @@
 
 use crate::messages::ForwardedWrites;
 use quoin_protocol::api::Error;
-use quoin_state::apply::{Action, Origin};
+use quoin_state::apply::{Action, Envelope};
 use quoin_state::command::MemberRun;
 use quoin_state::command::{Batch, BatchId, EncodedBatch, stamped_bytes};
 use std::collections::BTreeMap;
@@ -68,7 +68,7 @@ pub fn check(writes: ForwardedWrites) -> Option<EncodedBatch> {
     let (id, count) = (batch.id(), batch.count());
     let (mut longest_command, mut may_change_much) = (0, false);
     for command in batch.commands() {
-        Origin::decode(id, &command).ok()?;
+        Envelope::decode(id, &command).ok()?;
         longest_command = longest_command.max(command.body.len() + stamped_bytes(command.stamp));
         may_change_much |= !Action::decode(&command).ok()?.large_changes().is_empty();
     }

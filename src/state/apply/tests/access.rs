@@ -42,17 +42,17 @@ impl Server {
         entry.commands.push(Command {
             waiter: 0,
             action,
-            origin,
+            envelope: Envelope::new(origin),
         });
         while !self
             .machine
             .apply(&[entry.clone()], &mut usize::MAX.clone(), &mut outcomes)
             .unwrap()
         {}
-        match outcomes.remove(0).1 {
-            Outcome::Denied { error, .. } => Err(error),
-            Outcome::Failed { error, .. } => panic!("{error}"),
-            Outcome::Done { .. } | Outcome::NoResponse { .. } => Ok(()),
+        match outcomes.remove(0).1.kind {
+            OutcomeKind::Denied(error) => Err(error),
+            OutcomeKind::Failed(error) => panic!("{error}"),
+            OutcomeKind::Done(_) | OutcomeKind::NoResponse => Ok(()),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::random::{put, request};
 use super::*;
-use crate::apply::{Action, Origin};
+use crate::apply::Action;
 use crate::audit::{ChangeRecorder, LineFormatter, Position};
 use crate::auth::{Change, Stamp};
 use base64::Engine as _;
@@ -126,7 +126,7 @@ fn stamped(action: Action<'static>, user: &'static str) -> Command<'static, u64>
     Command {
         waiter: 0,
         action,
-        origin: Origin::Stamped(stamp),
+        envelope: Envelope::new(Some(stamp)),
     }
 }
 

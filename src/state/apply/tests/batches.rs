@@ -12,7 +12,7 @@ type Outcomes = Vec<(u64, Outcome)>;
 pub fn entries(history: &[Request<'static>], sizes: &[usize]) -> Vec<Entry<'static, u64>> {
     let mut commands = history.iter().enumerate().map(|(at, request)| Command {
         waiter: at as u64,
-        origin: Origin::Unstamped,
+        envelope: Envelope::default(),
         action: Action::Store(
             request.clone(),
             [
@@ -208,7 +208,7 @@ fn a_batch_is_one_transaction_of_the_tree() {
         .map(|(_, outcome)| outcome.clone())
         .collect();
     let expected: Vec<_> = (2..12)
-        .map(|revision| Outcome::NoResponse { revision })
+        .map(|revision| OutcomeKind::NoResponse.at(revision))
         .collect();
     assert_eq!(revisions, expected);
 }
@@ -248,10 +248,7 @@ fn a_physical_compaction_is_answered_when_the_purge_is_done() {
         3 + 3 + 2,
         "five events are hashed and read, and four removed, two at a time"
     );
-    let done = Outcome::Done {
-        revision: 6,
-        response: Box::new(Response::Compact),
-    };
+    let done = OutcomeKind::Done(Box::new(Response::Compact)).at(6);
     assert_eq!(outcomes, [(waiter, done)]);
     assert_eq!(server.machine.store().tree.len(TreeId::Revision), 1);
 }
@@ -288,8 +285,8 @@ fn an_answer_without_room_is_left_out_but_its_write_takes_place() {
         applied.unwrap();
         outcomes
             .iter()
-            .map(|(_, outcome)| match outcome {
-                Outcome::Failed { error, .. } => Err(*error),
+            .map(|(_, outcome)| match &outcome.kind {
+                OutcomeKind::Failed(error) => Err(*error),
                 _ => Ok(()),
             })
             .collect::<Vec<_>>()

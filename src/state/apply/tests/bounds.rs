@@ -69,8 +69,8 @@ fn apply(server: &mut Server, txn: &TxnRequest<'static>, bound: TxnBound) -> Res
         .apply(&entries, &mut { usize::MAX }, &mut outcomes)
         .unwrap()
     {}
-    match outcomes.pop() {
-        Some((_, Outcome::Failed { error, .. })) => Err(error),
+    match outcomes.pop().map(|(_, outcome)| outcome.kind) {
+        Some(OutcomeKind::Failed(error)) => Err(error),
         _ => Ok(()),
     }
 }
@@ -205,7 +205,7 @@ fn a_command_that_changes_many_keys_yields_to_other_work() {
             turns += 1;
         }
         assert!(turns >= 10, "{KEYS} keys in {turns} turns");
-        assert!(!matches!(outcomes[..], [(_, Outcome::Failed { .. })]));
+        assert!(!matches!(outcomes[0].1.kind, OutcomeKind::Failed(_)));
         assert_eq!(server.range(all()).unwrap().count, 0);
         assert_eq!(server.revision(), revision + 1);
     }

@@ -181,7 +181,7 @@ impl Server {
         let commands = requests.into_iter().map(|request| Command {
             waiter: index,
             action: super::Action::Store(request, TxnBound::ReadsAndDeletes),
-            origin: super::Origin::Unstamped,
+            envelope: super::Envelope::default(),
         });
         Entry {
             index,
@@ -248,13 +248,13 @@ impl Server {
             .unwrap();
         let [(waiter, outcome)] = outcomes.try_into().unwrap();
         assert_eq!(waiter, index);
-        match outcome {
-            Outcome::NoResponse { revision } => {
-                (Ok(Response::Put(PutResponse::default())), revision)
+        match outcome.kind {
+            OutcomeKind::NoResponse => {
+                (Ok(Response::Put(PutResponse::default())), outcome.revision)
             }
-            Outcome::Done { revision, response } => (Ok(*response), revision),
-            Outcome::Failed { revision, error } => (Err(error), revision),
-            Outcome::Denied { error, .. } => panic!("{error}"),
+            OutcomeKind::Done(response) => (Ok(*response), outcome.revision),
+            OutcomeKind::Failed(error) => (Err(error), outcome.revision),
+            OutcomeKind::Denied(error) => panic!("{error}"),
         }
     }
 
