@@ -46,7 +46,7 @@ pub use yaml::read_file;
 mod tests;
 
 #[cfg(test)]
-#[path = "../../tests/support/reference_page.rs"]
+#[path = "../../tests/kit/src/reference_page.rs"]
 pub(crate) mod reference_page;
 #[cfg(test)]
 mod reference_tests;

@@ -1,12 +1,5 @@
 //! Tests etcd's API on a real server, through etcd's own clients and through plain HTTP/2.
 
-#[allow(
-    dead_code,
-    reason = "shared with the crash tests, which use more of it"
-)]
-#[path = "../support/server.rs"]
-mod server;
-
 mod abuse;
 
 mod clients;
@@ -51,25 +44,9 @@ mod kubeadm;
 #[path = "../../bench/src/misbehaving/mod.rs"]
 mod misbehaving;
 
-#[allow(
-    dead_code,
-    reason = "shared with the tests of TLS, which use more of it"
-)]
-#[path = "../support/pki.rs"]
-mod pki;
-
-#[path = "../support/programs.rs"]
-mod programs;
-
 mod proxy;
 
 mod ranges;
-
-#[path = "../support/raw.rs"]
-mod raw;
-
-#[path = "../support/skip.rs"]
-mod skip;
 
 mod slow;
 
@@ -81,6 +58,7 @@ mod users;
 
 mod watch_streams;
 
+use quoin_testkit::{pki, programs, raw, server, skip};
 use raw::grpc_messages;
 use server::{start, start_with};
 

@@ -1,7 +1,7 @@
 //! Tests misbehaving clients: each gets an error that it can understand, other clients are not
 //! affected, and memory stays bounded.
 
-use crate::link::{Link, Response};
+use crate::link::{Link, OpenLink as _, Response};
 use crate::server::{Server, open_tcp, read_all, start, start_with};
 use quoin::api::{Error, PutRequest, RangeRequest, Request};
 use quoin::client::raw::{Connection, Options};

@@ -1,6 +1,7 @@
 //! Tests starts on the files of etcd, and on a folder `member` that a tool has replaced.
 
 use crate::etcd_process::{Etcd, succeed};
+use crate::link::OpenLink as _;
 use crate::member_folder::move_store_out;
 use crate::server::ports::free_address;
 use crate::server::{Server, command, refused};

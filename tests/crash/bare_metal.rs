@@ -2,9 +2,9 @@
 
 use crate::cluster::retry;
 use crate::sandbox::command_with;
-use crate::server::seccomp::forbid;
 use crate::server::{Server, under};
 use crate::startup::folder;
+use quoin_testkit::seccomp::forbid;
 use std::fs;
 use std::thread;
 use std::time::Duration;

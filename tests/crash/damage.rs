@@ -1,7 +1,7 @@
 //! Tests data that changed on disk while the server was stopped: damage is reported with file and
 //! position, to the client as an error and to the operator in the log.
 
-use crate::link::Response;
+use crate::link::{OpenLink as _, Response};
 use crate::server::{Server, command, refused};
 use crate::startup::{assert_refused, folder};
 use quoin::api::{Error, PutRequest, RangeRequest, Request};

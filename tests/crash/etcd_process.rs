@@ -1,6 +1,6 @@
 //! Runs etcd and its tools, for the tests of data directories that etcd has written.
 
-use crate::old_etcd::old_etcd;
+use crate::programs::old_etcd;
 use crate::programs::program;
 use crate::server::ports::free_address;
 use serde_json::Value;

@@ -2,13 +2,13 @@
 
 use crate::cluster::wait_until;
 use crate::full_disk::SmallDisk;
-use crate::link::Response;
+use crate::link::{OpenLink as _, Response};
 use crate::sandbox::command_with;
-use crate::server::seccomp::{enter, forbid, forbid_flags, forbid_value};
 use crate::server::{Server, command, refused, unconfined_command, under};
 use crate::startup::{assert_refused, folder};
 use quoin::api::{CompactRequest, DeleteRangeRequest, Error, PutRequest, Request};
 use quoin_storage::disk::{AlignedBuf, Disk as _, RealDisk, at_once};
+use quoin_testkit::seccomp::{enter, forbid, forbid_flags, forbid_value};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! Tests a full disk: another process repeatedly takes all free space while clients only delete,
 //! and the server is killed.
 
-use crate::link::{Link, Response};
+use crate::link::{Link, OpenLink as _, Response};
 use crate::server::{Server, unconfined_command};
 use crate::skip::skip;
 use quoin::api::{CompactRequest, DeleteRangeRequest, Error, Request};

@@ -2,7 +2,7 @@
 //! there, nothing may have been invented, and the revision must not have fallen.
 
 use crate::journal::Journal;
-use crate::link::{Link, Response};
+use crate::link::{Link, OpenLink as _, Response};
 use crate::server::{Server, flags_of_round, rounds_and_seed};
 use quoin::api::{DeleteRangeRequest, PutRequest, Request};
 use quoin::rng::Rng;

@@ -1,5 +1,6 @@
 //! Tests the ways to place the data directory and the directory of the log.
 
+use crate::link::OpenLink as _;
 use crate::server::{Server, command, refused};
 use crate::startup::assert_refused;
 use std::fs;

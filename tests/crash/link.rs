@@ -27,10 +27,15 @@ pub struct Link {
     connection: Connection,
 }
 
-impl Server {
+/// Opens a [`Link`] to a server.
+pub trait OpenLink {
     /// Returns a new connection to this server.
+    fn link(&self) -> Link;
+}
+
+impl OpenLink for Server {
     #[track_caller]
-    pub fn link(&self) -> Link {
+    fn link(&self) -> Link {
         Link::open(self.address).expect("it serves")
     }
 }

@@ -1,10 +1,11 @@
 //! Tests how a server writes its log: from a pinned thread, through io_uring where that is allowed,
 //! and never while a write of the previous process may still reach the disk.
 
-use crate::server::seccomp::forbid;
+use crate::link::OpenLink as _;
 use crate::server::{Server, refused, unconfined_command, under};
 use crate::skip::skip;
 use crate::startup::folder;
+use quoin_testkit::seccomp::forbid;
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

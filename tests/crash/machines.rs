@@ -2,11 +2,12 @@
 //! unusual `/sys`.
 
 use crate::file_systems::fill_and_recover;
+use crate::link::OpenLink as _;
 use crate::sandbox::{command_with, limited, uses_io_uring};
-use crate::server::seccomp::forbid_value;
 use crate::server::{Server, command, refused, under};
 use crate::skip::skip;
 use crate::startup::{assert_refused, folder};
+use quoin_testkit::seccomp::forbid_value;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -6,9 +6,6 @@
 
 mod link;
 
-#[path = "../support/server.rs"]
-mod server;
-
 mod journal;
 
 mod journals;
@@ -20,9 +17,6 @@ mod adoption;
 mod etcd_process;
 
 mod audit;
-
-#[path = "../support/two_users.rs"]
-mod two_users;
 
 mod stored_users;
 
@@ -36,18 +30,11 @@ mod chaos;
 
 mod discovery;
 
-#[allow(dead_code, reason = "shared with other tests, which use more of it")]
-#[path = "../support/dns.rs"]
-mod dns;
-
 mod forwarders;
 
 mod founding;
 
 mod links;
-
-#[path = "../support/history.rs"]
-mod history;
 
 mod leaderless;
 
@@ -73,41 +60,11 @@ mod peer_names;
 
 mod peer_urls;
 
-#[allow(
-    dead_code,
-    reason = "shared with the tests of TLS, which use more of it"
-)]
-#[path = "../support/pki.rs"]
-mod pki;
-
-#[allow(
-    dead_code,
-    reason = "shared with the conformance tests, which use more of it"
-)]
-#[path = "../support/programs.rs"]
-mod programs;
-
-#[path = "../support/old_etcd.rs"]
-mod old_etcd;
-
-#[allow(
-    dead_code,
-    reason = "shared with the conformance tests, which use more of it"
-)]
-#[path = "../support/raw.rs"]
-mod raw;
-
-#[path = "../support/skip.rs"]
-mod skip;
-
 mod snapshots;
 
 mod steady_writes;
 
 mod traces;
-
-#[path = "../support/values.rs"]
-mod values;
 
 mod kill;
 
@@ -130,3 +87,5 @@ mod layouts;
 mod machines;
 
 mod profile;
+
+use quoin_testkit::{dns, history, pki, programs, raw, server, skip, two_users, values};

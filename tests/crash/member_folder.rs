@@ -2,6 +2,7 @@
 
 use crate::adoption::{files, in_own_process, limited_steps};
 use crate::etcd_process::succeed;
+use crate::link::OpenLink as _;
 use crate::server::{Server, command, refused};
 use crate::startup::assert_refused;
 use quoin::data_dir::adoption::adopt;

@@ -4,13 +4,14 @@
 
 use crate::cluster::metrics;
 use crate::full_disk::SmallDisk;
-use crate::link::Link;
-use crate::server::seccomp::{forbid, forbid_flags};
-use crate::server::{PROGRAM, Server, command, command_of, refused, unconfined_command};
+use crate::link::{Link, OpenLink as _};
+use crate::programs::quoin;
+use crate::server::{Server, command, command_of, refused, unconfined_command};
 use crate::server::{under, under_container_rules};
 use crate::skip::skip;
 use crate::startup::{assert_refused, folder};
 use libc::c_long;
+use quoin_testkit::seccomp::{forbid, forbid_flags};
 use std::fs::{self, Permissions};
 use std::io;
 use std::net::TcpStream;
@@ -269,7 +270,7 @@ fn a_directory_of_the_processes_group_is_served() {
     // writes the copy: children of other tests would inherit the open file, and keep it from running.
     let program = parent.path().join("quoin");
     let mut install = Command::new("install");
-    let copied = install.arg(PROGRAM).arg(&program).status();
+    let copied = install.arg(quoin()).arg(&program).status();
     assert!(copied.expect("install runs").success());
     fs::set_permissions(parent.path(), Permissions::from_mode(0o755)).expect("it is ours");
     let as_user = |user| {
@@ -348,7 +349,7 @@ fn a_server_runs_without_proc_and_sys() {
         skip("nothing can be mounted in a user namespace");
         return;
     }
-    let mut command = hidden(PROGRAM);
+    let mut command = hidden(quoin().to_str().expect("text"));
     command.arg("--data-dir").arg(&dir);
     command.args(["--listen-client-urls", "http://127.0.0.1:0"]);
     let server = Server::start_as(&mut command);

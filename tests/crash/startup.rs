@@ -1,6 +1,7 @@
 //! Tests starting and stopping: every invalid start is refused with a reason, and after a clean
 //! stop there is nothing to recover.
 
+use crate::link::OpenLink as _;
 use crate::server::{Server, command, refused};
 use std::fs::{self, Permissions};
 use std::io::{Read as _, Write as _};

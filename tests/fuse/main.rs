@@ -7,15 +7,11 @@
 //! ```
 
 mod mount;
-#[path = "../support/server.rs"]
-#[allow(dead_code, reason = "other tests use more of it")]
-mod server;
-#[path = "../support/skip.rs"]
-mod skip;
 
 use mount::{Fuse, assert_durable};
 use quoin::client::BlockingClient;
-use server::{PROGRAM, Server, unconfined_command};
+use quoin_testkit::{programs, server, skip};
+use server::{Server, unconfined_command};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -92,7 +88,7 @@ fn quoinctl_syncs_backups_stores_and_certificates() {
         // Certificates are synced under temporary names.
         ("certs --dir other/pki node=127.0.0.1", &[".tmp"]),
     ] {
-        let mut quoinctl = Command::new(Path::new(PROGRAM).with_file_name("quoinctl"));
+        let mut quoinctl = Command::new(programs::quoinctl());
         quoinctl.args(line.split(' ')).current_dir(fuse.path());
         quoinctl.env("ETCDCTL_ENDPOINTS", server.address.to_string());
         let output = quoinctl.output().expect("quoinctl is built; see above");

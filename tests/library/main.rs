@@ -4,13 +4,6 @@
 //! release with its full signature. An error there means that a change breaks programs. Undo the
 //! change and add a new item instead (docs/operating/upgrades.md); the recorded files stay as they are.
 
-#[allow(
-    dead_code,
-    reason = "shared with the crash tests, which use more of it"
-)]
-#[path = "../support/server.rs"]
-mod server;
-
 mod aliases;
 mod exactly;
 #[macro_use]
@@ -27,3 +20,5 @@ mod rules;
 )]
 #[rustfmt::skip]
 mod releases;
+
+use quoin_testkit::server;

@@ -11,8 +11,6 @@
 //! cargo test --workspace --all-features --test releases --test commands --test version
 //! ```
 
-#[path = "../support/app_user.rs"]
-mod app_user;
 mod cluster;
 mod commands;
 mod contents;
@@ -29,16 +27,12 @@ mod programs;
 mod protected;
 #[allow(dead_code, reason = "a program of its own; here it is only compiled")]
 mod release_client;
-#[path = "../support/server.rs"]
-#[allow(dead_code, reason = "other tests use more of it")]
-mod server;
 mod stores;
-#[path = "../support/two_users.rs"]
-mod two_users;
 mod users;
 
 use fixtures::Fixtures;
 use programs::Programs;
+use quoin_testkit::{app_user, server, two_users};
 
 type Recorder = fn(&Programs, &Fixtures);
 

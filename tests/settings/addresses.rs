@@ -3,7 +3,8 @@
 use crate::dns::{PrivateNetwork, run};
 use crate::process::{Process, READY, call, command, members, quoin};
 use crate::programs::program;
-use crate::server::{seccomp, under};
+use crate::server::under;
+use quoin_testkit::seccomp;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 

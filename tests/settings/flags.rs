@@ -1,7 +1,7 @@
 //! Command lines and variables in the forms that Go's flag package and etcd read.
 
 use crate::dns::PrivateNetwork;
-use crate::old_etcd::old_etcd;
+use crate::programs::old_etcd;
 use crate::programs::program;
 use crate::reading::{Input, assert_none, difference};
 

@@ -1,8 +1,9 @@
 //! Runs etcd or quoin in a temporary directory.
 
+pub use crate::programs::quoin;
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
@@ -10,11 +11,6 @@ use std::time::Duration;
 
 /// What both servers log when they serve.
 pub const READY: &str = "ready to serve client requests";
-
-/// Returns the path of quoin.
-pub fn quoin() -> PathBuf {
-    crate::server::PROGRAM.into()
-}
 
 /// Returns the command for a server with these flags, which are separated by spaces.
 pub fn command(program: &Path, dir: &Path, flags: &str) -> Command {

@@ -33,9 +33,6 @@ mod full_disk;
 
 mod held_leases;
 
-#[path = "../support/history.rs"]
-mod history;
-
 mod hung_disk;
 
 mod long_deletes;
@@ -79,6 +76,7 @@ use quoin::apply::{alarms, is_raised};
 use quoin::limits;
 use quoin::node::messages::ReplicaInput;
 use quoin::rng::Rng;
+use quoin_testkit::history;
 use rights::RightsClients;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -34,9 +34,7 @@ mod watching;
 
 mod simulation;
 
-#[path = "../support/values.rs"]
-mod values;
-
+use quoin_testkit::values;
 use simulation::{FaultConfig, Simulation};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};

@@ -5,10 +5,9 @@ mod docs;
 mod imports;
 mod layers;
 mod pages;
-#[path = "../support/skip.rs"]
-mod skip;
 mod skips;
 
+use quoin_testkit::skip;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;

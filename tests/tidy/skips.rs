@@ -1,5 +1,5 @@
 //! Checks that what the tests leave out is reported: a test that cannot run calls `skip` of
-//! `tests/support/skip.rs`, and unsafe code that miri does not run is listed.
+//! `tests/kit/src/skip.rs`, and unsafe code that miri does not run is listed.
 
 use super::{is_test_file, report, root, sources};
 use std::process::Command;
@@ -42,7 +42,7 @@ fn tests_that_cannot_run_report_it() {
             false => text.split_once("mod tests {").map_or("", |parts| parts.1),
         };
         if name != file!() {
-            let advice = "call `skip` of tests/support/skip.rs, or fail";
+            let advice = "call `skip` of tests/kit/src/skip.rs, or fail";
             let found = unreported_skips(tests).into_iter();
             wrong.extend(found.map(|line| format!("{name}: `{line}`: {advice}")));
         }

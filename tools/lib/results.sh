@@ -3,7 +3,7 @@
 # source this file after need.sh, and set $results to an empty folder.
 
 begin_results() {
-    # Tests append to this file, too (tests/support/skip.rs). Each line is "WHAT: REASON".
+    # Tests append to this file, too (tests/kit/src/skip.rs). Each line is "WHAT: REASON".
     export QUOIN_SKIPS=${results:?}/skips
     touch "$QUOIN_SKIPS" "$results/failures" "$results/output"
 }

@@ -1,6 +1,6 @@
 //! Generates docs/reference/quoinctl.md from the definitions of the commands, and compares it with the page.
 
-#[path = "../../tests/support/reference_page.rs"]
+#[path = "../../tests/kit/src/reference_page.rs"]
 mod reference_page;
 
 use crate::cli::Cli;

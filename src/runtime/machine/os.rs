@@ -282,7 +282,7 @@ fn write_number(mut number: usize) {
 }
 
 #[cfg(test)]
-#[path = "../../../tests/support/skip.rs"]
+#[path = "../../../tests/kit/src/skip.rs"]
 mod skip;
 
 #[cfg(test)]

@@ -27,12 +27,14 @@ pub fn exchange(mut stream: impl Read + Write, path: &str, headers: &str, body: 
 /// A client without TLS.
 #[derive(Clone)]
 pub struct Gateway {
+    /// The server's address for clients.
     pub address: SocketAddr,
     /// Empty if the client sends none.
     pub token: String,
 }
 
 impl Gateway {
+    /// Returns a client without a token.
     pub fn new(address: SocketAddr) -> Gateway {
         let token = String::new();
         Gateway { address, token }
@@ -44,6 +46,7 @@ impl Gateway {
         Gateway { token, ..*self }
     }
 
+    /// Sends one request on a new connection; see [`exchange`].
     pub fn send(&self, path: &str, body: &str) -> Response {
         let header = match &*self.token {
             "" => String::new(),

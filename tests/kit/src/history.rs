@@ -18,14 +18,17 @@ pub const LEASED: u8 = 100;
 /// A client's call; keys are one byte long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Call {
+    /// Reads the key.
     Get,
     /// Writes the number of the operation.
     Put,
+    /// Deletes the key.
     Delete,
     /// Deletes all keys of clients.
     Clear,
     /// A put, if the key has the value of the operation `expected`.
     Swap {
+        /// The number of that operation.
         expected: usize,
     },
 }
@@ -62,6 +65,7 @@ pub enum Outcome {
     Unknown,
     /// The operation has not taken effect, and never will.
     Refused,
+    /// The server has answered.
     Done {
         /// The revision that the operation created, or the one that it read.
         revision: i64,
@@ -75,10 +79,15 @@ pub enum Outcome {
 /// One call. Beginnings and ends have numbers in the order in which they happened.
 #[derive(Debug, Clone, Copy)]
 pub struct Operation {
+    /// What the client has asked for.
     pub call: Call,
+    /// The key of the call.
     pub key: u8,
+    /// The moment at which the client sent the call.
     pub begun: u64,
+    /// The moment at which the call returned, if it has.
     pub ended: Option<u64>,
+    /// What the client has learned.
     pub outcome: Outcome,
 }
 

@@ -14,11 +14,15 @@ use tempfile::TempDir;
 /// A certificate with its intermediates, and its key, as PEM.
 #[derive(Clone)]
 pub struct Identity {
+    /// The certificate, followed by its intermediates.
     pub cert: String,
+    /// The private key.
     pub key: String,
 }
 
+/// A certificate authority.
 pub struct Authority {
+    /// The authority's own certificate.
     pub pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
@@ -31,6 +35,7 @@ fn named(name: &str, hosts: &[&str]) -> CertificateParams {
 }
 
 impl Authority {
+    /// Returns a root authority with this common name.
     pub fn new(name: &str) -> Authority {
         Authority::create(name, None)
     }
@@ -75,6 +80,7 @@ impl Authority {
         self.issue_with(name, &["127.0.0.1"], |_| {})
     }
 
+    /// Returns a certificate for these hosts; `change` edits it before it is signed.
     pub fn issue_with(
         &self,
         name: &str,
@@ -90,6 +96,7 @@ impl Authority {
         }
     }
 
+    /// Like `issue`, with a serial number that can be revoked.
     pub fn issue_numbered(&self, serial: u64) -> Identity {
         self.issue_with("numbered", &["127.0.0.1"], |params| {
             params.serial_number = Some(serial.into());
@@ -118,11 +125,20 @@ impl Authority {
 
 /// A folder with the files `ca`, `cert`, `key` and `crl`, which revokes the serial number 13.
 pub struct Files {
+    /// The folder, which is removed when it is dropped.
     pub dir: TempDir,
+    /// The authority in `ca`, which has signed the other files.
     pub authority: Authority,
 }
 
+impl Default for Files {
+    fn default() -> Files {
+        Files::new()
+    }
+}
+
 impl Files {
+    /// Creates the folder and its files.
     pub fn new() -> Files {
         let files = Files {
             dir: tempfile::tempdir().expect("a temporary directory"),
@@ -135,10 +151,12 @@ impl Files {
         files
     }
 
+    /// Returns the path of a file in the folder.
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
+    /// Creates or replaces a file in the folder.
     pub fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
         fs::write(self.path(name), bytes).expect("written");
     }

@@ -1,15 +1,41 @@
-//! The programs that `tools/test` builds, such as those that use etcd's own Go client.
+//! Finds quoin's programs, and those that `tools/test` builds, such as etcd and its Go client.
 
 use sha2::Digest as _;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
+/// Returns the top folder of the repository.
+pub fn root() -> &'static Path {
+    let kit = Path::new(env!("CARGO_MANIFEST_DIR"));
+    kit.ancestors().nth(2).expect("the kit is in tests/kit")
+}
+
+/// Returns the server that cargo has built for the tests.
+pub fn quoin() -> PathBuf {
+    built_by_cargo("quoin")
+}
+
+/// Returns the quoinctl that cargo has built for the tests.
+pub fn quoinctl() -> PathBuf {
+    built_by_cargo("quoinctl")
+}
+
+/// cargo puts test programs into the folder `deps`, and the workspace's programs beside that folder.
+fn built_by_cargo(name: &str) -> PathBuf {
+    let test = std::env::current_exe().expect("the test program has a path");
+    let path = test.parent().expect("a folder").with_file_name(name);
+    assert!(
+        path.exists(),
+        "{} is missing: run the tests of the whole workspace, or cargo build --workspace",
+        path.display()
+    );
+    path
+}
+
 /// Returns a program of the build folder; if it is missing, reports a skip and returns `None`.
 pub fn program(name: &str) -> Option<PathBuf> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("build/bin")
-        .join(name);
+    let path = root().join("build/bin").join(name);
     if !path.exists() {
         crate::skip::skip(&format!("build/bin/{name} is missing"));
         return None;
@@ -18,6 +44,11 @@ pub fn program(name: &str) -> Option<PathBuf> {
         assert_current();
     }
     Some(path)
+}
+
+/// Returns etcd 3.4, or the release that `tests/migration/run` names; reports a skip if it is missing.
+pub fn old_etcd() -> Option<PathBuf> {
+    program(&std::env::var("QUOIN_OLD_ETCD").unwrap_or("../etcd-3.4/etcd".into()))
 }
 
 /// Returns the program `conformance` with each constructor: etcd's, and that of quoin's Go client.
@@ -30,8 +61,7 @@ pub fn go_clients() -> impl Iterator<Item = PathBuf> {
 /// Fails if the program that uses etcd's client was not built from the current sources: it might
 /// lack some of the commands.
 fn assert_current() {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let sources = here.join("tests/conformance/go");
+    let sources = root().join("tests/conformance/go");
     let listed = std::fs::read_dir(&sources).expect("the sources are there");
     let names = listed.map(|entry| entry.expect("a file").file_name());
     let mut programs: Vec<_> = names
@@ -44,7 +74,7 @@ fn assert_current() {
     let text = all.flat_map(|name| std::fs::read(sources.join(name)).expect("a source"));
     let hash = sha2::Sha256::digest(text.collect::<Vec<u8>>());
     let hash: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
-    let stamp = here.join("build/peers/conformance/built");
+    let stamp = root().join("build/peers/conformance/built");
     let stamp = std::fs::read_to_string(stamp).unwrap_or_default();
     assert!(
         stamp.starts_with(&hash),
@@ -61,6 +91,7 @@ pub struct ClientProcess {
 }
 
 impl ClientProcess {
+    /// Starts the program.
     pub fn start(program: &Path, args: &[&str]) -> ClientProcess {
         let mut child = Command::new(program)
             .args(args)
@@ -88,6 +119,7 @@ impl ClientProcess {
         response
     }
 
+    /// Closes the input of the program, which must then end without an error.
     pub fn end(mut self) {
         drop(self.stdin.take());
         let status = self.child.wait().expect("the process is ours");
@@ -102,6 +134,7 @@ impl Drop for ClientProcess {
     }
 }
 
+/// Returns the number that follows `name=` in a response of a [`ClientProcess`].
 pub fn number(response: &str, name: &str) -> u64 {
     response
         .split_whitespace()

@@ -1,6 +1,7 @@
 //! A small gRPC client: HTTP/2 through the h2 crate, messages encoded by hand.
 
-#[path = "../../bench/src/grpc_messages.rs"]
+#[allow(missing_docs, reason = "the constants are named after their methods")]
+#[path = "../../../bench/src/grpc_messages.rs"]
 pub mod grpc_messages;
 
 pub use grpc_messages::*;
@@ -15,20 +16,29 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
+/// The path of the method RangeStream.
 pub const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
+/// The path of the method Compact.
 pub const COMPACT: &str = "/etcdserverpb.KV/Compact";
+/// The path of the method LeaseRevoke.
 pub const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
+/// The path of the method HashKV.
 pub const HASH_KV: &str = "/etcdserverpb.Maintenance/HashKV";
+/// The path of gRPC's health check.
 pub const HEALTH: &str = "/grpc.health.v1.Health/Check";
 
 /// A response: the messages' bytes with their prefixes, and the gRPC status.
 #[derive(Debug)]
 pub struct Response {
+    /// The HTTP status.
     pub http: u16,
     /// The content type.
     pub content: Option<String>,
+    /// The whole body.
     pub bytes: Vec<u8>,
+    /// The value of `grpc-status`.
     pub status: Option<String>,
+    /// The value of `grpc-message`.
     pub message: Option<String>,
 }
 
@@ -51,6 +61,7 @@ pub type Connected = (
     tokio::task::JoinHandle<Result<(), h2::Error>>,
 );
 
+/// Opens a connection without TLS.
 pub async fn connect(address: SocketAddr) -> Connected {
     connect_with(address, &Builder::new()).await
 }
@@ -64,6 +75,7 @@ pub async fn connect_with(address: SocketAddr, builder: &Builder) -> Connected {
     (client, tokio::spawn(connection))
 }
 
+/// Returns the headers of a gRPC call.
 pub fn request(path: &str) -> http::request::Builder {
     Request::post(format!("http://quoin{path}"))
         .header("content-type", "application/grpc")
@@ -80,6 +92,7 @@ pub async fn open(
     client.send_request(request, false).expect("it is sent")
 }
 
+/// Makes a call whose messages are `body`, and reads the whole response.
 pub async fn call(client: &SendRequest<Bytes>, path: &str, body: Vec<u8>) -> Response {
     ask(client, request(path), body).await
 }
@@ -112,6 +125,7 @@ pub async fn call_all(
     }
 }
 
+/// Waits for a response, and reads it to its end.
 pub async fn finished(response: ResponseFuture) -> Response {
     read_to_end(response.await.expect("an answer")).await
 }

@@ -3,15 +3,13 @@
 //! With `QUOIN_TEST_SANDBOX=container` in the environment, the servers run under Docker's default
 //! seccomp rules.
 
-#[path = "../../bench/src/compare/ports.rs"]
+#[path = "../../../bench/src/compare/ports.rs"]
 pub mod ports;
 
-#[path = "seccomp.rs"]
-pub mod seccomp;
-
+use crate::programs::quoin;
+use crate::seccomp::{self, FORBIDDEN_IN_CONTAINERS, forbid};
 use libc::sock_filter;
 use quoin::client::{BlockingClient, ClientOptions};
-use seccomp::{FORBIDDEN_IN_CONTAINERS, forbid};
 use std::fs;
 use std::io::{BufRead, BufReader, ErrorKind, Read as _};
 use std::net::{SocketAddr, TcpStream};
@@ -22,9 +20,6 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-
-/// The server program that cargo has built for the tests.
-pub const PROGRAM: &str = env!("CARGO_BIN_EXE_quoin");
 
 /// Time limit for a server to start serving, and to stop. It only ends a test that hangs: on a busy
 /// disk, a start can take half a minute.
@@ -101,7 +96,7 @@ pub fn flags_of_round(round: u64) -> Vec<&'static str> {
 
 /// Returns the command for a server with a data directory and a free port.
 pub fn command(dir: &Path) -> Command {
-    command_of(Path::new(PROGRAM), dir)
+    command_of(&quoin(), dir)
 }
 
 /// Like `command`, for another server program.
@@ -119,7 +114,7 @@ pub fn command_of(program: &Path, dir: &Path) -> Command {
 
 /// Like `command`, but ignores `QUOIN_TEST_SANDBOX`.
 pub fn unconfined_command(dir: &Path) -> Command {
-    unconfined_command_of(Path::new(PROGRAM), dir)
+    unconfined_command_of(&quoin(), dir)
 }
 
 fn unconfined_command_of(program: &Path, dir: &Path) -> Command {
@@ -185,7 +180,6 @@ impl Server {
     }
 
     /// Like `start`, at an address at which the server can be restarted.
-    #[allow(dead_code, reason = "only the other tests that share this file use it")]
     pub fn start_at(dir: &Path, address: SocketAddr) -> Server {
         Server::start_with(dir, &["--listen-client-urls", &format!("http://{address}")])
     }

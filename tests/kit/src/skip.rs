@@ -12,7 +12,11 @@ pub fn skip(reason: &str) {
     // The harness names the thread after the test.
     let thread = thread::current();
     let test = thread.name().unwrap_or("a helper thread");
-    let line = format!("{}::{test}: {reason}\n", env!("CARGO_CRATE_NAME"));
+    // cargo names a test program after its crate, followed by a hyphen and a hash.
+    let path = env::current_exe().expect("the test program has a path");
+    let file = path.file_name().unwrap_or_default().to_string_lossy();
+    let program = file.split('-').next().unwrap_or_default();
+    let line = format!("{program}::{test}: {reason}\n");
     // The harness hides what a passing test prints through the macros, but not this.
     write!(io::stderr(), "skipped: {line}").expect("standard error is open");
     if let Some(list) = env::var_os("QUOIN_SKIPS") {

@@ -5,9 +5,6 @@ mod audit;
 mod backups;
 mod clusters;
 mod directories;
-#[path = "../../../tests/support/dns.rs"]
-#[allow(dead_code, reason = "the tests of the server use the other records")]
-mod dns;
 mod etcdctl;
 mod etcdutl;
 mod exports;
@@ -19,16 +16,14 @@ mod long_running;
 mod members;
 mod migrate;
 mod other_servers;
-#[path = "../../../bench/src/compare/ports.rs"]
-mod ports;
 mod recovery;
 mod server;
 mod shell;
-#[path = "../../../tests/support/skip.rs"]
-mod skip;
 mod store;
 mod terminal;
 mod tls;
 mod undo;
 mod users;
 mod workplace;
+
+use quoin_testkit::{dns, server::ports, skip};
