@@ -1,6 +1,5 @@
 //! Tests starts on the files of etcd, and on a folder `member` that a tool has replaced.
 
-use crate::etcd_process::{Etcd, succeed};
 use crate::link::OpenLink as _;
 use crate::member_folder::move_store_out;
 use crate::server::ports::free_address;
@@ -15,13 +14,14 @@ use quoin::data_dir::restore::{RestoreOptions, restore};
 use quoin_storage::disk::RealDisk;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::{self, TreeOptions};
+use quoin_testkit::{Etcd, succeed};
 use serde_json::Value;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use tempfile::TempDir;
 
@@ -134,8 +134,10 @@ impl Place {
 
     #[track_caller]
     fn assert_etcd_fails(&self, dir: &str) {
-        let (mut command, _) = self.etcd.command(&self.path(dir));
-        let (code, said) = refused(command.stderr(Stdio::piped()));
+        let mut command = self
+            .etcd
+            .command(&self.path(dir), quoin_testkit::free_address());
+        let (code, said) = refused(&mut command);
         assert!(code != Some(0) && said.contains("member/snap"), "{said}");
     }
 }

@@ -1,14 +1,14 @@
 //! The audit log accounts for every change, whatever happens to the process and to the disk.
 
-use crate::cluster::{Cluster, PATIENCE, metrics, retry, wait_until};
 use crate::full_disk::SmallDisk;
-use crate::server::{Server, command, refused, unconfined_command};
+use crate::server::{Server, command, metrics, refused, unconfined_command};
 use quoin::api::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use quoin::audit::{Page, Query};
 use quoin::audit_files;
 use quoin::client::{BlockingClient, Security};
 use quoin::etcd::Method;
 use quoin::transport::grpc::Channel;
+use quoin_testkit::{Cluster, PATIENCE, retry, wait_until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -445,24 +445,21 @@ fn a_full_disk_stops_no_writes() {
 
 #[test]
 fn every_member_records_the_same_and_a_snapshot_leaves_a_gap() {
-    let (place, mut cluster) = (Place::new(), Cluster::new(3));
-    let log = |at: usize| place.dir.path().join(format!("{at}.log"));
-    let start = |cluster: &mut Cluster, at: usize| {
-        let flag = format!("--audit-log={}", log(at).display());
-        cluster.flags = Vec::leak(vec![
-            &*flag.leak(),
-            "--election-timeout=500",
-            "--heartbeat-interval=50",
-        ]);
-        cluster.start_member(at)
-    };
-    let starting = [0, 1, 2].map(|at| start(&mut cluster, at));
-    cluster.members = starting.map(|thread| thread.join().ok()).into();
+    let place = Place::new();
+    let dir = place.dir.path().to_owned();
+    let log = move |at: usize| dir.join(format!("{at}.log"));
+    let own_log = log.clone();
+    let mut cluster = Cluster::new(3)
+        .with_flags(&["--election-timeout=500", "--heartbeat-interval=50"])
+        .with_commands(move |at, command| {
+            command.arg("--audit-log").arg(own_log(at));
+        })
+        .started();
     cluster.put(2, "before", "v");
-    stop(cluster.members[2].take().expect("it runs"));
+    stop(cluster.take(2));
     cluster.put(0, "during", "v");
     fs::remove_file(cluster.data_dir(2).join("member/tree")).expect("ours");
-    cluster.members[2] = start(&mut cluster, 2).join().ok();
+    cluster.restart(2);
     cluster.put(2, "after", "v");
     for at in 0..3 {
         wait_until("the write", || {

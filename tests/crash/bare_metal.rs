@@ -1,9 +1,9 @@
 //! Tests `--poll` and `--memory-mlock` by what the kernel says about the server.
 
-use crate::cluster::retry;
 use crate::sandbox::command_with;
 use crate::server::{Server, under};
 use crate::startup::folder;
+use quoin_testkit::retry;
 use quoin_testkit::seccomp::forbid;
 use std::fs;
 use std::thread;
@@ -89,7 +89,7 @@ fn what_the_tree_file_holds_and_gains_is_locked() {
     let at_start = locked_kib(&server);
     assert!(at_start >= 1024, "{at_start}");
     (0..3).for_each(|_| fill(&server));
-    crate::cluster::wait_until("the new pages are locked", || {
+    quoin_testkit::wait_until("the new pages are locked", || {
         locked_kib(&server) >= at_start + 1024
     });
 }

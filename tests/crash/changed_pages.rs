@@ -1,12 +1,12 @@
 //! Changes the tree file of a running server, after the server has read the page.
 
-use crate::cluster::{Cluster, ask, retry, wait_until};
-use crate::server::Server;
+use crate::server::{Server, ask};
 use crate::startup::folder;
 use quoin::api::{Error, WatchCreate};
 use quoin::client::{BlockingClient, ClientError, ClientOptions, WatchMessage};
 use quoin_storage::disk::RealDisk;
 use quoin_storage::tree::check;
+use quoin_testkit::{Cluster, retry, wait_until};
 use rustix::fs::{Advice, fadvise};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -99,10 +99,10 @@ fn a_single_server_fails_only_what_meets_the_damage() {
     let client = server.client();
     assert_eq!(value(&client, "balance").expect("a read"), b"100");
     // A paused process learns the time from its next request, and not from a tick.
-    server.pause();
+    server.freeze();
     change(&dir, BALANCE, 7);
     thread::sleep(PROMISE);
-    server.signal(libc::SIGCONT);
+    server.resume();
     assert!(is_corrupt(&value(&client, "balance")));
 
     // This damages the key's leaf in the key tree, too.

@@ -6,14 +6,16 @@
 //! namespaces, where a partition loses packets, have as many faults, and at least half of these are
 //! partitions.
 
-use crate::cluster::{Cluster, PATIENCE, Status, retry};
+use crate::full_disk::SmallDisk;
 use crate::history::{Changes, Operation, Outcome, change, check_clients};
 use crate::load::Load;
-use crate::namespaces::Namespaces;
 use crate::server::from_env;
 use quoin::api::{EventKind, WatchCreate};
 use quoin::client::WatchMessage;
 use quoin::rng::Rng;
+use quoin_testkit::namespaces::Namespaces;
+use quoin_testkit::{Cluster, PATIENCE, retry};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -56,18 +58,10 @@ impl Chaos {
         thread::sleep(Duration::from_millis(ms));
     }
 
-    /// Returns the member that leads the newest term.
-    fn leader(&self) -> Option<usize> {
-        let members = 0..self.cluster.members.len();
-        let statuses = members.filter_map(|at| self.cluster.status(at));
-        let newest: Status = statuses.max_by_key(|status| (status.term, status.leader))?;
-        (self.cluster.ids.iter()).position(|id| *id == newest.leader)
-    }
-
     /// Kills a member, and starts it again after a while.
     fn kill(&mut self) {
         let random = self.member();
-        let leader = self.leader();
+        let leader = self.cluster.known_leader();
         let killed = leader.filter(|_| self.rng.below(2) == 0).unwrap_or(random);
         self.kill_process(killed);
         if leader == Some(killed) {
@@ -87,8 +81,8 @@ impl Chaos {
     /// Pauses a member; while it is paused, another one may be killed.
     fn pause(&mut self) {
         let paused = self.member();
-        let server = self.cluster.members[paused].as_ref().expect("it runs");
-        server.pause();
+        let server = self.cluster.member(paused);
+        server.freeze();
         self.pauses += 1;
         self.wait(3 * ELECTION_TIMEOUT);
         let killed = self.member();
@@ -96,8 +90,8 @@ impl Chaos {
             self.kill_process(killed);
             self.wait(ELECTION_TIMEOUT);
         }
-        let server = self.cluster.members[paused].as_ref().expect("it runs");
-        server.signal(libc::SIGCONT);
+        let server = self.cluster.member(paused);
+        server.resume();
         if killed != paused {
             self.cluster.restart(killed);
         }
@@ -126,7 +120,7 @@ impl Chaos {
         self.cluster.cut(&cut);
         self.partitions += 1;
         self.wait(4 * ELECTION_TIMEOUT);
-        self.cluster.cut(&[]);
+        self.cluster.heal();
     }
 
     fn round(&mut self) {
@@ -218,7 +212,11 @@ fn run_in_namespaces(size: usize, secure: bool) {
     let Some(namespaces) = Namespaces::connect(size) else {
         return;
     };
-    let mut chaos = Chaos::start(Cluster::start_in(namespaces, secure));
+    let mut cluster = Cluster::new_in(namespaces);
+    if secure {
+        cluster = cluster.with_peer_tls();
+    }
+    let mut chaos = Chaos::start(cluster.started());
     for _ in 0..from_env("QUOIN_CRASH_ROUNDS", 24) / 12 {
         chaos.partition();
         chaos.load.wait_for_all();
@@ -256,7 +254,7 @@ fn five_members_in_namespaces_survive_every_fault() {
 fn a_rolling_restart_loses_nothing() {
     let mut chaos = Chaos::start(Cluster::start(3));
     for at in 0..3 {
-        let server = chaos.cluster.members[at].take().expect("it runs");
+        let server = chaos.cluster.take(at);
         let (status, said) = server.terminate();
         assert!(status.success(), "{status}: {said:?}");
         chaos.cluster.restart(at);
@@ -268,16 +266,22 @@ fn a_rolling_restart_loses_nothing() {
 #[test]
 fn clients_are_served_while_a_member_has_a_full_disk() {
     // Checkpoints are frequent, because they notice that the disk is full.
-    let flags = &["--snapshot-count=100"];
-    let Some(cluster) = Cluster::start_on_small_disk(3, flags, 400) else {
+    let cluster = Cluster::new(3).with_flags(&["--snapshot-count=100"]);
+    let Some(disk) = SmallDisk::mount(cluster.dir(), 400).map(Arc::new) else {
         return;
     };
-    let chaos = Chaos::start(cluster);
+    let first_disk = Arc::clone(&disk);
+    let cluster = cluster.with_commands(move |at, command| {
+        if at == 0 {
+            *command = first_disk.enter(command);
+        }
+    });
+    let chaos = Chaos::start(cluster.started());
     let Chaos { cluster, load, .. } = &chaos;
-    let disk = cluster.small_disk.as_ref().expect("it is mounted");
+    let is_full = |metrics: String| metrics.lines().any(|line| line == "quoin_disk_full 1");
     let others = disk.crowd();
     let (value, since) = ("v".repeat(100_000), Instant::now());
-    while !cluster.has_full_disk(0) || chaos.leader() == Some(0) {
+    while !cluster.metrics(0).is_some_and(is_full) || chaos.cluster.known_leader() == Some(0) {
         assert!(since.elapsed() < PATIENCE, "the member goes on");
         cluster.put(1, "x", &value);
     }

@@ -1,10 +1,10 @@
 //! Members of a new cluster find each other through a running server.
 
-use crate::cluster::retry;
 use crate::pki::Files;
 use crate::server::ports::free_address;
 use crate::server::{Server, command, refused};
 use quoin::client::{BlockingClient, ClientOptions};
+use quoin_testkit::retry;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;

@@ -1,6 +1,5 @@
 //! Tests file systems and sandboxes that lack optional calls. A seccomp filter returns their errors.
 
-use crate::cluster::wait_until;
 use crate::full_disk::SmallDisk;
 use crate::link::{OpenLink as _, Response};
 use crate::sandbox::command_with;
@@ -9,6 +8,7 @@ use crate::startup::{assert_refused, folder};
 use quoin::api::{CompactRequest, DeleteRangeRequest, Error, PutRequest, Request};
 use quoin_storage::disk::{AlignedBuf, Disk as _, RealDisk, at_once};
 use quoin_testkit::seccomp::{enter, forbid, forbid_flags, forbid_value};
+use quoin_testkit::wait_until;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;

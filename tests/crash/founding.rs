@@ -1,29 +1,14 @@
 //! What the tools that manage a cluster rely on when it is founded and restarted.
 
-use crate::cluster::{Cluster, ask, wait_until};
-use crate::forwarders::Forwarders;
-use crate::server::Server;
 use crate::server::ports::free_address;
+use crate::server::{Server, ask};
+use quoin_testkit::forwarders::Forwarders;
+use quoin_testkit::{Cluster, wait_until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
-use std::process::Child;
 use std::thread;
 use std::time::Duration;
-
-/// A process that may never serve.
-struct Waiting(Child);
-
-impl Drop for Waiting {
-    fn drop(&mut self) {
-        let _ = (self.0.kill(), self.0.wait());
-    }
-}
-
-fn spawn(cluster: &Cluster, at: usize) -> Waiting {
-    Waiting(cluster.command(at).spawn().expect("it starts"))
-}
 
 fn list(cluster: &Cluster, at: usize, is_linearizable: bool) -> Value {
     cluster.post(
@@ -93,7 +78,7 @@ fn a_list_of_members_is_complete_at_once_and_proves_a_quorum() {
 #[test]
 fn founders_wait_for_all_and_say_so_unless_a_majority_is_enough() {
     let mut cluster = Cluster::new(3);
-    let early = [0, 1].map(|at| spawn(&cluster, at));
+    let early = [0, 1].map(|at| cluster.spawn(at));
     wait_until("it answers", || cluster.status(0).is_some());
     assert!(list(&cluster, 0, false)["message"].is_string());
     let ready =
@@ -104,12 +89,10 @@ fn founders_wait_for_all_and_say_so_unless_a_majority_is_enough() {
     );
     drop(early);
 
-    cluster.flags = &["--found-with-majority"];
-    let started = [0, 1].map(|at| cluster.start_member(at));
-    cluster.members = started.map(|member| member.join().ok()).into();
+    cluster.set_flags(&["--found-with-majority"]);
+    cluster.start_members([0, 1]);
     cluster.put(0, "key", "value");
-    cluster.flags = &[];
-    cluster.members.push(None);
+    cluster.set_flags(&[]);
     cluster.restart(2);
     assert_eq!(cluster.get(2, "key").as_deref(), Some(&b"value"[..]));
 }
@@ -118,25 +101,23 @@ fn founders_wait_for_all_and_say_so_unless_a_majority_is_enough() {
 fn a_founder_that_was_killed_before_the_first_election_completes_a_majority() {
     let mut cluster = Cluster::new(3);
     // No election begins while the test runs.
-    cluster.flags = &["--election-timeout=50000"];
-    let mut founders = [0, 1, 2].map(|at| spawn(&cluster, at));
-    for Waiting(child) in &mut founders {
-        let mut lines = BufReader::new(child.stderr.as_mut().expect("it is piped")).lines();
+    cluster.set_flags(&["--election-timeout=50000"]);
+    let founders = [0, 1, 2].map(|at| cluster.spawn(at));
+    let text = "remote peer: connected to member ";
+    for founder in &founders {
         // Each line of this kind follows the record of that member's confirmation. A connection that
         // is opened again has a second line.
         let mut connected = BTreeSet::new();
         while connected.len() < 2 {
-            let line = lines.next().expect("it runs").expect("text");
-            if let Some((_, rest)) = line.split_once("remote peer: connected to member ") {
-                let id = rest.chars().take_while(char::is_ascii_hexdigit);
-                connected.insert(id.collect::<String>());
-            }
+            let line = founder.wait_for_log(text);
+            let (_, rest) = line.split_once(text).expect("the line contains it");
+            let id = rest.chars().take_while(char::is_ascii_hexdigit);
+            connected.insert(id.collect::<String>());
         }
     }
     drop(founders);
-    cluster.flags = &[];
-    let started = [0, 1].map(|at| cluster.start_member(at));
-    cluster.members = started.map(|member| member.join().ok()).into();
+    cluster.set_flags(&[]);
+    cluster.start_members([0, 1]);
     cluster.put(0, "key", "value");
 }
 
@@ -146,10 +127,7 @@ fn a_founder_that_could_not_dial_another_at_first_takes_part_when_it_can() {
     let moved = free_address();
     let mut hidden = cluster.command(1);
     hidden.arg(format!("--listen-peer-urls=http://{moved}"));
-    let _founders = [
-        spawn(&cluster, 0),
-        Waiting(hidden.spawn().expect("it starts")),
-    ];
+    let _founders = [cluster.spawn(0), cluster.spawn_as(1, &mut hidden)];
     wait_until("the second has reached the first", || {
         let metrics = cluster.metrics(1).unwrap_or_default();
         let mut lines = metrics.lines();

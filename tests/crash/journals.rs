@@ -4,9 +4,9 @@
 //! At `check` it verifies that no acknowledged write is missing, no write is doubled, no watch has a
 //! gap and no lock had two holders, and prints its totals.
 
-use crate::cluster::{Cluster, wait_until};
 use crate::programs::{ClientProcess, number, program};
 use crate::server::rounds_and_seed;
+use quoin_testkit::{Cluster, wait_until};
 use std::path::Path;
 
 fn leader(cluster: &Cluster) -> usize {
@@ -34,15 +34,15 @@ fn survives_faults(program: &Path, arguments: &[&str]) {
                 cluster.restart(at);
             }
             1 => {
-                let server = cluster.members[at].as_ref().expect("it runs");
-                server.pause();
+                let server = cluster.member(at);
+                server.freeze();
                 client.command("progress");
-                server.signal(libc::SIGCONT);
+                server.resume();
             }
             _ => {
                 cluster.isolate(at);
                 client.command("progress");
-                cluster.cut(&[]);
+                cluster.heal();
             }
         }
         cluster.put(at, "recovered", "");

@@ -1,6 +1,5 @@
 //! What clients of a member observe when the other members have failed.
 
-use crate::cluster::{Cluster, wait_until};
 use crate::raw::{
     HEALTH, KEEP_ALIVE, OK_STATUS, PUT, RANGE, WATCH, call, connect, field, finished, framed, get,
     grpc_status, open, put, request, run,
@@ -9,6 +8,7 @@ use crate::server::open_tcp;
 use h2::Reason;
 use quoin::api::{Error, RangeRequest, Request, WatchCreate};
 use quoin::client::{BlockingClient, ClientError, ClientOptions, WatchMessage};
+use quoin_testkit::{Cluster, wait_until};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::pin::Pin;
@@ -21,7 +21,7 @@ const LEADERLESS: Duration = Duration::from_secs(3);
 #[test]
 fn without_a_leader_a_member_is_healthy_and_ends_the_streams_that_require_one() {
     let mut cluster = Cluster::start(3);
-    let address = cluster.members[0].as_ref().expect("it runs").address;
+    let address = cluster.member(0).address;
     run(async {
         let (client, _connection) = connect(address).await;
         while grpc_status(&call(&client, RANGE, get(b"key")).await) != OK_STATUS {
@@ -91,7 +91,7 @@ fn calls_through_the_gateway_can_require_a_leader() {
     const RANGE: &str = r#"{"key":"YQ==","serializable":true}"#;
     const NO_LEADER: &str = r#"{"error":{"code":14,"message":"etcdserver: no leader"}}"#;
     let mut cluster = Cluster::start(3);
-    let address = cluster.members[0].as_ref().expect("it runs").address;
+    let address = cluster.member(0).address;
     cluster.put(0, "a", "value");
     let observe = post(address, "election/observe", "true", NAME);
     let [watch, mut other] = ["true", "false"].map(|value| post(address, "watch", value, CREATE));
@@ -138,7 +138,7 @@ fn native_requests_and_watches_can_require_a_leader() {
         deadline: 60 * PATIENCE,
         ..ClientOptions::default()
     };
-    let address = cluster.members[0].as_ref().expect("it runs").address;
+    let address = cluster.member(0).address;
     let client = BlockingClient::new([address.to_string()], options);
     let strict = client.with_required_leader().with_deadline(PATIENCE);
     let read = Request::Range(RangeRequest {
@@ -180,7 +180,7 @@ fn native_requests_and_watches_can_require_a_leader() {
 #[test]
 fn a_write_ends_when_its_client_cancels_it() {
     let mut cluster = Cluster::start(3);
-    let address = cluster.members[0].as_ref().expect("it runs").address;
+    let address = cluster.member(0).address;
     (1..3).for_each(|at| cluster.kill(at));
     // A member that still follows a dead leader refuses writes at once, because it cannot reach that
     // leader.
@@ -220,8 +220,8 @@ fn writes_that_wait_for_the_replica_do_not_hold_up_their_connection() {
     // Accepted writes are answered after 15 s.
     let cluster = Cluster::start_with(3, &["--election-timeout", "5000"]);
     cluster.put(0, "key", "value");
-    let member = |at: usize| cluster.members[at].as_ref().expect("it runs");
-    (1..3).for_each(|at| member(at).pause());
+    let member = |at: usize| cluster.member(at);
+    (1..3).for_each(|at| member(at).freeze());
     run(async {
         let (client, _connection) = connect(member(0).address).await;
         let mut writes = Vec::new();

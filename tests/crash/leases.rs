@@ -1,10 +1,10 @@
 //! Kills the server with leases: acknowledged grants, keys and revocations must still be there
 //! after each restart, and leases that are not renewed must end.
 
-use crate::cluster::wait_until;
 use crate::server::{Server, start};
 use quoin::api::{LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest};
 use quoin::client::BlockingClient;
+use quoin_testkit::wait_until;
 use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -83,12 +83,12 @@ fn a_process_that_is_paused_takes_renewals_before_it_ends_leases() {
         put(&client, &format!("{id}"), id);
     }
     let there = || [b"1", b"2"].map(|key| client.get(key).expect("a read").body.is_some());
-    server.pause();
+    server.freeze();
     let renewed = thread::scope(|scope| {
         let asked = scope.spawn(|| client.lease_keep_alive(1).expect("an answer").body.ttl);
         // This is longer than the TTL of both leases.
         thread::sleep(Duration::from_secs(4));
-        server.signal(libc::SIGCONT);
+        server.resume();
         asked.join().expect("no panic")
     });
     let begun = Instant::now();

@@ -1,11 +1,11 @@
 //! Links between members that are slow, or work in one direction only.
 
-use crate::cluster::{Cluster, wait_until};
-use crate::namespaces::Namespaces;
 use crate::server::ports::free_address;
 use crate::server::{Server, open_tcp};
 use crate::skip::skip;
 use quoin::client::{BlockingClient, ClientOptions};
+use quoin_testkit::namespaces::Namespaces;
+use quoin_testkit::{Cluster, wait_until};
 use std::io::{Read, Write};
 use std::net::SocketAddr;
 
@@ -28,7 +28,7 @@ fn a_member_that_is_cut_off_sends_its_grpc_clients_away_until_it_is_back() {
     let refused = cluster.post(0, "kv/put", &serde_json::json!({"key": "a2V5"}));
     assert_eq!(refused["message"], "etcdserver: no leader");
     wait_until("it sends them away", || !accepts_grpc(address));
-    cluster.cut(&[]);
+    cluster.heal();
     wait_until("it accepts them", || accepts_grpc(address));
 }
 
@@ -51,7 +51,7 @@ fn a_large_write_over_slow_links_causes_no_election() {
     let Some(namespaces) = Namespaces::connect(3) else {
         return;
     };
-    let cluster = Cluster::start_in(namespaces, false);
+    let cluster = Cluster::new_in(namespaces).started();
     cluster.put(0, "key", "small");
     if !cluster.limit_links("10mbit") {
         return skip("slow links need the queueing discipline tbf");

@@ -1,11 +1,11 @@
 //! Clients that write and read on all members of a cluster, and record every call.
 
-use crate::cluster::{Cluster, PATIENCE};
 use crate::history::{Call, Operation, Outcome};
 use crate::values::writer_of;
 use quoin::api::Response;
 use quoin::client::{BlockingClient, ClientError, ClientOptions, ClientResponse};
 use quoin::rng::Rng;
+use quoin_testkit::{Cluster, PATIENCE};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};

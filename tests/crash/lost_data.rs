@@ -1,22 +1,15 @@
 //! Members whose data directory is gone must not take part in their cluster again, but members that
 //! start for the first time must.
 
-use crate::cluster::Cluster;
-use crate::server::refused;
 use crate::startup::kill_when_founded;
+use quoin_testkit::{Cluster, Process};
 use std::fs;
-use std::thread::{self, JoinHandle};
 
-/// Starts a member that has lost its data; returns its exit code and its output.
-fn start_refused(cluster: &Cluster, at: usize) -> JoinHandle<(Option<i32>, String)> {
-    let mut command = cluster.command(at);
-    thread::spawn(move || refused(&mut command))
-}
-
+/// Fails unless a member ends because it has lost its data.
 #[track_caller]
-fn assert_lost((code, said): (Option<i32>, String)) {
-    assert_eq!(code, Some(2), "{said}");
-    assert!(said.contains("'A member has lost its data'"), "{said}");
+fn assert_lost(mut member: Process) {
+    assert_eq!(member.wait().code(), Some(2));
+    member.wait_for_log("'A member has lost its data'");
 }
 
 #[test]
@@ -28,12 +21,10 @@ fn a_member_without_its_data_cannot_make_the_others_forget_a_write() {
     cluster.kill(0);
     cluster.kill(2);
     fs::remove_dir_all(cluster.data_dir(2)).expect("it is ours");
-    let behind = cluster.start_member(1);
-    let lost = start_refused(&cluster, 2).join();
-    assert_lost(lost.expect("it ends"));
-    let knows = cluster.start_member(0);
-    for (at, member) in [(0, knows), (1, behind)] {
-        cluster.members[at] = Some(member.join().expect("it serves"));
+    let behind = cluster.spawn(1);
+    assert_lost(cluster.spawn(2));
+    for (at, member) in [(0, cluster.spawn(0)), (1, behind)] {
+        cluster.wait_until_serves(at, member);
         let read = cluster.get(at, "key");
         assert_eq!(read.as_deref(), Some(&b"value"[..]));
     }
@@ -47,27 +38,21 @@ fn a_majority_without_its_data_does_not_begin_a_new_cluster() {
     for at in [1, 2] {
         fs::remove_dir_all(cluster.data_dir(at)).expect("it is ours");
     }
-    let lost = [1, 2].map(|at| start_refused(&cluster, at));
-    let mut knows = cluster.command(0).spawn().expect("it starts");
-    let lost = lost.map(JoinHandle::join);
-    knows.kill().expect("the process is ours");
-    knows.wait().expect("the process is ours");
-    for member in lost {
-        assert_lost(member.expect("it ends"));
-    }
+    let lost = [1, 2].map(|at| cluster.spawn(at));
+    let _knows = cluster.spawn(0);
+    lost.into_iter().for_each(assert_lost);
 }
 
 #[test]
 fn a_member_may_restart_during_the_founding_or_start_late() {
     let mut cluster = Cluster::new(3);
     kill_when_founded(&mut cluster.command(0), &cluster.data_dir(0));
-    let early = [0, 1].map(|at| cluster.start_member(at));
+    let early = [0, 1].map(|at| cluster.spawn(at));
     kill_when_founded(&mut cluster.command(2), &cluster.data_dir(2));
-    let late = cluster.start_member(2);
-    let members = early.into_iter().chain([late]).map(JoinHandle::join);
-    cluster.members = members
-        .map(|member| Some(member.expect("it serves")))
-        .collect();
+    let late = cluster.spawn(2);
+    for (at, member) in early.into_iter().chain([late]).enumerate() {
+        cluster.wait_until_serves(at, member);
+    }
     cluster.put(0, "key", "value");
     for at in 0..3 {
         let read = cluster.get(at, "key");
@@ -92,8 +77,7 @@ fn a_member_with_the_data_of_an_earlier_cluster_does_not_stop_the_others() {
     cluster.kill(1);
     fs::remove_dir_all(&data).expect("it is ours");
     fs::rename(&old, &data).expect("it is ours");
-    let refused = start_refused(&cluster, 1).join();
-    assert_lost(refused.expect("it ends"));
+    assert_lost(cluster.spawn(1));
     cluster.put(0, "key", "newer");
     let read = cluster.get(2, "key");
     assert_eq!(read.as_deref(), Some(&b"newer"[..]));

@@ -4,88 +4,44 @@
 //! `QUOIN_CRASH_ROUNDS` sets how often the server is killed (default 24). `QUOIN_CRASH_SEED`
 //! determines what the clients do and when the server is killed.
 
-mod link;
-
-mod journal;
-
-mod journals;
-
 mod abuse;
-
 mod adoption;
-
-mod etcd_process;
-
 mod audit;
-
-mod stored_users;
-
 mod bare_metal;
-
-mod cluster;
-
 mod changed_pages;
-
 mod chaos;
-
-mod discovery;
-
-mod forwarders;
-
-mod founding;
-
-mod links;
-
-mod leaderless;
-
-mod load;
-
-mod log_writer;
-
-mod lost_data;
-
-mod member_folder;
-
-mod members;
-
-mod memory;
-
-mod namespaces;
-
-mod old_directories;
-
-mod overview;
-
-mod peer_names;
-
-mod peer_urls;
-
-mod snapshots;
-
-mod steady_writes;
-
-mod traces;
-
-mod kill;
-
-mod expiring;
-
-mod leases;
-
-mod startup;
-
-mod sandbox;
-
+mod cluster;
 mod damage;
-
-mod full_disk;
-
+mod discovery;
+mod expiring;
 mod file_systems;
-
+mod founding;
+mod full_disk;
+mod journal;
+mod journals;
+mod kill;
 mod layouts;
-
+mod leaderless;
+mod leases;
+mod link;
+mod links;
+mod load;
+mod log_writer;
+mod lost_data;
 mod machines;
-
+mod member_folder;
+mod members;
+mod memory;
+mod old_directories;
+mod overview;
+mod peer_names;
+mod peer_urls;
 mod profile;
+mod sandbox;
+mod snapshots;
+mod startup;
+mod steady_writes;
+mod stored_users;
+mod traces;
 
 use quoin_testkit::{dns, history, pki, programs, raw, server, skip, two_users, values};

@@ -1,7 +1,6 @@
 //! Tests what scripts do with the folder `member`, and the move of a store into it.
 
 use crate::adoption::{files, in_own_process, limited_steps};
-use crate::etcd_process::succeed;
 use crate::link::OpenLink as _;
 use crate::server::{Server, command, refused};
 use crate::startup::assert_refused;
@@ -11,6 +10,7 @@ use quoin::data_dir::log_directory::Directories;
 use quoin::data_dir::member_folder::read_identity;
 use quoin::data_dir::relocation::move_store;
 use quoin::data_dir::{DataDir, Steps};
+use quoin_testkit::succeed;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;

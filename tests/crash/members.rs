@@ -1,35 +1,19 @@
 //! Members are added, removed, replaced and moved while clients write and read.
 
 use crate::chaos::judge;
-use crate::cluster::{Cluster, ask, retry, wait_until};
-use crate::etcd_process::succeed;
 use crate::load::Load;
 use crate::pki::Files;
 use crate::server::ports::free_address;
-use crate::server::{Server, refused};
+use crate::server::{Server, ask, refused};
 use quoin::api::{RangeRequest, WatchCreate};
 use quoin::client::WatchMessage;
 use quoin::rng::Rng;
+use quoin_testkit::{Cluster, retry, succeed, wait_until};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
-
-/// Returns the first of `size` machines as a server that runs alone.
-pub fn alone(size: usize) -> Cluster {
-    let mut cluster = Cluster::new(size);
-    let list = format!("--initial-cluster=m0={}", url(&cluster, 0));
-    cluster.members = (0..size).map(|_| None).collect();
-    cluster.members[0] = Some(Server::start_as(cluster.command(0).arg(list)));
-    cluster.ids = vec![0; size];
-    cluster.ids[0] = cluster.status(0).expect("it runs").member;
-    cluster
-}
-
-fn url(cluster: &Cluster, at: usize) -> String {
-    format!("http://{}", cluster.addresses[at].advertised)
-}
 
 /// Sends a request to change the members to the last one that runs; returns the response.
 fn call(cluster: &Cluster, what: &str, request: &Value) -> Value {
@@ -37,91 +21,28 @@ fn call(cluster: &Cluster, what: &str, request: &Value) -> Value {
     cluster.post(at, &format!("cluster/member/{what}"), request)
 }
 
-/// Repeats a request while the cluster is not ready for it.
-#[track_caller]
-pub fn change(cluster: &Cluster, what: &str, request: &Value) -> Value {
-    let mut response = Value::Null;
-    wait_until(what, || {
-        response = call(cluster, what, request);
-        let error = response["message"].as_str().unwrap_or_default();
-        let passes = ["in sync", "no leader", "unhealthy", "not enough started"];
-        assert!(
-            error.is_empty() || passes.iter().any(|text| error.contains(text)),
-            "{response}"
-        );
-        error.is_empty()
-    });
-    response
-}
-
 fn id(cluster: &Cluster, at: usize) -> Value {
     json!({"ID": cluster.ids[at].to_string()})
 }
 
-/// Adds a member without starting it.
-pub fn add(cluster: &mut Cluster, at: usize, is_learner: bool) {
-    let added = change(
-        cluster,
-        "add",
-        &json!({"peerURLs": [url(cluster, at)], "isLearner": is_learner}),
-    );
-    let id = added["member"]["ID"]
-        .as_str()
-        .and_then(|id| id.parse().ok());
-    cluster.ids[at] = id.unwrap_or_else(|| panic!("{added}"));
-}
-
-pub fn joining(cluster: &Cluster, at: usize) -> Command {
-    let mut command = cluster.command(at);
-    command.arg("--initial-cluster-state=existing");
-    command
-}
-
-/// Adds a learner with an empty data directory, starts it, and promotes it.
-pub fn join(cluster: &mut Cluster, at: usize) {
-    let _ = fs::remove_dir_all(cluster.data_dir(at));
-    add(cluster, at, true);
-    cluster.members[at] = Some(Server::start_as(&mut joining(cluster, at)));
-    change(cluster, "promote", &id(cluster, at));
-}
-
-/// Removes a member. If it runs, it must stop by itself.
-pub fn remove(cluster: &mut Cluster, at: usize) {
-    let removed = cluster.members[at].take();
-    change(cluster, "remove", &id(cluster, at));
-    if let Some((code, lines)) = removed.map(Server::ended) {
-        assert_eq!(code, Some(0), "{lines:?}");
-        assert!(
-            lines
-                .iter()
-                .any(|line| line.contains("permanently removed")),
-            "{lines:?}"
-        );
-    }
-}
-
-pub fn listed(cluster: &Cluster) -> Vec<Value> {
-    let list = change(cluster, "list", &json!({"linearizable": true}));
-    list["members"].as_array().expect("a list").clone()
-}
-
 #[test]
 fn a_server_grows_to_three_and_five_members_and_shrinks_again_under_load() {
-    let mut cluster = alone(5);
+    let mut cluster = Cluster::start_alone(5);
     let load = Load::start(&cluster, &mut Rng::new(1));
     load.wait_for_write(Instant::now());
     for at in 1..5 {
-        join(&mut cluster, at);
+        cluster.join(at);
         load.wait_for_write(Instant::now());
     }
     load.wait_for_all();
-    assert_eq!(listed(&cluster).len(), 5);
+    assert_eq!(cluster.list_members().len(), 5);
     // The first one leads.
     for at in [0, 1] {
-        remove(&mut cluster, at);
+        cluster.remove(at);
         load.wait_for_write(Instant::now());
     }
-    let names: Vec<_> = listed(&cluster)
+    let names: Vec<_> = cluster
+        .list_members()
         .iter()
         .map(|member| member["name"].to_string())
         .collect();
@@ -142,8 +63,8 @@ fn every_member_is_replaced_twice_under_load() {
             cluster.kill(round);
             load.wait_for_write(Instant::now());
         }
-        remove(&mut cluster, round % 3);
-        join(&mut cluster, round % 3);
+        cluster.remove(round % 3);
+        cluster.join(round % 3);
         load.wait_for_all();
     }
     judge(&cluster, load);
@@ -151,11 +72,11 @@ fn every_member_is_replaced_twice_under_load() {
 
 #[test]
 fn a_member_that_has_slept_while_all_others_were_replaced_returns() {
-    let mut cluster = alone(6);
-    (1..4).for_each(|at| join(&mut cluster, at));
+    let mut cluster = Cluster::start_alone(6);
+    (1..4).for_each(|at| cluster.join(at));
     cluster.kill(3);
-    (4..6).for_each(|at| join(&mut cluster, at));
-    (0..3).for_each(|at| remove(&mut cluster, at));
+    (4..6).for_each(|at| cluster.join(at));
+    (0..3).for_each(|at| cluster.remove(at));
     cluster.put(4, "key", "value");
     cluster.restart(3);
     cluster.kill(5);
@@ -164,8 +85,8 @@ fn a_member_that_has_slept_while_all_others_were_replaced_returns() {
 
 #[test]
 fn a_second_voter_that_has_not_started_costs_no_quorum() {
-    let mut cluster = alone(3);
-    add(&mut cluster, 1, false);
+    let mut cluster = Cluster::start_alone(3);
+    cluster.add(1, false);
     cluster.kill(0);
     cluster.restart(0);
     cluster.put(0, "key", "value");
@@ -173,12 +94,12 @@ fn a_second_voter_that_has_not_started_costs_no_quorum() {
     for (what, request, expected) in [
         (
             "add",
-            json!({"peerURLs": [url(&cluster, 1)]}),
+            json!({"peerURLs": [cluster.peer_url(1)]}),
             "Peer URLs already exists",
         ),
         (
             "add",
-            json!({"peerURLs": [url(&cluster, 2)]}),
+            json!({"peerURLs": [cluster.peer_url(2)]}),
             "not enough started members",
         ),
         ("add", json!({"peerURLs": ["m2:2380"]}), "URLs are invalid"),
@@ -197,7 +118,7 @@ fn a_second_voter_that_has_not_started_costs_no_quorum() {
         let error = error(what, request);
         assert!(error.contains(expected), "{what}: {error}");
     }
-    cluster.members[1] = Some(Server::start_as(&mut joining(&cluster, 1)));
+    cluster.restart_as(1, &mut cluster.joining(1));
     let transfer = json!({"targetID": cluster.ids[1].to_string()});
     wait_until("the leader has promoted it", || {
         cluster.post(0, "maintenance/transfer-leadership", &transfer);
@@ -209,7 +130,7 @@ fn a_second_voter_that_has_not_started_costs_no_quorum() {
 
     cluster.kill(1);
     fs::remove_dir_all(cluster.data_dir(1)).expect("it is ours");
-    let (code, said) = refused(&mut joining(&cluster, 1));
+    let (code, said) = refused(&mut cluster.joining(1));
     assert!(
         code == Some(1) && said.contains("quoinctl member replace"),
         "{said}"
@@ -232,25 +153,18 @@ fn members_that_have_just_connected_accept_a_change() {
 
 #[test]
 fn a_member_with_an_older_folder_keeps_the_log_on_which_the_others_rely() {
-    let mut cluster = alone(2);
+    let mut cluster = Cluster::start_alone(2);
     let [dir, log, copy] = [1, 2, 3].map(|at| cluster.data_dir(at));
-    add(&mut cluster, 1, true);
-    let mut command = joining(&cluster, 1);
+    cluster.add(1, true);
+    let mut command = cluster.joining(1);
     command.arg("--wal-dir").arg(&log);
     let copy_folder = |from: &Path, to: &Path| {
         succeed(Command::new("cp").arg("-rT").args([from, to]));
     };
     for value in ["old", "new"] {
-        cluster.members[1] = Some(Server::start_as(&mut command));
+        cluster.restart_as(1, &mut command);
         cluster.put(1, "key", value);
-        assert!(
-            cluster.members[1]
-                .take()
-                .expect("it runs")
-                .terminate()
-                .0
-                .success()
-        );
+        assert!(cluster.take(1).terminate().0.success());
         if !copy.exists() {
             copy_folder(&dir.join("member"), &copy);
         }
@@ -272,16 +186,16 @@ fn a_member_with_an_older_folder_keeps_the_log_on_which_the_others_rely() {
 #[test]
 fn a_removed_member_joins_again_without_its_folder_member() {
     for has_log_dir in [false, true] {
-        let mut cluster = alone(2);
+        let mut cluster = Cluster::start_alone(2);
         let (dir, log) = (cluster.data_dir(1), cluster.data_dir(2));
         for round in ["first", "second"] {
             cluster.put(0, "key", round);
-            add(&mut cluster, 1, true);
-            let mut command = joining(&cluster, 1);
+            cluster.add(1, true);
+            let mut command = cluster.joining(1);
             command.args(has_log_dir.then(|| format!("--wal-dir={}", log.display())));
-            cluster.members[1] = Some(Server::start_as(&mut command));
+            cluster.restart_as(1, &mut command);
             assert_eq!(cluster.get(1, "key").as_deref(), Some(round.as_bytes()));
-            remove(&mut cluster, 1);
+            cluster.remove(1);
             fs::remove_dir_all(dir.join("member")).expect("it is ours");
         }
         assert_eq!(log.join("quoin.1/log-000001.seg").exists(), has_log_dir);
@@ -290,11 +204,11 @@ fn a_removed_member_joins_again_without_its_folder_member() {
 
 #[test]
 fn a_stopped_member_continues_with_only_its_folder_member() {
-    let mut cluster = alone(2);
-    add(&mut cluster, 1, false);
+    let mut cluster = Cluster::start_alone(2);
+    cluster.add(1, false);
     let (dir, copy) = (cluster.data_dir(1), cluster.data_dir(2));
     for round in ["first", "second"] {
-        let mut command = joining(&cluster, 1);
+        let mut command = cluster.joining(1);
         command.arg("--wal-dir").arg(dir.join("log"));
         let member = Server::start_as(&mut command);
         cluster.put(0, "key", round);
@@ -309,10 +223,10 @@ fn a_stopped_member_continues_with_only_its_folder_member() {
 
 #[test]
 fn a_learner_is_a_read_replica() {
-    let mut cluster = alone(2);
+    let mut cluster = Cluster::start_alone(2);
     cluster.put(0, "key", "old");
-    add(&mut cluster, 1, true);
-    cluster.members[1] = Some(Server::start_as(&mut joining(&cluster, 1)));
+    cluster.add(1, true);
+    cluster.restart_as(1, &mut cluster.joining(1));
     assert_eq!(
         cluster.post(1, "maintenance/status", &json!({}))["isLearner"],
         true
@@ -334,7 +248,7 @@ fn a_learner_is_a_read_replica() {
         )
     });
     // Its connections stay open, so only the silence shows that the leader is gone.
-    cluster.members[0].as_ref().expect("it runs").pause();
+    cluster.member(0).freeze();
     wait_until("it notices", || {
         cluster.status(1).is_some_and(|status| status.leader == 0)
     });
@@ -351,23 +265,22 @@ fn a_forced_member_goes_on_alone_with_all_its_writes_and_grows_again() {
     let mut cluster = Cluster::start(3);
     cluster.put(0, "key", "value");
     (0..3).for_each(|at| cluster.kill(at));
-    cluster.flags = &["--force-new-cluster"];
+    cluster.set_flags(&["--force-new-cluster"]);
     cluster.restart(0);
     assert_eq!(cluster.get(0, "key").as_deref(), Some(&b"value"[..]));
-    assert_eq!(listed(&cluster).len(), 1);
-    join(&mut cluster, 1);
+    assert_eq!(cluster.list_members().len(), 1);
+    cluster.join(1);
     cluster.put(1, "key", "newer");
 
     // The flag stays in the settings, and an old member returns.
     cluster.kill(0);
     cluster.restart(0);
-    assert_eq!(listed(&cluster).len(), 2);
-    cluster.flags = &[];
-    let mut old = cluster.command(2).spawn().expect("it starts");
+    assert_eq!(cluster.list_members().len(), 2);
+    cluster.set_flags(&[]);
+    let mut old = cluster.spawn(2);
     wait_until("the old member answers", || cluster.status(2).is_some());
     assert_eq!(cluster.status(2).map(|status| status.leader), Some(0));
-    old.kill().expect("the process is ours");
-    old.wait().expect("the process is ours");
+    old.kill();
     assert_eq!(cluster.get(0, "key").as_deref(), Some(&b"newer"[..]));
 }
 
@@ -382,14 +295,14 @@ fn the_members_move_from_http_to_https_under_load() {
     );
     let secure = [(); 3].map(|()| format!("https://{}", free_address()));
     let restart = |cluster: &mut Cluster, at: usize, urls: &str| {
-        cluster.members[at].take().expect("it runs").terminate();
+        cluster.take(at).terminate();
         let mut command = cluster.command(at);
         for (flag, file) in [("trusted-ca", "ca"), ("cert", "cert"), ("key", "key")] {
             command
                 .arg(format!("--peer-{flag}-file"))
                 .arg(files.path(file));
         }
-        cluster.members[at] = Some(Server::start_as(command.args(["--listen-peer-urls", urls])));
+        cluster.restart_as(at, command.args(["--listen-peer-urls", urls]));
         load.wait_for_all();
     };
     for (at, url) in secure.iter().enumerate() {
@@ -397,8 +310,7 @@ fn the_members_move_from_http_to_https_under_load() {
         restart(&mut cluster, at, &both);
     }
     for (at, url) in secure.iter().enumerate() {
-        change(
-            &cluster,
+        cluster.change_members(
             "update",
             &json!({"ID": cluster.ids[at].to_string(), "peerURLs": [url]}),
         );
@@ -407,7 +319,8 @@ fn the_members_move_from_http_to_https_under_load() {
         restart(&mut cluster, at, url);
     }
     assert!(
-        listed(&cluster)
+        cluster
+            .list_members()
             .iter()
             .all(|member| member["peerURLs"].to_string().contains("https"))
     );

@@ -1,10 +1,10 @@
 //! `/quoin/overview` shows every member of a cluster of real processes.
 
-use crate::cluster::{Cluster, PATIENCE, retry, wait_until};
-use crate::namespaces::Namespaces;
 use crate::server::{self, ports::free_address};
 use crate::skip::skip;
 use crate::two_users::{CHEAP_HASHES, call, enable, log_in};
+use quoin_testkit::namespaces::Namespaces;
+use quoin_testkit::{Cluster, PATIENCE, retry, wait_until};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -103,7 +103,7 @@ fn a_follower_reports_all_members_and_still_answers_when_it_is_the_last() {
         let is_gone = !has_report(page, dead) && member(page, ids[dead])["connected"] == false;
         page["leader"] == "0" && is_gone && has_report(page, at)
     });
-    cluster.cut(&[]);
+    cluster.heal();
     overview(address, "the member is back", |page| {
         has_report(page, silent)
     });
@@ -156,7 +156,7 @@ fn members_with_tls_report_their_certificates_and_the_progress_of_a_repair() {
     let Some(namespaces) = Namespaces::connect(3) else {
         return;
     };
-    let mut cluster = Cluster::start_in(namespaces, true);
+    let mut cluster = Cluster::new_in(namespaces).with_peer_tls().started();
     let ([first, _, third], ids) = (
         [0, 1, 2].map(|at| cluster.addresses[at].clients),
         cluster.ids.clone(),
@@ -193,7 +193,7 @@ fn members_with_tls_report_their_certificates_and_the_progress_of_a_repair() {
     if !cluster.limit_links("8mbit") {
         return skip("slow links need the queueing discipline tbf");
     }
-    let repairing = cluster.start_member(2);
+    let repairing = cluster.spawn(2);
     for address in [third, first] {
         let page = overview(address, "a part has arrived", |page| {
             member(page, ids[2])["report"]["transfer"]["received_bytes"].as_u64() > Some(0)
@@ -212,7 +212,7 @@ fn members_with_tls_report_their_certificates_and_the_progress_of_a_repair() {
             json!([true, true])
         );
     }
-    let _repaired = repairing.join().expect("it serves");
+    cluster.wait_until_serves(2, repairing);
     overview(first, "the repair has ended", |page| {
         let report = &member(page, ids[2])["report"];
         report["damaged"] == false && report["transfer"].is_null()

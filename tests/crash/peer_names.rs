@@ -1,18 +1,13 @@
 //! A member returns to a leader whose host it has never heard of. Each member has a machine of its
 //! own, because its certificate must name the address from which it connects.
 
-use crate::cluster::{Cluster, wait_until};
 use crate::dns::{PrivateNetwork, Record};
-use crate::members::change;
-use crate::namespaces::{Machine, Namespaces};
-use crate::old_directories::Logged;
 use crate::pki::Files;
-use crate::server::Server;
+use quoin_testkit::namespaces::Namespaces;
+use quoin_testkit::{Cluster, Process, wait_until};
 use serde_json::json;
 use std::net::Ipv4Addr;
 use std::process::Command;
-use std::sync::Arc;
-use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 /// The hosts of the machines, which have the addresses 10.0.0.1 to 10.0.0.5.
@@ -30,7 +25,8 @@ const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(180);
 /// Three founders, and two more machines.
 struct Site {
     cluster: Cluster,
-    machines: Vec<Arc<Machine>>,
+    /// The position of the machine of each member.
+    machines: [usize; 5],
     files: Files,
     network: PrivateNetwork,
     /// The host in the URL of each member.
@@ -46,17 +42,15 @@ impl Site {
         network.serve_dns("10.0.0.254", &records);
         network.write("resolv.conf", "nameserver 10.0.0.254\n");
         let mut site = Site {
-            machines: namespaces.machines.clone(),
+            machines: [0, 1, 2, 3, 4],
             cluster: Cluster::new_in(namespaces),
             files: Files::new(),
             network,
             hosts: [HOSTS[0], HOSTS[1], HOSTS[2], HOSTS[3]],
         };
         (0..4).for_each(|at| site.certify(at, WILDCARD));
-        for (at, member) in [0, 1, 2].map(|at| (at, site.start_member(at))) {
-            (site.cluster.members).push(Some(member.join().expect("it serves")));
-            let id = site.cluster.status(at).expect("it runs").member;
-            site.cluster.ids.push(id);
+        for (at, member) in [0, 1, 2].map(|at| (at, site.spawn(at))) {
+            site.cluster.wait_until_serves(at, member);
         }
         Some(site)
     }
@@ -91,21 +85,9 @@ impl Site {
         command
     }
 
-    /// Runs `start` with the command of a member, on its machine.
-    fn on_machine<T: Send + 'static>(
-        &self,
-        at: usize,
-        start: fn(&mut Command) -> T,
-    ) -> JoinHandle<T> {
-        let (machine, mut command) = (Arc::clone(&self.machines[at]), self.command(at));
-        thread::spawn(move || {
-            machine.enter();
-            start(&mut command)
-        })
-    }
-
-    fn start_member(&self, at: usize) -> JoinHandle<Server> {
-        self.on_machine(at, Server::start_as)
+    /// Starts a member on its machine.
+    fn spawn(&self, at: usize) -> Process {
+        (self.cluster).spawn_as(self.machines[at], &mut self.command(at))
     }
 
     /// Gives a member that is down the last machine.
@@ -118,21 +100,19 @@ impl Site {
     fn add_newcomer(&mut self) {
         self.cluster.kill(0);
         self.cluster.put(1, "key", "value");
-        let added = change(&self.cluster, "add", &json!({"peerURLs": [self.url(3)]}));
-        let id = added["member"]["ID"].as_str().expect("an id");
-        self.cluster.ids.push(id.parse().expect("a number"));
-        let newcomer = self.start_member(3).join().expect("it serves");
-        self.cluster.members.push(Some(newcomer));
+        let request = json!({"peerURLs": [self.url(3)]});
+        self.cluster.change_members("add", &request);
+        self.cluster.wait_until_serves(3, self.spawn(3));
     }
 
     /// Moves member 3 to the last machine, which has this host, while member 0 is down.
     fn move_newcomer(&mut self, host: &'static str) {
         self.hosts[3] = host;
         let request = json!({"ID": self.cluster.ids[3].to_string(), "peerURLs": [self.url(3)]});
-        change(&self.cluster, "update", &request);
+        self.cluster.change_members("update", &request);
         self.cluster.kill(3);
         self.swap_machine(3);
-        self.cluster.members[3] = Some(self.start_member(3).join().expect("it serves"));
+        self.cluster.wait_until_serves(3, self.spawn(3));
     }
 
     /// Starts member 0 while member 3 leads, and ends it when it has caught up.
@@ -147,7 +127,7 @@ impl Site {
         };
         wait_until("the newcomer leads", || follows(3));
         cluster.put(3, "key", self.hosts[3]);
-        let _returned = self.on_machine(0, Logged::start).join().expect("it starts");
+        let _returned = self.spawn(0);
         wait_until("it follows the newcomer", || follows(0));
         // It may need a snapshot, which is sent at a low priority.
         let (client, since) = (cluster.client(0), Instant::now());
@@ -187,7 +167,7 @@ fn without_reverse_records_a_wildcard_admits_only_the_hosts_of_members() {
 
     // The wildcard matches a host of the last machine, but no member has that host.
     site.swap_machine(0);
-    let misplaced = site.on_machine(0, Logged::start).join().expect("it starts");
+    let misplaced = site.spawn(0);
     for member in site.cluster.members.iter().flatten() {
         member.wait_for_log("does not name the address 10.0.0.5");
     }

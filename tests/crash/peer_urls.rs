@@ -1,14 +1,13 @@
 //! Members get URLs at which they do not listen, or not yet, while clients write and read.
 
 use crate::chaos::judge;
-use crate::cluster::Cluster;
-use crate::forwarders::Forwarders;
 use crate::load::Load;
-use crate::members::change;
 use crate::pki::Files;
 use crate::server::Server;
 use crate::server::ports::free_address;
 use quoin::rng::Rng;
+use quoin_testkit::Cluster;
+use quoin_testkit::forwarders::Forwarders;
 use serde_json::json;
 use std::net::TcpListener;
 use std::process::Command;
@@ -18,7 +17,7 @@ use std::time::Instant;
 fn update(cluster: &Cluster, urls: &[String; 3]) {
     for (id, url) in cluster.ids.iter().zip(urls) {
         let request = json!({"ID": id.to_string(), "peerURLs": [url]});
-        change(cluster, "update", &request);
+        cluster.change_members("update", &request);
     }
 }
 
@@ -58,7 +57,7 @@ fn all_members_get_https_urls_before_the_first_one_listens_with_tls() {
         update_in_vain(&cluster, &load, &urls);
         let mut starting = Vec::new();
         for (at, url) in urls.iter().enumerate() {
-            cluster.members[at].take().expect("it runs").terminate();
+            cluster.take(at).terminate();
             let mut command = with_certificates(cluster.command(at), &files);
             command.args(["--listen-peer-urls", url]);
             starting.push((at, thread::spawn(move || Server::start_as(&mut command))));

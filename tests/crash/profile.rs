@@ -3,13 +3,13 @@
 //! In a container, a call that the profile lacks fails, often unnoticed. Here it ends the server
 //! with SIGSYS; `dmesg` then shows the number of the call.
 
-use crate::cluster::{metrics, retry};
 use crate::file_systems::compact;
 use crate::pki::{Files, MUTUAL};
 use crate::server::ports::free_address;
-use crate::server::{Server, unconfined_command, under};
+use crate::server::{Server, metrics, unconfined_command, under};
 use libc::c_long;
 use quoin::client::{BlockingClient, ClientOptions};
+use quoin_testkit::retry;
 use quoin_testkit::seccomp::{allow_only, forbid};
 use serde_json::Value;
 use std::fs;

@@ -2,11 +2,10 @@
 //! returns errors, as a container's profile does; resource limits are set as in a shell; file
 //! systems are small, or belong to other users.
 
-use crate::cluster::metrics;
 use crate::full_disk::SmallDisk;
 use crate::link::{Link, OpenLink as _};
 use crate::programs::quoin;
-use crate::server::{Server, command, command_of, refused, unconfined_command};
+use crate::server::{Server, command, command_of, metrics, refused, unconfined_command};
 use crate::server::{under, under_container_rules};
 use crate::skip::skip;
 use crate::startup::{assert_refused, folder};

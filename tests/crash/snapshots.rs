@@ -3,17 +3,15 @@
 //! Half of `QUOIN_CRASH_ROUNDS` is the number of kills, and an eighth the number of repairs.
 
 use crate::chaos::judge;
-use crate::cluster::{Cluster, ask, retry, wait_until};
 use crate::damage::flip;
 use crate::history::LEASED;
 use crate::load::Load;
-use crate::members::{add, alone, joining};
-use crate::server::{Server, rounds_and_seed};
+use crate::server::{ask, rounds_and_seed};
 use quoin::node::cluster::book::{BOOK, Book};
 use quoin::rng::Rng;
+use quoin_testkit::{Cluster, retry, wait_until};
 use serde_json::json;
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -61,7 +59,7 @@ fn a_member_that_is_far_behind_catches_up_by_itself() {
     cluster.kill(2);
     fill(&cluster, 0, 200);
     cluster.restart(2);
-    let log = &cluster.members[2].as_ref().expect("it runs").start_log;
+    let log = &cluster.member(2).start_log;
     assert!(
         log.iter()
             .any(|line| line.contains("installed the snapshot")),
@@ -95,23 +93,10 @@ fn a_kill_at_any_moment_of_a_transfer_or_an_installation_loses_nothing() {
             let _ = fs::remove_file(cluster.data_dir(2).join(file));
         }
         let moment = moments[rng.below(4) as usize];
-        let mut child = cluster.command(2).spawn().expect("it starts");
-        let mut lines = BufReader::new(child.stderr.take().expect("it is piped")).lines();
-        let mut said = Vec::new();
-        while !said
-            .last()
-            .is_some_and(|line: &String| line.contains(moment))
-        {
-            said.push(
-                lines
-                    .next()
-                    .and_then(Result::ok)
-                    .unwrap_or_else(|| panic!("{said:?}")),
-            );
-        }
+        let mut child = cluster.spawn(2);
+        child.wait_for_log(moment);
         thread::sleep(Duration::from_micros(rng.below(20_000)));
-        child.kill().expect("the process is ours");
-        child.wait().expect("the process is ours");
+        child.kill();
         if rng.one_in(2) {
             cluster.restart(2);
             cluster.get(2, "any");
@@ -159,8 +144,8 @@ fn flipped_bytes_in_the_tree_file_of_a_running_member_are_healed() {
 
 #[test]
 fn the_snapshot_and_the_promotion_of_a_learner_are_in_the_metrics() {
-    let mut cluster = alone(2);
-    add(&mut cluster, 1, true);
+    let mut cluster = Cluster::start_alone(2);
+    cluster.add(1, true);
     let learner = json!({"ID": cluster.ids[1].to_string()});
     let promote = |cluster: &Cluster| cluster.post(0, "cluster/member/promote", &learner);
     let shows = |cluster: &Cluster, at: usize, sample: &str| {
@@ -170,7 +155,7 @@ fn the_snapshot_and_the_promotion_of_a_learner_are_in_the_metrics() {
     let refused = promote(&cluster)["message"].to_string();
     let sample = format!("etcd_server_learner_promote_failures{{Reason={refused}}} 1");
     shows(&cluster, 0, &sample);
-    cluster.members[1] = Some(Server::start_as(&mut joining(&cluster, 1)));
+    cluster.restart_as(1, &mut cluster.joining(1));
     wait_until("it is promoted", || promote(&cluster)["message"].is_null());
     shows(&cluster, 0, "etcd_server_learner_promote_successes 1");
     // The learner has started again since it received the snapshot.
@@ -200,27 +185,26 @@ fn the_snapshot_and_the_promotion_of_a_learner_are_in_the_metrics() {
 
 #[test]
 fn a_member_that_waits_for_its_first_snapshot_answers_probes_and_no_reads() {
-    let mut cluster = alone(3);
+    let mut cluster = Cluster::start_alone(3);
     cluster.put(0, "key", "value");
-    add(&mut cluster, 1, false);
-    cluster.members[1] = Some(Server::start_as(&mut joining(&cluster, 1)));
+    cluster.add(1, false);
+    cluster.restart_as(1, &mut cluster.joining(1));
     let transfer = json!({"targetID": cluster.ids[1].to_string()});
     wait_until("it votes", || {
         cluster.post(0, "maintenance/transfer-leadership", &transfer)["message"].is_null()
     });
-    add(&mut cluster, 2, true);
+    cluster.add(2, true);
     // Without a quorum, the cluster cannot record the new member.
     wait_until("all know it", || {
         cluster.post(0, "cluster/member/list", &json!({}))["members"][2].is_object()
     });
     cluster.kill(1);
-    let mut new = joining(&cluster, 2).spawn().expect("it starts");
+    let mut new = cluster.spawn_as(2, &mut cluster.joining(2));
     wait_until("it answers", || cluster.status(2).is_some());
     let live = ask(cluster.addresses[2].clients, "GET /livez HTTP/1.0\r\n\r\n");
     let read = cluster.post(2, "kv/range", &json!({"key": "a2V5", "serializable": true}));
     let status = cluster.post(2, "maintenance/status", &json!({}));
-    new.kill().expect("the process is ours");
-    new.wait().expect("the process is ours");
+    new.kill();
     assert_eq!(live.as_deref(), Some("ok\n"));
     assert_eq!(read["message"], "etcdserver: no leader");
     assert!(

@@ -1,8 +1,8 @@
 //! etcd's own Go client writes through all members of a cluster while one of them stops and starts.
 //! Like kube-apiserver, it does not repeat a write, so no write may fail.
 
-use crate::cluster::{Cluster, wait_until};
 use crate::programs::{ClientProcess, go_clients, number};
+use quoin_testkit::{Cluster, wait_until};
 
 /// Waits until the client has written `count` more times.
 fn wait_for_puts(client: &mut ClientProcess, count: u64) {
@@ -22,10 +22,7 @@ fn no_write_fails_when_a_follower_stops_and_then_needs_a_snapshot() {
         let endpoints = cluster.endpoints(0).join(",");
         let mut client = ClientProcess::start(&program, &[&endpoints, "steady"]);
         wait_for_puts(&mut client, 100);
-        cluster.members[follower]
-            .take()
-            .expect("it runs")
-            .terminate();
+        cluster.take(follower).terminate();
         wait_for_puts(&mut client, 100);
 
         let value = "v".repeat(120_000);
@@ -33,10 +30,7 @@ fn no_write_fails_when_a_follower_stops_and_then_needs_a_snapshot() {
             cluster.put((follower + 1) % 3, &key.to_string(), &value);
         }
         cluster.restart(follower);
-        let log = &cluster.members[follower]
-            .as_ref()
-            .expect("it runs")
-            .start_log;
+        let log = &cluster.member(follower).start_log;
         assert!(
             log.iter()
                 .any(|line| line.contains("installed the snapshot")),

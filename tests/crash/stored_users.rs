@@ -1,20 +1,15 @@
 //! Users and tokens reach every member, whichever way it has got its store.
 
-use crate::cluster::{Cluster, ask, wait_until};
-use crate::members::joining;
-use crate::server::{self, Server};
+use crate::server::{self, Server, ask};
 use crate::two_users::{CHEAP_HASHES, assert_checked, backup, call, enable, log_in, read};
 use quoin::data_dir::restore::{RestoreOptions, restore};
+use quoin_testkit::{Cluster, wait_until};
 use serde_json::json;
 use std::fs;
 
 fn assert_has_installed(member: &Server) {
     let log = member.start_log.join("\n");
     assert!(log.contains("installed the snapshot"), "{log}");
-}
-
-fn peer_url(cluster: &Cluster, at: usize) -> String {
-    format!("http://{}", cluster.addresses[at].advertised)
 }
 
 #[test]
@@ -30,7 +25,7 @@ fn users_and_tokens_survive_a_repair_and_a_forced_cluster_and_reach_a_new_member
 
     // A member without a store has no users to check, so it must reveal nothing.
     fs::remove_file(cluster.data_dir(2).join("member/tree")).expect("it has one");
-    let mut waiting = cluster.command(2).spawn().expect("it starts");
+    let mut waiting = cluster.spawn(2);
     wait_until("it answers", || cluster.status(2).is_some());
     let range = json!({"key": "Y29uZmln", "serializable": true});
     let responses = [
@@ -39,24 +34,23 @@ fn users_and_tokens_survive_a_repair_and_a_forced_cluster_and_reach_a_new_member
         cluster.post(2, "auth/status", &json!({})).to_string(),
         ask(third, "GET /quoin/prefixes HTTP/1.0\r\n\r\n").unwrap_or_default(),
     ];
-    waiting.kill().expect("the process is ours");
-    waiting.wait().expect("the process is ours");
+    waiting.kill();
     for response in responses {
         assert!(response.contains("etcdserver: no leader"), "{response}");
     }
 
     cluster.start_all();
-    assert_has_installed(cluster.members[2].as_ref().expect("it runs"));
+    assert_has_installed(cluster.member(2));
     assert_checked(third, &token);
     (0..3).for_each(|at| cluster.kill(at));
 
     let _forced = Server::start_as(cluster.command(2).arg("--force-new-cluster"));
     assert_checked(third, &token);
 
-    let new = json!({"peerURLs": [peer_url(&cluster, 0)], "isLearner": false});
+    let new = json!({"peerURLs": [cluster.peer_url(0)], "isLearner": false});
     call(third, &log_in(third, "root"), "cluster/member/add", &new).expect("it is added");
     fs::remove_dir_all(cluster.data_dir(0)).expect("it has data");
-    let added = Server::start_as(&mut joining(&cluster, 0));
+    let added = Server::start_as(&mut cluster.joining(0));
     assert_has_installed(&added);
     assert_checked(first, &token);
     assert_checked(third, &log_in(first, "app"));
@@ -69,9 +63,9 @@ fn a_restored_cluster_checks_and_changes_users_before_its_last_member_has_starte
     let file = backup(old.address, &log_in(old.address, "root"));
 
     let mut cluster = Cluster::new(3);
-    cluster.flags = &["--found-with-majority"];
+    cluster.set_flags(&["--found-with-majority"]);
     for at in 0..2 {
-        let url = |at| peer_url(&cluster, at);
+        let url = |at| cluster.peer_url(at);
         let options = RestoreOptions {
             peer_urls: vec![url(at)],
             other_members: vec![vec![url(1 - at)], vec![url(2)]],
@@ -80,8 +74,8 @@ fn a_restored_cluster_checks_and_changes_users_before_its_last_member_has_starte
         };
         restore(&mut &file[..], &cluster.data_dir(at), &options).expect("it is restored");
     }
-    let starting = [0, 1].map(|at| cluster.start_member(at));
-    let [first, second] = starting.map(|member| member.join().expect("it serves"));
+    let starting = [0, 1].map(|at| cluster.spawn(at));
+    let [first, second] = starting.map(Server::ready);
     assert_checked(second.address, &log_in(first.address, "app"));
     let root = log_in(first.address, "root");
     call(first.address, &root, "auth/disable", &json!({})).expect("root may");
@@ -96,12 +90,11 @@ fn a_member_that_crashes_after_authentication_was_enabled_stays_closed() {
     let refusal = read(cluster.addresses[1].clients, "", "config");
     (0..3).for_each(|at| cluster.kill(at));
     assert!(refusal.is_err());
-    let mut alone = cluster.command(1).spawn().expect("it starts");
+    let mut alone = cluster.spawn(1);
     let range = json!({"key": "Y29uZmln", "serializable": true});
     wait_until("it answers", || cluster.metrics(1).is_some());
     let response = cluster.post(1, "kv/range", &range).to_string();
-    alone.kill().expect("the process is ours");
-    alone.wait().expect("the process is ours");
+    alone.kill();
     // Which of the two it is depends on whether its checkpoint was complete.
     let is_refused = response.contains("no leader") || response.contains("user name is empty");
     assert!(is_refused, "{response}");

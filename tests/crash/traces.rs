@@ -1,11 +1,11 @@
 //! Traces at a receiver of OpenTelemetry, and the parts of slow requests in the log.
 
-use crate::cluster::{Cluster, ask, metrics, retry, wait_until};
 use crate::programs::{ClientProcess, program};
 use crate::raw;
 use crate::server::ports::free_address;
-use crate::server::{Server, start_with};
+use crate::server::{Server, ask, metrics, start_with};
 use quoin::api::PutRequest;
+use quoin_testkit::{Cluster, retry, wait_until};
 use serde_json::{Value, json};
 use std::net::{SocketAddr, TcpListener};
 

@@ -65,7 +65,7 @@ fn a_removed_right_is_gone_at_once_even_on_a_member_that_is_behind() {
         let behind = followers(&cluster, &root)[round % 2];
         let root = root.at(cluster.members[(behind + 1 + round / 3) % 3].address);
         // The calls reach the paused member together with the removal.
-        cluster.members[behind].pause();
+        cluster.members[behind].freeze();
         root.expect(Method::RoleRevokePermission, revocation());
         thread::scope(|scope| {
             for member in &cluster.members {
@@ -83,7 +83,7 @@ fn a_removed_right_is_gone_at_once_even_on_a_member_that_is_behind() {
                 }
             }
             thread::sleep(Duration::from_millis(20));
-            cluster.members[behind].signal(libc::SIGCONT);
+            cluster.members[behind].resume();
         });
         assert_eq!(root.expect(Method::Range, body.clone())["kvs"], before);
         root.expect(

@@ -1,10 +1,10 @@
 //! Gives a server the user `app`, who may use the keys below `app/`, through the JSON gateway.
 
 use crate::server::{open_tcp, read_all};
+use crate::wait_for;
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 /// The password of `app`, and of `root`.
 pub const PASSWORD: &str = "secret";
@@ -49,16 +49,11 @@ pub fn token(server: SocketAddr, user: &str) -> Option<String> {
 
 /// Makes a call of the Auth service as `root`.
 pub fn change(server: SocketAddr, path: &str, body: Value) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while let Err(response) = post(server, path, &body, token(server, "root").as_deref()) {
+    wait_for(path, || {
+        let result = post(server, path, &body, token(server, "root").as_deref());
         // Tokens may be short-lived.
-        let is_temporary = response.contains("invalid auth token");
-        assert!(
-            is_temporary && Instant::now() < deadline,
-            "{path}: {response}"
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
+        result.inspect_err(|it| assert!(it.contains("invalid auth token"), "{path}: {it}"))
+    });
 }
 
 /// Creates `root` and `app`, each with a role of the same name, and enables authentication.

@@ -1,6 +1,7 @@
 //! A network of a test's own: only a loopback device, with its own `/etc/resolv.conf`, `/etc/hosts`
 //! and DNS servers. Nothing outside it changes, and no packet leaves it.
 
+pub use crate::process::run;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::process::Command;
@@ -26,14 +27,6 @@ pub enum Record {
 /// See the module.
 pub struct PrivateNetwork {
     dir: TempDir,
-}
-
-/// Runs a shell script that must succeed.
-pub fn run(script: &str) {
-    let output = Command::new("sh").args(["-ec", script]).output();
-    let output = output.expect("a shell");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{script}: {said}");
 }
 
 impl PrivateNetwork {

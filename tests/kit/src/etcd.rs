@@ -1,33 +1,33 @@
-//! Runs etcd and its tools, for the tests of data directories that etcd has written.
+//! Runs etcd and its tools.
 
-use crate::programs::old_etcd;
-use crate::programs::program;
-use crate::server::ports::free_address;
+use crate::programs::{old_etcd, program};
+use crate::server::READY;
+use crate::{Process, free_address, succeed, wait_until};
 use serde_json::Value;
 use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use tempfile::TempDir;
 
 /// The programs of etcd.
 pub struct Etcd {
+    /// The server: 3.7, or an old release.
     pub server: PathBuf,
-    etcdctl: PathBuf,
+    /// The etcdctl of 3.7.
+    pub etcdctl: PathBuf,
+    /// The etcdutl of 3.7.
     pub etcdutl: PathBuf,
 }
 
-/// A running etcd. It is killed when dropped.
-pub struct EtcdProcess {
-    child: Child,
+/// A running etcd, with all methods of its [`Process`].
+pub struct EtcdServer {
+    process: Process,
+    /// The address on which it accepts requests.
     pub address: SocketAddr,
-}
-
-/// Runs a command that must succeed; returns its output.
-#[track_caller]
-pub fn succeed(command: &mut Command) -> String {
-    let output = command.output().expect("the program starts");
-    assert!(output.status.success(), "{command:?}: {output:?}");
-    String::from_utf8(output.stdout).expect("text")
+    command: Command,
+    /// Contains the data directory, if that is removed after the server has ended.
+    _dir: Option<TempDir>,
 }
 
 impl Etcd {
@@ -48,34 +48,46 @@ impl Etcd {
         })
     }
 
-    /// Returns the command for a server on `dir`, and its address for clients.
-    pub fn command(&self, dir: &Path) -> (Command, SocketAddr) {
-        let (mut command, address) = (Command::new(&self.server), free_address());
+    /// Returns the command for a server on `dir` that serves clients at `address`.
+    pub fn command(&self, dir: &Path, address: SocketAddr) -> Command {
+        let mut command = Command::new(&self.server);
         command.arg("--data-dir").arg(dir).args([
             format!("--listen-client-urls=http://{address}"),
             format!("--advertise-client-urls=http://{address}"),
             format!("--listen-peer-urls=http://{}", free_address()),
         ]);
-        command.args(["--heartbeat-interval=10", "--election-timeout=100"]);
-        command.stdout(Stdio::null()).stderr(Stdio::null());
-        (command, address)
+        command.stdout(Stdio::null());
+        command
     }
 
-    /// Starts a server on `dir`, and waits until it serves.
-    pub fn start(&self, dir: &Path, flags: &[&str]) -> EtcdProcess {
-        let (mut command, address) = self.command(dir);
-        let child = command.args(flags).spawn().expect("etcd starts");
-        let mut process = EtcdProcess { child, address };
-        let deadline = Instant::now() + Duration::from_secs(120);
-        loop {
-            std::thread::sleep(Duration::from_millis(100));
+    /// Starts a server with short elections on `dir`, and waits until it serves a read.
+    #[track_caller]
+    pub fn start(&self, dir: &Path, flags: &[&str]) -> EtcdServer {
+        let address = free_address();
+        let mut command = self.command(dir, address);
+        command.args(["--heartbeat-interval=10", "--election-timeout=100"]);
+        command.args(flags);
+        let mut server = EtcdServer::start_as(command, address);
+        // etcd logs that it is ready before it handles SIGTERM.
+        wait_until("etcd serves a read", || {
+            assert!(server.is_running(), "etcd has ended");
             let read = self.client(address, "get k").output();
-            if read.expect("etcdctl starts").status.success() {
-                return process;
-            }
-            let ended = process.child.try_wait().expect("the process is ours");
-            assert!(ended.is_none() && Instant::now() < deadline, "{ended:?}");
-        }
+            read.expect("etcdctl starts").status.success()
+        });
+        server
+    }
+
+    /// Starts a server with etcd's usual timing and a new data directory, which is removed after the
+    /// server has ended. Waits until it serves.
+    #[track_caller]
+    pub fn start_at(&self, address: SocketAddr, flags: &[&str]) -> EtcdServer {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let mut command = self.command(&dir.path().join("data"), address);
+        // Only the process is killed, not the machine, so syncs are not needed.
+        command.arg("--unsafe-no-fsync").args(flags);
+        let mut server = EtcdServer::start_as(command, address);
+        server._dir = Some(dir);
+        server
     }
 
     fn client(&self, server: SocketAddr, line: &str) -> Command {
@@ -112,18 +124,45 @@ impl Etcd {
     }
 }
 
-impl EtcdProcess {
+impl EtcdServer {
+    /// Starts a server that serves clients at `address`, and waits until it logs that it is ready.
+    #[track_caller]
+    pub fn start_as(mut command: Command, address: SocketAddr) -> EtcdServer {
+        let process = Process::start(&mut command);
+        process.wait_for_log(READY);
+        EtcdServer {
+            process,
+            address,
+            command,
+            _dir: None,
+        }
+    }
+
+    /// Kills the server, and starts it again with the same data and addresses.
+    #[track_caller]
+    pub fn restart(&mut self) {
+        self.process.kill();
+        self.process = Process::start(&mut self.command);
+        self.process.wait_for_log(READY);
+    }
+
     /// Sends SIGTERM, and waits for the end.
+    #[track_caller]
     pub fn stop(mut self) {
-        let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("it runs");
-        self.child.wait().expect("the process is ours");
+        self.process.terminate();
     }
 }
 
-impl Drop for EtcdProcess {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+impl Deref for EtcdServer {
+    type Target = Process;
+
+    fn deref(&self) -> &Process {
+        &self.process
+    }
+}
+
+impl DerefMut for EtcdServer {
+    fn deref_mut(&mut self) -> &mut Process {
+        &mut self.process
     }
 }

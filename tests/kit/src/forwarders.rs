@@ -2,7 +2,6 @@
 //! forwarder, which can hold back everything that one member sends to another.
 
 use crate::server::runtime;
-use quoin::node::peer::frame::{Frame, HEADER_BYTES, Header};
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -12,6 +11,11 @@ use std::thread;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, oneshot, watch};
+
+/// The length of the frame with which a member opens a connection, and the offsets of the sender's
+/// and the receiver's id in it (docs/reference/peer-protocol.md).
+const HELLO_BYTES: usize = 40;
+const IDS_AT: [usize; 2] = [24, 32];
 
 /// The ids of a sender and a receiver.
 type Pair = (u64, u64);
@@ -97,13 +101,11 @@ async fn forward(
     to: SocketAddr,
     mut cuts: watch::Receiver<BTreeSet<Pair>>,
 ) -> io::Result<()> {
-    let mut hello = [0; HEADER_BYTES];
+    let mut hello = [0; HELLO_BYTES];
     from.read_exact(&mut hello).await?;
     let mut bytes = hello.to_vec();
-    let header = Header::decode(&hello).expect("members send frames");
-    let Ok(Frame::Hello(hello)) = header.frame(bytes.clone().into()) else {
-        panic!("the first frame is a hello");
-    };
+    let id = |at: usize| u64::from_le_bytes(*hello[at..].first_chunk().expect("eight bytes"));
+    let [sender, receiver] = IDS_AT.map(id);
     let mut to = TcpStream::connect(to).await?;
     from.set_nodelay(true)?;
     to.set_nodelay(true)?;
@@ -111,7 +113,7 @@ async fn forward(
     let (mut answered, mut forwarded) = to.split();
     let forward = async {
         loop {
-            let arrives = |cut: &BTreeSet<Pair>| !cut.contains(&(hello.from, hello.to));
+            let arrives = |cut: &BTreeSet<Pair>| !cut.contains(&(sender, receiver));
             let is_over = cuts.wait_for(arrives).await.is_err();
             forwarded.write_all(&bytes).await?;
             bytes.resize(64 << 10, 0);

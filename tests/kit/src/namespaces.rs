@@ -5,17 +5,17 @@
 //! The namespaces have no names, and nothing outside them changes. The kernel removes them with all
 //! that they contain as soon as no thread and no process uses them, however the test ends.
 
+use crate::process::run;
 use rustix::thread::{
     CpuSet, LinkNameSpaceType, move_into_link_name_space, sched_getaffinity, sched_setaffinity,
 };
 use std::fs::File;
 use std::io::Read as _;
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::Ipv4Addr;
 use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
 
 /// Drops packets whose source and destination are in the set `cut`.
 const RULES: &str = "table bridge partitions {
@@ -28,6 +28,7 @@ const RULES: &str = "table bridge partitions {
 
 /// What a member has instead of a machine.
 pub struct Machine {
+    /// Its address on the bridge.
     pub address: Ipv4Addr,
     namespace: File,
     /// One core. Servers do not see which cores are in use in other namespaces, and would all begin
@@ -37,15 +38,8 @@ pub struct Machine {
 
 /// See the module.
 pub struct Namespaces {
+    /// One machine for each member.
     pub machines: Vec<Arc<Machine>>,
-}
-
-/// Runs a shell script that must succeed.
-fn run(script: &str) {
-    let output = Command::new("sh").args(["-ec", script]).output();
-    let output = output.expect("a shell");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{script}: {said}");
 }
 
 /// Makes a network namespace, which lives at least as long as the file.
@@ -99,6 +93,15 @@ impl Machine {
         enter(&self.namespace);
         sched_setaffinity(None, &self.core).expect("the core is allowed");
     }
+
+    /// Runs `work` on a thread on this machine, and returns its result.
+    pub fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        let inside = || {
+            self.enter();
+            work()
+        };
+        thread::scope(|scope| scope.spawn(inside).join().expect("no panic"))
+    }
 }
 
 impl Namespaces {
@@ -146,16 +149,16 @@ impl Namespaces {
 
 #[test]
 fn packets_are_lost_only_in_the_direction_that_is_cut() {
+    use std::net::UdpSocket;
+    use std::time::Duration;
+
     let Some(namespaces) = Namespaces::connect(2) else {
         return;
     };
     let sockets = [0, 1].map(|at| {
-        let machine = Arc::clone(&namespaces.machines[at]);
-        let bind = move || {
-            machine.enter();
-            UdpSocket::bind((machine.address, 1000)).expect("the address exists")
-        };
-        let socket = thread::spawn(bind).join().expect("it is bound");
+        let machine = &namespaces.machines[at];
+        let socket = machine.run(|| UdpSocket::bind((machine.address, 1000)));
+        let socket = socket.expect("the address exists");
         let other = namespaces.machines[1 - at].address;
         socket.connect((other, 1000)).expect("there is a route");
         socket
@@ -166,7 +169,7 @@ fn packets_are_lost_only_in_the_direction_that_is_cut() {
         sockets[from].send(b"packet").expect("the network is up");
         to.recv(&mut [0; 8]).is_ok()
     };
-    let (long, short) = (Duration::from_secs(20), Duration::from_millis(200));
+    let (long, short) = (crate::PATIENCE, Duration::from_millis(200));
     assert!(arrives(0, long) && arrives(1, long));
     namespaces.cut(&[(0, 1)]);
     assert!(!arrives(0, short) && arrives(1, long));

@@ -44,7 +44,7 @@ pub struct Response {
 
 /// Runs a test on its own runtime.
 pub fn run(test: impl Future<Output = ()>) {
-    run_for(Duration::from_secs(30), test);
+    run_for(crate::PATIENCE, test);
 }
 
 /// Like `run`, with a time limit.

@@ -8,27 +8,24 @@ pub mod ports;
 
 use crate::programs::quoin;
 use crate::seccomp::{self, FORBIDDEN_IN_CONTAINERS, forbid};
+use crate::{PATIENCE, Process};
 use libc::sock_filter;
 use quoin::client::{BlockingClient, ClientOptions};
-use std::fs;
-use std::io::{BufRead, BufReader, ErrorKind, Read as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
+use std::ops::{Deref, DerefMut};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc::{Receiver, channel};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::Duration;
 use tempfile::TempDir;
 
-/// Time limit for a server to start serving, and to stop. It only ends a test that hangs: on a busy
-/// disk, a start can take half a minute.
-const TIMEOUT: Duration = Duration::from_secs(120);
+/// What quoin and etcd log when they serve.
+pub const READY: &str = "ready to serve client requests";
 
-/// A running server. It is killed by its process id when dropped.
+/// A running quoin, with all methods of its [`Process`].
 pub struct Server {
-    child: Child,
-    lines: Receiver<String>,
+    process: Process,
     /// The lines that the server logged before it accepted requests.
     pub start_log: Vec<String>,
     /// The address on which the server accepts requests.
@@ -53,6 +50,24 @@ pub fn read_all(stream: &mut TcpStream) -> Vec<u8> {
         assert_eq!(error.kind(), ErrorKind::ConnectionReset, "{error}");
     }
     bytes
+}
+
+/// Sends an HTTP request. Returns the body of the response; `None` if the server does not answer.
+pub fn ask(server: SocketAddr, request: &str) -> Option<String> {
+    let mut stream = TcpStream::connect(server).ok()?;
+    let timeout = Some(PATIENCE);
+    stream.set_read_timeout(timeout).expect("a valid timeout");
+    stream.write_all(request.as_bytes()).ok()?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    let (_, body) = response.split_once("\r\n\r\n")?;
+    Some(body.to_owned())
+}
+
+/// Returns the metrics of a server; `None` if it does not answer.
+pub fn metrics(server: SocketAddr) -> Option<String> {
+    let request = "GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
+    ask(server, request)
 }
 
 /// Returns a runtime that runs its tasks on the thread that waits for them.
@@ -117,7 +132,8 @@ pub fn unconfined_command(dir: &Path) -> Command {
     unconfined_command_of(&quoin(), dir)
 }
 
-fn unconfined_command_of(program: &Path, dir: &Path) -> Command {
+/// Like `command_of`, but ignores `QUOIN_TEST_SANDBOX`.
+pub fn unconfined_command_of(program: &Path, dir: &Path) -> Command {
     let mut command = Command::new(program);
     command
         .arg("--data-dir")
@@ -144,19 +160,10 @@ pub fn under_container_rules(command: &mut Command) -> &mut Command {
 }
 
 /// Runs a command that is expected to fail; returns its exit code and its output.
+#[track_caller]
 pub fn refused(command: &mut Command) -> (Option<i32>, String) {
-    let mut child = command.spawn().expect("the server program starts");
-    let deadline = Instant::now() + TIMEOUT;
-    while child.try_wait().expect("the process is ours").is_none() {
-        if Instant::now() > deadline {
-            child.kill().expect("the process is ours");
-            panic!("the server serves instead of refusing");
-        }
-        thread::sleep(Duration::from_millis(5));
-    }
-    let output = child.wait_with_output().expect("the process is ours");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    (output.status.code(), said)
+    let mut process = Process::start(command);
+    (process.wait().code(), process.log())
 }
 
 /// Starts a server with a new data directory, which is removed after the server has ended. Waits
@@ -189,49 +196,24 @@ impl Server {
         Server::start_as(command(dir).args(flags))
     }
 
-    /// Like `start`, for a command whose standard error is a pipe.
+    /// Like `start`, for any command.
+    #[track_caller]
     pub fn start_as(command: &mut Command) -> Server {
-        let mut child = command.spawn().expect("the server program starts");
-        let stderr = child.stderr.take().expect("stderr is piped");
-        let (sender, lines) = channel();
-        thread::spawn(move || {
-            for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-                if sender.send(line).is_err() {
-                    break;
-                }
-            }
-        });
-        let mut start_log = Vec::new();
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            match lines.recv_timeout(left) {
-                Ok(line) => {
-                    let ready = address_in(&line, "ready to serve client requests on ");
-                    if let Some(address) = ready {
-                        return Server {
-                            child,
-                            lines,
-                            start_log,
-                            address,
-                            _dir: None,
-                        };
-                    }
-                    start_log.push(line);
-                }
-                Err(_) => {
-                    let _ = child.kill();
-                    let _ = child.wait();
-                    let said = start_log.join("\n");
-                    panic!("the server does not serve; it said:\n{said}");
-                }
-            }
-        }
+        Server::ready(Process::start(command))
     }
 
-    /// Returns the id of the process.
-    pub fn id(&self) -> u32 {
-        self.child.id()
+    /// Waits until a process that was started as a server serves.
+    #[track_caller]
+    pub fn ready(process: Process) -> Server {
+        let address = logged_address(&process, &format!("{READY} on "));
+        let (mut start_log, _) = process.read_and_unread_lines();
+        start_log.pop();
+        Server {
+            process,
+            start_log,
+            address,
+            _dir: None,
+        }
     }
 
     /// Returns a client of this server.
@@ -240,124 +222,55 @@ impl Server {
     }
 
     /// Waits for a log line that contains `what` followed by an address, and returns the address.
+    #[track_caller]
     pub fn wait_for_address(&self, what: &str) -> SocketAddr {
-        loop {
-            let line = self.lines.recv_timeout(TIMEOUT);
-            let line = line.expect("the address is logged");
-            if let Some(address) = address_in(&line, what) {
-                return address;
-            }
-        }
-    }
-
-    /// Waits for a log line that contains `what`, and returns it.
-    pub fn wait_for_log(&self, what: &str) -> String {
-        loop {
-            let line = self.lines.recv_timeout(TIMEOUT).expect("it is logged");
-            if line.contains(what) {
-                return line;
-            }
-        }
+        logged_address(self, what)
     }
 
     /// Sends SIGKILL, so that the server cannot finish anything.
     pub fn kill(mut self) {
-        self.child.kill().expect("the process is ours");
-        self.child.wait().expect("the process is ours");
+        self.process.kill();
     }
 
-    /// Sends SIGTERM and waits for the process to end.
+    /// Sends SIGTERM, and waits for the end. Returns the status, and the log after the last line that
+    /// was awaited.
+    #[track_caller]
     pub fn terminate(mut self) -> (ExitStatus, Vec<String>) {
-        self.signal(libc::SIGTERM);
-        self.wait()
+        (self.process.terminate(), self.read_and_unread_lines().1)
     }
 
-    /// Sends the server a signal.
-    pub fn signal(&self, signal: i32) {
-        let pid = i32::try_from(self.child.id()).expect("a process id");
-        // SAFETY: the child has not been waited for, so no other process can have its id.
-        assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
+    /// Like `terminate`, for a server that must end without an error.
+    #[track_caller]
+    pub fn stop(mut self) {
+        let status = self.process.terminate();
+        assert!(status.success(), "{status}");
     }
 
-    /// Pauses the process; returns when all its threads stand still.
-    pub fn pause(&self) {
-        self.signal(libc::SIGSTOP);
-        let threads = format!("/proc/{}/task", self.child.id());
-        let runs = |thread: std::io::Result<fs::DirEntry>| {
-            let stat = fs::read_to_string(thread.expect("a thread").path().join("stat"));
-            // A thread that has ended meanwhile does not run either.
-            stat.is_ok_and(|stat| !stat.rsplit_once(") ").expect("a state").1.starts_with('T'))
-        };
-        while fs::read_dir(&threads).expect("it runs").any(runs) {
-            thread::yield_now();
-        }
-    }
-
-    /// Waits for the process to end by itself; returns the exit code and the output.
+    /// Waits until the server ends by itself. Returns the exit code, and the log as `terminate` does.
+    #[track_caller]
     pub fn ended(mut self) -> (Option<i32>, Vec<String>) {
-        let (status, said) = self.wait();
-        (status.code(), said)
-    }
-
-    fn wait(&mut self) -> (ExitStatus, Vec<String>) {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            if let Some(status) = self.child.try_wait().expect("the process is ours") {
-                return (status, self.lines.iter().collect());
-            }
-            assert!(
-                Instant::now() < deadline,
-                "the server does not stop; it said:\n{}",
-                self.lines.try_iter().collect::<Vec<_>>().join("\n")
-            );
-            thread::sleep(Duration::from_millis(5));
-        }
-    }
-
-    /// Returns the size of the server's memory in KiB.
-    pub fn resident_kib(&self) -> u64 {
-        self.memory().resident_kib()
-    }
-
-    /// Returns a handle that reads the size of the server's memory, also from another thread.
-    pub fn memory(&self) -> Memory {
-        Memory(self.child.id())
+        (self.wait().code(), self.read_and_unread_lines().1)
     }
 }
 
-/// Reads the memory size of a running process.
-#[derive(Clone, Copy)]
-pub struct Memory(u32);
+impl Deref for Server {
+    type Target = Process;
 
-impl Memory {
-    /// Returns the size in KiB.
-    pub fn resident_kib(self) -> u64 {
-        let status =
-            std::fs::read_to_string(format!("/proc/{}/status", self.0)).expect("the process runs");
-        status
-            .lines()
-            .find_map(|line| line.strip_prefix("RssAnon:"))
-            .and_then(|rest| rest.split_whitespace().next()?.parse().ok())
-            .expect("the kernel tells RssAnon")
+    fn deref(&self) -> &Process {
+        &self.process
     }
 }
 
-/// Returns the address that follows `what` in a line.
-fn address_in(line: &str, what: &str) -> Option<SocketAddr> {
-    let (_, address) = line.split_once(what)?;
-    let over = address.find(|c: char| !c.is_ascii_hexdigit() && !".:[]".contains(c));
-    let address = &address[..over.unwrap_or(address.len())];
-    Some(address.parse().expect("an address is logged"))
+impl DerefMut for Server {
+    fn deref_mut(&mut self) -> &mut Process {
+        &mut self.process
+    }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let status = self.child.wait();
-        if std::thread::panicking() {
-            let said: Vec<String> = self.lines.try_iter().collect();
-            let last = said[said.len().saturating_sub(10)..].join("\n");
-            eprintln!("{} ended with {status:?}, after:\n{last}", self.address);
-        }
-    }
+#[track_caller]
+fn logged_address(process: &Process, what: &str) -> SocketAddr {
+    let line = process.wait_for_log(what);
+    let (_, rest) = line.split_once(what).expect("the line contains it");
+    let end = rest.find(|c: char| !c.is_ascii_hexdigit() && !".:[]".contains(c));
+    rest[..end.unwrap_or(rest.len())].parse().expect(&line)
 }

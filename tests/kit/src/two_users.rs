@@ -1,12 +1,12 @@
 //! Gives a server two users through the JSON gateway, and tests whether it checks them.
 
 use crate::server::{open_tcp, read_all};
+use crate::wait_for;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
 
 /// The flag with which a server hashes passwords quickly.
 pub const CHEAP_HASHES: &str = "--bcrypt-cost=4";
@@ -33,16 +33,14 @@ fn exchange(server: SocketAddr, token: &str, path: &str, body: &Value) -> Vec<Va
 /// Makes a call with a token, or without one if it is empty. The error is the text of the refusal.
 /// Repeats the call while the cluster is unavailable.
 pub fn call(server: SocketAddr, token: &str, path: &str, body: &Value) -> Result<Value, String> {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
+    wait_for(path, || {
         let response = exchange(server, token, path, body).remove(0);
         match response["message"].as_str() {
-            None => return Ok(response),
-            Some(_) if response["code"] == 14 && Instant::now() < deadline => {}
-            Some(refusal) => return Err(refusal.to_owned()),
+            None => Ok(Ok(response)),
+            Some(_) if response["code"] == 14 => Err(response),
+            Some(refusal) => Ok(Err(refusal.to_owned())),
         }
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    })
 }
 
 /// Adds `root`, and `app`, who may read the key `config`. Then enables authentication.
