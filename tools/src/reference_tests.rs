@@ -1,10 +1,8 @@
 //! Generates docs/reference/quoinctl.md from the definitions of the commands, and compares it with the page.
 
-#[path = "../../tests/support/reference_page.rs"]
-mod reference_page;
-
 use crate::cli::Cli;
 use clap::{Arg, Command, CommandFactory};
+use quoin_testkit::reference_page;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/quoinctl.md");
 

@@ -44,7 +44,4 @@ pub use yaml::read_file;
 mod tests;
 
 #[cfg(test)]
-#[path = "../../../tests/support/reference_page.rs"]
-pub(crate) mod reference_page;
-#[cfg(test)]
 mod reference_tests;

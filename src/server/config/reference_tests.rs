@@ -3,7 +3,7 @@
 use super::flags::{FLAGS, Flag, Successor, Support, ValueType};
 use super::former::FORMER_FLAGS;
 use super::parse::variable_name;
-use super::reference_page;
+use quoin_testkit::reference_page;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/flags.md");
 

@@ -282,10 +282,6 @@ fn write_number(mut number: usize) {
 }
 
 #[cfg(test)]
-#[path = "../../../../tests/support/skip.rs"]
-mod skip;
-
-#[cfg(test)]
 mod tests {
     use super::{allowed_cores, prefer_short_slices};
 
@@ -300,7 +296,7 @@ mod tests {
         // Kernels that support the request show the slice in this file.
         match name.lines().find(|line| line.starts_with("se.slice")) {
             Some(line) => assert!(line.ends_with(" 100000"), "{line}"),
-            None => super::skip::skip("the kernel does not show time slices"),
+            None => quoin_testkit::skip::skip("the kernel does not show time slices"),
         }
     }
 }

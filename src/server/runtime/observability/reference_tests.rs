@@ -3,9 +3,10 @@
 use super::exposition;
 use super::metrics::{Metrics, MetricsSettings, PeerMetrics};
 use crate::config;
-use crate::config::{Command, IoBackend, reference_page};
+use crate::config::{Command, IoBackend};
 use crate::runtime::tls::TlsContexts;
 use quoin_etcd::http::MemberMetrics;
+use quoin_testkit::reference_page;
 use quoin_transport::sync::lock;
 use std::sync::Arc;
 
