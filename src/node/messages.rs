@@ -8,8 +8,7 @@ use crate::propose::waiters::WaiterId;
 use bytes::Bytes;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
 use quoin_protocol::api::Error;
-use quoin_state::command::MemberRun;
-use quoin_state::command::{BatchId, EncodedBatch};
+use quoin_state::command::{BatchId, EncodedBatch, MemberRun};
 use quoin_storage::mvcc::Revision;
 
 pub use quoin_state::apply::{Outcome, OutcomeKind};

@@ -5,8 +5,7 @@ use super::node::{Node, Settings};
 use super::{MS, rules};
 use quoin_node::messages::{ReplicaInput, ReplicaOutput};
 use quoin_protocol::api::{PutRequest, Request};
-use quoin_state::command::BatchBuilder;
-use quoin_state::command::MemberRun;
+use quoin_state::command::{BatchBuilder, MemberRun};
 use quoin_state::limits::TICK_MS;
 use quoin_storage::disk::sim::SimDisk;
 

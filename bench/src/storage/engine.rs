@@ -3,8 +3,10 @@
 use super::store::{BoxError, Store, VALUE_LEN, key, value};
 use quoin_storage::disk::RealDisk;
 use quoin_storage::mvcc::{Horizon, Meta, View, WriteTxn, compact_step, warm_keys};
-use quoin_storage::tree::{self, CheckpointDone, CheckpointJob, Reader, TreeError, TreeId};
-use quoin_storage::tree::{TreeHandle, TreeOptions, WARM_KEYS, Writer};
+use quoin_storage::tree::{
+    self, CheckpointDone, CheckpointJob, Reader, TreeError, TreeHandle, TreeId, TreeOptions,
+    WARM_KEYS, Writer,
+};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, TryRecvError, channel};

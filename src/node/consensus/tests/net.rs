@@ -6,8 +6,7 @@ use crate::consensus::{
     RaftCoreConfig, RaftMessage, RaftOutput, ReadConfirmed, RecoveredLog, bootstrap_log,
 };
 use bytes::Bytes;
-use quoin_state::command::MemberRun;
-use quoin_state::command::{BatchBuilder, CommandKind};
+use quoin_state::command::{BatchBuilder, CommandKind, MemberRun};
 use quoin_storage::log::{HardState, Terms};
 use raft::eraftpb::MessageType;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -14,8 +14,7 @@ use quoin_protocol::api::{self, Event, WatchRefusal};
 use quoin_protocol::wire::{self, EventBlock};
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
-use quoin_storage::mvcc::Revision;
-use quoin_storage::mvcc::{Horizon, View};
+use quoin_storage::mvcc::{Horizon, Revision, View};
 use quoin_storage::tree::Reader;
 
 /// The memory for a message of etcd's API, besides its bytes, until it has been sent.

@@ -34,10 +34,8 @@ use quoin_state::apply::{LargeChange, Outcome, RosterChange, SpaceEstimate, Stor
 use quoin_state::auth::AuthState;
 use quoin_state::command::Batch;
 use quoin_state::limits;
-use quoin_storage::mvcc::Meta;
-use quoin_storage::mvcc::View;
-use quoin_storage::tree::CheckpointDone;
-use quoin_storage::tree::Probe;
+use quoin_storage::mvcc::{Meta, View};
+use quoin_storage::tree::{CheckpointDone, Probe};
 use std::collections::VecDeque;
 
 /// The applier; see the module.

@@ -10,8 +10,7 @@
 use crate::messages::ForwardedWrites;
 use quoin_protocol::api::Error;
 use quoin_state::apply::{Action, Envelope};
-use quoin_state::command::MemberRun;
-use quoin_state::command::{Batch, BatchId, EncodedBatch, stamped_bytes};
+use quoin_state::command::{Batch, BatchId, EncodedBatch, MemberRun, stamped_bytes};
 use std::collections::BTreeMap;
 
 /// The maximum number of fronts of other members that may write in one term. The fronts of a

@@ -30,8 +30,7 @@ use crate::replica::config::ReplicaConfig;
 use crate::replica::space::estimator::SpaceEstimator;
 use crate::replica::space::no_space_alarm::NoSpaceAlarm;
 use quoin_protocol::api::Error;
-use quoin_state::command::MemberRun;
-use quoin_state::command::{Batch, BatchId, Command, EncodedBatch};
+use quoin_state::command::{Batch, BatchId, Command, EncodedBatch, MemberRun};
 use quoin_state::limits;
 use std::collections::BTreeSet;
 

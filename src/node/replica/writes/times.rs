@@ -2,8 +2,7 @@
 //! the replies, for traces and the log. They cost nothing for a single command, and decide nothing.
 
 use crate::messages::{AppendRequest, BatchTimes, FrontInput, ReplicaOutput};
-use quoin_state::command::MemberRun;
-use quoin_state::command::{Batch, BatchId};
+use quoin_state::command::{Batch, BatchId, MemberRun};
 use std::collections::VecDeque;
 
 /// Stands for a stage that a batch has not reached.

@@ -2,8 +2,7 @@
 
 use crate::logger;
 use crate::logger::{Field, Level};
-use quoin_etcd::go_duration;
-use quoin_etcd::{Method, request_summary};
+use quoin_etcd::{Method, go_duration, request_summary};
 use quoin_node::front::Part;
 use quoin_protocol::api::Request;
 use quoin_state::apply;

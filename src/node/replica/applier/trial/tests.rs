@@ -3,8 +3,7 @@
 use super::*;
 use quoin_protocol::api::{DeleteRangeRequest, Request};
 use quoin_state::apply::{BatchLimits, StateMachine, StoreTxn};
-use quoin_state::command::BatchBuilder;
-use quoin_state::command::MemberRun;
+use quoin_state::command::{BatchBuilder, MemberRun};
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::mvcc::WriteTxn;
 use quoin_storage::tree::{self, TreeOptions};
