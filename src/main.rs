@@ -17,7 +17,7 @@ const COMMIT: &str = match option_env!("QUOIN_GIT_SHA") {
 };
 
 /// The allocator is jemalloc. Values are often freed by another thread than the one that allocated
-/// them, and glibc's allocator then needs much more memory (docs/internals/decisions/allocator.md).
+/// them, and glibc's allocator then needs much more memory (docs/internals/decisions/runtime.md).
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

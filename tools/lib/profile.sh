@@ -2,7 +2,7 @@
 # Records which code of the server runs most, and prints the file from which the compiler reads that:
 # builds a server that counts its branches, and loads three of them over both protocols.
 # QUOIN_BENCH may name a quoin-bench with the feature etcd, which is then not built.
-# See docs/internals/decisions/guided-build.md.
+# See docs/internals/decisions/runtime.md.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 # shellcheck source=tools/lib/need.sh

@@ -3,7 +3,7 @@
 //! Reading order: `roster` is the list of members. `changes` decides about requests to change it,
 //! and `context` is how the log stores the decision. `book` is what a member knows about its cluster
 //! without its store. `snapshot` copies a store, `install` puts the copy in place, and `force` makes
-//! a member the only one. docs/internals/decisions/members.md and docs/internals/decisions/snapshots.md give the reasons.
+//! a member the only one. docs/internals/decisions/members.md gives the reasons.
 
 pub mod book;
 pub mod changes;

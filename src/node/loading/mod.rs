@@ -3,7 +3,7 @@
 //! Before it reads the store, the work runs a *probe*: the same look-ups, which fail at a page that is
 //! not in memory. If there are such pages, the work is set aside, another thread reads them, and the
 //! work is probed again. Asking the kernel costs more than reading a page in memory, so only samples
-//! are probed until one finds a missing page. See docs/internals/decisions/cold-pages.md.
+//! are probed until one finds a missing page. See docs/internals/decisions/tree.md.
 //!
 //! A probe changes when work is done, and never its result.
 

@@ -6,7 +6,7 @@
 //! command, as was done for the first limit on transactions (`src/state/command/format.rs`).
 
 /// The number of keys that a transaction with writes can visit. All other writes wait for such a
-/// transaction. See docs/internals/decisions/bounded-transactions.md.
+/// transaction. See docs/internals/decisions/apply.md.
 pub const TXN_KEYS_MAX: u64 = 100_000;
 /// Reading a value costs as much as visiting this many keys.
 pub const VALUE_STEPS: u64 = 3;

@@ -38,7 +38,7 @@ pub const SNAPSHOT_STALL_MS: u64 = 30_000;
 pub const SNAPSHOT_TRANSFERS: usize = 2;
 
 /// Default of `--catch-up-log-bytes`: if there are several voters, the log keeps this many bytes of
-/// entries for members that are behind. See docs/internals/decisions/old-entries.md.
+/// entries for members that are behind. See docs/internals/decisions/log.md.
 pub const LOG_BYTES_KEPT: usize = 256 * MIB;
 /// The files with these entries may be this many times as large as the entries, because each write
 /// takes at least one block of a file.

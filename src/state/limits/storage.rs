@@ -59,7 +59,7 @@ pub const DAMAGED_PURGE_RETRY_MS: u64 = 5_000;
 /// The cost of a write against the quota in addition to its bytes, as in etcd.
 pub const QUOTA_COST_PER_WRITE: u64 = 256;
 /// The quota if `--quota-backend-bytes` is 0, which is the flag's default; see
-/// docs/internals/decisions/quota.md.
+/// docs/internals/decisions/space.md.
 pub const QUOTA_BYTES_DEFAULT: u64 = 64 << 30;
 /// The largest quota. The tree's file is larger than the data it holds, and cannot exceed one
 /// tebibyte, because page addresses end there.

@@ -72,7 +72,7 @@ impl EntryQueue {
     ///
     /// With `in_parts`, that is a quarter of them. The clients of these writes then send their next
     /// ones, and the log writes those while the rest is applied; see
-    /// docs/internals/decisions/backlog-in-parts.md.
+    /// docs/internals/decisions/apply.md.
     pub fn turn_len(&self, committed: &VecDeque<Committed>, in_parts: bool) -> usize {
         let (mut commands, mut bytes) = (0, 0);
         let over = committed.iter().enumerate().position(|(taken, entry)| {

@@ -1,7 +1,7 @@
 //! Estimates how much of the space that a compaction frees the next writes will fill again.
 //!
 //! The tree keeps this space, and does not return it to the file system, because that can stall the
-//! log's disk; see docs/internals/decisions/space-between-compactions.md.
+//! log's disk; see docs/internals/decisions/purge.md.
 
 use crate::replica::config::MS;
 use quoin_state::limits::{FREED_SPACE_BYTES_MAX, FREED_SPACE_IDLE_MS, FREED_SPACE_KEPT_MS};

@@ -4,7 +4,7 @@
 //! has acknowledged. If it took part in the cluster again, it could help to elect a leader without
 //! these writes. So each member records in the file `peers` which data directory every founder
 //! has, and refuses any other directory of the same member. A founder takes part in the cluster
-//! only after all others have recorded its directory. `docs/internals/decisions/lost-data.md` gives the
+//! only after all others have recorded its directory. `docs/internals/decisions/members.md` gives the
 //! reasons.
 //!
 //! The record of a single member can be wrong: if the member has started on the directory of an

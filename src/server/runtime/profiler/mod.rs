@@ -1,7 +1,7 @@
 //! Takes profiles for `go tool pprof`, one at a time, on a thread of its own.
 //!
 //! `processor` and `heap` collect stacks, and `format` names their functions and encodes them.
-//! docs/internals/decisions/profiles.md gives the reasons for the design.
+//! docs/internals/decisions/runtime.md gives the reasons for the design.
 
 mod format;
 mod heap;

@@ -1,5 +1,5 @@
 //! Keeps a worker awake during a write to the log, while it has nobody to serve but one client that
-//! waits for this write; see docs/internals/decisions/lone-writer.md.
+//! waits for this write; see docs/internals/decisions/runtime.md.
 
 use crate::runtime::channels::queue::Receiver;
 use quoin_state::limits::{LONE_APPENDS, LONE_WAIT_US};

@@ -81,7 +81,7 @@ impl Placement {
     ///
     /// The log thread joins those other threads if there are four or more cores. Otherwise it shares
     /// the replica's core, where neither has to wake an idle core for the other
-    /// (docs/internals/decisions/log-thread.md).
+    /// (docs/internals/decisions/log.md).
     ///
     /// `fronts` overrides the number of fronts: 0 means one worker with both a front and the
     /// replica. If there are more fronts than cores, several fronts share a core.

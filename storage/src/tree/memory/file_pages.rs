@@ -1,7 +1,7 @@
 //! Reads pages and runs from the file, and checks them.
 //!
 //! The bytes of the map can change at any moment: the kernel drops a page, and reads it again from a
-//! disk that has damaged it. So there are two ways to read (docs/internals/decisions/checked-pages.md):
+//! disk that has damaged it. So there are two ways to read (docs/internals/decisions/tree.md):
 //!
 //! - A *checked copy* is made first and checked then. It is right for as long as it exists.
 //! - Bytes that are read *in place* were right a short time ago. They may serve only responses.

@@ -2,7 +2,7 @@
 //!
 //! Each value has the number of its transaction, and points to the cell's value before it. A reader
 //! skips those that are newer than its root, so the root publishes them, too. See
-//! docs/internals/decisions/buffered-overwrites.md.
+//! docs/internals/decisions/apply.md.
 
 use crate::page::{self, PAGE_SIZE, Page};
 use std::cell::UnsafeCell;

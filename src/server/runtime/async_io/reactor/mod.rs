@@ -2,7 +2,7 @@
 //!
 //! The reactor is a task that is always ready, so it runs once in each round of the executor. It
 //! submits what the other tasks have queued, and sleeps on its ring when none of them is ready.
-//! glommio therefore never sleeps itself; see docs/internals/decisions/socket-ring.md.
+//! glommio therefore never sleeps itself; see docs/internals/decisions/network.md.
 
 pub mod helper;
 pub mod sockets;

@@ -6,7 +6,7 @@ use quoin_state::limits;
 ///
 /// The reply to an HTTP/2 ping is held back while little else is sent. Clients in Go and C++ send a
 /// ping after each response unless one is unanswered, which would cost both sides about as much as
-/// the call does; see docs/internals/decisions/ping-responses-wait.md.
+/// the call does; see docs/internals/decisions/network.md.
 #[derive(Default)]
 pub struct OutputBuffer {
     bytes: Vec<u8>,
