@@ -2,7 +2,6 @@
 # Runs each coverage-guided fuzz target for a limited time.
 #
 #   tools/lib/fuzz.sh --available    installs cargo-fuzz if necessary; fails if that is impossible
-#   tools/lib/fuzz.sh --build        only builds the targets
 #   tools/lib/fuzz.sh BUDGET         runs each target for BUDGET x 4 s
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -14,9 +13,6 @@ if [ "${1:-}" = --available ]; then
         cargo install --quiet --locked --debug cargo-fuzz@0.13.2 >&2
     cargo fetch --quiet --manifest-path tests/fuzz/Cargo.toml >&2
     exit
-fi
-if [ "${1:-}" = --build ]; then
-    CARGO_TERM_QUIET=true exec cargo +nightly fuzz build --fuzz-dir tests/fuzz
 fi
 budget=${1:?usage: tools/lib/fuzz.sh BUDGET}
 for target in tests/fuzz/fuzz_targets/*.rs; do

@@ -7,28 +7,6 @@ unset "${!ETCD_@}" "${!ETCDCTL_@}" "${!QUOINCTL_@}"
 # say TEXT...: prints the title of a section.
 say() {
     printf '\n== %s\n' "$*"
-    [ -z "${QUOIN_SECTIONS:-}" ] || echo "$EPOCHSECONDS $*" >>"$QUOIN_SECTIONS"
-}
-
-# time_sections: at the end of the calling script, even after a failure, prints how many seconds
-# each section took. This includes the sections of the scripts that it runs, in which this function
-# does nothing.
-time_sections() {
-    [ -z "${QUOIN_SECTIONS:-}" ] || return 0
-    QUOIN_SECTIONS=$(mktemp)
-    export QUOIN_SECTIONS
-    # For a script that replaces the trap.
-    prints_sections=yes
-    trap print_sections EXIT
-}
-
-print_sections() {
-    say "seconds for each section"
-    awk 'NR == 1 { first = $1 }
-        $1 > begun && NR > 1 { printf "%6d  %s\n", $1 - begun, title }
-        { begun = $1; title = substr($0, length($1) + 2) }
-        END { printf "%6d  total\n", begun - first }' "$QUOIN_SECTIONS"
-    rm -f "$QUOIN_SECTIONS"
 }
 
 # need_packages COMMAND=PACKAGE ...: installs the Debian package of each missing command.

@@ -1,11 +1,11 @@
 # shellcheck shell=bash
-# Collects what passes, fails or does not run, for the report at the end of tools/test. Scripts
-# source this file after need.sh, and set $results to an empty folder.
+# Runs the checks of tools/test, and collects what passes, fails or does not run. Scripts source this
+# file after need.sh, and export $results, an empty folder.
 
 begin_results() {
     # Tests append to this file, too (tests/kit/src/skip.rs). Each line is "WHAT: REASON".
     export QUOIN_SKIPS=${results:?}/skips
-    touch "$QUOIN_SKIPS" "$results/failures" "$results/output"
+    touch "$QUOIN_SKIPS" "$results/failures" "$results/seconds"
 }
 
 # skip WHAT REASON: records that something cannot run on this machine.
@@ -13,47 +13,87 @@ skip() {
     echo "$1: $2" >>"$QUOIN_SKIPS"
 }
 
-# check TITLE COMMAND...: runs a check in a section of its own. If it fails, the others still run.
+# check TITLE COMMAND...: runs a check. If it fails, the others still run. Its output is printed when
+# it has ended, so that it does not mix with theirs.
 check() {
-    say "$1"
-    "${@:2}" || echo "$1" >>"$results/failures"
+    local begun=$EPOCHSECONDS log
+    log=$(mktemp -p "$results" running.XXXXXX)
+    say "$1" >"$log"
+    "${@:2}" </dev/null >>"$log" 2>&1 || echo "$1" >>"$results/failures"
+    printf '%6d  %s\n' $((EPOCHSECONDS - begun)) "$1" >>"$results/seconds"
+    flock "$results" cat "$log"
+    rm "$log"
 }
 
-# cargo_test FLAG... [-- FILTER...]: runs `cargo test`, and keeps its output for the report. Fails
-# also if a filter selects no test, as after a test was renamed.
-cargo_test() {
-    local output=$results/last status=0 word previous='' is_filter=''
-    cargo test --no-fail-fast "$@" | tee "$output" || status=1
-    cat "$output" >>"$results/output"
-    for word in "$@"; do
-        if [[ $is_filter && $word != -* && $previous != --skip ]] &&
-            ! grep -q "^test [^ ]*$word" "$output"; then
-            echo "no test has '$word' in its name" >&2
+# check_if TITLE SCRIPT COMMAND...: runs a check, or reports a skip if `SCRIPT --available` fails.
+check_if() {
+    local reason
+    if reason=$("$2" --available); then
+        check "$1" "${@:3}"
+    else
+        skip "$1" "${reason:-$2 --available has failed}"
+    fi
+}
+
+# side_by_side COUNT LINE...: runs COUNT of these lines of shell code at a time, in their order. They
+# can call the functions of the calling script, and read its exported variables.
+side_by_side() {
+    # With the functions in a file, the programs of the checks do not inherit them.
+    declare -f >"$results/functions"
+    printf '. "$results/functions"; %s\0' "${@:2}" |
+        xargs --null --max-args=1 --max-procs="$1" bash -euo pipefail -c ||
+        echo "one of the checks could not be run" >>"$results/failures"
+}
+
+# build_tests FLAG...: builds test programs, and notes their paths.
+build_tests() {
+    cargo test --no-run --color=never "$@" 2>&1 | tee "$results/build"
+    sed -n 's/^ *Executable .*(\(.*\))$/\1/p' "$results/build" >"$results/programs"
+}
+
+# test_programs: prints the names of the built test programs. Several may have the same name.
+test_programs() {
+    sed 's|.*/||; s/-[0-9a-f]*$//' "$results/programs" | sort -u
+}
+
+# run_tests NAMES [FILTER | FLAG]...: runs the test programs with these names. Unlike `cargo test`, it
+# does not wait while cargo compiles something else. Fails also if a filter selects no test, as after
+# a test was renamed.
+run_tests() {
+    local name program word status=0 output
+    output=$(mktemp -p "$results")
+    for name in $1; do
+        grep -q "/$name-[0-9a-f]*$" "$results/programs" || { echo "$name was not built"; status=1; }
+        while read -r -u 3 program; do
+            "$program" "${@:2}" | tee -a "$output" || status=1
+        done 3< <(grep "/$name-[0-9a-f]*$" "$results/programs")
+    done
+    for word in "${@:2}"; do
+        if [[ $word != -* ]] && ! grep -q "^test [^ ]*$word" "$output"; then
+            echo "no test has '$word' in its name"
             status=1
         fi
-        [ "$word" != -- ] || is_filter=yes
-        previous=$word
     done
     return "$status"
 }
 
-# report_results [WHAT: REASON]...: lists what did not run and what failed. Fails if a check has
-# failed, or if CI is set and something was skipped that the arguments do not name.
+# end_results: prints the output of the checks that were interrupted, and removes the folder.
+end_results() {
+    find "$results" -name 'running.*' -exec cat {} +
+    rm -rf "$results"
+}
+
+# report_results: lists the time of each check, what did not run, and what failed. Fails if a check
+# has failed, or if CI is set and something was skipped.
 report_results() {
-    local line expected note
-    sed -n 's/^test \(.*\) \.\.\. ignored\(, \(.*\)\)\{0,1\}$/on demand: \1: \3/p' "$results/output" |
-        sort -u
-    while IFS= read -r line; do
-        note=
-        for expected in "$@"; do
-            [ "${expected%%: *}" != "${line%%: *}" ] || note=" (expected in CI: ${expected#*: })"
-        done
-        echo "skipped: $line$note"
-        if [ -n "${CI:-}" ] && [ -z "$note" ]; then
-            echo "${line%%: *} must run in CI: install what it needs, or add it to" \
-                "expected_skips in tools/test" >>"$results/failures"
-        fi
-    done < <(sort -u "$QUOIN_SKIPS")
+    say "seconds for each check; most have run side by side"
+    cat "$results/seconds"
+    printf '%6d  total\n' "$SECONDS"
+    say "results"
+    sort -u "$QUOIN_SKIPS" | sed 's/^/skipped: /'
+    if [ -n "${CI:-}" ] && [ -s "$QUOIN_SKIPS" ]; then
+        echo "nothing may be skipped in CI: install what is missing" >>"$results/failures"
+    fi
     if [ -s "$results/failures" ]; then
         sed 's/^/failed: /' "$results/failures" >&2
         return 1

@@ -1,0 +1,40 @@
+# shellcheck shell=bash
+# The checks of `tools/test --release`, which sources this file. They take hours, mostly to build.
+
+# kubernetes_programs: prints the folder of Kubernetes' programs; installs them if it can.
+kubernetes_programs() {
+    local folder=${QUOIN_KUBERNETES:-$PWD/build/kubernetes/bin}
+    [ -n "${QUOIN_KUBERNETES:-}" ] || [ -x "$folder/kube-apiserver" ] ||
+        micromamba create --quiet --yes --prefix "${folder%/bin}" --channel conda-forge \
+            'kubernetes-server=1.34' 'kubernetes-client=1.34' >&2 || return 1
+    echo "$folder"
+}
+
+test_static_programs() {
+    tools/package archive image && tests/package/static
+}
+
+# release_checks PROGRAMS: the folder is the one into which cargo builds the release programs.
+release_checks() {
+    local kubernetes
+    check "the build of the release programs" build_release --bin quoinctl
+    check "the quickstart's load, with the release programs" quickstart "$1"
+    check_if "the dashboard with a million keys under load" tests/dashboard/run \
+        tests/dashboard/run "$1" --load
+    check_if "the Debian package" tests/package/run tests/package/run "$1"
+    if kubernetes=$(kubernetes_programs); then
+        check "a control plane of Kubernetes" tests/kubernetes/run "$1/quoin" "$kubernetes"
+        check "its move from etcd and back" tests/kubernetes/move "$1" build/bin "$kubernetes"
+        check "its deleted objects, brought back" tests/kubernetes/undo "$1" "$kubernetes"
+    else
+        skip Kubernetes "install micromamba, or set QUOIN_KUBERNETES to the folder of its programs"
+    fi
+    check "upgrades from the releases, their clients, and long misbehaviour" \
+        run_tests "releases conformance" --ignored --skip=record_a_release
+    check "the moves from etcd 3.5 and 3.6" tests/migration/run
+    check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"
+    check_if miri tools/lib/miri.sh tools/lib/miri.sh
+    check "the archive and the container image" test_static_programs
+    check "installing from a git URL" tests/package/from-git
+    check "the bugs that the simulator must find" env -u QUOIN_SIM_SECONDS tests/sim/drill/run
+}

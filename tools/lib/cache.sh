@@ -1,0 +1,43 @@
+# shellcheck shell=bash
+# Keeps the compiled libraries of other projects outside the clone, so that a new clone compiles only
+# quoin's own crates. Scripts source this file.
+#
+# Cargo knows such a library by its version, features, flags and compiler, so an outdated one is never
+# used. It knows quoin's crates only by the times of their files, which mean nothing in another clone;
+# so these are not kept. Each clone gets a copy, and no two builds share a file.
+
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/quoin
+built=${CARGO_TARGET_DIR:-target}/debug
+
+cache_file() {
+    echo "$cache/libraries-$(rustc -vV | cksum | cut -d' ' -f1).tar"
+}
+
+# restore_libraries: gives the kept libraries to a clone that has built nothing yet.
+restore_libraries() {
+    [ ! -e "$built" ] || return 0
+    is_first_build=yes
+    [ -f "$(cache_file)" ] || return 0
+    mkdir -p "$built"
+    tar -C "$built" -xf "$(cache_file)" || rm -rf "$built"
+}
+
+# save_libraries: keeps the libraries after the first build in a clone. Later builds may have left
+# many variants of each.
+save_libraries() {
+    [ -n "${is_first_build:-}" ] || return 0
+    local new
+    mkdir -p "$cache" && new=$(mktemp -p "$cache") || return 0
+    if (
+        cd "$built" &&
+            find .fingerprint build deps -mindepth 1 -maxdepth 1 ! -name '*quoin*' \
+                \( -type d -o -name '*.rlib' -o -name '*.rmeta' -o -name '*.so' \) |
+            tar --format=posix -c --files-from=-
+    ) >"$new"; then
+        # Those of other compilers go.
+        rm -f "$cache"/libraries-*.tar
+        mv "$new" "$(cache_file)"
+    else
+        rm "$new"
+    fi
+}
