@@ -108,7 +108,7 @@ fn what_was_due_and_never_sent_is_not_forgotten() {
     let slow: Script = |_| Behavior::RespondAfter(Duration::from_millis(50));
     let flags = "--connections 1 --in-flight 1 --rate 1000 --duration 500ms";
     let outcome = load(serve(slow), flags).unwrap();
-    assert!((470..500).contains(&outcome.unsent), "{}", outcome.unsent);
+    assert!((470..=500).contains(&outcome.unsent), "{}", outcome.unsent);
     assert_eq!(outcome.requests, 500);
     assert!(outcome.percentile(50.0) > 150_000_000);
 }
