@@ -84,15 +84,20 @@ impl Fields {
     }
 }
 
+/// Returns the names in a list of exceptions, which has one on each line, or a comment.
+pub fn exception_names(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.lines();
+    lines.filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
 fn is_exhaustive(item: &Value) -> bool {
     !list(&item["attrs"]).iter().any(|a| a == "non_exhaustive")
 }
 
 impl<'a> Checks<'a> {
-    /// Creates the collection. `exceptions` has the name of a check on each line, or a comment.
+    /// Creates the collection. `exceptions` is the text of the file that lists them.
     pub fn new(surface: &'a Surface, exceptions: &'a str) -> Checks<'a> {
-        let names = exceptions.lines();
-        let names = names.filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let names = exception_names(exceptions);
         Checks {
             surface,
             syntax: Syntax::new(surface),
@@ -101,10 +106,9 @@ impl<'a> Checks<'a> {
         }
     }
 
-    /// Returns an exception that no check has matched.
-    pub fn unused_exception(&self) -> Option<&str> {
-        let unused = self.exceptions.iter().find(|(_, used)| !**used);
-        unused.map(|(name, _)| *name)
+    /// Returns whether a check has matched this exception.
+    pub fn has_left_out(&self, name: &str) -> bool {
+        self.exceptions.get(name) == Some(&true)
     }
 
     /// Returns the checks of all items in and below a module.

@@ -1,6 +1,6 @@
 //! Writes the checks of one release of the client library; `tests/library/record` runs it.
 //!
-//!     library-checks RUSTDOC_JSON FOLDER
+//!     library-checks RUSTDOC_FOLDER FOLDER
 //!
 //! Each check is one line of Rust that compiles only while an item is as the release had it. The
 //! checks that `FOLDER/exceptions.txt` names are left out.
@@ -14,34 +14,48 @@ use std::error::Error;
 use std::fs;
 use std::path::Path;
 
-use checks::Checks;
+use checks::{Checks, exception_names};
 use surface::{MODULES, Surface};
 
 const HEADER: &str = "Written by tests/library/record; do not edit.";
 
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [json, folder] = &arguments[..] else {
-        return Err("usage: library-checks RUSTDOC_JSON FOLDER".into());
+    let [documents, folder] = &arguments[..] else {
+        return Err("usage: library-checks RUSTDOC_FOLDER FOLDER".into());
     };
-    let folder = Path::new(folder);
-    let surface = Surface::new(serde_json::from_slice(&fs::read(json)?)?);
+    let (documents, folder) = (Path::new(documents), Path::new(folder));
     let exceptions = fs::read_to_string(folder.join("exceptions.txt")).unwrap_or_default();
-    let mut checks = Checks::new(&surface, &exceptions);
+    let mut unused: Vec<&str> = exception_names(&exceptions).collect();
+    let mut types = String::new();
     for module in MODULES {
+        let surface = surface_of(documents, module)?;
+        let mut checks = Checks::new(&surface, &exceptions);
         let lines = checks.of_module(module).join("\n");
         let text = format!(
             "//! Uses every public item of `quoin::{module}`. {HEADER}\n\n\
              use crate::exactly::*;\n\n{lines}\n"
         );
         fs::write(folder.join(format!("{module}.rs")), text)?;
+        unused.retain(|name| !checks.has_left_out(name));
+        types += &(surface.types_of(module).join("\n") + "\n");
     }
-    if let Some(unused) = checks.unused_exception() {
+    if let Some(unused) = unused.first() {
         return Err(format!("exceptions.txt names no check; remove its line '{unused}'").into());
     }
-    fs::write(folder.join("types.txt"), surface.types().join("\n") + "\n")?;
+    fs::write(folder.join("types.txt"), types)?;
     fs::write(folder.join("mod.rs"), release_module(folder)?)?;
     Ok(())
+}
+
+/// Reads the documentation of the crate that defines a module. Up to 0.3.0, there is only one crate.
+fn surface_of(documents: &Path, module: &str) -> Result<Surface, Box<dyn Error>> {
+    let own = match module {
+        "client" => "quoin_client.json",
+        _ => "quoin_protocol.json",
+    };
+    let json = fs::read(documents.join(own)).or_else(|_| fs::read(documents.join("quoin.json")))?;
+    Ok(Surface::new(serde_json::from_slice(&json)?))
 }
 
 /// Returns the text of the module that declares the checks and runs the release's examples.

@@ -7,7 +7,7 @@ use serde_json::Value;
 /// The modules of the client library.
 pub const MODULES: [&str; 3] = ["api", "client", "wire"];
 
-/// The public items of one release.
+/// The public items of one crate of a release.
 pub struct Surface {
     json: Value,
     /// The id of each item, by its path without `quoin::`. An item may have several paths.
@@ -22,7 +22,16 @@ impl Surface {
             ids: BTreeMap::new(),
         };
         let mut ids = BTreeMap::new();
-        surface.collect(&surface.json["root"], "", &mut ids);
+        let (root, mut prefix) = (&surface.json["root"], "");
+        // This crate is the module `client` itself; the others contain their modules.
+        if surface.item(root)["name"] == "quoin_client" {
+            ids.insert(
+                "client".to_owned(),
+                root.as_u64().expect("an id is a number"),
+            );
+            prefix = "client::";
+        }
+        surface.collect(root, prefix, &mut ids);
         ids.retain(|path, _| MODULES.contains(&top_module(path)));
         surface.ids = ids;
         surface
@@ -58,9 +67,9 @@ impl Surface {
             .collect()
     }
 
-    /// Returns the paths of all structs and enums.
-    pub fn types(&self) -> Vec<&str> {
-        let items = MODULES.iter().flat_map(|module| self.items_of(module));
+    /// Returns the paths of the structs and enums in and below a module.
+    pub fn types_of(&self, module: &str) -> Vec<&str> {
+        let items = self.items_of(module).into_iter();
         items
             .filter(|(_, item)| matches!(tagged(&item["inner"]).0, "struct" | "enum"))
             .map(|(path, _)| path)
@@ -74,9 +83,10 @@ impl Surface {
         }
         let defined = list(&self.json["paths"][id.to_string()]["path"]);
         let defined: Vec<&str> = defined.iter().map(text).collect();
-        // The standard library defines its items in private modules, below the public ones.
+        // These crates define their items in private modules, below the public ones.
         match defined[..] {
             ["std" | "core" | "alloc", module, .., name] => format!("std::{module}::{name}"),
+            ["quoin_protocol", module, .., name] => format!("quoin::{module}::{name}"),
             _ => defined.join("::"),
         }
     }
