@@ -14,6 +14,7 @@ mod etcd;
 pub mod forwarders;
 pub mod gateway;
 pub mod history;
+pub mod limits;
 pub mod namespaces;
 pub mod pki;
 mod process;
