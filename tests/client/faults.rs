@@ -16,12 +16,14 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-use crate::server::runtime;
+use crate::run;
 use quoin::api::{Error, Header, PutRequest, Request};
 use quoin::client::{BlockingClient, Client, ClientError, ClientOptions, raw};
 use quoin::wire::{
     self, CLIENT_PREAMBLE_BYTES, Decoded, Frame, FrameDecoder, HelloStatus, Kind, ServerHello,
 };
+use quoin_testkit::limits::with_growing_limit;
+use quoin_testkit::{PATIENCE, wait_for};
 
 const HELLO: ServerHello = ServerHello {
     status: HelloStatus::Accepted,
@@ -75,7 +77,7 @@ impl Peer {
     /// Returns the next request's kind and id; `None` when the client has closed the connection.
     fn request(&mut self) -> Option<(Kind, u64)> {
         self.frame(|frame| {
-            let says_deadline = (1..=10_001).contains(&frame.timeout_ms);
+            let says_deadline = (1..=PATIENCE.as_millis() + 1).contains(&frame.timeout_ms.into());
             assert!(says_deadline || frame.kind != Kind::Put, "{frame:?}");
             (frame.kind, frame.id)
         })
@@ -181,10 +183,32 @@ fn put() -> Request<'static> {
 
 fn options() -> ClientOptions {
     ClientOptions {
-        deadline: Duration::from_secs(5),
-        backoff_min: Duration::from_millis(1),
-        ..ClientOptions::default()
+        backoff_max: ClientOptions::default().backoff_max,
+        ..crate::options()
     }
+}
+
+fn with_deadline(deadline: Duration) -> ClientOptions {
+    ClientOptions {
+        deadline,
+        ..options()
+    }
+}
+
+/// Returns a listener and its address. The operating system accepts connections, but nothing sends a
+/// preamble.
+fn silent_server() -> (TcpListener, SocketAddr) {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    listener.set_nonblocking(true).expect("a socket");
+    let address = listener.local_addr().expect("bound");
+    (listener, address)
+}
+
+/// Waits for a connection to a [`silent_server`].
+fn accept(listener: &TcpListener) -> Peer {
+    let (stream, _) = wait_for("the client connects", || listener.accept());
+    let input = Vec::new();
+    Peer { stream, input }
 }
 
 /// Runs one call through both clients, each against its own server with the same script.
@@ -201,7 +225,7 @@ fn both<T>(
     check(outcome, accepted.try_iter().count());
 
     let (address, accepted) = server(script());
-    runtime().block_on(async {
+    run(async {
         let client = Client::new([address.to_string()], options.clone());
         let outcome = asynchronous(&client).await;
         check(outcome, accepted.try_iter().count());
@@ -341,32 +365,30 @@ fn a_reply_with_a_flipped_bit_is_no_reply() {
 
 #[test]
 fn silence_ends_with_the_deadline() {
-    let short = ClientOptions {
-        deadline: Duration::from_millis(100),
-        ..options()
-    };
-    both(
-        script!(|peer, _id| while peer.request().is_some() {}),
-        &short,
-        |client| (client.put("k", "v").map(drop), client.get("k").map(drop)),
-        async |client| {
-            (
-                client.put("k", "v").await.map(drop),
-                client.get("k").await.map(drop),
-            )
-        },
-        |(write, read), connections| {
-            match write {
-                Err(ClientError::OutcomeUnknown { cause }) => {
-                    assert!(matches!(cause.root(), ClientError::Deadline), "{cause:?}");
+    with_growing_limit(100, |limit| {
+        both(
+            script!(|peer, _id| while peer.request().is_some() {}),
+            &with_deadline(limit),
+            |client| (client.put("k", "v").map(drop), client.get("k").map(drop)),
+            async |client| {
+                (
+                    client.put("k", "v").await.map(drop),
+                    client.get("k").await.map(drop),
+                )
+            },
+            |(write, read), connections| {
+                match write {
+                    Err(ClientError::OutcomeUnknown { cause }) => {
+                        assert!(matches!(cause.root(), ClientError::Deadline), "{cause:?}");
+                    }
+                    other => panic!("{other:?}"),
                 }
-                other => panic!("{other:?}"),
-            }
-            // The client gave up the silent connection and read over a second one.
-            read.expect("served");
-            assert_eq!(connections, 2);
-        },
-    );
+                // The client gave up the silent connection and read over a second one.
+                read.expect("served");
+                assert_eq!(connections, 2);
+            },
+        );
+    });
 }
 
 #[test]
@@ -380,27 +402,6 @@ fn a_refusal_keeps_its_meaning() {
             )
         },
     );
-}
-
-#[test]
-fn a_call_that_its_caller_drops_is_cancelled() {
-    let (sender, requests) = channel();
-    let (address, _accepted) = server(vec![Box::new(move |peer: &mut Peer| {
-        peer.greet(&HELLO);
-        let both = (peer.request(), peer.request());
-        sender.send(both).expect("the test waits");
-    })]);
-    runtime().block_on(async {
-        let client = Client::new([address.to_string()], options());
-        let given_up = tokio::time::timeout(Duration::from_millis(300), client.put("k", "v"));
-        given_up.await.expect_err("nobody answers");
-        let both = tokio::task::spawn_blocking(move || requests.recv());
-        let both = both.await.expect("no panic").expect("two requests");
-        let (Some((Kind::Put, put)), Some((Kind::Cancel, cancelled))) = both else {
-            panic!("{both:?}")
-        };
-        assert_eq!(put, cancelled);
-    });
 }
 
 fn going_away(unanswered: &[u64]) -> Vec<u8> {
@@ -563,7 +564,7 @@ fn more_requests_than_may_be_in_flight_wait_their_turn() {
         .into_iter()
         .for_each(|one| drop(one.wait().expect("answered")));
 
-    runtime().block_on(async {
+    run(async {
         let client = Client::new([address.to_string()], client_limit);
         let tasks: Vec<_> = (0..50)
             .map(|_| {
@@ -581,6 +582,7 @@ fn more_requests_than_may_be_in_flight_wait_their_turn() {
 fn a_slow_server_is_waited_for_until_the_deadline() {
     both_put(
         script!(|peer, id| {
+            // The slowness of the server; any length works.
             thread::sleep(Duration::from_millis(150));
             peer.send(&reply(Kind::Put, id));
             peer.serve();

@@ -9,8 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::server::ports::free_address;
-use crate::server::{self, Server, runtime};
+use crate::{PATIENT_SERVER, options, run};
 use quoin::api::{
     AlarmKind, CompactRequest, Compare, CompareTarget, DeleteRangeRequest, Error,
     LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, Request, RequestOp,
@@ -20,6 +19,8 @@ use quoin::client::{
     BlockingClient, Client, ClientError, ClientOptions, LeaseLost, RangePages, WatchMessage,
 };
 use quoin::wire;
+use quoin_testkit::limits::with_growing_limit;
+use quoin_testkit::{PATIENCE, Server, free_address, server, wait_for, wait_until};
 
 /// Starts a server at an address at which it can be restarted.
 fn start() -> (Server, tempfile::TempDir) {
@@ -61,7 +62,7 @@ fn listed(limit: i64) -> RangeRequest<'static> {
 
 /// One script for both clients: `$call` is `await` or nothing.
 macro_rules! all_calls {
-    ($client:ident, $($call:tt)*) => {{
+    ($client:ident, $address:expr, $($call:tt)*) => {{
         let hello = $client.ping()$($call)*.expect("a live server");
         let status = $client.status()$($call)*.expect("a live server");
         assert_eq!(status.body, env!("CARGO_PKG_VERSION"));
@@ -123,40 +124,39 @@ macro_rules! all_calls {
         let refused = $client.put_with(leased)$($call)*;
         assert!(matches!(refused, Err(ClientError::Refused(Error::LeaseNotFound))), "{refused:?}");
 
-        let lease = $client.lease_grant(0)$($call)*.expect("a grant").body;
+        let lease = $client.lease_grant(400)$($call)*.expect("a grant").body;
         assert!(lease.id > 0);
-        assert_eq!(lease.ttl, 2, "the least with the usual time-outs");
         let other = LeaseGrantRequest { ttl: 500, id: 77 };
         $client.lease_grant_with(other)$($call)*.expect("a grant");
         let refused = $client.lease_grant_with(other)$($call)*;
         assert!(matches!(refused, Err(ClientError::Refused(Error::LeaseExists))), "{refused:?}");
         let listed = $client.leases()$($call)*.expect("a list").body;
         assert_eq!(listed, [lease.id, 77]);
-        for (key, id) in [("on/a", lease.id), ("on/b", lease.id), ("on/c", 77)] {
-            let put = PutRequest { key: key.as_bytes(), lease: id, ..PutRequest::default() };
-            $client.put_with(put)$($call)*.expect("a write");
-        }
+        let on = |key, lease| PutRequest { lease, ..PutRequest::new(key, b"") };
+        $client.put_with(on(b"on/c", 77))$($call)*.expect("a write");
         let ask = |id| LeaseTimeToLiveRequest { id, keys: true, ..Default::default() };
         let left = $client.lease_time_to_live(ask(77))$($call)*.expect("an answer").body;
-        assert!((490..=500).contains(&left.ttl), "{}", left.ttl);
+        assert!((500 - PATIENCE.as_secs() as i64..=500).contains(&left.ttl), "{}", left.ttl);
         assert_eq!((left.granted_ttl, left.keys), (500, vec![b"on/c".to_vec()]));
         let kept = $client.lease_keep_alive(lease.id)$($call)*.expect("an answer").body;
-        assert_eq!((kept.id, kept.ttl), (lease.id, 2));
-        let renewed = Instant::now();
-        let before = $client.ping()$($call)*.expect("a live server").revision;
-        let all = RangeRequest::new(b"on/", b"on0");
-        loop {
-            let response = $client.range(all.clone())$($call)*.expect("a read");
-            let since = renewed.elapsed();
-            if response.body.count == 1 {
-                assert!(since >= Duration::from_millis(1990), "early, after {since:?}");
-                assert_eq!(response.header.revision, before + 1, "both keys in one revision");
-                break;
+        assert_eq!((kept.id, kept.ttl), (lease.id, 400));
+        // On a busy machine, the shortest lease may expire before it has its keys and is renewed.
+        let (lease, before, renewed) = loop {
+            let lease = $client.lease_grant(0)$($call)*.expect("a grant").body;
+            assert_eq!(lease.ttl, 2, "the least with the usual time-outs");
+            let success = [b"on/a", b"on/b"].map(|key| RequestOp::Put(on(key, lease.id))).to_vec();
+            let put = $client.txn(TxnRequest { success, ..TxnRequest::default() })$($call)*;
+            let renewed = Instant::now();
+            if $client.lease_keep_alive(lease.id)$($call)*.expect("an answer").body.ttl == 2 {
+                break (lease, put.expect("a write").header.revision, renewed);
             }
-            assert_eq!(response.body.count, 3);
-            assert!(since < Duration::from_secs(20), "it never expires");
-            thread::sleep(Duration::from_millis(20));
-        }
+        };
+        let (all, observer) = (RangeRequest::new(b"on/", b"on0"), crate::client($address));
+        let left = wait_for("the lease expires", || {
+            Some(observer.range(all.clone()).expect("a read")).filter(|it| it.body.count != 3)
+        });
+        assert!(renewed.elapsed() >= Duration::from_millis(1990), "it has expired early");
+        assert_eq!((left.body.count, left.header.revision), (1, before + 1), "one revision");
         let kept = $client.lease_keep_alive(lease.id)$($call)*.expect("an answer").body;
         assert_eq!(kept.ttl, 0);
         let gone = $client.lease_time_to_live(ask(lease.id))$($call)*.expect("an answer").body;
@@ -193,8 +193,8 @@ macro_rules! all_calls {
 #[test]
 fn every_call_through_the_blocking_client() {
     let (server, _dir) = start();
-    let client = server.client();
-    all_calls!(client,);
+    let client = crate::client(server.address);
+    all_calls!(client, server.address,);
 
     thread::scope(|scope| {
         for number in 0..4 {
@@ -220,19 +220,6 @@ fn every_call_through_the_blocking_client() {
                 .expect("there is room in time")
         })
         .collect();
-    let lease = client.lease_grant(2).expect("a grant").body.id;
-    let keeper = client.keep_lease(lease).expect("it is there");
-    assert!(keeper.lost(Duration::from_millis(4500)).is_none());
-    assert_eq!(client.leases().expect("a list").body, [lease]);
-    drop(keeper);
-    let begun = Instant::now();
-    while !client.leases().expect("a list").body.is_empty() {
-        assert!(begun.elapsed() < Duration::from_secs(20), "nobody keeps it");
-        thread::sleep(Duration::from_millis(50));
-    }
-    let lease = client.lease_grant(2).expect("a grant").body.id;
-    let keeper = client.keep_lease(lease).expect("it is there");
-
     let revisions = submitted
         .into_iter()
         .map(|one| one.wait().expect("a write").header.revision);
@@ -244,14 +231,50 @@ fn every_call_through_the_blocking_client() {
         ..RangeRequest::default()
     };
     assert_eq!(client.range(all).expect("a read").body.count, 1400);
+}
 
-    // Without a server, the holder learns in time that its lease may be gone.
-    server.kill();
-    let lost = keeper.lost(Duration::from_secs(20));
-    assert!(
-        matches!(lost, Some(LeaseLost::Unconfirmed { .. })),
-        "{lost:?}"
-    );
+#[test]
+fn both_clients_keep_a_lease_beyond_its_ttl_and_report_its_loss() {
+    with_growing_limit(1_000, |limit| {
+        let server = server::start_with(&["--election-timeout=500"]);
+        let (client, ttl) = (crate::client(server.address), limit.as_secs() as i64);
+        let keep = || {
+            let lease = client.lease_grant(ttl).expect("a grant").body.id;
+            (lease, client.keep_lease(lease).expect("it is there"))
+        };
+        let (kept, blocking) = keep();
+        run(async {
+            let client = Client::new([server.address.to_string()], options());
+            let lease = client.lease_grant(ttl).await.expect("a grant").body.id;
+            let keeper = client.keep_lease(lease).await.expect("it is there");
+            // The TTL has to pass.
+            tokio::time::sleep(2 * limit).await;
+            assert!(keeper.loss_reason().is_none() && blocking.lost(Duration::ZERO).is_none());
+            let listed = client.leases().await.expect("a list").body;
+            assert!(listed.contains(&kept) && listed.contains(&lease));
+            drop(blocking);
+            client.lease_revoke(lease).await.expect("a revocation");
+            let lost = keeper.lost().await;
+            assert!(matches!(lost, LeaseLost::Gone), "{lost:?}");
+            let unknown = client.keep_lease(lease).await;
+            assert_eq!(
+                unknown.map(drop).map_err(error_of),
+                Err(Error::LeaseNotFound)
+            );
+        });
+        wait_until("the lease that nobody keeps expires", || {
+            client.leases().expect("a list").body.is_empty()
+        });
+
+        // Without a server, the holder learns that its lease may be gone.
+        let (_, keeper) = keep();
+        server.kill();
+        let lost = keeper.lost(PATIENCE);
+        assert!(
+            matches!(lost, Some(LeaseLost::Unconfirmed { .. })),
+            "{lost:?}"
+        );
+    });
 }
 
 /// Checks the revisions of 1000 writes.
@@ -278,13 +301,13 @@ fn every_call_through_the_client_for_tokio() {
     let (server, dir) = start();
     let options = ClientOptions {
         connections: 3,
-        ..ClientOptions::default()
+        ..options()
     };
     // The address stays the same over the restart below.
     let address = server.address;
     let client = Client::new([format!("http://{address}")], options);
-    runtime().block_on(async {
-        all_calls!(client, .await);
+    run(async {
+        all_calls!(client, address, .await);
 
         let tasks: Vec<_> = (0..1000)
             .map(|number| {
@@ -299,20 +322,6 @@ fn every_call_through_the_client_for_tokio() {
         }
         let last = revisions[revisions.len() - 1];
         assert_distinct(revisions);
-
-        // A lease lives beyond its TTL while it is renewed. When it is revoked, its holder is
-        // notified.
-        let lease = client.lease_grant(2).await.expect("a grant").body.id;
-        let keeper = client.keep_lease(lease).await.expect("it is there");
-        tokio::time::sleep(Duration::from_millis(4500)).await;
-        assert!(keeper.loss_reason().is_none());
-        assert_eq!(client.leases().await.expect("a list").body, [lease]);
-        client.lease_revoke(lease).await.expect("a revocation");
-        let lost = tokio::time::timeout(Duration::from_secs(20), keeper.lost()).await;
-        assert!(matches!(lost, Ok(LeaseLost::Gone)), "{lost:?}");
-        let unknown = client.keep_lease(lease).await;
-        let refused = Err(Error::LeaseNotFound);
-        assert_eq!(unknown.map(|_| ()).map_err(error_of), refused);
 
         // The client reconnects to the restarted server, which still has every acknowledged write.
         server.kill();
@@ -329,8 +338,9 @@ fn every_call_through_the_client_for_tokio() {
 
 /// Writes to a key of its own until `stop`; returns the number of writes, of which none may fail.
 fn write_until(stop: &AtomicBool, all: &AtomicU64, mut put: impl FnMut()) -> i64 {
-    let mut written = 0;
-    while !stop.load(Ordering::Relaxed) {
+    let (began, mut written) = (Instant::now(), 0);
+    // The time limit ends the writers of a test that has failed.
+    while !stop.load(Ordering::Relaxed) && began.elapsed() < 2 * PATIENCE {
         put();
         written += 1;
         all.fetch_add(1, Ordering::Relaxed);
@@ -343,7 +353,7 @@ fn a_graceful_restart_causes_no_error_repeats_no_write_and_loses_no_event() {
     let (mut server, dir) = start();
     let address = server.address;
     let url = format!("http://{address}");
-    let client = BlockingClient::new([&url], ClientOptions::default());
+    let client = BlockingClient::new([&url], options());
     let (stop, all) = (AtomicBool::new(false), AtomicU64::new(0));
     let mut watched = client.watch_stream();
     watched.watch(&WatchCreate {
@@ -361,8 +371,8 @@ fn a_graceful_restart_causes_no_error_repeats_no_write_and_loses_no_event() {
         let asynchronous = |key: &'static str| {
             let (url, stop, all) = (&url, &stop, &all);
             scope.spawn(move || {
-                let runtime = runtime();
-                let client = Client::new([url], ClientOptions::default());
+                let runtime = server::runtime();
+                let client = Client::new([url], options());
                 let put = || drop(runtime.block_on(client.put(key, "v")).expect("no error"));
                 (key, write_until(stop, all, put))
             })
@@ -375,10 +385,8 @@ fn a_graceful_restart_causes_no_error_repeats_no_write_and_loses_no_event() {
             asynchronous("w/5"),
         ];
         for _ in 0..5 {
-            let enough = all.load(Ordering::Relaxed) + 500;
-            while all.load(Ordering::Relaxed) < enough {
-                thread::yield_now();
-            }
+            let enough = all.load(Ordering::Relaxed) + 200;
+            wait_until("more writes", || all.load(Ordering::Relaxed) >= enough);
             let (status, said) = server.terminate();
             assert!(status.success(), "{said:?}");
             server = Server::start_at(&dir.path().join("data"), address);
@@ -393,7 +401,7 @@ fn a_graceful_restart_causes_no_error_repeats_no_write_and_loses_no_event() {
     });
     let mut events = 0;
     while events < all.load(Ordering::Relaxed) {
-        let message = watched.next(Duration::from_secs(20)).expect("it goes on");
+        let message = watched.next(PATIENCE).expect("it goes on");
         match message.expect("there are more") {
             WatchMessage::Events { events: new, .. } => events += new.len() as u64,
             WatchMessage::Created { .. } | WatchMessage::Progress { .. } => {}
@@ -421,9 +429,9 @@ fn fill(client: &BlockingClient) -> usize {
 fn a_full_store_stays_closed_to_what_adds_until_the_alarm_is_taken_back() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let data = dir.path().join("data");
-    let flags = ["--quota-backend-bytes", "200000"];
+    let flags = ["--quota-backend-bytes=200000", PATIENT_SERVER];
     let server = Server::start_with(&data, &flags);
-    let client = server.client();
+    let client = crate::client(server.address);
     let lease = client.lease_grant(500).expect("there is room").body.id;
     let written = fill(&client);
     assert!((100..200).contains(&written), "{written}");
@@ -432,7 +440,7 @@ fn a_full_store_stays_closed_to_what_adds_until_the_alarm_is_taken_back() {
     server.kill();
 
     let server = Server::start_with(&data, &flags);
-    let client = server.client();
+    let client = crate::client(server.address);
     let alarms = client.alarms().expect("an answer");
     let alarm = alarms.body[0];
     assert_eq!((alarms.body.len(), alarm.kind), (1, AlarmKind::NoSpace));
@@ -505,12 +513,13 @@ fn whoever_is_refused_is_named_in_the_log_with_what_to_do() {
 #[test]
 fn the_python_client_agrees() {
     let Ok(version) = Command::new("python3").arg("--version").output() else {
-        crate::skip::skip("python3 is not installed");
+        quoin_testkit::skip::skip("python3 is not installed");
         return;
     };
     assert!(version.status.success());
-    let (server, with_users) = (server::start(), server::start_with(&["--bcrypt-cost=4"]));
-    crate::app_user::enable(with_users.address);
+    let [server, with_users] =
+        [(); 2].map(|()| server::start_with(&["--bcrypt-cost=4", PATIENT_SERVER]));
+    quoin_testkit::app_user::enable(with_users.address);
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/python/test_protocol.py");
     let output = Command::new("python3")
         .args(["-B", script])

@@ -7,36 +7,26 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::app_user::{self, PASSWORD};
-use crate::server::ports::free_address;
-use crate::server::{self, Server, runtime};
-use quoin::api::{AuthError, CompactRequest, PutRequest, Request, WatchCreate};
+use crate::{PATIENT_SERVER, options, run};
+use quoin::api::{AuthError, CompactRequest, PutRequest, RangeRequest, Request, WatchCreate};
 use quoin::client::recipes::{Election, Lock, RecipeError};
 use quoin::client::{
     BlockingClient, BlockingWatchStream, Client, ClientError, ClientOptions, Security,
     WatchMessage, raw,
 };
 use quoin::wire::{self, Login, Reply};
+use quoin_testkit::app_user::{self, PASSWORD};
+use quoin_testkit::limits::with_growing_limit;
+use quoin_testkit::server::{self, runtime};
+use quoin_testkit::{
+    Cluster, PATIENCE, Server, free_address, in_time, wait_for, wait_until, wait_until_async,
+};
 use serde_json::json;
 
-const PATIENCE: Duration = Duration::from_secs(60);
 const CHEAP: &str = "--bcrypt-cost=4";
-const SHORT_TOKENS: [&str; 2] = [CHEAP, "--auth-token-ttl=1"];
-
-fn outlive_tokens() {
-    thread::sleep(Duration::from_millis(1200));
-}
 
 fn app() -> Security {
     Security::default().with_user("app", PASSWORD)
-}
-
-fn options() -> ClientOptions {
-    ClientOptions {
-        deadline: PATIENCE,
-        connect_timeout: PATIENCE,
-        ..ClientOptions::default()
-    }
 }
 
 fn blocking(server: SocketAddr, security: &Security) -> BlockingClient {
@@ -48,7 +38,7 @@ fn asynchronous(server: SocketAddr, security: &Security) -> Client {
 }
 
 fn start(flags: &[&str]) -> Server {
-    let server = server::start_with(flags);
+    let server = server::start_with(&[&[CHEAP, PATIENT_SERVER], flags].concat());
     app_user::enable(server.address);
     server
 }
@@ -163,7 +153,7 @@ fn one_password_serves_all_connections_and_a_restart() {
         free_address(),
     );
     let url = format!("--listen-client-urls=http://{address}");
-    let serve = || Server::start_with(&dir.path().join("data"), &[CHEAP, &url]);
+    let serve = || Server::start_with(&dir.path().join("data"), &[CHEAP, PATIENT_SERVER, &url]);
     let server = serve();
     app_user::enable(address);
     let counter = Counter::before(address);
@@ -185,12 +175,16 @@ fn one_password_serves_all_connections_and_a_restart() {
     (0..3).for_each(|_| drop(client.get("app/k").expect("a read")));
     write_and_receive(&client, &mut stream);
     assert_eq!(counter.take(), 1);
-    runtime().block_on(async {
+    run(async {
         let client = Client::with_security(&endpoints, options, &app());
         let lock = Lock::new(&client, "app/lock", 600);
         let first = lock.acquire().await.expect("it is free");
         let (second, released) = tokio::join!(lock.acquire(), async {
-            tokio::time::sleep(Duration::from_millis(100)).await;
+            let keys = RangeRequest::new(b"app/lock/", b"app/lock0");
+            wait_until_async("the second caller waits", async || {
+                client.range(keys.clone()).await.expect("a read").body.count == 2
+            })
+            .await;
             first.release().await
         });
         released.expect("it is released");
@@ -206,37 +200,40 @@ fn one_password_serves_all_connections_and_a_restart() {
 
 #[test]
 fn expired_tokens_are_renewed_and_each_write_takes_effect_once() {
-    let server = start(&SHORT_TOKENS);
-    let [writer, watcher, submitter] = [(); 3].map(|()| blocking(server.address, &app()));
-    let (runtime, tasks) = (runtime(), asynchronous(server.address, &app()));
-    let token = app_user::token(server.address, "app").expect("a token");
-    let mut old_stream = watch(&watcher);
-    let put = Request::Put(PutRequest::new(b"app/submitted", b""));
-    for round in 1..=2 {
-        write_and_receive(&writer, &mut old_stream);
-        watch(&watcher);
-        let submitted = submitter.submit(&put).expect("it is queued");
-        submitted.wait().expect("a write");
-        runtime.block_on(async {
-            let put = |client: Client| async move { client.put("app/counted", "").await };
-            for put in [(); 20].map(|()| tokio::spawn(put(tasks.clone()))) {
-                put.await.expect("no panic").expect("a write");
+    with_growing_limit(1_000, |limit| {
+        let server = start(&[&format!("--auth-token-ttl={}", limit.as_secs())]);
+        let [writer, watcher, submitter] = [(); 3].map(|()| blocking(server.address, &app()));
+        let (runtime, tasks) = (runtime(), asynchronous(server.address, &app()));
+        let token = app_user::token(server.address, "app").expect("a token");
+        let mut old_stream = watch(&watcher);
+        let put = Request::Put(PutRequest::new(b"app/submitted", b""));
+        for round in 1..=2 {
+            write_and_receive(&writer, &mut old_stream);
+            watch(&watcher);
+            let submitted = submitter.submit(&put).expect("it is queued");
+            submitted.wait().expect("a write");
+            runtime.block_on(async {
+                let put = |client: Client| async move { client.put("app/counted", "").await };
+                for put in [(); 20].map(|()| tokio::spawn(put(tasks.clone()))) {
+                    put.await.expect("no panic").expect("a write");
+                }
+                let counted = tasks.get("app/counted").await.expect("a read").body;
+                assert_eq!(counted.expect("it exists").version, 20 * round);
+            });
+            if round == 1 {
+                // The tokens have to expire.
+                thread::sleep(limit + Duration::from_millis(200));
             }
-            let counted = tasks.get("app/counted").await.expect("a read").body;
-            assert_eq!(counted.expect("it exists").version, 20 * round);
-        });
-        if round == 1 {
-            outlive_tokens();
         }
-    }
-    let given = blocking(server.address, &Security::default().with_token(&token));
-    assert_eq!(denial(given.get("app/k")), Some(AuthError::InvalidToken));
-    watch(&blocking(server.address, &app().with_token(&token)));
+        let given = blocking(server.address, &Security::default().with_token(&token));
+        assert_eq!(denial(given.get("app/k")), Some(AuthError::InvalidToken));
+        watch(&blocking(server.address, &app().with_token(&token)));
+    });
 }
 
 #[test]
 fn refusals_are_final_and_name_their_reason() {
-    let server = start(&[CHEAP]);
+    let server = start(&[]);
     let counter = Counter::before(server.address);
     let token = app_user::token(server.address, "app").expect("a token");
     let none = Security::default;
@@ -262,7 +259,7 @@ fn refusals_are_final_and_name_their_reason() {
         let mut stream = blocking(counter.address, &security).watch_stream();
         stream.watch(&key(b"other"));
         assert_eq!(end_of(next(&mut stream)), Some(error));
-        runtime().block_on(async {
+        run(async {
             assert_eq!(
                 denial(asynchronous(counter.address, &security).get("other").await),
                 Some(error)
@@ -285,7 +282,7 @@ fn refusals_are_final_and_name_their_reason() {
 
 #[test]
 fn a_running_client_follows_changes_of_authentication() {
-    let server = server::start_with(&[CHEAP]);
+    let server = server::start_with(&[CHEAP, PATIENT_SERVER]);
     let change = |path, body| app_user::change(server.address, path, body);
     let set_password = |password| {
         change(
@@ -295,10 +292,12 @@ fn a_running_client_follows_changes_of_authentication() {
     };
     let (client, runtime) = (blocking(server.address, &app()), runtime());
     let tasks = asynchronous(server.address, &app());
-    let (mut stream, mut anonymous) = (watch(&client), watch(&server.client()));
+    let (mut stream, mut anonymous) = (watch(&client), watch(&crate::client(server.address)));
     let mut task_stream = tasks.watch_stream();
     task_stream.watch(&key(b"app/task"));
-    runtime.block_on(task_stream.next()).expect("it is created");
+    runtime
+        .block_on(in_time("a message", task_stream.next()))
+        .expect("it is created");
     // The watches have seen no event since a revision that is compacted.
     let writes = [(); 3].map(|()| client.put("app/other", "").expect("a write"));
     let compaction = CompactRequest {
@@ -311,7 +310,9 @@ fn a_running_client_follows_changes_of_authentication() {
         let written = runtime
             .block_on(tasks.put("app/task", ""))
             .expect("a write");
-        let message = runtime.block_on(task_stream.next()).expect("a message");
+        let message = runtime
+            .block_on(in_time("a message", task_stream.next()))
+            .expect("a message");
         let WatchMessage::Events { events, .. } = message else {
             panic!("{message:?}")
         };
@@ -356,10 +357,11 @@ fn calls_and_waiting_recipes_outlast_a_run_of_changes() {
     std::fs::write(&secret, [b'k'; 32]).expect("it is writable");
     let path = secret.path().display();
     for tokens in ["simple", &format!("jwt,sign-method=HS256,priv-key={path}")] {
-        let server = server::start_with(&[CHEAP, &format!("--auth-token={tokens}")]);
+        let server =
+            server::start_with(&[CHEAP, PATIENT_SERVER, &format!("--auth-token={tokens}")]);
         let address = server.address;
         let change = move |path, body| app_user::change(address, path, body);
-        let run = move || {
+        let make_changes = move || {
             app_user::enable(address);
             for round in 0..20 {
                 change("role/add", json!({"name": format!("other{round}")}));
@@ -370,7 +372,7 @@ fn calls_and_waiting_recipes_outlast_a_run_of_changes() {
             change("disable", json!({}));
             change("enable", json!({}));
         };
-        runtime().block_on(async {
+        run(async {
             let client = asynchronous(address, &app());
             let lock = Lock::new(&client, "app/lock", 600);
             let election = Election::new(&client, "app/vote", 600);
@@ -378,7 +380,7 @@ fn calls_and_waiting_recipes_outlast_a_run_of_changes() {
             let leader = election.campaign(b"1").await.expect("it leads");
             let (second, successor, ()) =
                 tokio::join!(lock.acquire(), election.campaign(b"2"), async {
-                    let changes = thread::spawn(run);
+                    let changes = thread::spawn(make_changes);
                     while !changes.is_finished() {
                         client.put("app/k", "").await.expect("a write");
                     }
@@ -393,39 +395,17 @@ fn calls_and_waiting_recipes_outlast_a_run_of_changes() {
 
 #[test]
 fn a_token_outlives_its_member_and_a_stream_notices_the_loss_of_the_leader() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let peers = [(); 3].map(|()| format!("http://{}", free_address()));
-    let cluster = format!(
-        "--initial-cluster=m0={},m1={},m2={}",
-        peers[0], peers[1], peers[2]
-    );
-    let serve = |n: usize| {
-        let name = format!("--name=m{n}");
-        let [listen, advertise] =
-            ["listen", "initial-advertise"].map(|it| format!("--{it}-peer-urls={}", peers[n]));
-        Server::start_with(
-            &dir.path().join(n.to_string()),
-            &[CHEAP, &cluster, &name, &listen, &advertise],
-        )
-    };
-    let serve = &serve;
-    let members = thread::scope(|scope| {
-        [0, 1, 2]
-            .map(|n| scope.spawn(move || serve(n)))
-            .map(|member| member.join().expect("it starts"))
-    });
-    app_user::enable(members[0].address);
-    let counters = members
-        .each_ref()
-        .map(|member| Counter::before(member.address));
+    let mut cluster = Cluster::direct(3).with_flags(&[CHEAP]).started();
+    let members = [0, 1, 2].map(|at| cluster.addresses[at].clients);
+    app_user::enable(members[0]);
+    let counters = members.map(Counter::before);
     let endpoints = counters
         .each_ref()
         .map(|counter| counter.address.to_string());
     let client = BlockingClient::with_security(endpoints, options(), &app());
     let mut stream = watch(&client);
     write_and_receive(&client, &mut stream);
-    let [first, second, third] = members;
-    assert!(first.terminate().0.success());
+    cluster.stop(0);
     client.get("app/k").expect("a read");
     write_and_receive(&client, &mut stream);
     assert_eq!(counters.iter().map(Counter::take).sum::<usize>(), 1);
@@ -435,31 +415,35 @@ fn a_token_outlives_its_member_and_a_stream_notices_the_loss_of_the_leader() {
         deadline: Duration::from_millis(300),
         ..options()
     };
-    let mut stream = watch(&BlockingClient::with_security(
-        [third.address.to_string()],
-        often,
-        &app(),
-    ));
-    second.kill();
-    let began = Instant::now();
+    let client = BlockingClient::with_security([members[2].to_string()], often, &app());
+    let mut stream = wait_for("a watch is created within the short deadline", || {
+        let mut stream = client.watch_stream();
+        stream.watch(&key(b"app/k"));
+        let is_created = matches!(
+            stream.next(PATIENCE),
+            Ok(Some(WatchMessage::Created { .. }))
+        );
+        is_created.then_some(stream)
+    });
+    cluster.kill(1);
     let lacks_leader = |error: ClientError| {
         matches!(
             error.root(),
             ClientError::Refused(quoin::api::Error::NoLeader)
         )
     };
-    while !stream.take_failure().is_some_and(lacks_leader) {
-        assert!(began.elapsed() < PATIENCE);
+    wait_until("the stream notices the loss", || {
         assert_eq!(
             stream.next(Duration::from_millis(50)).expect("no error"),
             None
         );
-    }
+        stream.take_failure().is_some_and(lacks_leader)
+    });
 }
 
 #[test]
 fn secrets_appear_in_no_debug_output() {
-    let server = start(&[CHEAP]);
+    let server = start(&[]);
     let token = app_user::token(server.address, "app").expect("a token");
     let mut texts = Vec::new();
     for security in [app(), Security::default().with_token(&token)] {

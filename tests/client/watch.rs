@@ -2,28 +2,15 @@
 //! is missing or duplicated when the server is killed under load and restarted.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::server::ports::free_address;
-use crate::server::{self, Server, runtime};
+use crate::{PATIENT_SERVER, client, options, run};
 use quoin::api::{CompactRequest, EventKind, OwnedEvent, WatchCreate};
-use quoin::client::{
-    BlockingClient, BlockingWatchStream, Client, ClientOptions, WatchEnd, WatchMessage,
-};
-
-const PATIENCE: Duration = Duration::from_secs(20);
-
-fn client(address: SocketAddr) -> BlockingClient {
-    let options = ClientOptions {
-        deadline: Duration::from_secs(2),
-        backoff_max: Duration::from_millis(100),
-        ..ClientOptions::default()
-    };
-    BlockingClient::new([address.to_string()], options)
-}
+use quoin::client::{BlockingClient, BlockingWatchStream, Client, WatchEnd, WatchMessage};
+use quoin_testkit::{PATIENCE, Server, free_address, retry, server, wait_until};
 
 fn next(stream: &mut BlockingWatchStream) -> WatchMessage {
     let news = stream.next(PATIENCE).expect("a live server");
@@ -48,7 +35,7 @@ fn all(start_revision: i64) -> WatchCreate<'static> {
 
 #[test]
 fn a_watch_tells_of_changes_and_ends_for_a_reason() {
-    let server = server::start();
+    let server = server::start_with(&[PATIENT_SERVER]);
     let client = client(server.address);
     let first = client.put("a", "1").expect("a write").header.revision;
     let mut stream = client.watch_stream();
@@ -119,19 +106,19 @@ fn a_watch_tells_of_changes_and_ends_for_a_reason() {
 
 #[test]
 fn a_slow_consumer_holds_back_nobody_and_misses_nothing() {
-    let server = server::start();
+    let server = server::start_with(&[PATIENT_SERVER]);
     let client = client(server.address);
     let mut slow = client.watch_stream();
     slow.watch(&all(0));
     let WatchMessage::Created { revision, .. } = next(&mut slow) else {
         panic!("created first")
     };
-    let value = vec![b'v'; 20_000];
-    for number in 0..1_000u32 {
+    let value = vec![b'v'; 100_000];
+    for number in 0..200u32 {
         client.put(number.to_string(), &value).expect("a write");
     }
     let mut told = Vec::new();
-    while told.len() < 1_000 {
+    while told.len() < 200 {
         told.extend(events(next(&mut slow)));
     }
     for (at, event) in (1i64..).zip(&told) {
@@ -143,9 +130,9 @@ fn a_slow_consumer_holds_back_nobody_and_misses_nothing() {
 
 #[test]
 fn the_stream_for_tokio_may_be_dropped_at_any_await() {
-    let server = server::start();
-    let client = Client::new([server.address.to_string()], ClientOptions::default());
-    runtime().block_on(async {
+    let server = server::start_with(&[PATIENT_SERVER]);
+    let client = Client::new([server.address.to_string()], options());
+    run(async {
         let mut stream = client.watch_stream();
         let watch = stream.watch(&all(0));
         let writer = {
@@ -177,7 +164,7 @@ fn the_stream_for_tokio_may_be_dropped_at_any_await() {
 }
 
 /// Writes until `stop` is set; returns what was acknowledged, by revision.
-fn write(client: &BlockingClient, stop: &AtomicBool) -> BTreeMap<i64, String> {
+fn write(client: &BlockingClient, stop: &AtomicBool, count: &AtomicUsize) -> BTreeMap<i64, String> {
     let mut acknowledged = BTreeMap::new();
     let mut number = 0u64;
     while !stop.load(Ordering::Relaxed) {
@@ -186,6 +173,7 @@ fn write(client: &BlockingClient, stop: &AtomicBool) -> BTreeMap<i64, String> {
         number += 1;
         if let Ok(response) = client.put(&key, &value) {
             acknowledged.insert(response.header.revision, value);
+            count.fetch_add(1, Ordering::Relaxed);
         }
     }
     acknowledged
@@ -197,23 +185,18 @@ fn follow(mut stream: BlockingWatchStream, start: i64, last: &str) -> Vec<OwnedE
         prev_kv: true,
         ..all(start)
     });
-    let mut told = Vec::new();
-    let give_up = Instant::now() + 3 * PATIENCE;
-    while Instant::now() < give_up {
-        match stream.next(Duration::from_millis(200)) {
-            Ok(Some(WatchMessage::Events { events, .. })) => told.extend(events),
-            Ok(Some(WatchMessage::Ended { reason, .. })) => panic!("{reason:?}"),
-            Ok(_) => {}
-            Err(error) => panic!("{error}"),
-        }
-        if told
-            .last()
-            .is_some_and(|event| event.kv.key == last.as_bytes())
-        {
-            return told;
+    let mut told: Vec<OwnedEvent> = Vec::new();
+    while told
+        .last()
+        .is_none_or(|event| event.kv.key != last.as_bytes())
+    {
+        match next(&mut stream) {
+            WatchMessage::Events { events, .. } => told.extend(events),
+            WatchMessage::Ended { reason, .. } => panic!("{reason:?}"),
+            _ => {}
         }
     }
-    panic!("the watch never heard of the last event");
+    told
 }
 
 #[test]
@@ -223,7 +206,11 @@ fn a_watch_goes_on_over_kills_without_gap_or_double() {
     // The address stays the same over the restarts below.
     let address = free_address();
     let mut server = Server::start_at(&data, address);
-    let stop = AtomicBool::new(false);
+    let (stop, count) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let wait_for_writes = || {
+        let enough = count.load(Ordering::Relaxed) + 100;
+        wait_until("more writes", || count.load(Ordering::Relaxed) >= enough);
+    };
     let (_server, acknowledged, followed) = thread::scope(|scope| {
         let followers: Vec<_> = (0..3)
             .map(|_| {
@@ -231,19 +218,16 @@ fn a_watch_goes_on_over_kills_without_gap_or_double() {
                 scope.spawn(move || follow(stream, 2, "last"))
             })
             .collect();
-        let writer = client(address);
-        let stop = &stop;
-        let writer = scope.spawn(move || write(&writer, stop));
+        let writer = scope.spawn(|| write(&client(address), &stop, &count));
         for _ in 0..3 {
-            thread::sleep(Duration::from_millis(700));
+            wait_for_writes();
             server.kill();
             server = Server::start_at(&data, address);
         }
-        thread::sleep(Duration::from_millis(300));
+        wait_for_writes();
         stop.store(true, Ordering::Relaxed);
         let acknowledged = writer.join().expect("no panic");
-        let last = client(address);
-        while last.put("last", "").is_err() {}
+        retry(|| client(address).put("last", ""));
         let followed = followers.into_iter();
         let followed: Vec<_> = followed.map(|one| one.join().expect("no panic")).collect();
         (server, acknowledged, followed)
@@ -256,7 +240,7 @@ fn a_watch_goes_on_over_kills_without_gap_or_double() {
         assert_eq!(told.len(), history.len());
         assert!(told == history, "told what happened, in order, once");
     }
-    assert!(acknowledged.len() > 100, "{} writes", acknowledged.len());
+
     for (revision, value) in acknowledged {
         let event = &history[revision as usize - 2];
         assert_eq!(event.kv.value, value.as_bytes());

@@ -762,7 +762,7 @@ def read_server_preamble(data):
 class Client:
     """One connection. `call` sends one request and waits; `pipeline` sends many at once."""
 
-    def __init__(self, address, timeout=10.0):
+    def __init__(self, address, timeout=120.0):
         host, _, port = address.removeprefix("http://").rstrip("/").rpartition(":")
         self.socket = socket.create_connection((host, int(port)), timeout)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

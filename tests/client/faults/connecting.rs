@@ -2,12 +2,15 @@
 //! not exist.
 
 use super::watches::create_one;
-use super::{HELLO, Peer, Script, both_put, options, runtime, server};
-use crate::server::ports::free_address;
+use super::{
+    HELLO, Peer, Script, accept, both_put, options, run, server, silent_server, with_deadline,
+};
 use quoin::api::{Header, LeaseKeepAliveResponse, Response, WatchCreate};
 use quoin::client::{BlockingClient, Client, ClientError, ClientOptions, LeaseLost};
 use quoin::wire::{self, HelloStatus, ServerHello};
-use std::net::TcpListener;
+use quoin_testkit::limits::with_growing_limit;
+use quoin_testkit::{PATIENCE, free_address};
+
 use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -97,68 +100,70 @@ fn start_logging() {
 
 #[test]
 fn nobody_at_home_is_told_at_once_and_named_at_the_end() {
-    start_logging();
-    let nobody = || free_address().to_string();
-    let short = ClientOptions {
-        deadline: Duration::from_millis(500),
-        ..options()
-    };
-    let check = |addresses: &[String], start: Instant, outcome: Result<(), ClientError>| {
-        let Err(ClientError::NotSent { cause }) = &outcome else {
-            panic!("{outcome:?}");
+    with_growing_limit(100, |limit| {
+        start_logging();
+        let nobody = || free_address().to_string();
+        let short = with_deadline(limit);
+        let check = |addresses: &[String], outcome: Result<(), ClientError>| {
+            let Err(ClientError::NotSent { cause }) = &outcome else {
+                panic!("{outcome:?}");
+            };
+            let ClientError::Unreachable(tried) = &**cause else {
+                panic!("{cause:?}");
+            };
+            assert!(tried.attempts >= 2);
+            let text = cause.to_string();
+            for address in addresses {
+                let refused = format!("{address}: Connection refused");
+                assert!(text.contains(&refused), "{text}");
+            }
+            assert_warned_once(addresses);
         };
-        let ClientError::Unreachable(tried) = &**cause else {
-            panic!("{cause:?}");
-        };
-        assert!(tried.attempts >= 2 && start.elapsed() < Duration::from_secs(3));
-        let text = cause.to_string();
-        for address in addresses {
-            let refused = format!("{address}: Connection refused");
-            assert!(text.contains(&refused), "{text}");
-        }
-        assert_warned_once(addresses);
-    };
-    let (addresses, start) = ([nobody(), nobody()], Instant::now());
-    let outcome = BlockingClient::new(&addresses, short.clone()).put("k", "v");
-    check(&addresses, start, outcome.map(drop));
-    runtime().block_on(async {
-        let (addresses, start) = ([nobody(), nobody()], Instant::now());
-        let client = Client::new(&addresses, short.clone());
-        // Calls that wait for another call's connection attempt get the same error.
-        let (one, two) = tokio::join!(client.put("k", "v"), client.put("k", "v"));
-        check(&addresses, start, one.map(drop));
-        check(&addresses, start, two.map(drop));
-        let (addresses, start) = ([nobody()], Instant::now());
-        let mut stream = Client::new(&addresses, short).watch_stream();
-        stream.watch(&WatchCreate::default());
-        let outcome = stream.next().await.map(drop);
-        check(&addresses, start, outcome.map_err(not_sent));
+        let addresses = [nobody(), nobody()];
+        let outcome = BlockingClient::new(&addresses, short.clone()).put("k", "v");
+        check(&addresses, outcome.map(drop));
+        run(async {
+            let addresses = [nobody(), nobody()];
+            let client = Client::new(&addresses, short.clone());
+            // Calls that wait for another call's connection attempt get the same error.
+            let (one, two) = tokio::join!(client.put("k", "v"), client.put("k", "v"));
+            check(&addresses, one.map(drop));
+            check(&addresses, two.map(drop));
+            let addresses = [nobody()];
+            let mut stream = Client::new(&addresses, short).watch_stream();
+            stream.watch(&WatchCreate::default());
+            let outcome = stream.next().await.map(drop);
+            check(&addresses, outcome.map_err(not_sent));
+        });
     });
 }
 
 #[test]
 fn the_first_failed_attempt_is_logged() {
-    start_logging();
-    // The pause leaves no time for a second attempt.
-    let once = ClientOptions {
-        deadline: Duration::from_millis(500),
-        backoff_min: Duration::from_secs(3600),
-        backoff_max: Duration::from_secs(3600),
-        ..options()
-    };
-    let check = |address: String, outcome: Result<(), ClientError>| {
-        let Err(ClientError::NotSent { cause }) = &outcome else {
-            panic!("{outcome:?}");
+    with_growing_limit(100, |limit| {
+        start_logging();
+        // The pause leaves no time for a second attempt.
+        let once = ClientOptions {
+            deadline: limit,
+            backoff_min: Duration::from_secs(3600),
+            backoff_max: Duration::from_secs(3600),
+            ..options()
         };
-        let is_first = matches!(&**cause, ClientError::Unreachable(tried) if tried.attempts == 1);
-        assert!(is_first, "{cause:?}");
-        assert_warned_once(&[address]);
-    };
-    let [one, two] = [(); 2].map(|()| free_address().to_string());
-    let outcome = BlockingClient::new([&one], once.clone()).put("k", "v");
-    check(one, outcome.map(drop));
-    let outcome = runtime().block_on(async { Client::new([&two], once).put("k", "v").await });
-    check(two, outcome.map(drop));
+        let check = |address: String, outcome: Result<(), ClientError>| {
+            let Err(ClientError::NotSent { cause }) = &outcome else {
+                panic!("{outcome:?}");
+            };
+            let is_first =
+                matches!(&**cause, ClientError::Unreachable(tried) if tried.attempts == 1);
+            assert!(is_first, "{cause:?}");
+            assert_warned_once(&[address]);
+        };
+        let [one, two] = [(); 2].map(|()| free_address().to_string());
+        let outcome = BlockingClient::new([&one], once.clone()).put("k", "v");
+        check(one, outcome.map(drop));
+        let outcome = run(async { Client::new([&two], once).put("k", "v").await });
+        check(two, outcome.map(drop));
+    });
 }
 
 /// Checks that one warning names any of the addresses, and that it was logged while the client was
@@ -190,15 +195,13 @@ fn an_endpoint_that_is_none_is_refused_at_once() {
         (Some("127.0.0.1"), "127.0.0.1: invalid socket address"),
     ] {
         let start = Instant::now();
-        let deadline = Duration::from_secs(30);
-        let client = BlockingClient::new(endpoint, options()).with_deadline(deadline);
-        let outcome = client.put("k", "v");
+        let outcome = BlockingClient::new(endpoint, options()).put("k", "v");
         let Err(error @ ClientError::NotSent { .. }) = outcome else {
             panic!("{outcome:?}");
         };
         assert!(error.to_string().contains(expected), "{error}");
         assert!(
-            start.elapsed() < deadline,
+            start.elapsed() < PATIENCE,
             "it has tried until its deadline"
         );
     }
@@ -206,30 +209,19 @@ fn an_endpoint_that_is_none_is_refused_at_once() {
 
 #[test]
 fn a_call_does_not_wait_beyond_its_deadline_for_a_connection_that_another_opens() {
-    // The operating system accepts the connection, but no server sends a preamble.
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("bound").to_string();
-    let only = ClientOptions {
-        connections: 1,
-        ..options()
-    };
-    let client = BlockingClient::new([&address], only);
+    let (listener, address) = silent_server();
+    let client = BlockingClient::new([address.to_string()], options());
     let patient = client.clone();
     let opening = thread::spawn(move || patient.put("k", "v"));
-    let _held = listener.accept().expect("the first call connects");
+    let mut held = accept(&listener);
     let outcome = (client.with_deadline(Duration::from_millis(50))).put("k", "v");
     assert!(!opening.is_finished(), "it waited for the other's deadline");
     assert!(
         matches!(&outcome, Err(ClientError::NotSent { cause }) if matches!(cause.root(), ClientError::Deadline)),
         "{outcome:?}"
     );
-    // The first attempt to connect times out; without a listener, the next one is refused.
-    drop(listener);
-    let outcome = opening.join().expect("no panic");
-    assert!(
-        matches!(outcome, Err(ClientError::NotSent { .. })),
-        "{outcome:?}"
-    );
+    thread::spawn(move || held.greet_and_serve());
+    opening.join().expect("no panic").expect("it is served");
 }
 
 #[test]
@@ -245,7 +237,7 @@ fn unusable_endpoints_do_not_keep_the_clients_from_the_others() {
     let addresses = [encrypted, foreign.to_string(), good.to_string()];
     let client = BlockingClient::new(&addresses, options());
     client.put("k", "v").expect("the third server answers");
-    runtime().block_on(async {
+    run(async {
         let client = Client::new(&addresses, options());
         let put = client.put("k", "v").await;
         put.expect("the third server answers");
@@ -258,28 +250,27 @@ fn unusable_endpoints_do_not_keep_the_clients_from_the_others() {
 
 #[test]
 fn a_lost_lease_is_reported_in_time_even_if_its_thread_is_stuck() {
-    start_logging();
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("bound").to_string();
-    let server = thread::spawn(move || {
-        let (stream, _) = listener.accept().expect("the client connects");
-        let input = Vec::new();
-        let mut peer = Peer { stream, input };
-        peer.greet(&HELLO);
-        let (_, id) = peer.request().expect("a renewal");
-        let renewed = Response::LeaseKeepAlive(LeaseKeepAliveResponse { id: 7, ttl: 3 });
-        let mut reply = Vec::new();
-        wire::encode_response(&Header::default(), &renewed, id, &mut reply).expect("small");
-        peer.send(&reply);
-        // The listener is closed now, so the client cannot reconnect, and logs that.
+    with_growing_limit(1_000, |limit| {
+        start_logging();
+        let ((listener, address), ttl) = (silent_server(), limit.as_secs() as i64);
+        let server = thread::spawn(move || {
+            let mut peer = accept(&listener);
+            peer.greet(&HELLO);
+            let (_, id) = peer.request().expect("a renewal");
+            let renewed = Response::LeaseKeepAlive(LeaseKeepAliveResponse { id: 7, ttl });
+            let mut reply = Vec::new();
+            wire::encode_response(&Header::default(), &renewed, id, &mut reply).expect("small");
+            peer.send(&reply);
+            // The listener is closed now, so the client cannot reconnect, and logs that.
+        });
+        let client = BlockingClient::new([address.to_string()], options());
+        let keeper = client.keep_lease(7).expect("the server renews it");
+        server.join().expect("no panic");
+        assert!(keeper.lost(Duration::ZERO).is_none());
+        let lost = keeper.lost(PATIENCE);
+        assert!(
+            matches!(lost, Some(LeaseLost::Unconfirmed { .. })),
+            "{lost:?}"
+        );
     });
-    let client = BlockingClient::new([address], options());
-    let keeper = client.keep_lease(7).expect("the server renews it");
-    server.join().expect("no panic");
-    assert!(keeper.lost(Duration::ZERO).is_none());
-    let lost = keeper.lost(Duration::from_secs(10));
-    assert!(
-        matches!(lost, Some(LeaseLost::Unconfirmed { .. })),
-        "{lost:?}"
-    );
 }

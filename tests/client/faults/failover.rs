@@ -1,11 +1,16 @@
 //! Tests which requests the clients move to another connection, and which go on waiting.
 
 use super::watches::create_one;
-use super::{HELLO, Peer, Script, both, both_put, options, put, reply, runtime, server};
+use super::{
+    HELLO, Peer, Script, accept, both, both_put, options, put, reply, run, server, silent_server,
+    with_deadline,
+};
 use quoin::api::{Error, Header, WatchCreate};
 use quoin::client::{BlockingClient, Client, ClientError, ClientOptions};
 use quoin::wire::{self, Kind};
-use std::net::TcpListener;
+use quoin_testkit::limits::with_growing_limit;
+use quoin_testkit::{wait_until, wait_until_async};
+
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
@@ -17,11 +22,9 @@ fn is_late<T>(outcome: &Result<T, ClientError>) -> bool {
 
 #[test]
 fn an_attempt_that_the_caller_drops_is_not_repeated_at_the_same_address() {
-    // The operating system accepts the connections, but no server sends a preamble.
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let silent = listener.local_addr().expect("bound");
+    let (_listener, silent) = silent_server();
     let (good, _accepted) = server(vec![Box::new(Peer::greet_and_serve), Box::new(create_one)]);
-    runtime().block_on(async {
+    run(async {
         let client = Client::new([silent.to_string(), good.to_string()], options());
         let short = Duration::from_millis(100);
         let put = timeout(short, client.put("k", "v")).await;
@@ -39,41 +42,42 @@ fn an_attempt_that_the_caller_drops_is_not_repeated_at_the_same_address() {
 
 #[test]
 fn a_request_with_little_time_does_not_end_the_requests_of_others() {
-    const SHORT: Duration = Duration::from_millis(50);
-    let (resume, resumed) = channel();
-    let (address, _accepted) = server(vec![Box::new(move |peer: &mut Peer| {
-        peer.greet(&HELLO);
-        let (kind, id) = peer.request().expect("a put");
-        resumed.recv().expect("the test goes on");
-        peer.send(&reply(kind, id));
-        peer.request();
-    })]);
-    let client = BlockingClient::new([address.to_string()], options());
-    let patient = client.submit(&put()).expect("there is room");
-    patient.flush();
-    let hurried = client.with_deadline(SHORT).get("k");
-    assert!(is_late(&hurried), "{hurried:?}");
-    resume.send(()).expect("the server waits");
-    patient.wait().expect("it is still answered");
-
-    let (address, _accepted) = server(vec![Box::new(|peer: &mut Peer| {
-        peer.greet(&HELLO);
-        let (kind, id) = peer.request().expect("a ping");
-        peer.send(&reply(kind, id));
-        let (kind, id) = peer.request().expect("a put");
-        // The client cancels the other request when its time limit has passed.
-        let others = [peer.request(), peer.request()].map(|other| other.map(|(kind, _)| kind));
-        assert_eq!(others, [Some(Kind::Range), Some(Kind::Cancel)]);
-        peer.send(&reply(kind, id));
-        peer.request();
-    })]);
-    runtime().block_on(async {
-        let client = Client::new([address.to_string()], options());
-        client.ping().await.expect("served");
-        let hurried = client.with_deadline(SHORT);
-        let (patient, hurried) = tokio::join!(client.put("k", "v"), hurried.get("k"));
+    with_growing_limit(50, |limit| {
+        let (resume, resumed) = channel();
+        let (address, _accepted) = server(vec![Box::new(move |peer: &mut Peer| {
+            peer.greet(&HELLO);
+            let (kind, id) = peer.request().expect("a put");
+            resumed.recv().expect("the test goes on");
+            peer.send(&reply(kind, id));
+            peer.request();
+        })]);
+        let client = BlockingClient::new([address.to_string()], options());
+        let patient = client.submit(&put()).expect("there is room");
+        patient.flush();
+        let hurried = client.with_deadline(limit).get("k");
         assert!(is_late(&hurried), "{hurried:?}");
-        patient.expect("it is still answered");
+        resume.send(()).expect("the server waits");
+        patient.wait().expect("it is still answered");
+
+        let (address, _accepted) = server(vec![Box::new(|peer: &mut Peer| {
+            peer.greet(&HELLO);
+            let (kind, id) = peer.request().expect("a ping");
+            peer.send(&reply(kind, id));
+            let (kind, id) = peer.request().expect("a put");
+            // The client cancels the other request when its time limit has passed.
+            let others = [peer.request(), peer.request()].map(|other| other.map(|(kind, _)| kind));
+            assert_eq!(others, [Some(Kind::Range), Some(Kind::Cancel)]);
+            peer.send(&reply(kind, id));
+            peer.request();
+        })]);
+        run(async {
+            let client = Client::new([address.to_string()], options());
+            client.ping().await.expect("served");
+            let hurried = client.with_deadline(limit);
+            let (patient, hurried) = tokio::join!(client.put("k", "v"), hurried.get("k"));
+            assert!(is_late(&hurried), "{hurried:?}");
+            patient.expect("it is still answered");
+        });
     });
 }
 
@@ -88,11 +92,13 @@ fn a_server_that_answers_only_pings_is_left_after_a_second() {
         }
     })]);
     let client = BlockingClient::new([address.to_string()], options());
+    client.ping().expect("it connects");
     thread::scope(|scope| {
         let get = scope.spawn(|| client.with_deadline(Duration::from_secs(1)).get("k"));
-        while !get.is_finished() {
+        wait_until("the read ends", || {
             client.ping().expect("it is answered");
-        }
+            get.is_finished()
+        });
         let late = get.join().expect("no panic");
         assert!(is_late(&late), "{late:?}");
     });
@@ -102,20 +108,22 @@ fn a_server_that_answers_only_pings_is_left_after_a_second() {
 
 #[test]
 fn calls_that_are_dropped_do_not_keep_the_client_on_a_silent_connection() {
-    let (address, _accepted) = server(vec![Box::new(|peer: &mut Peer| {
-        peer.greet(&HELLO);
-        while peer.request().is_some() {}
-    })]);
-    let options = ClientOptions {
-        connect_timeout: Duration::from_millis(500),
-        ..options()
-    };
-    runtime().block_on(async {
-        let client = Client::new([address.to_string()], options);
-        let dropped = timeout(Duration::from_millis(700), client.put("k", "v")).await;
-        dropped.expect_err("the server is silent");
-        let next = client.put("k", "v").await;
-        next.expect("the next connection is served");
+    with_growing_limit(100, |limit| {
+        let (address, _accepted) = server(vec![Box::new(|peer: &mut Peer| {
+            peer.greet(&HELLO);
+            while peer.request().is_some() {}
+        })]);
+        let options = ClientOptions {
+            connect_timeout: limit,
+            ..with_deadline(4 * limit)
+        };
+        run(async {
+            let client = Client::new([address.to_string()], options);
+            let dropped = timeout(2 * limit, client.put("k", "v")).await;
+            dropped.expect_err("the server is silent");
+            let next = client.put("k", "v").await;
+            next.expect("the next connection is served");
+        });
     });
 }
 
@@ -195,66 +203,60 @@ fn what_fails_because_the_leader_changes_is_sent_again() {
 #[test]
 fn other_calls_do_not_wait_while_a_refused_one_tries_the_next_server() {
     let (first, _first) = server(vec![refuse_once(Error::NoLeader)]);
-    // The operating system accepts the connection, but no server sends a preamble.
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let silent = listener.local_addr().expect("bound");
+    let (listener, silent) = silent_server();
     let (last, _last) = server(Vec::new());
-    let options = ClientOptions {
-        // The three servers share this time.
-        connect_timeout: Duration::from_secs(6),
-        ..options()
-    };
+
     let addresses = [first, silent, last].map(|address| address.to_string());
-    let client = BlockingClient::new(addresses, options);
+    let client = BlockingClient::new(addresses, options());
     let other = client.clone();
     let refused = thread::spawn(move || other.put("k", "v"));
-    let _held = listener.accept().expect("the refused call connects");
+    let held = accept(&listener);
     client.put("k", "v").expect("the first server has a leader");
     client.get("k").expect("the first server has a leader");
     assert!(!refused.is_finished(), "they waited for the silent server");
+    drop(held);
     let refused = refused.join().expect("no panic");
     refused.expect("the last server has a leader, too");
 }
 
 #[test]
 fn without_any_leader_the_client_asks_less_and_less_often_until_the_deadline() {
-    let short = ClientOptions {
-        deadline: Duration::from_millis(500),
-        ..options()
-    };
-    both(
-        || {
-            let refuse = |_| Box::new(|peer: &mut Peer| peer.refuse(Error::NoLeader)) as Script;
-            (0..1000).map(refuse).collect()
-        },
-        &short,
-        // The pings are answered, because they need no leader.
-        |client| {
-            thread::scope(|scope| {
-                let put = scope.spawn(|| client.put("k", "v").map(drop));
-                while !put.is_finished() {
-                    let _ = client.ping();
-                }
-                put.join().expect("no panic")
-            })
-        },
-        async |client| {
-            let put = client.put("k", "v");
-            tokio::pin!(put);
-            loop {
+    with_growing_limit(500, |limit| {
+        both(
+            || {
+                let refuse = |_| Box::new(|peer: &mut Peer| peer.refuse(Error::NoLeader)) as Script;
+                (0..1000).map(refuse).collect()
+            },
+            &with_deadline(limit),
+            // The pings are answered, because they need no leader.
+            |client| {
+                thread::scope(|scope| {
+                    let put = scope.spawn(|| client.put("k", "v").map(drop));
+                    wait_until("the write ends", || {
+                        let _ = client.ping();
+                        put.is_finished()
+                    });
+                    put.join().expect("no panic")
+                })
+            },
+            async |client| {
+                let pings = wait_until_async("the write ends", async || {
+                    let _ = client.ping().await;
+                    false
+                });
                 tokio::select! {
-                    outcome = &mut put => break outcome.map(drop),
-                    _ = client.ping() => {}
+                    outcome = client.put("k", "v") => outcome.map(drop),
+                    () = pings => unreachable!("the pings go on"),
                 }
-            }
-        },
-        |outcome, connections| {
-            let Err(error @ ClientError::NotSent { .. }) = outcome else {
-                panic!("{outcome:?}");
-            };
-            let refused = matches!(error.root(), ClientError::Refused(Error::NoLeader));
-            assert!(refused, "{error:?}");
-            assert!((2..50).contains(&connections), "{connections} connections");
-        },
-    );
+            },
+            |outcome, connections| {
+                let Err(error @ ClientError::NotSent { .. }) = outcome else {
+                    panic!("{outcome:?}");
+                };
+                let refused = matches!(error.root(), ClientError::Refused(Error::NoLeader));
+                assert!(refused, "{error:?}");
+                assert!((2..50).contains(&connections), "{connections} connections");
+            },
+        );
+    });
 }

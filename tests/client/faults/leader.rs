@@ -1,17 +1,18 @@
 //! Tests how the clients change to the leader of a cluster.
 
-use super::{HELLO, Peer, Script, options, put, runtime, server};
+use super::{HELLO, Peer, Script, options, put, run, server, silent_server};
 use quoin::api::{Header, PutRequest, Request};
 use quoin::client::{BlockingClient, Client, ClientOptions};
 use quoin::wire::{self, Kind, ServerHello};
-use std::net::TcpListener;
+use quoin_testkit::limits::with_growing_limit;
+use quoin_testkit::{PATIENCE, wait_for, wait_until};
+use std::iter::once;
+use std::net::{SocketAddr, TcpListener};
+
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
-
-/// How long a client may take to change to the leader.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A write that a member has executed: the member's id, the caller, and the caller's number of the
 /// write.
@@ -59,49 +60,55 @@ fn eager() -> ClientOptions {
     }
 }
 
-/// Writes until the leader answers; returns the time that the slowest call took.
-macro_rules! put_until_led {
-    ($client:ident, $($call:tt)*) => {{
-        let (begun, mut slowest) = (Instant::now(), Duration::ZERO);
-        loop {
-            let sent_at = Instant::now();
-            let put = $client.put("k", "v")$($call)*.expect("served");
-            slowest = slowest.max(sent_at.elapsed());
-            if put.header.member_id == 3 {
-                break slowest;
-            }
-            assert!(begun.elapsed() < PATIENCE, "it stays with a follower");
-        }
-    }};
+/// Returns the addresses of a follower, of `silent`, and of the leader.
+fn around(silent: SocketAddr) -> [String; 3] {
+    let member = |id| server(Vec::from_iter((0..100).map(|_| serve_as(id)))).0;
+    let [follower, leader] = [2, 3].map(member);
+    [follower, silent, leader].map(|address| address.to_string())
+}
+
+/// Runs `check` for both clients, with a function that writes and returns the member that answered.
+/// The listener is that of a silent server between the follower and the leader.
+fn with_silent_member(options: &ClientOptions, check: impl Fn(&dyn Fn() -> u64, TcpListener)) {
+    let (listener, silent) = silent_server();
+    let client = BlockingClient::new(around(silent), options.clone());
+    check(
+        &|| client.put("k", "v").expect("served").header.member_id,
+        listener,
+    );
+    let ((listener, silent), runtime) = (silent_server(), quoin_testkit::server::runtime());
+    let client = Client::new(around(silent), options.clone());
+    let put = || runtime.block_on(client.put("k", "v")).expect("served");
+    check(&|| put().header.member_id, listener);
 }
 
 #[test]
 fn the_clients_change_to_the_leader_and_no_call_waits_for_the_search() {
-    // The operating system accepts the connections, but no server sends a preamble.
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let silent = listener.local_addr().expect("bound");
-    let connect_timeout = Duration::from_secs(2);
-    let options = ClientOptions {
-        connect_timeout,
-        ..eager()
-    };
-    let cluster = || {
-        let [(follower, _), (leader, _)] = [2, 3].map(|member| server(vec![serve_as(member)]));
-        [follower, silent, leader].map(|address| address.to_string())
-    };
-    let client = BlockingClient::new(cluster(), options.clone());
-    assert!(put_until_led!(client,) < connect_timeout);
-    runtime().block_on(async {
-        let client = Client::new(cluster(), options);
-        assert!(put_until_led!(client, .await) < connect_timeout);
+    with_silent_member(&eager(), |put, listener| {
+        let held = wait_for("the search reaches the silent member", || {
+            assert_eq!(put(), 2);
+            listener.accept()
+        });
+        assert_eq!(put(), 2);
+        drop(held);
+        wait_until("the leader answers", || put() == 3);
+    });
+    with_growing_limit(250, |connect_timeout| {
+        let options = ClientOptions {
+            connect_timeout,
+            ..eager()
+        };
+        with_silent_member(&options, |put, _listener| {
+            wait_until("the search goes on", || put() == 3)
+        });
     });
 }
 
 /// The number of callers that write all the time.
 const CALLERS: u8 = 4;
 
-/// A follower (member 2) and the leader (member 3). They record the writes that they execute.
-struct Cluster {
+/// Scripts for a follower (member 2) and the leader (member 3). They record the writes that they execute.
+struct ScriptedMembers {
     addresses: [String; 2],
     /// Receives a message for each connection to the member.
     accepted: [Receiver<()>; 2],
@@ -111,17 +118,19 @@ struct Cluster {
     follower_closed: Receiver<()>,
 }
 
-impl Cluster {
-    fn start() -> Cluster {
+impl ScriptedMembers {
+    fn start() -> ScriptedMembers {
         let executed = Arc::default();
         let (open, follower_closed) = channel();
         let serve_follower = record_as(2, &executed);
-        let (follower, follower_accepted) = server(vec![Box::new(move |peer: &mut Peer| {
+        let first: Script = Box::new(move |peer: &mut Peer| {
             serve_follower(peer);
             drop(open);
-        })]);
-        let (leader, leader_accepted) = server(vec![record_as(3, &executed)]);
-        Cluster {
+        });
+        let scripts = |member| Vec::from_iter((0..100).map(|_| record_as(member, &executed)));
+        let (follower, follower_accepted) = server(once(first).chain(scripts(2)).collect());
+        let (leader, leader_accepted) = server(scripts(3));
+        ScriptedMembers {
             addresses: [follower, leader].map(|address| address.to_string()),
             accepted: [follower_accepted, leader_accepted],
             executed,
@@ -129,9 +138,9 @@ impl Cluster {
         }
     }
 
-    /// Checks that each caller's writes were executed once and in order, and that the client has
-    /// changed its connection once. `written` contains the number of writes of each caller.
-    fn check(&self, written: &[u64]) {
+    /// Checks that each caller's writes were executed once and in order; `written` contains their
+    /// numbers. Returns whether the client has changed to the leader at its first attempt.
+    fn check(&self, written: &[u64]) -> bool {
         let executed = self.executed.lock().expect("no panic");
         let mut members = executed.iter().map(|(member, ..)| *member);
         assert_eq!(members.next(), Some(2));
@@ -145,7 +154,7 @@ impl Cluster {
         let closed = self.follower_closed.recv_timeout(PATIENCE);
         assert_eq!(closed, Err(RecvTimeoutError::Disconnected));
         let connections = self.accepted.each_ref().map(|of| of.try_iter().count());
-        assert_eq!(connections, [1, 1]);
+        connections == [1, 1]
     }
 }
 
@@ -214,29 +223,34 @@ async fn write_until_led(client: Client, caller: u8) -> u64 {
 
 #[test]
 fn a_client_that_is_never_idle_changes_to_the_leader_and_each_write_takes_place_once() {
-    let cluster = Cluster::start();
-    let client = BlockingClient::new(&cluster.addresses, eager());
-    let call = |caller| {
-        let client = client.clone();
-        thread::spawn(move || submit_until_led(&client, caller))
-    };
-    let callers: Vec<_> = (0..CALLERS).map(call).collect();
-    let join = |call: thread::JoinHandle<u64>| call.join().expect("no panic");
-    let written: Vec<_> = callers.into_iter().map(join).collect();
-    cluster.check(&written);
-
-    runtime().block_on(async {
-        let cluster = Cluster::start();
-        let client = Client::new(&cluster.addresses, eager());
-        let call = |caller| tokio::spawn(write_until_led(client.clone(), caller));
+    // On a busy machine, the writes in flight may take longer than an attempt waits for them.
+    wait_until("a change at the first attempt", || {
+        let cluster = ScriptedMembers::start();
+        let client = BlockingClient::new(&cluster.addresses, eager());
+        let call = |caller| {
+            let client = client.clone();
+            thread::spawn(move || submit_until_led(&client, caller))
+        };
         let callers: Vec<_> = (0..CALLERS).map(call).collect();
-        let mut written = Vec::new();
-        for call in callers {
-            written.push(call.await.expect("no panic"));
-        }
-        // The client closes its connection while this thread waits for the check.
-        let check = tokio::task::spawn_blocking(move || cluster.check(&written));
-        check.await.expect("no panic");
+        let join = |call: thread::JoinHandle<u64>| call.join().expect("no panic");
+        let written: Vec<_> = callers.into_iter().map(join).collect();
+        cluster.check(&written)
+    });
+
+    wait_until("a change at the first attempt", || {
+        run(async {
+            let cluster = ScriptedMembers::start();
+            let client = Client::new(&cluster.addresses, eager());
+            let call = |caller| tokio::spawn(write_until_led(client.clone(), caller));
+            let callers: Vec<_> = (0..CALLERS).map(call).collect();
+            let mut written = Vec::new();
+            for call in callers {
+                written.push(call.await.expect("no panic"));
+            }
+            // The client closes its connection while this thread waits for the check.
+            let check = tokio::task::spawn_blocking(move || cluster.check(&written));
+            check.await.expect("no panic")
+        })
     });
 }
 
@@ -269,16 +283,21 @@ fn if_a_write_takes_long_later_ones_wait_briefly_and_then_use_the_same_connectio
     })]);
     let addresses = [follower, leader].map(|address| address.to_string());
     let client = BlockingClient::new(addresses, eager());
-    // The first reply contains a new term, so the client searches for the leader after a pause.
+    // The first reply contains a new term, so the client searches for the leader after a pause,
+    // which has to pass.
     client.put("k", "v").expect("served");
     client.put("k", "v").expect("served");
     thread::sleep(eager().backoff_max);
     client.put("k", "v").expect("served");
-    accepted.recv().expect("the search reaches the leader");
+    accepted
+        .recv_timeout(PATIENCE)
+        .expect("the search reaches the leader");
     // The client sends this request only because it is about to change to the leader.
     let earlier = client.submit(&put()).expect("there is room");
     resume.send(()).expect("the leader waits");
-    slow_write.recv().expect("the follower receives it");
+    slow_write
+        .recv_timeout(PATIENCE)
+        .expect("the follower receives it");
     let later = client.submit(&put()).expect("there is room");
     for request in [later, earlier] {
         let served = request.wait().expect("served");
@@ -297,11 +316,10 @@ fn a_client_does_not_change_to_a_member_that_no_longer_leads() {
     let addresses = [leader, former].map(|address| address.to_string());
     let client = BlockingClient::new(addresses, eager());
     let put = || client.put("k", "v").expect("served").header.member_id;
-    let begun = Instant::now();
-    while asked.try_recv().is_err() {
+    wait_until("the client searches", || {
         assert_eq!(put(), 2);
-        assert!(begun.elapsed() < PATIENCE, "it does not search");
-    }
+        asked.try_recv().is_ok()
+    });
     for _ in 0..1000 {
         assert_eq!(put(), 2);
     }

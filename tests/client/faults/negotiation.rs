@@ -112,31 +112,26 @@ fn an_abandoned_request_is_cancelled_only_if_the_server_supports_it() {
         (Features::CANCEL, Kind::Cancel),
         (Features::NONE, Kind::Put),
     ] {
-        let (report, reported) = channel();
+        let (report, mut reported) = tokio::sync::mpsc::unbounded_channel();
         let (address, _) = server(vec![Box::new(move |peer: &mut Peer| {
             answer_offer(peer, |header, id, out| {
                 wire::encode_negotiate_reply(header, features, id, out);
             });
-            while let Some(kind) = peer.frame(|frame| frame.kind) {
-                let _ = report.send(kind);
+            while let Some(frame) = peer.frame(|frame| (frame.kind, frame.id)) {
+                let _ = report.send(frame);
             }
         })]);
-        runtime().block_on(async {
+        run(async {
             let client = Client::new([address.to_string()], options());
-            for expected in [Kind::Put, next] {
-                let received = async {
-                    loop {
-                        match reported.try_recv() {
-                            Ok(kind) => return kind,
-                            Err(_) => tokio::time::sleep(Duration::from_millis(1)).await,
-                        }
-                    }
-                };
+            let mut abandon = async || {
                 tokio::select! {
                     written = client.put("k", "v") => panic!("nothing is answered: {written:?}"),
-                    kind = received => assert_eq!(kind, expected),
+                    frame = reported.recv() => frame.expect("the server runs"),
                 }
-            }
+            };
+            let (first, second) = (abandon().await, abandon().await);
+            assert_eq!((first.0, second.0), (Kind::Put, next));
+            assert_eq!(first.1 == second.1, next == Kind::Cancel, "the ids");
         });
     }
 }
@@ -192,7 +187,7 @@ fn a_leader_is_required_only_of_servers_that_support_it() {
             |client| {
                 let mut stream = client.watch_stream();
                 stream.watch(&WatchCreate::default());
-                stream.next(Duration::from_secs(30))
+                stream.next(PATIENCE)
             },
             async |client| {
                 let mut stream = client.watch_stream();

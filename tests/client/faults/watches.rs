@@ -1,14 +1,13 @@
 //! Tests the watch streams of the clients.
 
-use super::{HELLO, Peer, both, options, server};
+use super::{HELLO, Peer, both, options, server, with_deadline};
 use quoin::api::{Error, Event, EventKind, Header, KeyValue, WatchCreate, WatchRequest};
 use quoin::client::{BlockingClient, ClientOptions, WatchEnd, WatchMessage};
 use quoin::wire::{self, Kind};
+use quoin_testkit::PATIENCE;
+use quoin_testkit::limits::with_growing_limit;
 use std::sync::mpsc::channel;
 use std::time::Duration;
-
-/// How long a message may take to arrive.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A request on a watch stream.
 #[derive(Debug, PartialEq, Eq)]
@@ -169,35 +168,33 @@ fn a_cancelled_watch_does_not_return_with_the_next_connection() {
 
 #[test]
 fn a_watch_leaves_a_server_that_has_lost_its_leader() {
-    let checking = ClientOptions {
-        deadline: Duration::from_secs(1),
-        ..options()
-    };
-    let create = WatchCreate {
-        progress_notify: true,
-        ..events_from(0)
-    };
-    both(
-        || vec![Box::new(lose_leader), Box::new(report_progress)],
-        &checking,
-        |client| {
-            let mut stream = client.watch_stream();
-            stream.watch(&create);
-            stream.next(PATIENCE).expect("it is created");
-            stream.next(PATIENCE).expect("served").expect("a message")
-        },
-        async |client| {
-            let mut stream = client.watch_stream();
-            stream.watch(&create);
-            stream.next().await.expect("it is created");
-            stream.next().await.expect("served")
-        },
-        |message, connections| {
-            let has_progressed = matches!(message, WatchMessage::Progress { revision: 9, .. });
-            assert!(has_progressed, "{message:?}");
-            assert_eq!(connections, 2);
-        },
-    );
+    with_growing_limit(250, |limit| {
+        let create = WatchCreate {
+            progress_notify: true,
+            ..events_from(0)
+        };
+        both(
+            || vec![Box::new(lose_leader), Box::new(report_progress)],
+            &with_deadline(limit),
+            |client| {
+                let mut stream = client.watch_stream();
+                stream.watch(&create);
+                stream.next(PATIENCE).expect("it is created");
+                stream.next(PATIENCE).expect("served").expect("a message")
+            },
+            async |client| {
+                let mut stream = client.watch_stream();
+                stream.watch(&create);
+                stream.next().await.expect("it is created");
+                stream.next().await.expect("served")
+            },
+            |message, connections| {
+                let has_progressed = matches!(message, WatchMessage::Progress { revision: 9, .. });
+                assert!(has_progressed, "{message:?}");
+                assert_eq!(connections, 2);
+            },
+        );
+    });
 }
 
 #[test]
@@ -216,7 +213,7 @@ fn a_stream_without_time_to_wait_returns_what_has_arrived() {
     assert_eq!(poll(), None, "this call only connects");
     // This call requests the watch. The server may answer before the call returns.
     let requested = poll();
-    sent.recv().expect("the server sends");
+    sent.recv_timeout(PATIENCE).expect("the server sends");
     let created = requested.or_else(poll);
     assert!(
         matches!(created, Some(WatchMessage::Created { .. })),

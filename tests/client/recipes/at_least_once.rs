@@ -1,6 +1,7 @@
 //! Tests the queue that delivers an item again until a consumer has completed it.
 
-use super::testbed::{LONG_TTL, Testbed, run, sleep};
+use super::testbed::{LONG_TTL, Testbed, assert_waits, sleep};
+use crate::run;
 use quoin::api::RangeRequest;
 use quoin::client::Client;
 use quoin::client::recipes::{Claim, Queue, RecipeError, Transaction};
@@ -51,8 +52,7 @@ fn what_a_claimant_leaves_undone_comes_out_again() {
             a
         });
         testbed.wait_for_keys("jobs/line", 1).await;
-        sleep(100).await;
-        assert!(!waits.is_finished());
+        assert_waits(&waits).await;
         drop(b);
         let mut a = waits.await.expect("no panic");
         assert!(claims(&mut a).await.is_none(), "all is done");

@@ -1,9 +1,11 @@
 //! Tests caches that follow the store, and the registry built on them.
 
-use super::testbed::{LONG_TTL, SHORT_TTL, Testbed, run, sleep};
+use super::testbed::{LONG_TTL, Testbed, sleep, with_short_ttl};
+use crate::run;
 use quoin::api::{CompactRequest, OwnedKeyValue, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use quoin::client::Client;
 use quoin::client::recipes::{Cache, CacheChange, RangeMirror, Registry};
+use quoin_testkit::wait_until_async;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -89,7 +91,6 @@ fn a_copy_goes_on_after_a_compaction_that_it_slept_through() {
             // that it misses is compacted.
             if round % 2 == 1 {
                 testbed.cut();
-                sleep(50).await;
             }
             let direct = testbed.direct();
             let mut revision = 0;
@@ -202,70 +203,68 @@ fn a_large_interval_is_copied_page_by_page_at_one_revision() {
 
 #[test]
 fn instances_are_listed_while_they_live() {
-    let mut testbed = Testbed::new();
-    run(async {
-        let direct = testbed.direct();
-        let registry = Registry::new(&testbed.client(), "services");
-        let endpoints = registry.endpoints("db").await.expect("a server");
-        let names = |list: &quoin::client::recipes::Endpoints| -> Vec<String> {
-            let list = list.list().into_iter();
-            list.map(|one| String::from_utf8_lossy(&one.instance).into_owned())
-                .collect()
-        };
-        assert!(names(&endpoints).is_empty());
-        let a = registry
-            .register("db", "a", "10.0.0.1:5432", SHORT_TTL)
-            .await;
-        let a = a.expect("a server");
-        let b = registry
-            .register("db", "b", "10.0.0.2:5432", LONG_TTL)
-            .await;
-        let b = b.expect("a server");
-        let other = registry.register("web", "a", "10.0.0.3:80", LONG_TTL).await;
-        let _other = other.expect("a server");
-        while names(&endpoints) != ["a", "b"] {
-            endpoints
-                .changed(endpoints.changed_at())
-                .await
-                .expect("a server");
-        }
-        a.update("10.0.0.9:5432").await.expect("a server");
-        while endpoints.list()[0].value != b"10.0.0.9:5432" {
-            endpoints
-                .changed(endpoints.changed_at())
-                .await
-                .expect("a server");
-        }
-        b.deregister().await.expect("a server");
-        endpoints.cache().sync().await.expect("a server");
-        assert_eq!(names(&endpoints), ["a"]);
-        // The server is away for longer than the lease's TTL, and the lease ends after the restart.
-        // The instance is still alive, and registers again.
-        testbed.kill();
-        sleep(SHORT_TTL.unsigned_abs() * 1000 + 500).await;
-        testbed.restart();
-        let leases = direct.leases().await.expect("a server").body;
-        for &lease in &leases {
-            // By now the lease may have expired, or have been revoked.
-            let _ = direct.lease_revoke(lease).await;
-        }
-        // The instance may have moved its key to a new lease before the old one was revoked.
-        loop {
-            let now = direct.get("services/db/a").await.expect("a server").body;
-            if now.is_some_and(|kv| kv.value == b"10.0.0.9:5432" && !leases.contains(&kv.lease)) {
-                break;
+    with_short_ttl(|ttl| {
+        let mut testbed = Testbed::new();
+        run(async {
+            let direct = testbed.direct();
+            let registry = Registry::new(&testbed.client(), "services");
+            let endpoints = registry.endpoints("db").await.expect("a server");
+            let names = |list: &quoin::client::recipes::Endpoints| -> Vec<String> {
+                let list = list.list().into_iter();
+                list.map(|one| String::from_utf8_lossy(&one.instance).into_owned())
+                    .collect()
+            };
+            assert!(names(&endpoints).is_empty());
+            let a = registry.register("db", "a", "10.0.0.1:5432", ttl).await;
+            let a = a.expect("a server");
+            let b = registry
+                .register("db", "b", "10.0.0.2:5432", LONG_TTL)
+                .await;
+            let b = b.expect("a server");
+            let other = registry.register("web", "a", "10.0.0.3:80", LONG_TTL).await;
+            let _other = other.expect("a server");
+            while names(&endpoints) != ["a", "b"] {
+                endpoints
+                    .changed(endpoints.changed_at())
+                    .await
+                    .expect("a server");
             }
-            sleep(20).await;
-        }
-        endpoints.cache().sync().await.expect("a server");
-        assert_eq!(names(&endpoints), ["a"]);
-        // A dropped registration disappears soon.
-        drop(a);
-        while !names(&endpoints).is_empty() {
-            endpoints
-                .changed(endpoints.changed_at())
-                .await
-                .expect("a server");
-        }
+            a.update("10.0.0.9:5432").await.expect("a server");
+            while endpoints.list()[0].value != b"10.0.0.9:5432" {
+                endpoints
+                    .changed(endpoints.changed_at())
+                    .await
+                    .expect("a server");
+            }
+            b.deregister().await.expect("a server");
+            endpoints.cache().sync().await.expect("a server");
+            assert_eq!(names(&endpoints), ["a"]);
+            // The server is away for longer than the lease's TTL, and the lease ends after the restart.
+            // The instance is still alive, and registers again.
+            testbed.kill();
+            sleep(ttl.unsigned_abs() * 1000 + 500).await;
+            testbed.restart();
+            let leases = direct.leases().await.expect("a server").body;
+            for &lease in &leases {
+                // By now the lease may have expired, or have been revoked.
+                let _ = direct.lease_revoke(lease).await;
+            }
+            // The instance may have moved its key to a new lease before the old one was revoked.
+            wait_until_async("the instance registers again", async || {
+                let now = direct.get("services/db/a").await.expect("a server").body;
+                now.is_some_and(|kv| kv.value == b"10.0.0.9:5432" && !leases.contains(&kv.lease))
+            })
+            .await;
+            endpoints.cache().sync().await.expect("a server");
+            assert_eq!(names(&endpoints), ["a"]);
+            // A dropped registration disappears soon.
+            drop(a);
+            while !names(&endpoints).is_empty() {
+                endpoints
+                    .changed(endpoints.changed_at())
+                    .await
+                    .expect("a server");
+            }
+        });
     });
 }

@@ -1,6 +1,7 @@
 //! Tests what must happen exactly once, although outcomes are unknown and requests arrive late.
 
-use super::testbed::{LONG_TTL, Testbed, run, sleep, until};
+use super::testbed::{LONG_TTL, Testbed, sleep, until};
+use crate::run;
 use quoin::client::recipes::{Lock, Queue, RecipeError, Transactor};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -116,7 +117,7 @@ fn money_moves_and_is_never_made_or_lost() {
                 direct.compact(compact).await.expect("a server");
             }
             let before = moved.load(Ordering::SeqCst);
-            sleep(100).await;
+
             until(|| moved.load(Ordering::SeqCst) >= before + 3).await;
         }
         disruption.end_after(20).await;

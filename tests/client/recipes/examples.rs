@@ -1,6 +1,7 @@
 //! Runs the examples of the documentation again and again.
 
-use super::testbed::{Testbed, run};
+use super::testbed::Testbed;
+use crate::run;
 
 #[path = "../../../docs/examples/recipes/barrier.rs"]
 mod barrier;

@@ -1,10 +1,11 @@
 //! Tests recipes that hold something: locks, leaderships, permits.
 
-use super::testbed::{LONG_TTL, SHORT_TTL, Testbed, run, sleep, until};
+use super::testbed::{LONG_TTL, Testbed, assert_waits, sleep, until, with_short_ttl};
+use crate::run;
 use quoin::api::{PutRequest, RequestOp, TxnRequest};
 use quoin::client::recipes::{BlockingRecipes, Election, Lock, LockGuard, RecipeError, Semaphore};
 use quoin::client::{BlockingClient, Client, LeaseLost};
-use std::io::{BufRead, BufReader};
+use quoin_testkit::{Process, programs::program};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -74,77 +75,80 @@ fn a_lock_has_one_holder_at_a_time_whatever_happens_to_connections_and_server() 
 
 #[test]
 fn who_loses_the_lease_loses_the_lock_and_is_told() {
-    let testbed = Testbed::new();
-    run(async {
-        let client = testbed.direct();
-        // The holder learns of the loss with its next renewal, after a third of this time.
-        let first = Lock::new(&client, "lock", 2 * SHORT_TTL);
-        let first = first.acquire().await.expect("it is free");
-        let lock = Lock::new(&client, "lock", LONG_TTL);
-        assert!(fenced(&client, &first, "first").await);
-        assert!(lock.try_acquire().await.expect("a server").is_none());
-        let waiting = tokio::spawn({
-            let lock = lock.clone();
-            async move { lock.acquire().await }
-        });
-        testbed.wait_for_keys("lock", 2).await;
-        sleep(300).await;
-        assert!(!waiting.is_finished());
-        client
-            .lease_revoke(lease(first.key()))
-            .await
-            .expect("it is there");
-        let second = waiting.await.expect("no panic").expect("it is free");
-        assert!(second.fence() > first.fence());
-        assert!(
-            !fenced(&client, &first, "late").await,
-            "it holds it no more"
-        );
-        assert!(fenced(&client, &second, "second").await);
-        assert!(matches!(first.lost().await, LeaseLost::Gone));
-        assert!(first.loss_reason().is_some());
-        first.release().await.expect("nothing is left to do");
-        // The key of a waiting client is deleted.
-        let waiting = tokio::spawn({
-            let lock = lock.clone();
-            async move { lock.acquire().await }
-        });
-        testbed.wait_for_keys("lock", 2).await;
-        sleep(300).await;
-        let keys = client.leases().await.expect("a server").body;
-        for id in keys {
-            let key = format!("lock/{id:x}");
-            if key.as_bytes() != second.key() {
-                client.delete(key).await.expect("a server");
+    with_short_ttl(|ttl| {
+        let testbed = Testbed::new();
+        run(async {
+            let client = testbed.direct();
+            // The holder learns of the loss with its next renewal, after a third of this time.
+            let first = Lock::new(&client, "lock", ttl);
+            let first = first.acquire().await.expect("it is free");
+            let lock = Lock::new(&client, "lock", LONG_TTL);
+            assert!(fenced(&client, &first, "first").await);
+            assert!(lock.try_acquire().await.expect("a server").is_none());
+            let waiting = tokio::spawn({
+                let lock = lock.clone();
+                async move { lock.acquire().await }
+            });
+            testbed.wait_for_keys("lock", 2).await;
+            assert_waits(&waiting).await;
+            client
+                .lease_revoke(lease(first.key()))
+                .await
+                .expect("it is there");
+            let second = waiting.await.expect("no panic").expect("it is free");
+            assert!(second.fence() > first.fence());
+            assert!(
+                !fenced(&client, &first, "late").await,
+                "it holds it no more"
+            );
+            assert!(fenced(&client, &second, "second").await);
+            assert!(matches!(first.lost().await, LeaseLost::Gone));
+            assert!(first.loss_reason().is_some());
+            first.release().await.expect("nothing is left to do");
+            // The key of a waiting client is deleted.
+            let waiting = tokio::spawn({
+                let lock = lock.clone();
+                async move { lock.acquire().await }
+            });
+            testbed.wait_for_keys("lock", 2).await;
+            sleep(100).await;
+            let keys = client.leases().await.expect("a server").body;
+            for id in keys {
+                let key = format!("lock/{id:x}");
+                if key.as_bytes() != second.key() {
+                    client.delete(key).await.expect("a server");
+                }
             }
-        }
-        second.release().await.expect("a server");
-        // The waiting client watches the key ahead of its own. When that key is deleted, the client
-        // finds its own key missing.
-        let waited = waiting.await.expect("no panic");
-        assert!(matches!(waited, Err(RecipeError::Removed)), "{waited:?}");
+            second.release().await.expect("a server");
+            // The waiting client watches the key ahead of its own. When that key is deleted, the client
+            // finds its own key missing.
+            let waited = waiting.await.expect("no panic");
+            assert!(matches!(waited, Err(RecipeError::Removed)), "{waited:?}");
+        });
     });
 }
 
 #[test]
 fn a_holder_without_a_server_knows_when_its_time_is_over() {
-    let mut testbed = Testbed::new();
-    run(async {
-        let lock = Lock::new(&testbed.direct(), "lock", SHORT_TTL);
-        let guard = lock.acquire().await.expect("it is free");
-        testbed.kill();
-        let latest = Instant::now() + Duration::from_secs(SHORT_TTL.unsigned_abs());
-        assert!(guard.loss_reason().is_none() || guard.valid_until() <= Instant::now());
-        // The runtime fires its timers in order, however late it gets to them.
-        let lost = tokio::time::timeout_at(latest.into(), guard.lost()).await;
-        let lost = lost.expect("the loss is reported within the TTL");
-        assert!(matches!(lost, LeaseLost::Unconfirmed { .. }), "{lost:?}");
-        assert!(guard.valid_until() <= Instant::now().min(latest));
-        testbed.restart();
-        // The next waiter gets the lock when the server has ended the lease.
-        let lock = Lock::new(&testbed.direct(), "lock", LONG_TTL);
-        let again = lock.acquire().await.expect("it becomes free");
-        assert!(again.fence() > guard.fence());
+    with_short_ttl(|ttl| {
+        let mut testbed = Testbed::new();
+        run(async {
+            let lock = Lock::new(&testbed.direct(), "lock", ttl);
+            let guard = lock.acquire().await.expect("it is free");
+            testbed.kill();
+            let latest = Instant::now() + Duration::from_secs(ttl.unsigned_abs());
+            assert!(guard.loss_reason().is_none() || guard.valid_until() <= Instant::now());
+            // The runtime fires its timers in order, however late it gets to them.
+            let lost = tokio::time::timeout_at(latest.into(), guard.lost()).await;
+            let lost = lost.expect("the loss is reported within the TTL");
+            assert!(matches!(lost, LeaseLost::Unconfirmed { .. }), "{lost:?}");
+            assert!(guard.valid_until() <= Instant::now().min(latest));
+            testbed.restart();
+            // The next waiter gets the lock when the server has ended the lease.
+            let lock = Lock::new(&testbed.direct(), "lock", LONG_TTL);
+            let again = lock.acquire().await.expect("it becomes free");
+            assert!(again.fence() > guard.fence());
+        });
     });
 }
 
@@ -253,7 +257,7 @@ fn leaders_follow_each_other_and_observers_hear_of_all() {
 fn a_semaphore_lets_in_so_many_and_all_in_the_end() {
     let mut testbed = Testbed::new();
     let inside = Arc::new(AtomicU64::new(0));
-    let most = Arc::new(AtomicU64::new(0));
+    let most = tokio::sync::watch::Sender::new(0);
     run(async {
         let mut users = Vec::new();
         for user in 0..8 {
@@ -264,9 +268,9 @@ fn a_semaphore_lets_in_so_many_and_all_in_the_end() {
                     let permit = semaphore.acquire().await.expect("it becomes free");
                     let now = inside.fetch_add(1, Ordering::SeqCst) + 1;
                     assert!(now <= 3, "{now} hold it");
-                    most.fetch_max(now, Ordering::SeqCst);
+                    most.send_modify(|most| *most = now.max(*most));
                     // The first holders stay until all permits are in use.
-                    until(|| most.load(Ordering::SeqCst) == 3).await;
+                    let _ = most.subscribe().wait_for(|most| *most == 3).await;
                     sleep(5 + (user * 7 + round * 13) % 30).await;
                     inside.fetch_sub(1, Ordering::SeqCst);
                     match round % 2 {
@@ -280,7 +284,7 @@ fn a_semaphore_lets_in_so_many_and_all_in_the_end() {
         for user in users {
             user.await.expect("no panic");
         }
-        assert_eq!(most.load(Ordering::SeqCst), 3, "all permits are used");
+        assert_eq!(*most.borrow(), 3, "all permits are used");
         let semaphore = Semaphore::new(&testbed.direct(), "semaphore", 1, LONG_TTL);
         let one = semaphore.acquire().await.expect("it is free");
         assert!(semaphore.try_acquire().await.expect("a server").is_none());
@@ -292,87 +296,79 @@ fn a_semaphore_lets_in_so_many_and_all_in_the_end() {
 
 #[test]
 fn threads_without_a_runtime_may_hold_a_lock() {
-    let testbed = Testbed::new();
-    let endpoint = [testbed.address.to_string()];
-    let recipes = BlockingRecipes::new(endpoint, Testbed::options()).expect("a thread");
-    let inside = AtomicU64::new(0);
-    std::thread::scope(|scope| {
-        for _ in 0..3 {
-            scope.spawn(|| {
-                let lock = Lock::new(recipes.client(), "lock", LONG_TTL);
-                for _ in 0..5 {
-                    let guard = recipes.wait(lock.acquire()).expect("it becomes free");
-                    assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0);
-                    inside.fetch_sub(1, Ordering::SeqCst);
-                    recipes.wait(guard.release()).expect("a server");
-                }
-            });
-        }
+    with_short_ttl(|ttl| {
+        let testbed = Testbed::new();
+        let endpoint = [testbed.address.to_string()];
+        let recipes = BlockingRecipes::new(endpoint, crate::options()).expect("a thread");
+        let inside = AtomicU64::new(0);
+        std::thread::scope(|scope| {
+            for _ in 0..3 {
+                scope.spawn(|| {
+                    let lock = Lock::new(recipes.client(), "lock", LONG_TTL);
+                    for _ in 0..5 {
+                        let guard = recipes.wait(lock.acquire()).expect("it becomes free");
+                        assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0);
+                        inside.fetch_sub(1, Ordering::SeqCst);
+                        recipes.wait(guard.release()).expect("a server");
+                    }
+                });
+            }
+        });
+        let lock = Lock::new(recipes.client(), "lock", ttl);
+        let guard = recipes.wait(lock.acquire()).expect("it is free");
+        // This is longer than the lease's TTL, but the background thread renews the lease.
+        std::thread::sleep(Duration::from_millis(ttl.unsigned_abs() * 1000 + 500));
+        assert!(guard.loss_reason().is_none());
+        drop(guard);
+        drop(recipes);
+        let endpoint = [testbed.address.to_string()];
+        let client = BlockingClient::new(endpoint, crate::options());
+        let leases = client.leases().expect("a server").body;
+        assert!(
+            leases.is_empty(),
+            "the lock was released before the drop returned"
+        );
     });
-    let lock = Lock::new(recipes.client(), "lock", SHORT_TTL);
-    let guard = recipes.wait(lock.acquire()).expect("it is free");
-    // This is longer than the lease's TTL, but the background thread renews the lease.
-    std::thread::sleep(Duration::from_secs(SHORT_TTL.unsigned_abs() + 1));
-    assert!(guard.loss_reason().is_none());
-    drop(guard);
-    drop(recipes);
-    let endpoint = [testbed.address.to_string()];
-    let client = BlockingClient::new(endpoint, Testbed::options());
-    let leases = client.leases().expect("a server").body;
-    assert!(
-        leases.is_empty(),
-        "the lock was released before the drop returned"
-    );
 }
 
 /// Runs `etcdctl lock` on the same name; if there is no etcdctl, reports a skip and returns `None`.
-fn etcdctl(testbed: &Testbed, args: &[&str]) -> Option<std::process::Child> {
-    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/build/bin/etcdctl");
-    if !std::path::Path::new(program).exists() {
-        crate::skip::skip("build/bin/etcdctl is missing");
-        return None;
-    }
-    let child = std::process::Command::new(program)
-        .args(["--endpoints", &testbed.address.to_string()])
-        .args(["--dial-timeout", "5m", "--command-timeout", "5m"])
-        .args(["lock", "--ttl", &SHORT_TTL.to_string(), "shared"])
-        .args(args)
-        .stdout(std::process::Stdio::piped())
-        .spawn();
-    Some(child.expect("etcdctl starts"))
+fn etcdctl(testbed: &Testbed, ttl: i64, args: &str) -> Option<Process> {
+    let script = format!(
+        "exec $0 --dial-timeout 1h --command-timeout 1h lock --ttl {ttl} shared {args} >&2"
+    );
+    let mut command = std::process::Command::new("sh");
+    command.args(["-c", &script]).arg(program("etcdctl")?);
+    command.env("ETCDCTL_ENDPOINTS", testbed.address.to_string());
+    Some(Process::start(&mut command))
 }
 
 #[test]
 fn a_lock_may_be_shared_with_etcds_clients() {
-    let testbed = Testbed::new();
-    let Some(mut theirs) = etcdctl(&testbed, &[]) else {
-        return;
-    };
-    let mut said = BufReader::new(theirs.stdout.take().expect("it is piped"));
-    let mut key = String::new();
-    said.read_line(&mut key).expect("it says that it holds");
-    assert!(key.starts_with("shared/"), "{key}");
-    run(async {
-        let lock = Lock::new(&testbed.direct(), "shared", LONG_TTL);
-        assert!(lock.try_acquire().await.expect("a server").is_none());
-        let waiting = tokio::spawn({
-            let lock = lock.clone();
-            async move { lock.acquire().await }
+    with_short_ttl(|ttl| {
+        let testbed = Testbed::new();
+        let Some(mut theirs) = etcdctl(&testbed, ttl, "") else {
+            return;
+        };
+        theirs.wait_for_log("shared/");
+        run(async {
+            let lock = Lock::new(&testbed.direct(), "shared", LONG_TTL);
+            assert!(lock.try_acquire().await.expect("a server").is_none());
+            let waiting = tokio::spawn({
+                let lock = lock.clone();
+                async move { lock.acquire().await }
+            });
+            testbed.wait_for_keys("shared", 2).await;
+            assert_waits(&waiting).await;
+            // The process dies, and its lease ends.
+            theirs.kill();
+            let ours = waiting.await.expect("no panic").expect("it is free");
+            let mut theirs =
+                etcdctl(&testbed, LONG_TTL, "echo they hold it").expect("it was there");
+            testbed.wait_for_keys("shared", 2).await;
+            sleep(100).await;
+            assert!(theirs.is_running(), "it waits");
+            ours.release().await.expect("a server");
+            theirs.wait_for_log("they hold it");
         });
-        testbed.wait_for_keys("shared", 2).await;
-        sleep(300).await;
-        assert!(!waiting.is_finished());
-        // The process dies, and its lease ends.
-        theirs.kill().expect("it is ours");
-        theirs.wait().expect("it is ours");
-        let ours = waiting.await.expect("no panic").expect("it is free");
-        let mut theirs = etcdctl(&testbed, &["echo", "they hold it"]).expect("it was there");
-        testbed.wait_for_keys("shared", 2).await;
-        sleep(500).await;
-        assert!(theirs.try_wait().expect("it is ours").is_none(), "it waits");
-        ours.release().await.expect("a server");
-        let done = tokio::task::spawn_blocking(move || theirs.wait_with_output());
-        let done = done.await.expect("no panic").expect("it is ours");
-        assert_eq!(done.stdout, b"they hold it\n");
     });
 }

@@ -1,6 +1,7 @@
 //! Tests barriers.
 
-use super::testbed::{LONG_TTL, Testbed, run, sleep};
+use super::testbed::{LONG_TTL, Testbed, assert_waits, sleep};
+use crate::run;
 use quoin::client::recipes::{Barrier, DoubleBarrier};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -24,7 +25,7 @@ fn a_closed_barrier_holds_clients_back_until_it_is_opened() {
             }));
         }
         testbed.disrupt(3, 5).await;
-        sleep(300).await;
+        sleep(100).await;
         assert_eq!(passed.load(Ordering::SeqCst), 0);
         gate.open().await.expect("a server");
         for one in waiting {
@@ -120,8 +121,7 @@ fn a_party_that_dies_is_waited_for_no_longer() {
             async move { meeting.enter().await }
         });
         testbed.wait_for_keys("meeting/parties", 1).await;
-        sleep(300).await;
-        assert!(!one.is_finished());
+        assert_waits(&one).await;
         let other = meeting.enter().await.expect("a server");
         let one = one.await.expect("no panic").expect("a server");
         // A participant that disappears inside counts as having left, so the other can leave alone.

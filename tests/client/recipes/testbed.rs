@@ -1,13 +1,14 @@
 //! A real server behind a proxy that disrupts connections: it cuts them, drops responses before a
 //! cut, and delays requests, which may reach the server after their client has reconnected.
 //!
-//! The tests wait for states and count operations. They sleep only to show that nothing happens, or
-//! to let a lease run out, so a slow machine merely makes them longer.
+//! The tests wait for states and count operations. Their pauses are inputs: the length of a fault or
+//! of some work, or a TTL that has to pass. A pause of another length would not fail a test.
 
-use crate::server::ports::free_address;
-use crate::server::{Server, runtime};
+use crate::options;
 use quoin::api::RangeRequest;
-use quoin::client::{Client, ClientOptions};
+use quoin::client::Client;
+use quoin_testkit::limits::with_growing_limit;
+use quoin_testkit::{Server, free_address, wait_until_async};
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -17,15 +18,14 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-/// The time limit of a test, and of each of its requests. It only ends a test that hangs.
-const PATIENCE: Duration = Duration::from_secs(300);
-
 /// The TTL of a lease that must not run out. It is longer than a test may take, so a key that a
 /// recipe leaves behind fails the test.
 pub const LONG_TTL: i64 = 3600;
 
-/// The TTL of a lease whose renewal or end a test waits for.
-pub const SHORT_TTL: i64 = 6;
+/// Runs a test with the TTL of a lease whose renewal or end it waits for.
+pub fn with_short_ttl(test: impl Fn(i64)) {
+    with_growing_limit(2_000, |limit| test(limit.as_secs() as i64));
+}
 
 pub struct Testbed {
     server: Option<Server>,
@@ -78,24 +78,14 @@ impl Testbed {
         testbed
     }
 
-    /// Returns the options of all clients.
-    pub fn options() -> ClientOptions {
-        ClientOptions {
-            deadline: PATIENCE,
-            connect_timeout: PATIENCE,
-            backoff_max: Duration::from_millis(100),
-            ..ClientOptions::default()
-        }
-    }
-
     /// Returns a client whose connections are disrupted.
     pub fn client(&self) -> Client {
-        Client::new([self.address.to_string()], Testbed::options())
+        Client::new([self.address.to_string()], options())
     }
 
     /// Returns a client whose connections bypass the proxy.
     pub fn direct(&self) -> Client {
-        Client::new([self.upstream.to_string()], Testbed::options())
+        Client::new([self.upstream.to_string()], options())
     }
 
     /// Kills the server, so that it cannot finish anything.
@@ -136,13 +126,16 @@ impl Testbed {
             count_only: true,
             ..RangeRequest::new(key.as_bytes(), end.as_bytes())
         };
-        loop {
-            let found = client.range(all.clone()).await.expect("a server");
-            if found.body.count == count {
-                return;
-            }
-            sleep(50).await;
-        }
+        wait_until_async(&key, async || {
+            client
+                .range(all.clone())
+                .await
+                .expect("a server")
+                .body
+                .count
+                == count
+        })
+        .await;
     }
 
     /// Disrupts connections until they have been cut `cuts` times, and then restarts the server.
@@ -204,8 +197,8 @@ impl Proxy {
         let mut rng = quoin_state::rng::Rng::new(seed);
         while !stop.load(Ordering::Relaxed) {
             // The pauses grow, so that the clients get something done in them on any machine.
-            let longest = 120 * (1 + cuts.load(Ordering::Relaxed) / 20);
-            thread::sleep(Duration::from_millis(20 + rng.below(longest)));
+            let longest = 60 * (1 + cuts.load(Ordering::Relaxed) / 20);
+            thread::sleep(Duration::from_millis(10 + rng.below(longest)));
             self.hold_responses.store(rng.one_in(2), Ordering::Relaxed);
             let request_delay_ms = match rng.one_in(2) {
                 true => 10 + rng.below(60),
@@ -283,19 +276,15 @@ impl Proxy {
     }
 }
 
-/// Runs a test on a single-threaded runtime.
-pub fn run(test: impl Future<Output = ()>) {
-    runtime().block_on(async {
-        let done = tokio::time::timeout(PATIENCE, test).await;
-        done.expect("it ends in time");
-    });
-}
-
 /// Waits until a condition holds.
 pub async fn until(holds: impl Fn() -> bool) {
-    while !holds() {
-        sleep(20).await;
-    }
+    wait_until_async("a state of the test", async || holds()).await;
+}
+
+/// Checks that a task goes on waiting. The pause only gives a faulty one the time to end.
+pub async fn assert_waits<T>(task: &tokio::task::JoinHandle<T>) {
+    sleep(100).await;
+    assert!(!task.is_finished());
 }
 
 pub async fn sleep(milliseconds: u64) {
