@@ -5,35 +5,36 @@ mod crashes;
 mod model;
 
 use self::contents::restored;
-use super::store::{Store, assert_says};
+use super::store::Store;
+use super::workplace::assert_says;
 
 #[test]
 fn a_time_restores_its_keys_leases_and_users() {
     for format in ["quoin", "etcd"] {
-        let mut store = Store::start(&format!("--bcrypt-cost 4 --snapshot-format {format}"));
+        let mut store = Store::start(&format!("--snapshot-format {format}"));
         store.exports += " QUOINCTL_USER=root:r TZ=EST5";
-        let archiver = store.archive("");
+        let archiver = store.archive();
         store.wait_for_archive();
         store.ctl("user add root:r; user add old:o; auth enable; put a 1 --ttl 600");
-        store.terminate(archiver);
+        store.stop(archiver);
         let time = store.run("date '+%F %T.%N'");
         store.ctl("user delete old; del a");
-        let archiver = store.archive("");
+        let archiver = store.archive();
         assert_eq!(store.wait_for_archive(), 1);
-        store.terminate(archiver);
+        store.stop(archiver);
         assert_says(
             &store.ctl("archive check archive"),
             &["same hash at revision 3"],
         );
-        assert_says(
-            &store.refusal("quoinctl archive run archive --user old:o"),
+        store.refusal(
+            "quoinctl archive run archive --user old:o",
             &["authentication failed"],
         );
         for wrong in ["--time '1h ago'", "--time 2999-01-01", "--revision 4"] {
-            let said = store.refusal(&format!(
-                "quoinctl archive restore archive --data-dir new {wrong}"
-            ));
-            assert_says(&said, &["lacks", "revisions 1 to 3"]);
+            store.refusal(
+                &format!("quoinctl archive restore archive --data-dir new {wrong}"),
+                &["lacks", "revisions 1 to 3"],
+            );
         }
         let said = store.ctl(&format!(
             "archive restore archive --data-dir new --time '{time}'"
@@ -53,7 +54,7 @@ fn a_time_restores_its_keys_leases_and_users() {
         store.serve_dir("new");
         assert_eq!(store.all(), "a 1");
         assert_says(&store.ctl("user get old --user old:o; lease timetolive $(quoinctl lease list | tail -1) --keys"), &["TTL(600s)", "[a]"]);
-        assert_says(&store.refusal("quoinctl watch a --rev 3"), &["compacted"]);
+        store.refusal("quoinctl watch a --rev 3", &["compacted"]);
     }
 }
 
@@ -63,14 +64,14 @@ fn a_restored_server_begins_another_chain() {
     for megabytes in [0, 9] {
         let mut store = Store::start("");
         (0..megabytes).for_each(|at| store.fill(at..at + 1, &vec![0; 1 << 20]));
-        let archiver = store.archive("");
+        let archiver = store.archive();
         store.wait_for_archive();
         let repeat = |store: &Store| (0..300).for_each(|_| store.fill(99..100, b"same"));
         store.ctl("put a 0; snapshot save backup.db; put a first");
         repeat(&store);
         store.wait_for_archive();
         store.kill(archiver);
-        let archiver = store.archive("");
+        let archiver = store.archive();
         store.wait_for_log(archiver, "chain-0001", 1);
         store.kill(archiver);
         store.kill(0);
@@ -78,17 +79,15 @@ fn a_restored_server_begins_another_chain() {
         store.serve_dir("again");
         store.ctl("put a other");
         repeat(&store);
-        assert_says(
-            &store.refusal("quoinctl archive check archive"),
+        store.refusal(
+            "quoinctl archive check archive",
             &["not of this server's history"],
         );
-        store.archive("");
+        store.archive();
         let status = store.wait_for_status(|it| it["intervals"][1].is_object());
         let revision = &status["revision"];
-        assert_says(
-            &store.refusal(&format!(
-                "quoinctl archive restore archive --data-dir new --revision {revision}"
-            )),
+        store.refusal(
+            &format!("quoinctl archive restore archive --data-dir new --revision {revision}"),
             &["--chain"],
         );
         for (at, value) in [(0, "first"), (1, "other")] {
@@ -113,13 +112,13 @@ fn a_compaction_leaves_a_gap_only_if_it_overtakes_the_archive() {
         ("put a 6; put a 7; compaction 8 --physical", 3),
     ] {
         store.ctl(lines);
-        let archiver = store.archive("");
+        let archiver = store.archive();
         store.wait_for_log(archiver, "archiving", 1);
         assert_eq!(store.wait_for_archive(), intervals, "{lines}");
         store.kill(archiver);
     }
-    assert_says(
-        &store.refusal("quoinctl archive restore archive --data-dir new --revision 7"),
+    store.refusal(
+        "quoinctl archive restore archive --data-dir new --revision 7",
         &["lacks revision 7", "a gap"],
     );
 }
@@ -127,7 +126,7 @@ fn a_compaction_leaves_a_gap_only_if_it_overtakes_the_archive() {
 #[test]
 fn a_revision_in_fragments_is_archived_whole() {
     let mut store = Store::start("--max-txn-ops 10000 --max-request-bytes 200000");
-    store.archive("");
+    store.archive();
     store.wait_for_archive();
     (0..30).for_each(|part| store.fill(part * 2_000..(part + 1) * 2_000, b""));
     store.ctl("del /k/ --prefix; put a 1");
@@ -143,22 +142,22 @@ fn a_second_archiver_waits_and_a_missing_or_full_disk_loses_nothing() {
     let mut store = Store::start("");
     // The limit of the file size stands for a full disk, which only root could mount.
     store.exports += "; trap '' XFSZ";
-    let first = store.archive("");
+    let first = store.archive();
     store.wait_for_archive();
-    let second = store.archive("");
+    let second = store.archive();
     store.wait_for_log(second, "another archiver", 1);
     store.kill(first);
     store.ctl("put a 1");
     store.wait_for_archive();
     store.run("mv archive away; quoinctl put b 2");
     store.wait_for_log(second, "must exist", 1);
-    assert_says(
-        &store.refusal("quoinctl archive status archive --prometheus - >&2"),
+    store.refusal(
+        "quoinctl archive status archive --prometheus - >&2",
         &["complete_timestamp_seconds{dir=\"archive\"} 0\n"],
     );
     store.run("mv -T away archive");
     store.wait_for_archive();
-    let limit = format!("prlimit --pid {} --fsize=", store.servers[second].id());
+    let limit = format!("prlimit --pid {} --fsize=", store.processes[second].id());
     store.run(&format!("{limit}10000:"));
     store.fill(0..1, &[b'v'; 20_000]);
     store.wait_for_log(second, "File too large", 2);
@@ -172,7 +171,7 @@ fn a_second_archiver_waits_and_a_missing_or_full_disk_loses_nothing() {
 
 /// Copies the archive of format 1 into a workplace. Its revision N sets the key `a` to N.
 fn golden() -> Store {
-    let store = Store::of(1);
+    let store = Store::new();
     store.run(concat!(
         "cp -r ",
         env!("CARGO_MANIFEST_DIR"),
@@ -198,8 +197,8 @@ fn an_archive_of_format_1_is_restored() {
         ),
         (600, vec!["alice".to_owned()])
     );
-    assert_says(
-        &store.refusal("quoinctl archive status archive --max-age 1ms --prometheus metrics"),
+    store.refusal(
+        "quoinctl archive status archive --max-age 1ms --prometheus metrics",
         &["the archive"],
     );
     assert_says(
@@ -228,10 +227,7 @@ fn a_damaged_or_missing_file_is_named_and_what_precedes_it_is_restored() {
                 "restore archive --data-dir new",
                 "restore archive --data-dir new --revision 5",
             ] {
-                assert_says(
-                    &store.refusal(&format!("quoinctl archive {command} >&2")),
-                    &[name],
-                );
+                store.refusal(&format!("quoinctl archive {command} >&2"), &[name]);
             }
             assert!(!store.dir.path().join("new").exists());
             if name.ends_with("segment") {

@@ -1,23 +1,20 @@
 //! The audit log as an operator uses it: the commands of docs/operating/audit.md, logins and refusals.
 
-use super::ports::free_address;
 use super::workplace::{Workplace, sh_blocks};
 use quoin_client::{BlockingClient, ClientOptions, Security};
 use quoin_protocol::api::{PutRequest, RequestOp, TxnRequest};
+use quoin_testkit::gateway::Gateway;
+use quoin_testkit::{PATIENCE, free_address};
 use serde_json::{Value, json};
 use std::fs;
-use std::io::{self, Write as _};
-use std::net::TcpStream;
 
-/// Starts a server with an audit log; returns a client without a user, too.
+/// Starts a server; returns a client without a user, too.
 fn start(flags: &str) -> (Workplace, BlockingClient) {
-    let (mut place, address, peers) = (Workplace::new(), free_address(), free_address());
-    place.exports = format!("export QUOINCTL_ENDPOINTS={address}");
-    place.serve(&format!(
-        "quoin --listen-client-urls http://{address} --listen-peer-urls http://{peers} \
-         --initial-advertise-peer-urls http://{peers} {flags}"
+    let peers = free_address();
+    let place = Workplace::with_server(&format!(
+        "--listen-peer-urls http://{peers} --initial-advertise-peer-urls http://{peers} {flags}"
     ));
-    let client = BlockingClient::new([address.to_string()], ClientOptions::default());
+    let client = place.client();
     (place, client)
 }
 
@@ -27,32 +24,19 @@ fn text(place: &Workplace) -> String {
 
 /// Logs in as root through the JSON gateway, and then with that token and with a false one.
 fn use_tokens(place: &Workplace) -> String {
-    let address = place.run("printf %s $QUOINCTL_ENDPOINTS");
-    let (mut stream, body) = (
-        TcpStream::connect(&address).expect("it serves"),
-        r#"{"name":"root","password":"SECRET1"}"#,
-    );
-    let request = format!(
-        "POST /v3/auth/authenticate HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    stream.write_all(request.as_bytes()).expect("it serves");
-    let response = io::read_to_string(stream).expect("a response");
-    let response: Value =
-        serde_json::from_str(response.split_once("\r\n\r\n").expect("a body").1).expect("JSON");
-    let token = response["token"].as_str().expect("a token");
-    for (token, is_valid) in [(token, true), ("SECRET9", false)] {
+    let token = Gateway::new(place.address).log_in("root", "SECRET1").token;
+    let address = place.address.to_string();
+    for (token, is_valid) in [(&*token, true), ("SECRET9", false)] {
         let security = Security::default().with_token(token);
         let client = BlockingClient::with_security([&address], ClientOptions::default(), &security);
-        assert_eq!(client.get("k").is_ok(), is_valid);
+        assert_eq!(client.with_deadline(PATIENCE).get("k").is_ok(), is_valid);
     }
-    token.to_owned()
+    token
 }
 
 /// Stops the server, and returns its records.
 fn records(place: &mut Workplace) -> Vec<Value> {
-    place.run(&format!("kill {}", place.servers[0].id()));
-    place.wait_for_end(0);
+    place.stop(0);
     text(place)
         .lines()
         .map(|line| serde_json::from_str(line).expect(line))
@@ -87,17 +71,12 @@ fn the_manual_finds_who_has_deleted_a_key() {
         json!([line["event"], line["key"]]),
         json!(["delete", "/app/mode"])
     );
-    assert!(
-        place
-            .refusal("quoinctl audit k --file other.log")
-            .contains("other.log cannot be read")
+    place.refusal(
+        "quoinctl audit k --file other.log",
+        &["other.log cannot be read"],
     );
     let (place, _) = start("");
-    assert!(
-        place
-            .refusal("quoinctl audit k")
-            .contains("started with --audit-log")
-    );
+    place.refusal("quoinctl audit k", &["started with --audit-log"]);
 }
 
 #[test]
@@ -160,10 +139,7 @@ fn a_search_covers_all_files_and_any_bytes_and_names_what_it_lacks() {
         "{said}"
     );
     place.run("rm audit.log*");
-    place.serve(&format!(
-        "quoin --audit-log audit.log --listen-client-urls http://{}",
-        free_address()
-    ));
+    place.serve_quoin("--audit-log audit.log");
     place.wait_for(
         "quoinctl audit k --file audit.log 2>&1",
         "may be missing (unrecorded)",
@@ -172,7 +148,7 @@ fn a_search_covers_all_files_and_any_bytes_and_names_what_it_lacks() {
 
 #[test]
 fn logins_refusals_and_changes_of_users_and_members_name_their_authors() {
-    let (mut place, anonymous) = start("--audit-log audit.log --bcrypt-cost 4");
+    let (mut place, anonymous) = start("--audit-log audit.log");
     place.exports +=
         "\nroot='--user root:SECRET1' name=$'a\\e[2J'; alice=(--user \"$name\" --password SECRET2)";
     place.run(
@@ -181,16 +157,18 @@ fn logins_refusals_and_changes_of_users_and_members_name_their_authors() {
         quoinctl $root role grant-permission app readwrite /app/ --prefix
         quoinctl "${alice[@]}" put /app/a SECRET3
         quoinctl "${alice[@]}" watch /app/a --rev 1 >watched 2>&1 &
-        for _ in $(seq 1200); do grep -q SECRET3 watched && break; sleep 0.05; done
+        until grep -qs SECRET3 watched; do sleep 0.02; done
         quoinctl $root user revoke-role "$name" app
         wait"#,
     );
     for command in ["put /other SECRET4", "audit /app/a", "member remove 1f"] {
-        let said = place.refusal(&format!("quoinctl \"${{alice[@]}}\" {command}"));
-        assert!(said.contains("permission denied"), "{command}: {said}");
+        place.refusal(
+            &format!("quoinctl \"${{alice[@]}}\" {command}"),
+            &["permission denied"],
+        );
     }
-    place.refusal("quoinctl --user root:SECRET5 get k");
-    place.refusal("quoinctl --user SECRET6:root get k");
+    place.refusal("quoinctl --user root:SECRET5 get k", &[]);
+    place.refusal("quoinctl --user SECRET6:root get k", &[]);
     let peer = format!("http://{}", free_address());
     place.run(&format!(
         "quoinctl $root member add b --learner --peer-urls {peer}"
@@ -285,6 +263,7 @@ fn copies_of_an_audit_log_have_the_same_changes() {
 fn a_file_that_is_no_audit_log_is_refused() {
     let place = two_changes();
     place.run(r#"gzip -k audit.log; touch empty; echo '{"time":"1","key":"k","a":1}' >other"#);
+    fs::write(place.dir.path().join("log0"), place.processes[0].log()).expect("a file");
     for (file, why) in [
         ("audit.log.gz", "packed with gzip"),
         ("<(cat audit.log.gz)", "packed with gzip"),
@@ -295,8 +274,7 @@ fn a_file_that_is_no_audit_log_is_refused() {
         ("other", "is no audit log"),
         ("<(sed 's/\":/\": /g' audit.log)", "is no audit log"),
     ] {
-        let said = place.refusal(&format!("quoinctl audit k --file {file}"));
-        assert!(said.contains(why), "{file}: {said}");
+        place.refusal(&format!("quoinctl audit k --file {file}"), &[why]);
     }
 }
 

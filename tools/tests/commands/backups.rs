@@ -1,32 +1,31 @@
 //! Commands that save and restore backups.
 
-use super::server::{QUOINCTL, Server};
+use super::workplace::Workplace;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quoin_testkit::{wait_for, wait_until};
 use sha2::{Digest as _, Sha256};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Shutdown, TcpListener};
-use std::process::Command;
 
 /// The test itself acts as the member, so that the second backup begins while the first is being
 /// written. It serves only the JSON gateway, and closes the connection on which a call tries gRPC.
 #[test]
 fn backups_to_one_path_do_not_damage_each_other() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let path = dir.path().join("backup.db");
+    let mut place = Workplace::new();
+    let dir = place.dir.path().to_owned();
     let member = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = member.local_addr().expect("it is bound").to_string();
-    let refuse = || drop(member.accept().expect("the command connects"));
+    member.set_nonblocking(true).expect("a socket");
+    let accept = || wait_for("the command connects", || member.accept()).0;
+    let refuse = || drop(accept());
     // Returns when the command has sent its request.
-    let save = || {
-        let child = Command::new(QUOINCTL)
-            .args(["snapshot", "save"])
-            .arg(&path)
-            .env("ETCDCTL_ENDPOINTS", &address)
-            .spawn()
-            .expect("the program starts");
+    let save = |place: &mut Workplace| {
+        let child = place.start(&format!(
+            "quoinctl --endpoints {address} snapshot save backup.db"
+        ));
         refuse();
-        let (stream, _) = member.accept().expect("the command connects");
+        let stream = accept();
         let mut head = BufReader::new(&stream).lines().map_while(Result::ok);
         assert!(head.any(|line| line.is_empty()), "a request");
         drop(head);
@@ -38,41 +37,32 @@ fn backups_to_one_path_do_not_damage_each_other() {
     };
     let data = [7u8; 1000];
     let sum = Sha256::digest(data);
-    let (mut first, mut stream) = save();
+    let (first, mut stream) = save(&mut place);
     let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\r\n";
     let begin = format!("{head}{}", message(&data));
     stream.write_all(begin.as_bytes()).expect("it reads");
     // The command now asks for the member's status, but continues without an answer.
     refuse();
     refuse();
-    let is_written = || {
-        let mut files = std::fs::read_dir(dir.path()).expect("a directory");
+    wait_until("a part is written", || {
+        let mut files = std::fs::read_dir(&dir).expect("a directory");
         files.any(|file| file.and_then(|file| file.metadata()).expect("a file").len() > 0)
-    };
-    while !is_written() {
-        assert!(first.try_wait().expect("it is a child").is_none());
-    }
-    let (mut second, _open) = save();
+    });
+    let (second, _open) = save(&mut place);
     let end = message(&sum);
     stream.write_all(end.as_bytes()).expect("it reads");
     stream.shutdown(Shutdown::Write).expect("it is open");
-    assert!(first.wait().expect("it ends").success());
-    second.kill().expect("it waits for the member");
-    second.wait().expect("it ends");
-    let saved = std::fs::read(&path).expect("it is there");
+    assert_eq!(place.wait_for_end(first), Some(0));
+    place.kill(second);
+    let saved = std::fs::read(dir.join("backup.db")).expect("it is there");
     assert!(saved == [&data[..], &sum[..]].concat(), "it is damaged");
 }
 
 /// Without both flags, watches that continue on the restored server may miss changes.
 #[test]
 fn a_restore_names_the_flags_with_which_watches_miss_nothing() {
-    let server = Server::start();
-    let run = |line: &str| {
-        let output = server.quoinctl(line);
-        assert!(output.status.success(), "{line}: {output:?}");
-        String::from_utf8_lossy(&output.stderr).into_owned()
-    };
-    run("snapshot save backup.db");
+    let place = Workplace::with_server("");
+    place.ctl("snapshot save backup.db");
     for (dir, flags, is_warned) in [
         ("a", "", true),
         ("b", "--bump-revision 1000", true),
@@ -80,7 +70,7 @@ fn a_restore_names_the_flags_with_which_watches_miss_nothing() {
         ("d", "--bump-revision 1000 --mark-compacted", false),
     ] {
         let line = format!("snapshot restore backup.db --data-dir {dir} {flags}");
-        let notes = run(&line);
+        let notes = place.ctl(&line);
         assert_eq!(
             notes.contains("may miss changes"),
             is_warned,

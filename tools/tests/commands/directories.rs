@@ -1,28 +1,16 @@
 //! Commands for the data directory of a stopped server.
 
-use super::server::QUOINCTL;
 use super::workplace::{Workplace, sh_blocks};
-use crate::ports::free_address;
-use std::process::Command;
 
 /// `data` also abbreviates `datascale`, which would write to a server.
 #[test]
 fn a_directory_that_has_lost_its_files_is_checked_whatever_its_name() {
-    let parent = tempfile::tempdir().expect("a temporary directory");
+    let place = Workplace::with_endpoint();
     for name in ["data", "d", "p"] {
-        std::fs::create_dir(parent.path().join(name)).expect("created");
-        let output = Command::new(QUOINCTL)
-            .args(["check", name])
-            .current_dir(parent.path())
-            .env("ETCDCTL_ENDPOINTS", free_address().to_string())
-            .output()
-            .expect("the program starts");
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            said.contains("contains no files of quoin"),
-            "{name}: {said}"
+        place.refusal(
+            &format!("mkdir {name}; quoinctl check {name}"),
+            &["contains no files of quoin"],
         );
-        assert!(!output.status.success(), "{name}");
     }
 }
 
@@ -32,14 +20,12 @@ fn a_store_is_moved_out_as_the_manual_says_and_in_again() {
     let way_back = blocks
         .iter()
         .find(|block| block.contains("member/identity"));
-    let (mut place, at) = (Workplace::new(), free_address());
-    place.exports = format!("export ETCDCTL_ENDPOINTS={at}; DIR=d");
-    let quoin = |flags| format!("quoin --listen-client-urls http://{at} {flags}");
+    let mut place = Workplace::with_endpoint();
+    place.exports += " DIR=d";
     let mut serve = |flags, script: &str| {
-        let server = place.serve(&quoin(flags));
+        let server = place.serve_quoin(flags);
         let said = place.run(script);
-        place.run(&format!("kill {}", place.servers[server].id()));
-        place.wait_for_end(server);
+        place.stop(server);
         if server == 0 {
             place.run(way_back.expect("the manual has the commands"));
         }
@@ -53,9 +39,9 @@ fn a_store_is_moved_out_as_the_manual_says_and_in_again() {
     assert!(said.contains("in use"), "{said}");
     place.run("quoinctl data check d --wal-dir log; ! quoinctl data move d --wal-dir nowhere");
     place.run("test -e d/tree; mv d/tree .; ln -s ../tree d/tree");
-    assert!(place.refusal("quoinctl data move d").contains("relative"));
+    place.refusal("quoinctl data move d", &["relative"]);
     place.run("mv tree d; touch d/member/tree");
-    assert!(place.refusal("quoinctl data move d").contains("has a file"));
+    place.refusal("quoinctl data move d", &["has a file"]);
 
     // If root moves the store of another user, all files must belong to that user.
     place.run("rm -r d/member; if [ $UID = 0 ]; then chown -R 20001 d; fi");
@@ -75,6 +61,6 @@ fn a_store_is_moved_out_as_the_manual_says_and_in_again() {
     );
     let said = place.run("quoinctl data m copy; quoinctl data save copy backup.db");
     assert!(said.contains("saved revision 3"), "{said}");
-    place.serve(&quoin("--data-dir copy"));
+    place.serve_quoin("--data-dir copy");
     assert_eq!(place.run("quoinctl get a c"), "a\n1\nb\n2\n");
 }

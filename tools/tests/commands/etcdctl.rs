@@ -1,12 +1,11 @@
 //! quoinctl prints what etcdctl prints: both run the commands of etcd's documentation on one
 //! server.
 
-use super::ports::free_address;
-use super::server::{QUOINCTL, Server};
-use super::workplace::{Workplace, etcd_program};
-use crate::dns::{PrivateNetwork, Record};
+use super::workplace::{Workplace, assert_says};
+use quoin_testkit::dns::{PrivateNetwork, Record};
+use quoin_testkit::free_address;
+use quoin_testkit::programs::{program, root};
 use std::path::Path;
-use std::process::Command;
 
 /// Replaces what differs between two equal commands: revisions, versions and times.
 fn masked(output: &[u8]) -> String {
@@ -156,11 +155,11 @@ const REFUSED: &[&str] = &[
 
 #[test]
 fn the_commands_of_etcds_documentation_print_the_same() {
-    let Some(etcdctl) = etcd_program("etcdctl") else {
+    let Some(etcdctl) = program("etcdctl") else {
         return;
     };
-    let server = Server::start();
-    let quoinctl = Path::new(QUOINCTL);
+    let place = Workplace::with_server("");
+
     for pair in [
         "foo bar",
         "foo1 bar1",
@@ -168,13 +167,16 @@ fn the_commands_of_etcds_documentation_print_the_same() {
         "foo bar_new",
         "binary 'a\n\"\u{fc}\u{7f}'",
     ] {
-        let put = server.quoinctl(&format!("put {pair}"));
-        assert!(put.status.success(), "{put:?}");
+        place.ctl(&format!("put {pair}"));
     }
     let mut wrong = Vec::new();
     let mut compare = |line: &str, input, text: fn(&[u8]) -> String| {
-        let [expected, found] =
-            [&etcdctl, quoinctl].map(|program| server.run(program, line, input));
+        let [expected, found] = [&etcdctl, Path::new("quoinctl")].map(|program| {
+            place.feed(
+                &format!("{} --endpoints $a {line}", program.display()),
+                input,
+            )
+        });
         if expected.status.code() != found.status.code() {
             wrong.push(format!("{line}: exit codes\n{expected:?}\n{found:?}"));
         }
@@ -241,8 +243,8 @@ for n in 0x2 0X2 0b10 0o2 02 +2 -1 0_2 0x_2 010 1_0; do $c get f --prefix --limi
 $c get foo --rev 0x2; $c get foo --rev -1; $c get foo --prefix --min-mod-rev 0x3 --max-create-rev 010
 $c get foo --order '' --sort-by=
 $c get foo -wjson; $c get foo -w=json; $c -w fields get foo -w json
-$c get foo --command-timeout 1m0.5s --dial-timeout .5h --keepalive-time -1s --max-recv-bytes 0x10000
-$c get foo --dial-timeout 0
+unset ETCDCTL_{DIAL,COMMAND}_TIMEOUT; $c get foo --command-timeout 2m0.5s --dial-timeout .5h --keepalive-time -1s --max-recv-bytes 0x10000
+unset ETCDCTL_DIAL_TIMEOUT; $c get foo --dial-timeout 0
 $c get foo --user a:b --password -x --insecure-transport --stream=false
 $c p -- -5 -x; $c g -- -5; $c put - -; $c get -; $c put k -- --prefix=false; $c get k
 $c put k $'\xff\xfe'; $c put $'k\xff' v; $c get k --prefix; $c get $'k\xff' -w fields | grep Key
@@ -252,7 +254,7 @@ for id in +1F 001f; do $c lease timetolive $id; done; $c lease timetolive -- -1f
 $c put k 1; $c put k2 2; $c del k --prefix --prefix=false; $c get k2
 $c lock one --ttl 0x10 -- printf '%s\n' -n --ttl=1; $c lock --ttl 0 one echo held
 $c endpoint he -w json | grep -c '"health":true'
-ETCDCTL_WRITE_OUT=json ETCDCTL_HEX=T ETCDCTL_COMMAND_TIMEOUT=1m $c get foo
+ETCDCTL_WRITE_OUT=json ETCDCTL_HEX=T ETCDCTL_COMMAND_TIMEOUT=2m $c get foo
 ETCDCTL_CLUSTER=true ETCDCTL_PREFIX=true $ctl --endpoints :$port endpoint hashkv
 $c put -- -w v; ETCDCTL_HEX=true $c get --prefix -- -w
 printf 'val("foo") = "bar"\r\n\r\nget foo\r\n\r\nget foo1\r\n\r\n' | $c txn -i=false
@@ -274,13 +276,13 @@ $c get foo --limit 0x-1
 $c get foo --limit 9223372036854775808
 $c get foo --pre
 $c --prefix get foo
-$c get foo --command-timeout 5
+unset ETCDCTL_COMMAND_TIMEOUT; $c get foo --command-timeout 5
 $c get foo -w JSON
 $c put k -1
 $c put k v --lease 0x1f
 $c compaction 0x1
 $c make-mirror --max-txn-ops -1 $a
-$ctl --endpoints '' get foo
+ETCDCTL_DIAL_TIMEOUT=200ms ETCDCTL_COMMAND_TIMEOUT=200ms $ctl --endpoints '' get foo
 ";
 
 /// Runs each line of `scripts` with etcdctl and with quoinctl as `$ctl`. Both must print the same,
@@ -288,7 +290,7 @@ $ctl --endpoints '' get foo
 pub fn compare_scripts(place: &Workplace, etcdctl: &Path, scripts: &str, succeeds: bool) {
     let mut wrong = Vec::new();
     for script in scripts.trim().lines() {
-        let [expected, found] = [etcdctl, Path::new(QUOINCTL)].map(|program| {
+        let [expected, found] = [etcdctl, Path::new("quoinctl")].map(|program| {
             let start = format!("ctl={}; c=\"$ctl --endpoints $a\"", program.display());
             place.attempt(&format!("{start}\n{script}"))
         });
@@ -304,15 +306,14 @@ pub fn compare_scripts(place: &Workplace, etcdctl: &Path, scripts: &str, succeed
 
 #[test]
 fn flags_values_and_input_have_the_forms_of_etcdctl() {
-    let Some(etcdctl) = etcd_program("etcdctl") else {
+    let Some(etcdctl) = program("etcdctl") else {
         return;
     };
     let mut place = Workplace::new();
-    let [address, down] = [free_address(), free_address()];
-    place.exports = format!("a={address} down={down} port={}", address.port());
+    place.exports = format!("down={} port={}", free_address(), place.address.port());
     place.run("quoinctl certs localhost");
-    place.serve(
-        "quoin --listen-client-urls http://$a,unix://a.sock,unixs://localhost:0 \
+    place.serve_quoin(
+        "--listen-client-urls http://$a,unix://a.sock,unixs://localhost:0 \
          --advertise-client-urls http://$a --cert-file pki/localhost.crt --key-file pki/localhost.key",
     );
     place.run("for n in '' {1..11}; do echo put foo$n bar$n; done | quoinctl --endpoints $a shell");
@@ -322,7 +323,7 @@ fn flags_values_and_input_have_the_forms_of_etcdctl() {
 
 #[test]
 fn servers_are_found_at_the_default_port_and_in_dns() {
-    let Some(etcdctl) = etcd_program("etcdctl") else {
+    let Some(etcdctl) = program("etcdctl") else {
         return;
     };
     let Some(network) = PrivateNetwork::enter() else {
@@ -365,21 +366,17 @@ fn servers_are_found_at_the_default_port_and_in_dns() {
             "no server with TLS",
         ),
     ] {
-        let said = place.refusal(&format!("quoinctl {flags} get k"));
-        assert!(said.contains(expected), "{flags}: {said}");
+        place.refusal(&format!("quoinctl {flags} get k"), &[expected]);
     }
 }
 
 /// Where etcdctl only refuses, quoinctl also says what to do next.
 #[test]
 fn refusals_name_the_next_step() {
-    let server = Server::start();
-    for line in ["put a 1", "put a 2", "compaction 3"] {
-        server.quoinctl(line);
-    }
-    let mirror = format!("make-mirror --rev 2 {}", server.address);
+    let place = Workplace::with_server("");
+    place.ctl("put a 1; put a 2; compaction 3");
     for (line, expected) in [
-        (&*mirror, "into an empty store"),
+        ("make-mirror --rev 2 $a", "into an empty store"),
         ("member remove 5", "'quoinctl member list'"),
         (
             "member update 5 --peer-urls http://127.0.0.1:1",
@@ -395,31 +392,24 @@ fn refusals_name_the_next_step() {
         ("put missing --ignore-value", "an existing key"),
         ("get foo -w table", "simple, fields and json are"),
     ] {
-        let refused = server.quoinctl(line);
-        let errors = String::from_utf8_lossy(&refused.stderr);
-        assert!(!refused.status.success(), "{line}");
-        assert!(errors.contains(expected), "{line}: {errors}");
+        place.refusal(&format!("quoinctl {line}"), &[expected]);
     }
     for (format, expected) in [
         ("fields", "\"Enabled\" : false\n\"AuthRevision\" : 1\n"),
         ("table", "│   false │             1 │"),
     ] {
-        let status = server.quoinctl(&format!("auth status -w {format}"));
-        let status = String::from_utf8_lossy(&status.stdout);
-        assert!(status.contains(expected), "{status}");
+        assert_says(&place.ctl(&format!("auth status -w {format}")), &[expected]);
     }
 }
 
 /// The conformance tests run this script with etcdctl.
 #[test]
 fn a_script_for_etcdctl_runs_with_quoinctl() {
-    let server = Server::start();
-    let script =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/conformance/clients/etcdctl.sh");
-    let output = Command::new("bash")
-        .arg(script)
-        .args([QUOINCTL, &server.address])
-        .output()
-        .expect("bash starts");
-    assert!(output.status.success(), "{output:#?}");
+    let place = Workplace::with_server("");
+    let script = root().join("tests/conformance/clients/etcdctl.sh");
+    // The script sets the endpoints itself.
+    place.run(&format!(
+        "unset QUOINCTL_ENDPOINTS; bash {} quoinctl $a",
+        script.display()
+    ));
 }

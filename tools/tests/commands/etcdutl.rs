@@ -1,8 +1,7 @@
 //! Scripts for `etcdutl snapshot` run with quoinctl: each program reads a backup of its own server.
 
-use super::ports::free_address;
-use super::server::{QUOINCTL, Server};
-use super::workplace::{Workplace, etcd_program};
+use super::workplace::Workplace;
+use quoin_testkit::{Etcd, free_address, programs};
 use std::path::Path;
 
 /// Leaves three keys at revision 7.
@@ -25,7 +24,7 @@ $utl snapshot restore backup.db --name one --data-dir '' --wal-dir log --skip-ha
 /// Saves, shows and restores a backup; returns what the scripts and the restored server say.
 fn back_up_and_restore(server: &Path, ctl: &Path, utl: &Path, peer: &str) -> String {
     let mut place = Workplace::new();
-    let (client, ctl, utl) = (free_address(), ctl.display(), utl.display());
+    let (client, ctl, utl) = (place.address, ctl.display(), utl.display());
     place.exports = format!("ctl='{ctl} --endpoints {client}' utl={utl} peer={peer}");
     let start = format!(
         "{} --listen-client-urls http://{client} --advertise-client-urls http://{client} \
@@ -45,19 +44,19 @@ fn back_up_and_restore(server: &Path, ctl: &Path, utl: &Path, peer: &str) -> Str
     place.serve(&format!("{start} --name one --wal-dir log"));
     let keys = "$ctl get a --from-key -w fields | grep -v 'ClusterID\\|RaftTerm'";
     let restored = place.run(&format!("{keys}; $ctl member list | cut -d, -f1,3"));
-    place.refusal("$ctl get a --rev 7");
-    place.refusal("$utl snapshot restore backup.db --data-dir other --wal-dir log");
+    place.refusal("$ctl get a --rev 7", &[]);
+    place.refusal(
+        "$utl snapshot restore backup.db --data-dir other --wal-dir log",
+        &[],
+    );
     status + &restored
 }
 
 #[test]
 fn a_script_for_etcdutl_prints_the_same_with_quoinctl() {
-    let programs = ["etcd", "etcdctl", "etcdutl"].map(etcd_program);
-    let [Some(etcd), Some(etcdctl), Some(etcdutl)] = programs else {
-        return;
-    };
-    let (quoinctl, peer) = (Path::new(QUOINCTL), free_address().to_string());
-    let expected = back_up_and_restore(&etcd, &etcdctl, &etcdutl, &peer);
+    let Some(etcd) = Etcd::find() else { return };
+    let (quoinctl, peer) = (&programs::quoinctl(), free_address().to_string());
+    let expected = back_up_and_restore(&etcd.server, &etcd.etcdctl, &etcd.etcdutl, &peer);
     assert!(
         expected.contains(r#""revision":7,"totalKey":3"#),
         "{expected}"
@@ -71,11 +70,8 @@ fn a_script_for_etcdutl_prints_the_same_with_quoinctl() {
 
 #[test]
 fn a_snapshot_may_come_from_a_pipe_or_have_any_name() {
-    let (server, mut place) = (Server::start(), Workplace::new());
-    place.exports = format!(
-        "ctl='quoinctl --endpoints {}' f=$'\\xff.db'",
-        server.address
-    );
+    let mut place = Workplace::with_server("");
+    place.exports += r" ctl=quoinctl f=$'\xff.db'";
     place.run(&format!("{WRITES}; $ctl snapshot save $f"));
     let status = place.run("quoinctl snapshot status $f -w json");
     let size = place.run("stat -c %s $f").trim().parse::<u64>();
@@ -92,8 +88,7 @@ fn a_snapshot_may_come_from_a_pipe_or_have_any_name() {
     place.run("quoinctl snapshot restore <(cat $f) --data-dir $'\\xfe'; test -e $'\\xfe'/identity");
 
     place.run("head -c -32 $f >other; head -c 32 /dev/zero >>other");
-    let said = place.refusal("quoinctl snapshot restore other");
-    assert!(said.contains("SHA-256"), "{said}");
+    place.refusal("quoinctl snapshot restore other", &["SHA-256"]);
     place.run("quoinctl snapshot restore other --skip-hash-check");
 
     place.run("$ctl put e v; $ctl snapshot save $f");

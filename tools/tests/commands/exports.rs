@@ -3,44 +3,36 @@
 mod formats;
 mod stores;
 
-use super::ports::free_address;
-use super::workplace::{Workplace, etcd_program};
+use super::workplace::Workplace;
+use quoin_testkit::{Etcd, free_address};
 use serde_json::{Value, json};
-use std::path::PathBuf;
 use stores::{PASSWORD, Store};
 
-/// A release of etcd: the server, and the program that restores its snapshots.
-struct Etcd(PathBuf, PathBuf);
-
-fn etcd() -> Option<Etcd> {
-    Some(Etcd(etcd_program("etcd")?, etcd_program("etcdutl")?))
-}
-
-fn serve(place: &mut Workplace, command: &str, dir: &str) -> Store {
-    let (client, peer) = (free_address(), free_address());
-    place.serve(&format!(
-        "{command} --data-dir {dir} --listen-client-urls http://{client} --bcrypt-cost 4 \
-         --advertise-client-urls http://{client} --listen-peer-urls http://{peer} \
-         --heartbeat-interval 20 --election-timeout 200"
+fn serve(place: &mut Workplace, flags: &str) -> Store {
+    let address = free_address();
+    place.serve_quoin(&format!(
+        "--listen-client-urls http://{address} --data-dir {flags}"
     ));
-    Store::new(client)
+    Store::new(address)
 }
 
-impl Etcd {
-    /// Checks a snapshot, restores it, and starts etcd on it.
-    fn serve(&self, place: &mut Workplace, file: &str) -> Store {
-        let (etcd, utl) = (self.0.display(), self.1.display());
-        place.run(&format!(
-            "{utl} snapshot status {file}; {utl} snapshot restore {file} --data-dir {file}.etcd"
-        ));
-        serve(place, &etcd.to_string(), &format!("{file}.etcd"))
-    }
+/// Starts etcd on a data directory. The server ends with the result.
+fn serve_etcd(place: &Workplace, etcd: &Etcd, dir: &str) -> Store {
+    Store::of_etcd(etcd.start(&place.dir.path().join(dir), &["--bcrypt-cost=4"]))
+}
+
+/// Checks a snapshot, restores it, and starts etcd on it.
+fn serve_export(place: &Workplace, etcd: &Etcd, file: &str) -> Store {
+    let utl = etcd.etcdutl.display();
+    place.run(&format!(
+        "{utl} snapshot status {file}; {utl} snapshot restore {file} --data-dir {file}.etcd"
+    ));
+    serve_etcd(place, etcd, &format!("{file}.etcd"))
 }
 
 /// Returns the flags with which quoinctl or etcdctl reaches a store, with or without users.
 fn flags(store: &Store) -> String {
-    let address = store.address;
-    format!("--endpoints {address} --user root:{PASSWORD} --dial-timeout 60s --command-timeout 60s")
+    format!("--endpoints {} --user root:{PASSWORD}", store.address)
 }
 
 #[track_caller]
@@ -82,8 +74,8 @@ fn fill(store: &mut Store, seed: u64) {
 }
 
 /// Checks that etcd serves what a filled store has, and that both then change in the same way.
-fn check_continuation(place: &mut Workplace, etcd: &Etcd, original: &Store, file: &str) {
-    let mut restored = etcd.serve(place, file);
+fn check_continuation(place: &Workplace, etcd: &Etcd, original: &Store, file: &str) {
+    let mut restored = serve_export(place, etcd, file);
     restored.check_permissions();
     restored.log_in("root");
     assert_equal(place, original, &restored);
@@ -95,91 +87,81 @@ fn check_continuation(place: &mut Workplace, etcd: &Etcd, original: &Store, file
         store.call("kv/compaction", compaction);
     }
     assert_equal(place, original, &restored);
-    let (flags, utl) = (flags(&restored), etcd.1.display());
+    let (flags, utl) = (flags(&restored), etcd.etcdutl.display());
     place.run(&format!(
         "quoinctl {flags} snapshot save later.db; {utl} snapshot status later.db"
     ));
 }
 
-/// Runs a script that saves a filled server as `export.db`; `$ctl` reaches that server.
+/// Runs a script that saves a filled server as `export.db`; `$ctl` reaches that server, which has
+/// the flags `server`.
 fn check_export(etcd: &Etcd, server: &str, seed: u64, script: &str) {
     let mut place = Workplace::new();
-    let mut quoin = serve(&mut place, server, "data");
+    let mut quoin = serve(&mut place, &format!("data {server}"));
     fill(&mut quoin, seed);
     place.exports = format!("flags='{}'; ctl=\"quoinctl $flags\"", flags(&quoin));
     place.run(script);
-    check_continuation(&mut place, etcd, &quoin, "export.db");
+    check_continuation(&place, etcd, &quoin, "export.db");
 }
 
 #[test]
-fn etcd_continues_from_the_export_of_a_server() {
-    let Some(etcd) = etcd() else { return };
-    check_export(&etcd, "quoin", 1, "$ctl snapshot export export.db");
-}
-
-#[test]
-fn etcd_continues_from_the_export_of_a_backup() {
-    let Some(etcd) = etcd() else { return };
-    let script = "$ctl snapshot save backup.db
-        quoinctl snapshot export export.db --from backup.db
+fn etcd_continues_from_the_export_of_a_server_or_a_backup_and_from_its_own_backup_job() {
+    let Some(etcd) = Etcd::find() else { return };
+    let script = format!(
+        "$ctl snapshot export export.db; $ctl snapshot save backup.db
+        quoinctl snapshot export copy.db --from backup.db
         quoinctl snapshot export piped.db --from <(cat backup.db)
-        cmp export.db piped.db
-        test $(stat -c %a export.db) = 600";
-    check_export(&etcd, "quoin", 2, script);
-}
-
-#[test]
-fn a_backup_job_of_etcd_works_unchanged() {
-    let (Some(etcd), Some(etcdctl)) = (etcd(), etcd_program("etcdctl")) else {
-        return;
-    };
-    let script = format!("{} $flags snapshot save export.db", etcdctl.display());
-    check_export(&etcd, "quoin", 3, &script);
+        {} $flags snapshot save job.db
+        for file in copy piped job; do cmp export.db $file.db; done
+        test $(stat -c %a copy.db) = 600",
+        etcd.etcdctl.display()
+    );
+    check_export(&etcd, "", 2, &script);
 }
 
 #[test]
 fn quoinctl_works_with_a_server_that_sends_only_etcds_format() {
-    let Some(etcd) = etcd() else { return };
+    let Some(etcd) = Etcd::find() else { return };
     let script = "$ctl snapshot export export.db
         $ctl snapshot save backup.db; quoinctl snapshot restore backup.db";
-    check_export(&etcd, "quoin --snapshot-format etcd", 3, script);
+    check_export(&etcd, "--snapshot-format etcd", 3, script);
 }
 
 #[test]
 fn etcd_3_4_continues_from_an_export() {
-    let Some(etcd) = etcd_program("../etcd-3.4/etcd") else {
+    let Some(mut etcd) = Etcd::find_old() else {
         return;
     };
     // That release has no etcdutl.
-    let etcdctl = PathBuf::from("/usr/bin/etcdctl");
-    if !etcdctl.exists() {
-        return crate::skip::skip("Debian's etcdctl is not installed");
+    etcd.etcdutl = "/usr/bin/etcdctl".into();
+    if !etcd.etcdutl.exists() {
+        return quoin_testkit::skip::skip("Debian's etcdctl is not installed");
     }
-    let etcd = Etcd(etcd, etcdctl);
-    check_export(&etcd, "quoin", 4, "$ctl snapshot export export.db");
+
+    check_export(&etcd, "", 4, "$ctl snapshot export export.db");
 }
 
 #[test]
 fn a_store_comes_back_to_etcd_as_it_left() {
-    let Some(etcd) = etcd() else { return };
+    let Some(etcd) = Etcd::find() else { return };
     let mut place = Workplace::new();
-    let mut original = serve(&mut place, &etcd.0.to_string_lossy(), "original");
+    let mut original = serve_etcd(&place, &etcd, "original");
     fill(&mut original, 5);
     place.run(&format!(
         "quoinctl {} snapshot save etcd.db; quoinctl snapshot restore etcd.db --data-dir data",
         flags(&original)
     ));
-    let quoin = serve(&mut place, "quoin", "data");
+    let quoin = serve(&mut place, "data");
     let flags = flags(&quoin);
     place.run(&format!("quoinctl {flags} snapshot export export.db"));
-    check_continuation(&mut place, &etcd, &original, "export.db");
+    check_continuation(&place, &etcd, &original, "export.db");
 }
 
 #[test]
 fn etcd_removes_the_compacted_changes_of_an_export() {
-    let Some(etcd) = etcd() else { return };
+    let Some(etcd) = Etcd::find() else { return };
     let mut place = Workplace::new();
-    let original = serve(&mut place, "quoin", "data");
+    let original = serve(&mut place, "data");
     original.add_leases();
     original.write_history(6, 60);
     // No server has run on the new directory, so it still has all compacted changes.
@@ -189,31 +171,34 @@ fn etcd_removes_the_compacted_changes_of_an_export() {
         quoinctl data save marked marked.db; quoinctl snapshot export export.db --from marked.db",
         original.address
     ));
-    let restored = etcd.serve(&mut place, "export.db");
-    place.wait_for_log(1, "finished scheduled compaction", 1);
-    place.run(r#"grep -q '"number-of-keys-compacted":[1-9]' log1"#);
-    let marked = serve(&mut place, "quoin", "marked");
+    let restored = serve_export(&place, &etcd, "export.db");
+    let log = restored.etcd.as_ref().expect("it is etcd");
+    log.wait_until_logged("finished scheduled compaction", 1);
+    let log = log.log();
+    let mut counts = log.split(r#""number-of-keys-compacted":"#).skip(1);
+    assert!(counts.any(|count| !count.starts_with('0')), "{log}");
+    let marked = serve(&mut place, "marked");
     assert_equal(&place, &marked, &restored);
 }
 
 #[test]
 fn the_revision_is_kept_even_if_no_change_has_it() {
-    let Some(etcd) = etcd() else { return };
+    let Some(etcd) = Etcd::find() else { return };
     let mut place = Workplace::new();
-    let empty = serve(&mut place, "quoin", "empty");
+    let empty = serve(&mut place, "empty");
     place.exports = format!("export QUOINCTL_ENDPOINTS={}", empty.address);
     place.run("quoinctl snapshot export empty.db");
-    let restored = etcd.serve(&mut place, "empty.db");
+    let restored = serve_export(&place, &etcd, "empty.db");
     assert_equal(&place, &empty, &restored);
 
     place.run(
         "quoinctl put a 1; quoinctl put a 2; quoinctl snapshot save backup.db
         quoinctl snapshot restore backup.db --data-dir raised --bump-revision 997 --mark-compacted",
     );
-    let raised = serve(&mut place, "quoin", "raised");
+    let raised = serve(&mut place, "raised");
     place.exports = format!("export QUOINCTL_ENDPOINTS={}", raised.address);
     place.run("quoinctl snapshot export raised.db");
-    let restored = etcd.serve(&mut place, "raised.db");
+    let restored = serve_export(&place, &etcd, "raised.db");
     assert_eq!(restored.revision(), 1_000);
     assert_eq!(restored.contents(), raised.contents());
 }
@@ -221,7 +206,7 @@ fn the_revision_is_kept_even_if_no_change_has_it() {
 #[test]
 fn a_failed_export_changes_no_file() {
     let mut place = Workplace::new();
-    let quoin = serve(&mut place, "quoin", "data");
+    let quoin = serve(&mut place, "data");
     quoin.add_leases();
     quoin.write_history(7, 80);
     place.exports = format!("export QUOINCTL_ENDPOINTS={}", quoin.address);
@@ -249,8 +234,7 @@ fn a_failed_export_changes_no_file() {
         ),
         (full_disk, "export.db: File too large"),
     ] {
-        let said = place.refusal(&script);
-        assert!(said.contains(expected), "{script}: {said}");
+        place.refusal(&script, &[expected]);
         assert_eq!(place.run("ls -A out; cat out/*"), "export.db\nold\n");
     }
 }

@@ -1,11 +1,10 @@
 //! `history` and the other commands that read old revisions, at the edges of a compaction.
 
-use super::server::Server;
 use super::workplace::Workplace;
 
 /// Returns the revisions that `history` lists; a deletion is negative.
-fn versions(server: &Server, key: &str) -> Vec<i64> {
-    let output = server.quoinctl(&format!("history {key}"));
+fn versions(place: &Workplace, key: &str) -> Vec<i64> {
+    let output = place.attempt(&format!("quoinctl history {key}"));
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(
         output.status.success() || errors.contains("never written"),
@@ -26,8 +25,8 @@ fn versions(server: &Server, key: &str) -> Vec<i64> {
 
 #[test]
 fn the_history_begins_at_the_compacted_revision() {
-    let server = Server::start();
-    assert!(versions(&server, "a").is_empty());
+    let place = Workplace::with_server("");
+    assert!(versions(&place, "a").is_empty());
     for (lines, expected) in [
         ("compaction 1", &[][..]),
         ("put a 1", &[2]),
@@ -40,16 +39,14 @@ fn the_history_begins_at_the_compacted_revision() {
         ("put a 4; del a --prefix; compaction 9", &[-9]),
         ("put a 5", &[-9, 10]),
     ] {
-        for line in lines.split(';') {
-            assert!(server.quoinctl(line).status.success(), "{line}");
-        }
-        assert_eq!(versions(&server, "a"), expected, "after {lines}");
+        place.ctl(lines);
+        assert_eq!(versions(&place, "a"), expected, "after {lines}");
     }
-    assert_eq!(versions(&server, "a --limit 1"), [10]);
-    assert_eq!(versions(&server, "b"), [7]);
-    assert!(versions(&server, "never").is_empty());
+    assert_eq!(versions(&place, "a --limit 1"), [10]);
+    assert_eq!(versions(&place, "b"), [7]);
+    assert!(versions(&place, "never").is_empty());
     for line in ["history a", "history never -w json"] {
-        let said = String::from_utf8(server.quoinctl(line).stderr).expect("text");
+        let said = place.run(&format!("quoinctl {line} 2>&1 >/dev/null || true"));
         assert!(said.contains("before revision 9 is compacted"), "{said}");
     }
 }
@@ -57,19 +54,12 @@ fn the_history_begins_at_the_compacted_revision() {
 /// Here the compacted revision is the newest one, and no change has it.
 #[test]
 fn a_restored_store_can_be_read_from_its_first_revision() {
-    let mut server = Server::start();
-    server.quoinctl("put a 1");
-    server.quoinctl("snapshot save backup.db");
-    server.kill();
-    let mut place = Workplace::new();
-    let (dir, address) = (server.dir.path().display(), &server.address);
-    place.exports = format!("export QUOINCTL_ENDPOINTS={address}");
-    place.run(&format!(
-        "cd {dir}; rm -r data
-         quoinctl snapshot restore backup.db --data-dir data --bump-revision 98 --mark-compacted"
-    ));
-    server.restart();
-    assert_eq!(versions(&server, "a"), [2]);
+    let mut place = Workplace::with_server("");
+    place.ctl("put a 1; snapshot save backup.db");
+    place.kill(0);
+    place.ctl("snapshot restore backup.db --data-dir data --bump-revision 98 --mark-compacted");
+    place.serve_quoin("--data-dir data");
+    assert_eq!(versions(&place, "a"), [2]);
     assert_eq!(place.run("quoinctl get a --rev 100"), "a\n1\n");
     assert!(place.run("quoinctl export").ends_with("{\"keys\":1}\n"));
     for command in [
@@ -78,7 +68,6 @@ fn a_restored_store_can_be_read_from_its_first_revision() {
         "compaction 100",
         "endpoint hashkv --rev 99",
     ] {
-        let said = place.refusal(&format!("quoinctl {command}"));
-        assert!(said.contains("has been compacted"), "{command}: {said}");
+        place.refusal(&format!("quoinctl {command}"), &["has been compacted"]);
     }
 }

@@ -1,9 +1,8 @@
 //! Files, standard input and lists, as people, formatters and the shells of Windows write them.
 
-use super::ports::free_address;
-use super::server::Server;
-use super::workplace::Workplace;
-use quoin_client::{BlockingClient, ClientOptions};
+use quoin_testkit::free_address;
+
+use super::workplace::{Workplace, client_of};
 
 /// Filters that change the form of a text, but not what it says.
 const FORMS: [&str; 7] = [
@@ -25,15 +24,9 @@ const EXPORT_FORMS: [&str; 5] = [
     r#"printf '\xef\xbb\xbf{"keys":0}\n\xef\xbb\xbf'; cat"#,
 ];
 
-fn start() -> (Server, Workplace) {
-    let (server, mut place) = (Server::start(), Workplace::new());
-    place.exports = format!("export QUOINCTL_ENDPOINTS={}", server.address);
-    (server, place)
-}
-
 #[test]
 fn an_export_is_imported_in_every_form() {
-    let (_server, place) = start();
+    let place = Workplace::with_server("");
     let export = place.run(
         "{ quoinctl put a 'Ċ😊'; quoinctl put $'\\xff' $'1\\r\\n'; } >&2; quoinctl export | tee saved",
     );
@@ -53,8 +46,7 @@ fn an_export_is_imported_in_every_form() {
         ("echo '[]'", "an object such as"),
         (r#"echo '{"key":"a","value":1}'"#, "as strings"),
     ] {
-        let said = place.refusal(&format!("({input}) | quoinctl import -"));
-        assert!(said.contains(expected), "{input}: {said}");
+        place.refusal(&format!("({input}) | quoinctl import -"), &[expected]);
     }
     for argument in ["-", "backup.jsonl"] {
         let said = place.run(&format!("quoinctl export {argument} 2>&1"));
@@ -64,7 +56,7 @@ fn an_export_is_imported_in_every_form() {
 
 #[test]
 fn commands_are_read_in_every_form() {
-    let (_server, place) = start();
+    let place = Workplace::with_server("");
     place.run("quoinctl put start 'Ċ'");
     for form in FORMS {
         for (text, command, expected) in [
@@ -86,7 +78,7 @@ fn commands_are_read_in_every_form() {
         let said = place.run(&format!(
             "rm -f ended
              (echo 'watch start --rev 0x1 -- false' | ({form}); until [ -e ended ]; do sleep 0.02; done) |
-             (timeout 60 quoinctl watch -i || touch ended)"
+             (quoinctl watch -i || touch ended)"
         ));
         assert_eq!(said, "PUT\nstart\nĊ\n", "{form}");
     }
@@ -94,24 +86,19 @@ fn commands_are_read_in_every_form() {
 
 #[test]
 fn the_client_library_uses_every_endpoint_of_a_list() {
-    let server = Server::start();
-    let (_, port) = server.address.rsplit_once(':').expect("a port");
+    let place = Workplace::with_server("");
+    let port = place.address.port();
     let list = format!("{}, :{port}\n", free_address());
     for endpoints in [vec![&*list], list.split(',').collect()] {
-        let client = BlockingClient::new(endpoints, ClientOptions::default());
+        let client = client_of(endpoints);
         client.ping().expect("the second endpoint answers");
     }
 }
 
 #[test]
 fn a_number_that_may_be_decimal_or_octal_gets_a_warning() {
-    let (server, place) = (Server::start(), Workplace::new());
-    let get = |limit| {
-        place.run(&format!(
-            "quoinctl --endpoints {} get a --limit {limit} 2>&1",
-            server.address
-        ))
-    };
+    let place = Workplace::with_server("");
+    let get = |limit| place.ctl(&format!("get a --limit {limit}"));
     assert!(get("010").contains("010 is read as 8"));
     assert_eq!(get("007"), "");
 }

@@ -2,26 +2,25 @@
 
 mod refusals;
 
-use super::server::{QUOINCTL, Server};
-use std::process::{Command, Stdio};
+use super::workplace::Workplace;
+use quoin_testkit::wait_for;
 
 /// `top` reports the calls that arrive while it runs.
 #[test]
 fn the_busiest_prefixes_are_reported() {
-    let server = Server::start();
-    let mut top = Command::new(QUOINCTL)
-        .args(["top", "own/", "--interval", "1", "--reports", "1"])
-        .env("ETCDCTL_ENDPOINTS", &server.address)
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("the program starts");
-    while top.try_wait().expect("it is a child").is_none() {
-        server.quoinctl("put own/a/1 value");
-        server.quoinctl("get own/b/1");
-        server.quoinctl("get other/1");
-    }
-    let report = top.wait_with_output().expect("it has ended");
-    let report = String::from_utf8_lossy(&report.stdout);
+    let mut place = Workplace::with_server("");
+    let client = place.client();
+    let top = place.start("quoinctl top own/ --interval 1 --reports 120 >&2");
+    // The first report that has both prefixes is examined.
+    let report = wait_for("a report", || {
+        client.put("own/a/1", "value").expect("a write");
+        for key in ["own/b/1", "other/1"] {
+            client.get(key).expect("a read");
+        }
+        let log = place.processes[top].log();
+        let has_both = |report: &&str| report.contains(" own/a/") && report.contains(" own/b/");
+        log.split("reads/s").find(has_both).map(str::to_owned)
+    });
     let row = |prefix: &str| -> Vec<&str> {
         let mut lines = report.lines();
         let row = lines.find(|line| line.ends_with(prefix));
@@ -42,7 +41,7 @@ fn the_busiest_prefixes_are_reported() {
 /// A range longer than a page is printed whole, in its order.
 #[test]
 fn get_prints_more_pairs_than_a_page_has() {
-    let server = Server::start();
+    let place = Workplace::with_server("");
     let key = |number: usize| format!("page/{number:04}");
     let pair = |number: usize| {
         let value = "v".repeat(number % 3000);
@@ -50,12 +49,10 @@ fn get_prints_more_pairs_than_a_page_has() {
     };
     let pairs: String = (0..2500).map(pair).collect();
     let export = pairs + "{\"keys\":2500}\n";
-    let imported = server.run(QUOINCTL, "import", &export);
+    let imported = place.feed("quoinctl import", &export);
     assert!(imported.status.success(), "{imported:?}");
     for flags in ["--keys-only", "--keys-only --order=ascend"] {
-        let line = format!("get --prefix page/ {flags}");
-        let output = server.quoinctl(&line);
-        let text = String::from_utf8_lossy(&output.stdout);
+        let text = place.ctl(&format!("get --prefix page/ {flags}"));
         let keys: Vec<&str> = text.lines().filter(|line| !line.is_empty()).collect();
         assert_eq!(keys, (0..2500).map(key).collect::<Vec<_>>());
     }
@@ -65,7 +62,7 @@ fn get_prints_more_pairs_than_a_page_has() {
 /// has to notice them.
 #[test]
 fn an_import_fails_if_its_export_has_failed() {
-    let server = Server::start();
+    let place = Workplace::with_server("");
     let pair = "{\"key\":\"a\",\"value\":\"b\"}\n";
     let end = |keys| format!("{{\"keys\":{keys}}}\n");
     for (export, expected) in [
@@ -79,7 +76,7 @@ fn an_import_fails_if_its_export_has_failed() {
         ([pair, &end(1), pair, pair, &end(2)].concat(), ""),
         (end(0), ""),
     ] {
-        let imported = server.run(QUOINCTL, "import", &export);
+        let imported = place.feed("quoinctl import", &export);
         let errors = String::from_utf8_lossy(&imported.stderr);
         assert_eq!(imported.status.success(), expected.is_empty(), "{export}");
         assert!(errors.contains(expected), "{export}: {errors}");

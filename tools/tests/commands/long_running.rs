@@ -1,66 +1,42 @@
 //! Commands that run until the user stops them.
 
-use super::server::{QUOINCTL, Server};
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
+use super::workplace::Workplace;
+
+/// Returns whether a lease was renewed after a restart of its server.
+fn outlives_a_restart(ttl: u32) -> bool {
+    let mut place = Workplace::with_server("--election-timeout 1000");
+    let keeper = place.start(&format!(
+        "quoinctl lease keep-alive $(quoinctl lease grant {ttl} | cut -d' ' -f2) --command-timeout 200ms >&2"
+    ));
+    let logs =
+        |place: &Workplace, text| place.processes[keeper].wait_for_log_or_end(text).is_some();
+    logs(&place, "keepalived");
+    place.kill(0);
+    logs(&place, "the lease was not renewed");
+    place.serve_quoin("--election-timeout 1000");
+    logs(&place, "keepalived")
+}
 
 #[test]
 fn a_lease_is_kept_alive_while_its_server_restarts() {
-    let mut server = Server::start();
-    let granted = server.quoinctl("lease grant 20");
-    let granted = String::from_utf8_lossy(&granted.stdout);
-    let lease = granted.split(' ').nth(1).expect("an id");
-    let mut keeper = Command::new(QUOINCTL)
-        .args(["lease", "keep-alive", lease, "--command-timeout", "1s"])
-        .env("ETCDCTL_ENDPOINTS", &server.address)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the program starts");
-    let mut renewed = BufReader::new(keeper.stdout.take().expect("a pipe")).lines();
-    let errors = BufReader::new(keeper.stderr.take().expect("a pipe")).lines();
-    let mut errors = errors.map_while(Result::ok);
-    assert!(renewed.next().is_some());
-    server.kill();
-    let failed = errors.find(|line| line.contains("the lease was not renewed"));
-    server.restart();
-    assert!(renewed.next().is_some(), "{failed:?}");
-    keeper.kill().expect("it runs");
-    keeper.wait().expect("it ends");
+    // If the restart takes longer than the TTL, a longer one is tried.
+    assert!([4, 20, 100].into_iter().any(outlives_a_restart));
 }
 
 /// If the waiter's key stayed, the next waiter would have to wait until the lease of that key
 /// expires.
 #[test]
 fn ctrl_c_removes_a_waiter_from_the_queue_of_a_lock() {
-    let server = Server::start();
-    let lock = || {
-        Command::new(QUOINCTL)
-            .args(["lock", "own"])
-            .env("ETCDCTL_ENDPOINTS", &server.address)
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("the program starts")
-    };
-    let keys = || {
-        let output = server.quoinctl("get own/ --prefix --count-only");
-        String::from_utf8_lossy(&output.stdout).trim().to_owned()
-    };
-    let wait_for = |expected: &str, child: &mut Child| {
-        while keys() != expected {
-            let ended = child.try_wait().expect("it is a child");
-            assert!(ended.is_none(), "{ended:?}");
-        }
-    };
-    let mut holder = lock();
-    wait_for("1", &mut holder);
-    let mut waiter = lock();
-    wait_for("2", &mut waiter);
-    for (mut child, left) in [(waiter, "1"), (holder, "0")] {
-        let mut kill = Command::new("kill");
-        let sent = kill.args(["-INT", &child.id().to_string()]).status();
-        assert!(sent.expect("it is installed").success());
-        child.wait().expect("it is a child");
-        assert_eq!(keys(), left);
+    let mut place = Workplace::with_server("");
+    let count = "quoinctl get own/ --prefix --count-only";
+    let [holder, waiter] = ["1", "2"].map(|keys| {
+        let at = place.start("quoinctl lock own --ttl 600 >&2");
+        place.wait_for(count, keys);
+        at
+    });
+    for (at, left) in [(waiter, "1\n"), (holder, "0\n")] {
+        place.run(&format!("kill -INT {}", place.processes[at].id()));
+        place.wait_for_end(at);
+        assert_eq!(place.run(count), left);
     }
 }

@@ -17,7 +17,6 @@ mod members;
 mod migrate;
 mod other_servers;
 mod recovery;
-mod server;
 mod shell;
 mod store;
 mod terminal;
@@ -25,5 +24,3 @@ mod tls;
 mod undo;
 mod users;
 mod workplace;
-
-use quoin_testkit::{dns, server::ports, skip};

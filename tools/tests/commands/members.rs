@@ -1,12 +1,13 @@
 //! The manual's restore of a cluster, the names of members, `member replace` and `recover`.
 
-use super::ports::free_address;
 use super::workplace::{Workplace, sh_blocks};
 use quoin_client::Security;
+use quoin_testkit::server::READY;
+use quoin_testkit::{PATIENCE, free_address, wait_until};
 use quoin_transport::grpc::{CallError, Channel};
 use serde_json::Value;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Returns the id of a member, as soon as it has published its name.
 pub fn id_of(place: &Workplace, name: &str) -> String {
@@ -40,20 +41,22 @@ fn the_manual_restores_a_cluster() {
              --listen-peer-urls http://{host}:{peers} --listen-client-urls http://{host}:{clients}"
         ));
     }
-    place.wait_for_logs("ready to serve client requests", 1);
-    let read = place.run(&format!("quoinctl --endpoints 127.0.0.3:{clients} get key"));
+    place.wait_for_logs(READY, 1);
+    let read = place.wait_for(
+        &format!("quoinctl --endpoints 127.0.0.3:{clients} get key"),
+        "",
+    );
     assert_eq!(read, "key\nsaved\n");
 }
 
 /// Starts the member `one`, which commands then use. Returns the command that has started it.
 fn alone(flags: &str) -> (Workplace, String) {
-    let (mut place, peers, clients) = (Workplace::new(), free_address(), free_address());
+    let (mut place, peers) = (Workplace::with_endpoint(), free_address());
     let command = format!(
-        "quoin --name one --listen-client-urls http://{clients} --listen-peer-urls http://{peers} \
+        "quoin --name one --listen-client-urls http://$a --listen-peer-urls http://{peers} \
          --initial-advertise-peer-urls http://{peers} {flags}"
     );
     place.serve(&command);
-    place.exports = format!("export QUOINCTL_ENDPOINTS={clients}");
     (place, command)
 }
 
@@ -74,9 +77,10 @@ fn join(place: &mut Workplace, printed: &str, peers: SocketAddr) -> SocketAddr {
 /// Adds a voter and starts it; returns its addresses for peers and clients.
 fn grow(place: &mut Workplace, name: &str) -> (SocketAddr, SocketAddr) {
     let peers = free_address();
-    let printed = place.run(&format!(
-        "quoinctl member add {name} --peer-urls http://{peers}"
-    ));
+    let printed = place.wait_for(
+        &format!("quoinctl member add {name} --peer-urls http://{peers}"),
+        "added",
+    );
     let clients = join(place, &printed, peers);
     id_of(place, name);
     (peers, clients)
@@ -85,11 +89,13 @@ fn grow(place: &mut Workplace, name: &str) -> (SocketAddr, SocketAddr) {
 #[test]
 fn a_member_that_answers_is_replaced_only_by_force() {
     let (mut place, _) = alone("");
-    let said = place.refusal("quoinctl member replace one --force");
-    assert!(said.contains("no voter but 'one'"), "{said}");
+    place.refusal(
+        "quoinctl member replace one --force",
+        &["no voter but 'one'"],
+    );
     let (taken, _) = grow(&mut place, "two");
     grow(&mut place, "three");
-    let before = place.run("quoinctl member list");
+    let before = place.wait_for("quoinctl member list", "");
     for (arguments, expected) in [
         ("one", "still answers"),
         ("three", "add --force"),
@@ -104,10 +110,9 @@ fn a_member_that_answers_is_replaced_only_by_force() {
             "has the same peer URL",
         ),
     ] {
-        let said = place.refusal(&format!("quoinctl member replace {arguments}"));
-        assert!(said.contains(expected), "{arguments}: {said}");
+        place.wait_for_refusal(&format!("quoinctl member replace {arguments}"), expected);
     }
-    assert_eq!(place.run("quoinctl member list"), before);
+    assert_eq!(place.wait_for("quoinctl member list", ""), before);
     // This member is the leader, and the only endpoint.
     let (id, peers) = (id_of(&place, "one"), free_address());
     let printed = place.run(&format!(
@@ -127,11 +132,10 @@ fn a_replacement_that_fails_halfway_says_how_to_complete_it() {
         "quoinctl member add two --learner --peer-urls http://{peers}"
     ));
     let id = added.split_whitespace().nth(1).expect("an id");
-    let said = place.refusal(&format!("quoinctl member replace {id}"));
-    assert!(said.contains("--name"), "{said}");
+    place.refusal(&format!("quoinctl member replace {id}"), &["--name"]);
     place.kill(0);
     let strict = place.serve(&format!("{command} --max-learners 0"));
-    let said = place.refusal(&format!("quoinctl member replace {id} --name two"));
+    let said = place.refusal(&format!("quoinctl member replace {id} --name two"), &[]);
     assert!(said.contains("raise --max-learners"), "{said}");
     assert_eq!(place.run("quoinctl member list").lines().count(), 1);
     place.kill(strict);
@@ -176,7 +180,7 @@ fn a_member_that_has_not_started_has_no_hash_and_no_name() {
 #[test]
 fn recover_gives_no_advice_without_survivors_of_one_cluster() {
     let [(one, _), (other, _)] = [alone(""), alone("")];
-    let (_, stranger) = other.exports.split_once('=').expect("an address");
+    let stranger = other.address;
     for (endpoints, verdict) in [
         (
             format!("$QUOINCTL_ENDPOINTS,{stranger}"),
@@ -194,16 +198,12 @@ fn recover_gives_no_advice_without_survivors_of_one_cluster() {
 
 /// Writes to a member until it closes gRPC connections: it sends clients away only while some write.
 fn write_until_sent_away(place: &Workplace, clients: SocketAddr) {
-    let (since, patience) = (Instant::now(), Duration::from_secs(30));
     let connector = (&Security::default()).into();
-    loop {
-        place.refusal("quoinctl put key value --command-timeout 300ms");
-        let opened = Channel::open(&clients.to_string(), &connector, Instant::now() + patience);
-        if matches!(opened, Err(CallError::NotHttp2(_))) {
-            return;
-        }
-        assert!(since.elapsed() < patience, "the member still accepts gRPC");
-    }
+    wait_until("the member closes gRPC connections", || {
+        place.refusal("quoinctl put key value --command-timeout 300ms", &[]);
+        let opened = Channel::open(&clients.to_string(), &connector, Instant::now() + PATIENCE);
+        matches!(opened, Err(CallError::NotHttp2(_)))
+    });
 }
 
 /// Paused members keep their connections open, so the third believes that it is cut off from them.
@@ -216,23 +216,25 @@ fn a_member_that_is_cut_off_still_answers_the_operator() {
     let lead = format!("quoinctl move-leader {}", id_of(&place, "three"));
     place.wait_for(&lead, "transferred");
     place.exports = format!("export QUOINCTL_ENDPOINTS={clients} QUOINCTL_DIAL_TIMEOUT=1s");
-    place.run("quoinctl put key value");
-    place.run(&format!(
-        "kill -STOP {} {}",
-        place.servers[0].id(),
-        place.servers[1].id()
-    ));
+    place.wait_for("quoinctl put key value", "OK");
+    (0..2).for_each(|at| place.processes[at].freeze());
     for (command, expected) in [
         ("endpoint status", "no leader"),
         ("member list --consistency s", "started, two"),
         ("snapshot save backup", "saved"),
     ] {
-        write_until_sent_away(&place, clients);
-        let said = place.run(&format!("timeout 30 quoinctl {command}"));
-        assert!(said.contains(expected), "{command}: {said}");
+        // The dial timeout has to pass at the paused members, and may also pass at the third.
+        wait_until(command, || {
+            write_until_sent_away(&place, clients);
+            let output = place.attempt(&format!("quoinctl {command}"));
+            output.status.success() && String::from_utf8_lossy(&output.stdout).contains(expected)
+        });
     }
     write_until_sent_away(&place, clients);
-    let report = place.run("quoinctl recover -w json --command-timeout 10s");
+    let report = place.wait_for(
+        "quoinctl recover -w json --command-timeout 10s",
+        "majority-lost",
+    );
     let report: Value = serde_json::from_str(&report).expect("JSON");
     assert_eq!(report["verdict"], "majority-lost", "{report}");
     assert_eq!(report["chosen"], report["survivors"][0]["ID"]);
@@ -256,8 +258,10 @@ fn every_command_takes_the_name_of_a_member() {
     ] {
         place.wait_for(&format!("quoinctl {command}"), &second);
     }
-    let said = place.refusal("quoinctl member remove nobody");
-    assert!(said.contains("no member has the id or name"), "{said}");
+    place.refusal(
+        "quoinctl member remove nobody",
+        &["no member has the id or name"],
+    );
 
     grow(&mut place, &first);
     // An id keeps its meaning, although another member has it as its name.

@@ -2,15 +2,12 @@
 
 mod printed;
 
-use super::ports::free_address;
-use super::server::QUOINCTL;
 use super::terminal::Terminal;
-use super::workplace::{Workplace, etcd_program, old_etcd, sh_blocks};
+use super::workplace::{Workplace, sh_blocks};
+use quoin_testkit::{Etcd, free_address, server::READY, wait_for};
 use serde_json::Value;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-
-const SERVES: &str = "ready to serve client requests";
+use std::path::PathBuf;
 
 /// A place in which scripts have etcd's programs, and the address of etcd's first member.
 struct Site {
@@ -21,29 +18,27 @@ struct Site {
 
 impl Site {
     fn new() -> Option<Site> {
-        let (etcd, _, _) = (
-            etcd_program("etcd")?,
-            etcd_program("etcdctl")?,
-            etcd_program("etcdutl")?,
-        );
-        let (mut place, address) = (Workplace::new(), free_address());
-        place.exports = format!(
-            "export PATH=$PATH:{} ETCDCTL_ENDPOINTS={address} ETCDCTL_DIAL_TIMEOUT=30s \
-             ETCDCTL_COMMAND_TIMEOUT=30s\netcdctl=$(dirname {1})/etcdctl; etcdutl=$(dirname {1})/etcdutl",
-            etcd.parent()?.display(),
-            etcd.display()
-        );
-        Some(Site {
-            place,
-            etcd,
-            address,
-        })
+        Etcd::find().map(Site::of)
     }
 
     fn with_old_etcd() -> Option<Site> {
-        let mut site = Site::new()?;
-        site.etcd = old_etcd()?;
-        Some(site)
+        Etcd::find_old().map(Site::of)
+    }
+
+    fn of(etcd: Etcd) -> Site {
+        let mut place = Workplace::new();
+        place.exports = format!(
+            "export PATH=$PATH:{2} ETCDCTL_ENDPOINTS=$a; etcdctl={0} etcdutl={1}",
+            etcd.etcdctl.display(),
+            etcd.etcdutl.display(),
+            etcd.etcdutl.with_file_name("").display()
+        );
+        let (address, etcd) = (place.address, etcd.server);
+        Site {
+            place,
+            etcd,
+            address,
+        }
     }
 
     /// Starts a single etcd on a data directory, which flags may follow; returns its number.
@@ -65,26 +60,17 @@ impl Site {
     /// Starts a move that reads the pipe `keys`, and prints to the file `out`; returns its number.
     fn start_move(&mut self, command: &str) -> usize {
         self.place.run("rm -f keys; mkfifo keys; : >out");
-        self.place.start(&format!("{command} <>keys >>out"));
-        self.place.servers.len() - 1
+        self.place.start(&format!("{command} <>keys >>out"))
     }
 
     /// Waits until the move has printed a text this often.
     #[track_caller]
     fn wait_for_move(&self, text: &str, times: usize) {
-        let script = format!("cat out; test $(grep -c '{text}' out) = {times}");
-        self.place.wait_for(&script, text);
-    }
-
-    #[track_caller]
-    fn exit_code(&mut self, at: usize) -> Option<i32> {
-        self.place.wait_for_end(at);
-        self.place.servers[at].wait().expect("it has ended").code()
-    }
-
-    fn signal(&self, at: usize, name: &str) {
-        let id = self.place.servers[at].id();
-        self.place.run(&format!("kill -{name} {id}"));
+        wait_for(text, || {
+            let out = std::fs::read_to_string(self.place.dir.path().join("out")).expect("a file");
+            let count = out.lines().filter(|line| line.contains(text)).count();
+            (count == times).then_some(()).ok_or(out)
+        });
     }
 
     fn has(&self, path: &str) -> bool {
@@ -143,12 +129,12 @@ fn the_manual_leads_to_quoin_in_three_ways_and_back() {
 
     let killed = site.start_move(migrate);
     site.wait_for_move("stop etcd now", 1);
-    assert!(site.place.refusal(abort).contains("still runs"));
+    site.place.refusal(abort, &["still runs"]);
     site.place.kill(killed);
-    assert!(site.place.refusal("$etcdctl put a 1").contains("corrupt"));
-    assert!(site.place.refusal(migrate).contains("--abort"));
-    let said = site.place.refusal(&format!("timeout 60 {quoin}"));
-    assert!(said.contains("unfinished 'quoinctl migrate'"), "{said}");
+    site.place.refusal("$etcdctl put a 1", &["corrupt"]);
+    site.place.refusal(migrate, &["--abort"]);
+    site.place
+        .refusal(quoin, &["unfinished 'quoinctl migrate'"]);
     assert!(site.place.run(abort).contains("accepts writes again"));
     site.place.run("$etcdctl put a 1");
 
@@ -156,12 +142,12 @@ fn the_manual_leads_to_quoin_in_three_ways_and_back() {
     let moving = site.start_move(migrate);
     site.wait_for_move("stop etcd now", 1);
     site.place.kill(etcd);
-    assert_eq!(site.exit_code(moving), Some(0));
+    assert_eq!(site.place.wait_for_end(moving), Some(0));
     assert_eq!(site.place.run("grep -c 'to go back' out"), "6\n");
     let server = site.place.serve(quoin);
     assert_eq!(site.contents(), contents);
-    assert!(site.place.refusal(abort).contains("is a complete store"));
-    assert!(site.place.refusal(check).contains("is a quoin server"));
+    site.place.refusal(abort, &["is a complete store"]);
+    site.place.refusal(check, &["is a quoin server"]);
 
     site.place.run("$etcdctl put b 2");
     let contents = site.contents();
@@ -171,8 +157,7 @@ fn the_manual_leads_to_quoin_in_three_ways_and_back() {
     let etcd = site.start_etcd("etcd");
     assert_eq!(site.contents(), contents);
     site.place.run("$etcdctl snapshot save etcd.db");
-    site.signal(etcd, "TERM");
-    site.place.wait_for_end(etcd);
+    site.place.processes[etcd].terminate();
 
     site.place.run(restore);
     for command in [swap, quoin] {
@@ -186,20 +171,12 @@ fn the_manual_leads_to_quoin_in_three_ways_and_back() {
 fn a_move_that_ends_early_leaves_etcd_serving() {
     let Some(mut site) = Site::new() else { return };
     site.start_etcd("etcd");
-    let (address, dir) = (site.address.to_string(), site.place.dir.path().to_owned());
+    let address = site.address;
     let is_serving = |site: &Site| {
         site.place.run("$etcdctl put a 1");
         assert!(!site.has("new"), "the copy is removed");
     };
-    let new = dir.join("new").display().to_string();
-    let arguments = [
-        "migrate",
-        "--data-dir",
-        &new,
-        "--command-timeout=30s",
-        "--dial-timeout=30s",
-    ];
-    let mut terminal = Terminal::start(Path::new(QUOINCTL), &arguments, (&address, &dir));
+    let mut terminal = Terminal::start(&site.place, "exec quoinctl migrate --data-dir new");
     terminal.wait_for("conversion [##############################] 100%");
     terminal.wait_for("stop etcd now");
     terminal.type_in("\x03");
@@ -213,20 +190,20 @@ fn a_move_that_ends_early_leaves_etcd_serving() {
     ] {
         let moving = site.start_move("quoinctl migrate --data-dir new");
         site.wait_for_move("stop etcd now", 1);
-        let said = site.place.refusal("quoinctl migrate --data-dir second");
-        assert!(said.contains("another move"), "{said}");
+        site.place
+            .refusal("quoinctl migrate --data-dir second", &["another move"]);
         site.place.run(meddling);
-        assert_eq!(site.exit_code(moving), Some(1));
+        assert_eq!(site.place.wait_for_end(moving), Some(1));
         site.place.wait_for_log(moving, reason, 1);
         is_serving(&site);
     }
-    let said = site
-        .place
-        .refusal("quoinctl migrate --data-dir new --confirm");
-    assert!(said.contains("standard input has ended"), "{said}");
+    site.place.refusal(
+        "quoinctl migrate --data-dir new --confirm",
+        &["standard input has ended"],
+    );
     is_serving(&site);
-    let said = site.place.refusal("quoinctl migrate --data-dir etcd");
-    assert!(said.contains("is not empty"), "{said}");
+    site.place
+        .refusal("quoinctl migrate --data-dir etcd", &["is not empty"]);
 
     // An alarm for real damage is not that of a move.
     site.place.run(&format!(
@@ -237,8 +214,8 @@ fn a_move_that_ends_early_leaves_etcd_serving() {
             .run("quoinctl migrate --abort")
             .contains("no move")
     );
-    let said = site.place.refusal("quoinctl migrate --dry-run");
-    assert!(said.contains("repair etcd first"), "{said}");
+    site.place
+        .refusal("quoinctl migrate --dry-run", &["repair etcd first"]);
 }
 
 /// Moves a single etcd, whose users and keys change after its snapshot.
@@ -263,7 +240,7 @@ fn move_with_late_changes(mut site: Site, etcd: usize) {
     site.place.run("echo >keys");
     site.wait_for_move("stop etcd now", 1);
     site.place.kill(etcd);
-    assert_eq!(site.exit_code(moving), Some(0));
+    assert_eq!(site.place.wait_for_end(moving), Some(0));
     let at = site.address;
     site.place.serve(&format!(
         "quoin --data-dir new --listen-client-urls http://{at}"
@@ -293,8 +270,7 @@ fn an_old_etcd_is_moved_too() {
 fn compare(site: &mut Site) {
     let moving = site.start_move("quoinctl migrate --data-dir new --confirm");
     site.wait_for_move("the hashes are equal", 1);
-    site.signal(moving, "TERM");
-    assert_eq!(site.exit_code(moving), Some(5));
+    assert_eq!(site.place.processes[moving].terminate().code(), Some(5));
 }
 
 #[test]
@@ -319,8 +295,8 @@ fn a_hash_from_etcds_cache_is_not_taken_for_a_difference() {
         "for value in 1 2; do $etcdctl put a $value; done
          for revision in 0 3; do $etcdctl compaction $revision --physical; done",
     );
-    let said = site.place.refusal("quoinctl migrate --data-dir new");
-    assert!(said.contains("Write any key"), "{said}");
+    site.place
+        .refusal("quoinctl migrate --data-dir new", &["Write any key"]);
     site.place.run("$etcdctl put b 1");
     compare(&mut site);
 }
@@ -376,7 +352,7 @@ fn start_protected_cluster(site: &mut Site) {
             site.etcd.display()
         ));
     }
-    site.place.wait_for_logs(SERVES, 1);
+    site.place.wait_for_logs(READY, 1);
     site.place.exports += &format!(
         "\nexport ETCDCTL_ENDPOINTS=https://{} ETCDCTL_CACERT=pki/ca.crt ETCDCTL_CERT=pki/client.crt \
          ETCDCTL_KEY=pki/client.key",
@@ -394,10 +370,10 @@ fn start_protected_cluster(site: &mut Site) {
 fn clients_of_a_protected_cluster_keep_their_watch_and_lock() {
     let Some(mut site) = Site::new() else { return };
     start_protected_cluster(&mut site);
-    let said = site
-        .place
-        .refusal("quoinctl migrate --dry-run --user app:other");
-    assert!(said.contains("permission denied"), "{said}");
+    site.place.refusal(
+        "quoinctl migrate --dry-run --user app:other",
+        &["permission denied"],
+    );
     let page = include_str!("../../../docs/operating/kubernetes.md");
     let block = site.here(sh_blocks(page)[1]);
     let (variable, migrate) = block.split_once('\n').expect("two commands");
@@ -405,12 +381,12 @@ fn clients_of_a_protected_cluster_keep_their_watch_and_lock() {
 
     site.place
         .start("$etcdctl watch load/ --prefix --rev 1 >watched");
-    site.place.start("$etcdctl lock job --ttl 600 >held");
-    let holder = site.place.servers.len() - 1;
-    site.place.start(
-        "bash -c 'n=0; while ETCDCTL_USER=app:other $0 put load/$((++n)) v; do echo load/$n >>acked; done' $etcdctl >/dev/null",
+    let holder = site.place.start("$etcdctl lock job --ttl 600 >held");
+
+    // The pause of the writer only saves processor time.
+    let writer = site.place.start("bash -c 'n=0; while ETCDCTL_USER=app:other $0 put load/$((++n)) v; do echo load/$n >>acked; sleep 0.05; done' $etcdctl >/dev/null",
     );
-    let writer = holder + 1;
+
     let lock = site.place.wait_for("cat held", "job/");
     site.place.wait_for("cat watched", "load/2");
     let moving = site.start_move(migrate);
@@ -419,12 +395,13 @@ fn clients_of_a_protected_cluster_keep_their_watch_and_lock() {
     site.place.wait_for_log(writer, "corrupt cluster", 1);
     let contents = site.contents();
 
-    // One member without a majority is enough to keep the move waiting.
+    // One member without a majority is enough to keep the move waiting. The pause only gives a
+    // faulty move the time to end.
     site.place.kill(0);
     site.place.kill(1);
     site.place.run("sleep 0.3; test ! -e quoin/member/identity");
     site.place.kill(2);
-    assert_eq!(site.exit_code(moving), Some(0));
+    assert_eq!(site.place.wait_for_end(moving), Some(0));
     printed::start_cluster(&mut site);
     assert_eq!(site.contents(), contents);
     assert!(contents.contains("TTL(600s)"), "{contents}");
@@ -432,8 +409,8 @@ fn clients_of_a_protected_cluster_keep_their_watch_and_lock() {
     let acknowledged = site
         .place
         .run("quoinctl put load/last v --user app:other >/dev/null; cat acked");
-    let said = site.place.refusal("quoinctl get job --user app:other");
-    assert!(said.contains("permission denied"), "{said}");
+    site.place
+        .refusal("quoinctl get job --user app:other", &["permission denied"]);
     site.place.wait_for("cat watched", "load/last");
     assert_eq!(
         site.place.run("grep load/ watched"),
@@ -442,7 +419,6 @@ fn clients_of_a_protected_cluster_keep_their_watch_and_lock() {
     let holders = "quoinctl get job/ --prefix --keys-only";
     assert_eq!(site.place.run(holders).trim(), lock.trim());
     // The holder releases its lock in quoin.
-    site.signal(holder, "TERM");
-    assert_eq!(site.exit_code(holder), Some(0));
+    site.place.stop(holder);
     assert_eq!(site.place.run(holders), "");
 }

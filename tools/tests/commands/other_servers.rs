@@ -1,30 +1,28 @@
 //! Commands at endpoints where something else than a working quoin listens.
 
-use super::ports::free_address;
-use super::workplace::{Workplace, etcd_program};
+use super::clusters::cluster_in;
+use super::workplace::{Workplace, in_parallel};
+use quoin_testkit::free_address;
+use quoin_testkit::programs::program;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::thread;
 
-/// Runs commands, which must fail with a text, and must not advise to start the server.
-#[track_caller]
+/// Runs commands, which must fail with a text, and must not advise to start the server. A command is
+/// repeated if it fails otherwise, because a short timeout may pass too early.
 fn check_refusals(place: &Workplace, cases: &[(String, &str)]) {
-    let script = |(command, _): &(String, _)| format!("timeout 60 quoinctl {command}");
-    let scripts: Vec<String> = cases.iter().map(script).collect();
-    let mut wrong = Vec::new();
-    for ((command, expected), output) in cases.iter().zip(place.attempt_all(&scripts)) {
-        let said = String::from_utf8_lossy(&output.stderr);
-        let has_failed = !matches!(output.status.code(), Some(0 | 124));
-        if !has_failed || !said.contains(expected) || said.contains("start the server") {
-            wrong.push(format!("{command}: {}: {said}", output.status));
-        }
-    }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    in_parallel(cases, |(command, expected)| {
+        let said = place.wait_for_refusal(&format!("quoinctl {command}"), expected);
+        assert!(!said.contains("start the server"), "{command}: {said}");
+    });
 }
+
+/// Some commands report a fault only when their time has passed.
+const SHORT_TIMEOUTS: &str = "\nexport ETCDCTL_DIAL_TIMEOUT=2s ETCDCTL_COMMAND_TIMEOUT=2s";
 
 #[test]
 fn at_an_etcd_each_command_works_or_names_it() {
-    let Some(etcd) = etcd_program("etcd") else {
+    let Some(etcd) = program("etcd") else {
         return;
     };
     let mut place = Workplace::new();
@@ -35,7 +33,7 @@ fn at_an_etcd_each_command_works_or_names_it() {
          --advertise-client-urls http://{client} --cert-file pki/127.0.0.1.crt --key-file pki/127.0.0.1.key",
         etcd.display()
     ));
-    place.exports = format!("export QUOINCTL_ENDPOINTS={client} QUOINCTL_DIAL_TIMEOUT=20s");
+    place.exports = format!("export QUOINCTL_ENDPOINTS={client}");
     let working = [
         "member list",
         "endpoint status --cluster",
@@ -50,6 +48,7 @@ fn at_an_etcd_each_command_works_or_names_it() {
     for output in place.attempt_all(&working.map(|it| format!("quoinctl {it}"))) {
         assert!(output.status.success(), "{output:?}");
     }
+    place.exports += SHORT_TIMEOUTS;
     let native = "get a; put a b; del a; compaction 1; lease list; lease keep-alive 1; alarm list; watch a; \
                   lock a; elect a b; elect -l a; history a; export; du; ping; check perf; make-mirror :1";
     let native = native.split("; ");
@@ -97,7 +96,7 @@ fn a_wrong_port_or_scheme_is_named() {
         answer_with("SSH-2.0-Server 1.0 on Linux\r\n"),
         answer_with(""),
     );
-    place.exports = "export QUOINCTL_DIAL_TIMEOUT=20s".to_owned();
+
     let mut cases = Vec::new();
     for command in [
         "get a",
@@ -110,7 +109,7 @@ fn a_wrong_port_or_scheme_is_named() {
             (format!("https://{plain}"), "has no TLS"),
             (format!("{web}"), "is an HTTP server without"),
             (format!("{ssh}"), "another program"),
-            (format!("{silent} --dial-timeout 2s"), "does not answer"),
+            (format!("{silent}"), "does not answer"),
         ] {
             cases.push((format!("{command} --endpoints {endpoint}"), expected));
         }
@@ -121,27 +120,20 @@ fn a_wrong_port_or_scheme_is_named() {
         "is an HTTP server without",
     ));
     place.run(&format!("quoinctl put a b --endpoints {plain}"));
+    place.exports += SHORT_TIMEOUTS;
     check_refusals(&place, &cases);
-    let said = place.refusal(&format!(
-        "quoinctl member list --endpoints {}",
-        free_address()
-    ));
-    assert!(said.contains("start the server"), "{said}");
+    place.wait_for_refusal("quoinctl member list --endpoints $a", "start the server");
 }
 
 #[test]
 fn waiting_commands_end_when_the_majority_dies() {
     let mut place = Workplace::new();
-    let [a, b, peer_a, peer_b] = [(); 4].map(|()| free_address());
-    for (name, client, peer) in [("a", a, peer_a), ("b", b, peer_b)] {
-        place.start(&format!(
-            "quoin --name {name} --listen-client-urls http://{client} --advertise-client-urls http://{client} \
-             --listen-peer-urls http://{peer} --initial-advertise-peer-urls http://{peer} \
-             --initial-cluster a=http://{peer_a},b=http://{peer_b}"
-        ));
-    }
-    place.wait_for_logs("ready to serve client requests", 1);
-    place.exports = format!("export QUOINCTL_ENDPOINTS={a} QUOINCTL_DIAL_TIMEOUT=20s");
+    let mut cluster = cluster_in(&mut place, "data", 2).started();
+    let ([a, b], peer_a) = (
+        [0, 1].map(|at| cluster.addresses[at].clients),
+        cluster.addresses[0].peers,
+    );
+    place.exports += &format!("\nexport QUOINCTL_ENDPOINTS={a}");
     place.wait_for("quoinctl put key 1", "OK");
     let waiting = [
         "watch key --rev 1".to_owned(),
@@ -155,7 +147,8 @@ fn waiting_commands_end_when_the_majority_dies() {
     }
     place.start("quoinctl lock held --ttl 8");
     place.wait_for("quoinctl get held/ --prefix --count-only", "2");
-    place.kill(1);
+    cluster.kill(1);
+    place.exports += SHORT_TIMEOUTS;
 
     // The first of these begin before the member has noticed the loss.
     let commands = [
@@ -171,12 +164,11 @@ fn waiting_commands_end_when_the_majority_dies() {
         cases.push((format!("{command} --endpoints {peer_a}"), "is a peer port"));
     }
     check_refusals(&place, &cases);
-    for at in 2..place.servers.len() {
-        place.wait_for_end(at);
-        let code = place.servers[at].wait().expect("it has ended").code();
-        assert_eq!(code, Some(if at < 4 { 5 } else { 1 }), "command {at}");
+    for at in 0..place.processes.len() {
+        let code = place.wait_for_end(at);
+        assert_eq!(code, Some(if at < 2 { 5 } else { 1 }), "command {at}");
     }
-    for at in [2, 3] {
+    for at in [0, 1] {
         place.wait_for_log(at, "watch was canceled (etcdserver: no leader)", 1);
     }
 }

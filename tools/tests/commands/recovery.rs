@@ -1,7 +1,8 @@
 //! `recover` and other commands while members run that they cannot ask.
 
-use super::ports::free_address;
 use super::workplace::Workplace;
+use quoin_testkit::free_address;
+use quoin_testkit::server::READY;
 use serde_json::Value;
 use std::net::SocketAddr;
 
@@ -30,12 +31,12 @@ fn found<const N: usize>(schemes: [&str; N]) -> (Workplace, [(String, SocketAddr
         );
         (command, address)
     });
-    members.iter().for_each(|(command, _)| place.start(command));
-    place.wait_for_logs("ready to serve client requests", 1);
+    for (command, _) in &members {
+        place.start(command);
+    }
+    place.wait_for_logs(READY, 1);
     let first = members[0].1;
-    place.exports = format!(
-        "export QUOINCTL_ENDPOINTS=http://{first} QUOINCTL_DIAL_TIMEOUT=20s QUOINCTL_COMMAND_TIMEOUT=60s"
-    );
+    place.exports = format!("export QUOINCTL_ENDPOINTS=http://{first}");
     let health = format!("quoinctl endpoint health --cluster {CERTIFIED} | wc -l");
     place.wait_for(&health, &N.to_string());
     (place, members)
@@ -65,7 +66,7 @@ fn recover_waits_for_a_member_that_starts_and_names_those_that_are_gone() {
     assert!(summary.contains("Member 'a' ("), "{report}");
     assert_eq!(code, Some(0));
 
-    let said = place.run("quoinctl audit only/on --command-timeout 60s 2>&1");
+    let said = place.run("quoinctl audit only/on 2>&1");
     assert!(said.contains("may lack the newest changes"), "{said}");
 
     let formats = ["simple", "fields", "json", "table"];
@@ -85,7 +86,7 @@ fn recover_names_what_keeps_it_from_asking_a_member() {
     let (mut place, [(_, a), (_, b), ..]) = found(["http", "https", "http", "http"]);
     place.run("quoinctl certs 127.0.0.1 --dir other");
     // A member that serves settles the matter.
-    assert_eq!(recover(&place, "").1["verdict"], "serves");
+    place.wait_for("quoinctl recover -w json", r#""verdict":"serves""#);
     [2, 3].into_iter().for_each(|at| place.kill(at));
     let certified = format!("quoinctl recover {CERTIFIED}");
     place.wait_for(&certified, "only 2 of 4 voters");
@@ -127,11 +128,18 @@ fn recover_names_what_keeps_it_from_asking_a_member() {
 #[test]
 fn a_member_that_cannot_be_asked_is_not_replaced_as_if_it_were_gone() {
     let (place, _) = found(["http", "https", "http"]);
-    let said = place.refusal("quoinctl member replace b --cacert pki/ca.crt");
-    assert!(said.contains("asks for a client certificate"), "{said}");
-    place.run(&format!("kill -STOP {}", place.servers[2].id()));
+    place.wait_for_refusal(
+        "quoinctl member replace b --cacert pki/ca.crt",
+        "asks for a client certificate",
+    );
+    place.processes[2].freeze();
     // The paused member may have been the leader.
-    let replace = "! quoinctl member replace c --dial-timeout 2s 2>&1";
-    place.wait_for(replace, "may still run");
-    assert_eq!(place.run("quoinctl member list").lines().count(), 3);
+    place.wait_for_refusal(
+        "quoinctl member replace c --dial-timeout 1s",
+        "may still run",
+    );
+    assert_eq!(
+        place.wait_for("quoinctl member list", "").lines().count(),
+        3
+    );
 }

@@ -1,14 +1,14 @@
 //! `quoinctl shell`, with a script and in a terminal.
 
-use super::server::{QUOINCTL, Server};
 use super::terminal::Terminal;
+use super::workplace::Workplace;
+use quoin_testkit::programs::quoinctl;
 use std::fs;
-use std::path::Path;
 
 /// One process runs the whole script, which contains commands that etcdctl does not have.
 #[test]
 fn a_shell_runs_a_script() {
-    let server = Server::start();
+    let place = Workplace::with_server("");
     let script = r#"
 # Comments and empty lines are skipped.
 put own/a 1
@@ -17,13 +17,13 @@ del own/a
 put own/b/x 'two words'
 history own/a
 du own/
-put own/session 4 --ttl 1m
+put own/session 4 --ttl 10m
 get own/ --prefix --count-only
 export own/
 compaction 3
 history own/a
 "#;
-    let output = server.run(QUOINCTL, "shell", script);
+    let output = place.feed("quoinctl shell", script);
     assert!(output.status.success(), "{output:?}");
     let expected = r#"OK
 OK
@@ -57,11 +57,11 @@ revision 4: deleted
     );
 
     let exported = "{\"key\":\"own/b/x\",\"value_base64\":\"/w==\"}\n{\"keys\":1}\n";
-    let imported = server.run(QUOINCTL, "import", exported);
+    let imported = place.feed("quoinctl import", exported);
     assert_eq!(imported.stdout, b"imported 1 keys\n", "{imported:?}");
-    let read = server.quoinctl("get own/b/x --hex --print-value-only");
+    let read = place.attempt("quoinctl get own/b/x --hex --print-value-only");
     assert_eq!(read.stdout, b"\\xff\n");
-    let failed = server.run(QUOINCTL, "shell", "get\nput own/c 1\n");
+    let failed = place.feed("quoinctl shell", "get\nput own/c 1\n");
     assert!(
         !failed.status.success() && failed.stdout.is_empty(),
         "{failed:?}"
@@ -72,13 +72,13 @@ revision 4: deleted
 /// after the file of the program was removed, as by an upgrade.
 #[test]
 fn ctrl_c_ends_a_command_but_not_the_shell() {
-    let server = Server::start();
-    server.quoinctl("put own/a 1");
-    let folder = Path::new(QUOINCTL).parent().expect("a folder");
+    let place = Workplace::with_server("");
+    place.ctl("put own/a 1");
+    let folder = quoinctl().with_file_name("");
     let folder = tempfile::tempdir_in(folder).expect("a temporary directory");
     let program = folder.path().join("quoinctl");
-    fs::hard_link(QUOINCTL, &program).expect("both are in one file system");
-    let mut terminal = Terminal::start(&program, &["shell"], (&server.address, server.dir.path()));
+    fs::hard_link(quoinctl(), &program).expect("both are in one file system");
+    let mut terminal = Terminal::start(&place, &format!("exec {} shell", program.display()));
     terminal.wait_for("'help' lists the commands");
     fs::remove_file(&program).expect("it is there");
     for (typed, expected) in [

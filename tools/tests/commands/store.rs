@@ -1,62 +1,37 @@
 //! A server in a workplace, for the tests of undo and of archives.
 
-use super::ports::free_address;
 use super::workplace::Workplace;
-use quoin_client::{BlockingClient, ClientOptions};
+use quoin_client::BlockingClient;
 use quoin_protocol::api::{PutRequest, RequestOp, TxnRequest};
+use quoin_testkit::wait_for;
 use serde_json::Value;
 use std::ops::{Deref, DerefMut, Range};
-use std::time::{Duration, Instant};
 
 pub struct Store {
     place: Workplace,
-    pub endpoints: Vec<String>,
+
     pub client: BlockingClient,
 }
 
 impl Store {
-    /// Chooses the addresses of members, and starts none.
-    pub fn of(members: usize) -> Store {
-        let endpoints: Vec<_> = (0..members).map(|_| free_address().to_string()).collect();
-        let mut place = Workplace::new();
-        place.exports = format!(
-            "export TMPDIR=$PWD QUOINCTL_COMMAND_TIMEOUT=60s QUOINCTL_ENDPOINTS={}",
-            endpoints.join(",")
-        );
-        let client = BlockingClient::new(&endpoints, ClientOptions::default())
-            .with_deadline(Duration::from_secs(60));
-        Store {
-            place,
-            endpoints,
-            client,
-        }
+    /// Chooses the address of a server, and starts none.
+    pub fn new() -> Store {
+        let mut place = Workplace::with_endpoint();
+        place.exports += " TMPDIR=$PWD";
+        let client = place.client();
+        Store { place, client }
     }
 
     /// Starts a single server, whose number is 0.
     pub fn start(flags: &str) -> Store {
-        let mut store = Store::of(1);
+        let mut store = Store::new();
         store.serve_dir(&format!("data {flags}"));
         store
     }
 
-    pub fn serve_dir(&mut self, dir: &str) -> usize {
-        let command = format!(
-            "quoin --listen-client-urls http://{} --data-dir {dir}",
-            self.endpoints[0]
-        );
-        let at = self.serve(&command);
-        // A read, unlike a write, is repeated if the connection was one to an earlier server.
-        let _ = self.client.get("any");
-        at
-    }
-
-    /// Runs commands of quoinctl, which semicolons separate; returns all that they print.
-    #[track_caller]
-    pub fn ctl(&self, lines: &str) -> String {
-        self.run(&format!(
-            "exec 2>&1; quoinctl {}",
-            lines.replace(';', "; quoinctl ")
-        ))
+    pub fn serve_dir(&mut self, dir: &str) {
+        self.serve_quoin(&format!("--data-dir {dir}"));
+        self.client = self.place.client();
     }
 
     /// Returns all keys and values.
@@ -79,11 +54,9 @@ impl Store {
     }
 
     /// Starts an archiver on the folder `archive`; returns its number.
-    pub fn archive(&mut self, flags: &str) -> usize {
-        self.place.start(&format!(
-            "quoinctl archive run archive --interval 100ms {flags}"
-        ));
-        self.servers.len() - 1
+    pub fn archive(&mut self) -> usize {
+        self.place
+            .start("quoinctl archive run archive --interval 100ms")
     }
 
     pub fn status(&self) -> Value {
@@ -93,31 +66,23 @@ impl Store {
 
     #[track_caller]
     pub fn wait_for_status(&self, holds: impl Fn(&Value) -> bool) -> Value {
-        let began = Instant::now();
-        loop {
+        wait_for("a status of the archive", || {
             let status = self.status();
             if holds(&status) {
-                return status;
+                Ok(status)
+            } else {
+                Err(status)
             }
-            assert!(began.elapsed() < Duration::from_secs(90), "{status}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        })
     }
 
     /// Waits until the archive ends with the store's revision; returns the number of its intervals.
     #[track_caller]
     pub fn wait_for_archive(&self) -> usize {
         let status: Value =
-            serde_json::from_str(&self.run("quoinctl get any -w json")).expect("JSON");
+            serde_json::from_str(&self.wait_for("quoinctl get any -w json", "")).expect("JSON");
         let status = self.wait_for_status(|it| it["revision"] == status["header"]["revision"]);
         status["intervals"].as_array().expect("a list").len()
-    }
-
-    /// Ends a process with SIGTERM.
-    pub fn terminate(&mut self, at: usize) {
-        self.run(&format!("kill {}", self.servers[at].id()));
-        self.wait_for_end(at);
-        assert!(self.servers[at].wait().expect("a child").success());
     }
 }
 
@@ -132,12 +97,5 @@ impl Deref for Store {
 impl DerefMut for Store {
     fn deref_mut(&mut self) -> &mut Workplace {
         &mut self.place
-    }
-}
-
-#[track_caller]
-pub fn assert_says(text: &str, parts: &[&str]) {
-    for part in parts {
-        assert!(text.contains(part), "no '{part}' in: {text}");
     }
 }

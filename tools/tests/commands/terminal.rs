@@ -1,14 +1,13 @@
 //! Runs a program in a terminal of its own, and checks that users' text cannot control it.
 
-use super::ports::free_address;
-use super::server::{QUOINCTL, Server};
 use super::workplace::Workplace;
+use quoin_testkit::PATIENCE;
 use rustix::pty::{OpenptFlags, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, tcgetattr};
 use std::fs::File;
 use std::io::{Read as _, Write as _};
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+
+use std::process::{Child, Stdio};
 
 /// The user's end of a terminal, and the program at the other end.
 pub struct Terminal {
@@ -18,8 +17,8 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// Starts a program for the server at `address`, with this home directory.
-    pub fn start(program: &Path, arguments: &[&str], (address, home): (&str, &Path)) -> Terminal {
+    /// Starts a script, which may take [`PATIENCE`]. The workplace is its home directory.
+    pub fn start(place: &Workplace, script: &str) -> Terminal {
         let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
         let user = openpt(flags).expect("the system has terminals");
         unlockpt(&user).expect("it is ours");
@@ -37,12 +36,11 @@ impl Terminal {
             )
         };
         // `setsid` makes the new terminal the controlling one, which turns Ctrl-C into a signal.
-        let program = Command::new("timeout")
-            .args(["60", "setsid", "--ctty", "--wait"])
-            .arg(program)
-            .args(arguments)
-            .envs([("ETCDCTL_ENDPOINTS", address), ("TERM", "xterm")])
-            .env("HOME", home)
+        let wrapper = format!("timeout {} setsid --ctty --wait", PATIENCE.as_secs());
+        let program = place
+            .shell(&wrapper, script)
+            .env("TERM", "xterm")
+            .env("HOME", place.dir.path())
             .stdin(end())
             .stdout(end())
             .stderr(end())
@@ -97,13 +95,9 @@ const CONTROLS: &str = r"t=$'\e[31m\a\r\b\x7f\xc2\x9b\xe2\x80\xae\xe2\x81\xa6\xc
 const ESCAPED: &str = r"\x1b[31m\x07\r\x08\u007f\u009b\u202e\u2066ä";
 
 /// Runs a script in a terminal, in which `$q` is quoinctl. Returns what the terminal has received.
-fn show(server: &Server, script: &str) -> Vec<u8> {
-    let script = format!(
-        "cd; q={QUOINCTL}; export QUOINCTL_COMMAND_TIMEOUT=60s QUOINCTL_DIAL_TIMEOUT=20s
-         {CONTROLS}; {script}"
-    );
-    let at = (&server.address[..], server.dir.path());
-    let mut terminal = Terminal::start(Path::new("bash"), &["-c", &script], at);
+fn show(place: &Workplace, script: &str) -> Vec<u8> {
+    let script = format!("set +e; q=quoinctl; {CONTROLS}; {script}");
+    let mut terminal = Terminal::start(place, &script);
     terminal.finish();
     terminal.shown
 }
@@ -121,9 +115,9 @@ fn plain(shown: &[u8], what: &str) -> String {
 
 #[test]
 fn a_terminal_shows_the_text_of_users_as_text() {
-    let server = Server::start();
+    let place = Workplace::with_server("");
     let prepared = show(
-        &server,
+        &place,
         r#"$q put "k$t" "$t"$'\xff\n\tend' --ttl 1h; $q put $'two\nlines' v
            $q user add "u$t" --no-password; $q user add $'x\nroot' --no-password; $q role add "r$t"
            $q user grant-role "u$t" "r$t"; $q role grant-permission "r$t" read "k$t""#,
@@ -149,33 +143,32 @@ fn a_terminal_shows_the_text_of_users_as_text() {
         (r#"echo "k$t" | $q txn >/dev/null"#, ESCAPED),
         (r#"$q get k --limit "$t""#, "invalid value"),
         (
-            r#"$q ping --debug --endpoints "unix://$t" --command-timeout 1s"#,
+            r#"$q ping --debug --endpoints "unix://$t" --command-timeout 200ms"#,
             ESCAPED,
         ),
     ] {
-        let text = plain(&show(&server, command), command);
+        let text = plain(&show(&place, command), command);
         assert!(text.contains(expected), "{command}: {text}");
     }
     let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).expect(text);
-    let piped = server.quoinctl("user list -w json").stdout;
-    let shown = plain(&show(&server, "$q user list -w json"), "JSON");
-    assert_eq!(json(&shown), json(&String::from_utf8_lossy(&piped)));
+    let piped = place.ctl("user list -w json");
+    let shown = plain(&show(&place, "$q user list -w json"), "JSON");
+    assert_eq!(json(&shown), json(&piped));
 
     // A pipe gets the bytes, even if the other output is a terminal.
     let piped = r#"$q get k --prefix | cmp - <(printf 'k%s\n%s\xff\n\tend\n' "$t" "$t") && echo same
         $q get two --prefix | wc -l; echo "$t" | $q txn 2>&1 | grep -cF "$t""#;
-    assert_eq!(plain(&show(&server, piped), "pipes"), "same\n3\n1\n");
-    assert!(show(&server, "$q top --reports 1 --interval 1").starts_with(b"\x1b[H\x1b[J"));
+    assert_eq!(plain(&show(&place, piped), "pipes"), "same\n3\n1\n");
+    assert!(show(&place, "$q top --reports 1 --interval 1").starts_with(b"\x1b[H\x1b[J"));
 }
 
 #[test]
 fn the_shell_completes_no_key_with_a_control() {
-    let server = Server::start();
+    let place = Workplace::with_server("");
     for key in ["k\u{202e}a", "k\u{1b}b", "kept"] {
-        server.quoinctl(&format!("put {key} found"));
+        place.ctl(&format!("put {key} found"));
     }
-    let at = (&server.address[..], server.dir.path());
-    let mut terminal = Terminal::start(Path::new(QUOINCTL), &["shell"], at);
+    let mut terminal = Terminal::start(&place, "exec quoinctl shell");
     terminal.wait_for("\x1b[1mquoin> ");
     terminal.type_in("get k\t\r");
     terminal.wait_for("kept\r\nfound");
@@ -187,25 +180,23 @@ fn the_shell_completes_no_key_with_a_control() {
 #[test]
 fn names_control_neither_the_log_nor_a_table() {
     for format in ["console", "json"] {
-        let (mut place, address) = (Workplace::new(), free_address().to_string());
-        place.exports = format!("{CONTROLS}; export QUOINCTL_ENDPOINTS={address}");
+        let mut place = Workplace::with_endpoint();
+        place.exports += &format!("; {CONTROLS}");
         place.serve(&format!(
             r#"quoin --name "$t" --data-dir "$t"$'\nforged\xe2\x80\xa8' --log-format {format} \
-               --listen-client-urls http://{address} --warning-apply-duration 1ns"#
+               --listen-client-urls http://$a --warning-apply-duration 1ns"#
         ));
         place.wait_for(r#"quoinctl put "slow$t" v"#, "OK");
         place.wait_for_logs("forged", 1);
-        let log = plain(place.run("cat log0").as_bytes(), format);
+        let log = plain(place.processes[0].log().as_bytes(), format);
         assert!(
-            !log.contains("\nforged") && !log.contains('\u{2028}'),
+            !log.contains("\nforged") && !log.contains(['\u{2028}', char::REPLACEMENT_CHARACTER]),
             "{log}"
         );
         let is_json = |line| serde_json::from_str::<serde_json::Value>(line).is_ok();
         assert!(format == "console" || log.lines().all(is_json), "{log}");
 
-        let arguments = ["member", "list", "-w", "table"];
-        let at = (&address[..], place.dir.path());
-        let mut terminal = Terminal::start(Path::new(QUOINCTL), &arguments, at);
+        let mut terminal = Terminal::start(&place, "quoinctl member list -w table");
         assert_eq!(terminal.finish(), Some(0), "{}", terminal.shown());
         let table = plain(&terminal.shown, "the table");
         let mut widths = table.lines().map(|line| line.chars().count());

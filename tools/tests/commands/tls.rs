@@ -1,7 +1,8 @@
 //! `certs` and the commands that it prints, and all commands at every kind of client URL.
 
-use super::ports::free_address;
-use super::workplace::Workplace;
+use super::workplace::{Workplace, in_parallel};
+use quoin_testkit::free_address;
+use quoin_testkit::server::READY;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -12,11 +13,10 @@ fn every_command_works_at_every_client_url() {
     let [plain, secure, http, https] = [(); 4].map(|()| free_address());
     let urls = format!("http://{plain},https://{secure},unix://plain.sock,unixs://secure.sock");
     let http_urls = format!("http://{http},https://{https}");
-    place.start(&format!(
-        "quoin --listen-client-urls {urls} --listen-client-http-urls {http_urls} \
+    place.serve_quoin(&format!(
+        "--listen-client-urls {urls} --listen-client-http-urls {http_urls} \
          --cert-file pki/localhost.crt --key-file pki/localhost.key --trusted-ca-file pki/ca.crt"
     ));
-    place.wait_for_logs("ready to serve client requests", 1);
     place.exports =
         "export QUOINCTL_CACERT=pki/ca.crt QUOINCTL_CERT=pki/client.crt ETCDCTL_KEY=pki/client.key"
             .to_owned();
@@ -48,10 +48,16 @@ fn every_command_works_at_every_client_url() {
     let over_http = http_urls
         .split(',')
         .flat_map(|url| others.iter().map(move |case| (url, case)));
-    for (url, (command, expected)) in cases.chain(over_http) {
+    let cases = Vec::from_iter(cases.chain(over_http));
+    // Each report takes a second.
+    let (reports, cases): (Vec<_>, Vec<_>) =
+        cases.iter().partition(|(_, it)| it.0.starts_with("top"));
+    let check = |(url, (command, expected)): &&(&str, &(&str, &str))| {
         let said = place.run(&format!("quoinctl --endpoints {url} {command}"));
         assert!(said.contains(expected), "{url} {command}: {said}");
-    }
+    };
+    cases.iter().for_each(check);
+    in_parallel(&reports, check);
     for command in ["get key", "member list"] {
         let run = |flags: &str| format!("quoinctl --endpoints {secure} {command} {flags}");
         place.run(&run("--cacert= --insecure-skip-tls-verify"));
@@ -66,8 +72,7 @@ fn every_command_works_at_every_client_url() {
             ("--key=pki/ca.key", "pki/ca.key does not belong"),
             ("--cacert= --cert= --key=", "https://"),
         ] {
-            let said = place.refusal(&run(flags));
-            assert!(said.contains(expected), "{command} {flags}: {said}");
+            place.refusal(&run(flags), &[expected]);
         }
     }
 }
@@ -83,13 +88,11 @@ fn certs_protects_its_keys_and_replaces_nothing_unasked() {
         ("a --client quoin-member", "'quoin-member' is taken"),
         ("a b a", "'a' is taken"),
     ] {
-        let said = place.refusal(&format!("quoinctl certs {arguments}"));
-        assert!(said.contains(expected), "{arguments}: {said}");
+        place.refusal(&format!("quoinctl certs {arguments}"), &[expected]);
         assert!(!place.dir.path().join("pki").exists());
     }
     place.run("quoinctl certs a=::1,*.example.com; cp -r pki before");
-    let said = place.refusal("quoinctl certs b a");
-    assert!(said.contains("pki/a.crt exists"), "{said}");
+    place.refusal("quoinctl certs b a", &["pki/a.crt exists"]);
     place.run("diff -r pki before");
     for name in ["ca", "a", "client"] {
         let key = fs::metadata(place.dir.path().join(format!("pki/{name}.key")));
@@ -100,25 +103,27 @@ fn certs_protects_its_keys_and_replaces_nothing_unasked() {
             .run("quoinctl certs --renew a")
             .contains("https://[::1]:2380")
     );
-    let said = place.refusal("quoinctl certs --renew --client a");
-    assert!(said.contains("belongs to a member"), "{said}");
-    let said = place.refusal("truncate -s 200 pki/a.crt; quoinctl certs --renew a");
-    assert!(said.contains("the hosts of 'a' are unknown"), "{said}");
+    place.refusal(
+        "quoinctl certs --renew --client a",
+        &["belongs to a member"],
+    );
+    place.refusal(
+        "truncate -s 200 pki/a.crt; quoinctl certs --renew a",
+        &["the hosts of 'a' are unknown"],
+    );
     place.run("quoinctl certs --renew a=::1");
-    let said = place.refusal("cp pki/a.key pki/ca.key; quoinctl certs b");
-    assert!(said.contains("belongs to no authority"), "{said}");
+    place.refusal(
+        "cp pki/a.key pki/ca.key; quoinctl certs b",
+        &["belongs to no authority"],
+    );
 }
 
 #[test]
 fn both_authorities_of_a_joined_file_count() {
-    let (mut place, address) = (Workplace::new(), free_address());
+    let mut place = Workplace::new();
     place.run("quoinctl certs 127.0.0.1; quoinctl certs 127.0.0.1 --dir old");
-    place.serve(&format!(
-        "quoin --listen-client-urls https://{address} --cert-file pki/127.0.0.1.crt --key-file pki/127.0.0.1.key"
-    ));
-    place.exports = format!(
-        "export QUOINCTL_ENDPOINTS=https://{address} QUOINCTL_DIAL_TIMEOUT=20s QUOINCTL_COMMAND_TIMEOUT=60s"
-    );
+    place.serve_quoin("--listen-client-urls https://$a --cert-file pki/127.0.0.1.crt --key-file pki/127.0.0.1.key");
+    place.exports = "export QUOINCTL_ENDPOINTS=https://$a".to_owned();
     for first in [
         "head -c -1 old/ca.crt",
         r"cat old/ca.crt; printf '\xef\xbb\xbf'",
@@ -126,8 +131,7 @@ fn both_authorities_of_a_joined_file_count() {
         place.run(&format!("({first}; cat pki/ca.crt) >both"));
         place.run("quoinctl ping --cacert both; SSL_CERT_FILE=both quoinctl ping");
     }
-    let said = place.refusal("SSL_CERT_FILE=typo quoinctl ping");
-    assert!(said.contains("typo cannot be read"), "{said}");
+    place.refusal("SSL_CERT_FILE=typo quoinctl ping", &["typo cannot be read"]);
 }
 
 /// Runs the commands that `certs` has printed for members, until all of them serve.
@@ -141,7 +145,7 @@ fn start_as_printed(place: &mut Workplace, printed: &str) {
             place.exports += &format!("\n{line}");
         }
     }
-    place.wait_for_logs("ready to serve client requests", 1);
+    place.wait_for_logs(READY, 1);
 }
 
 #[test]
@@ -161,7 +165,10 @@ fn the_commands_of_certs_found_and_grow_a_cluster_on_one_host() {
     start_as_printed(&mut place, &printed);
     let read = format!("quoinctl get key --endpoints https://{host}:2579");
     place.wait_for(&read, "value");
-    assert_eq!(place.run("quoinctl member list").lines().count(), 3);
+    assert_eq!(
+        place.wait_for("quoinctl member list", "").lines().count(),
+        3
+    );
 
     // A renewal keeps the ports, and neither founds a cluster nor adds a member.
     let printed = place.run("quoinctl certs --renew a");

@@ -1,13 +1,13 @@
 //! `undo`, and `history --prefix`, which finds its revision.
 
-use super::store::{Store, assert_says};
-use super::workplace::sh_blocks;
+use super::store::Store;
+use super::workplace::{assert_says, sh_blocks};
 use quoin_protocol::api::LeaseGrantRequest;
 
 /// Runs commands while an undo waits for the answer to its question; returns what it prints.
 fn undo_around(store: &Store, arguments: &str, meanwhile: &str) -> String {
     store.run(&format!(
-        "rm -f said; (timeout 60 sh -c 'until grep -qs y/N said; do sleep 0.02; done'; ({meanwhile}) >&2; echo y) |
+        "rm -f said; (until grep -qs y/N said; do sleep 0.02; done; ({meanwhile}) >&2; echo y) |
          quoinctl undo {arguments} >said 2>&1 || true; cat said"
     ))
 }
@@ -51,11 +51,8 @@ fn the_last_change_of_a_key_is_undone_only_with_consent() {
         store.ctl(change);
         let before = store.all();
         assert_says(&store.ctl("undo a --dry-run --yes"), &["\"a\""]);
-        assert_says(&store.refusal("quoinctl undo a"), &["--yes"]);
-        assert_says(
-            &store.refusal("echo | quoinctl undo a"),
-            &["nothing was changed"],
-        );
+        store.refusal("quoinctl undo a", &["--yes"]);
+        store.refusal("echo | quoinctl undo a", &["nothing was changed"]);
         assert_eq!(store.all(), before);
         store.run("printf 'Yes\\r\\n' | quoinctl undo a");
         assert_eq!(store.all(), expected);
@@ -66,10 +63,7 @@ fn the_last_change_of_a_key_is_undone_only_with_consent() {
         ("--revision 5..3", "4711..4720"),
         ("a --prefix", "--revision"),
     ] {
-        assert_says(
-            &store.refusal(&format!("quoinctl undo -y {arguments}")),
-            &[error],
-        );
+        store.refusal(&format!("quoinctl undo -y {arguments}"), &[error]);
     }
 }
 
@@ -108,7 +102,7 @@ fn later_changes_and_ended_leases_are_skipped() {
 
 #[test]
 fn a_large_undo_needs_only_its_rights_and_goes_on_after_an_interruption() {
-    let mut store = Store::start("--max-txn-ops 100 --bcrypt-cost 4");
+    let mut store = Store::start("--max-txn-ops 100");
     (0..4).for_each(|part| store.fill(part * 100..(part + 1) * 100, b"v"));
     let whole = store.all();
     store.ctl(
@@ -116,8 +110,8 @@ fn a_large_undo_needs_only_its_rights_and_goes_on_after_an_interruption() {
          role grant-permission app read /k/ --prefix; role grant-permission app write /k/ /k/0000200; auth enable",
     );
     store.exports += " QUOINCTL_USER=root:r";
-    assert_says(
-        &store.refusal("quoinctl --user app:a undo --revision 7 -y"),
+    store.refusal(
+        "quoinctl --user app:a undo --revision 7 -y",
         &["permission denied", "--prefix"],
     );
     assert_says(
@@ -125,8 +119,8 @@ fn a_large_undo_needs_only_its_rights_and_goes_on_after_an_interruption() {
         &["7: 400 deleted\n", "395 more"],
     );
     let undo = "--user app:a undo /k/ --prefix --revision 7 -y";
-    assert_says(
-        &store.refusal(&format!("quoinctl {undo} >&2")),
+    store.refusal(
+        &format!("quoinctl {undo} >&2"),
         &["not atomic", "128 of 400", "again with --revision 7"],
     );
     store.ctl("role grant-permission app readwrite /k/ --prefix");
@@ -141,15 +135,15 @@ fn a_large_undo_needs_only_its_rights_and_goes_on_after_an_interruption() {
 #[test]
 fn a_backup_or_an_archive_has_what_is_compacted() {
     let mut store = Store::start("");
-    store.archive("");
+    store.archive();
     store.wait_for_archive();
     store.ctl("put a 1; put b 1; put c 1; snapshot save early.db; put a 2; snapshot export before.db; del '' --prefix");
     store.ctl("put b later; put c later; del c; put d later; snapshot save after.db");
     store.wait_for_archive();
     store.ctl("compaction 10 --physical; snapshot save late.db");
     for arguments in ["a", "--revision 6", "--revision 6 --from late.db"] {
-        assert_says(
-            &store.refusal(&format!("quoinctl undo -y {arguments}")),
+        store.refusal(
+            &format!("quoinctl undo -y {arguments}"),
             &["compacted", "--from"],
         );
     }
@@ -187,7 +181,7 @@ fn a_backup_or_an_archive_has_what_is_compacted() {
 fn a_revision_that_no_watch_receives_is_found_and_leaves_the_archive_before_it() {
     let mut store = Store::start("--max-txn-ops 10000");
     (0..105).for_each(|part| store.fill(part * 10_000..(part + 1) * 10_000, b""));
-    let archiver = store.archive("");
+    let archiver = store.archive();
     store.wait_for_archive();
     store.ctl("put a 1; del /k/ --prefix; put /k/new 1; del /k/new");
     assert_says(
@@ -216,9 +210,6 @@ fn a_backup_of_another_store_is_refused() {
         "quoinctl undo -y --revision 4 --from {}/backup.db",
         other.dir.path().display()
     );
-    assert_says(&ours.refusal(&undo), &["is of cluster"]);
-    assert_says(
-        &ours.refusal(&format!("{undo} --ignore-cluster-id")),
-        &["differ in \"b\""],
-    );
+    ours.refusal(&undo, &["is of cluster"]);
+    ours.refusal(&format!("{undo} --ignore-cluster-id"), &["differ in \"b\""]);
 }

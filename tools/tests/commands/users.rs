@@ -1,11 +1,11 @@
 //! `user`, `role` and `auth`, and the other commands on a server with users.
 
+use super::clusters::cluster_in;
 use super::etcdctl::compare_scripts;
-use super::ports::free_address;
-use super::server::QUOINCTL;
 use super::terminal::Terminal;
-use super::workplace::{Workplace, etcd_program};
-use std::path::Path;
+use super::workplace::Workplace;
+use quoin_testkit::free_address;
+use quoin_testkit::programs::program;
 
 /// Creates `root`, and `app`, who may read and write the prefix `app/`.
 const USERS: &str = "quoinctl shell <<END
@@ -17,15 +17,12 @@ user grant-role app app
 auth enable
 END";
 
-/// Starts a server, which listens at `$a`; returns that address, too.
-fn serve(flags: &str) -> (Workplace, String) {
-    let (mut place, address) = (Workplace::new(), free_address().to_string());
-    place.exports = format!(
-        "a={address}; export QUOINCTL_ENDPOINTS=$a QUOINCTL_COMMAND_TIMEOUT=60s QUOINCTL_DIAL_TIMEOUT=20s"
-    );
+/// Starts a server, for which there are certificates.
+fn serve(flags: &str) -> Workplace {
+    let mut place = Workplace::with_endpoint();
     place.run("quoinctl certs 127.0.0.1 --client root --client app");
-    place.serve(&format!("quoin --bcrypt-cost 4 --listen-client-urls http://$a --advertise-client-urls http://$a {flags}"));
-    (place, address)
+    place.serve_quoin(&format!("--advertise-client-urls http://$a {flags}"));
+    place
 }
 
 /// Scripts that leave no user or role behind. `t` also prints the exit code and the server's error.
@@ -50,10 +47,10 @@ r='--user root:hunter2'; t $r role get root; t $r user delete root; t $r auth di
 
 #[test]
 fn users_and_roles_are_managed_as_with_etcdctl() {
-    let Some(etcdctl) = etcd_program("etcdctl") else {
+    let Some(etcdctl) = program("etcdctl") else {
         return;
     };
-    let (mut place, _) = serve("");
+    let mut place = serve("");
     place.exports += r#"
         t() { $c "$@" 2>err || { s=$?; grep '^Error: etcdserver' err || true; echo "exit $s"; }; }"#;
     compare_scripts(&place, &etcdctl, ADMINISTRATION, true);
@@ -64,7 +61,7 @@ fn users_and_roles_are_managed_as_with_etcdctl() {
 #[test]
 fn every_command_works_with_a_password_and_with_a_certificate() {
     let [secure, http] = [free_address(), free_address()];
-    let (place, _) = serve(&format!(
+    let place = serve(&format!(
         "--listen-client-urls http://$a,https://{secure} --listen-client-http-urls http://{http} \
          --cert-file pki/127.0.0.1.crt --key-file pki/127.0.0.1.key --trusted-ca-file pki/ca.crt \
          --client-cert-auth --audit-log audit.log --advertise-client-urls https://{secure}"
@@ -146,7 +143,7 @@ fn every_command_works_with_a_password_and_with_a_certificate() {
             "concerns the destination",
         ),
     ] {
-        let said = place.refusal(&format!("timeout 60 quoinctl --debug {command}"));
+        let said = place.refusal(&format!("quoinctl --debug {command}"), &[]);
         assert!(
             said.contains(expected) && !said.contains("hunter"),
             "{command}: {said}"
@@ -156,13 +153,13 @@ fn every_command_works_with_a_password_and_with_a_certificate() {
 
 #[test]
 fn commands_outlive_their_tokens() {
-    let (mut place, _) = serve("--auth-token-ttl 2");
+    let mut place = serve("--auth-token-ttl 2 --election-timeout 1000");
     place.run(USERS);
     place.exports += "\nexport QUOINCTL_USER=root:hunter2";
     place.run("quoinctl put app/k 1; mkfifo input");
     let waiting = [
         "watch app/k --rev 1",
-        "lock app/lock --ttl 60",
+        "lock app/lock --ttl 600",
         "elect app/leader one",
         "lease keep-alive $(quoinctl lease grant 12 | cut -d' ' -f2)",
         "shell <>input",
@@ -185,16 +182,7 @@ fn commands_outlive_their_tokens() {
     place.wait_for("cat out0", "second");
     place.wait_for("quoinctl get app/copy", "second");
     place.wait_for("sed 1d out3", "keepalived");
-    for holder in [2, 3] {
-        place.run(&format!("kill {}", place.servers[holder].id()));
-        place.wait_for_end(holder);
-        assert!(
-            place.servers[holder]
-                .wait()
-                .expect("it has ended")
-                .success()
-        );
-    }
+    (2..=3).for_each(|holder| place.stop(holder));
     assert_eq!(place.run("quoinctl get app/l --prefix --count-only"), "0\n");
     // A watch does not outlive the password.
     place.run("quoinctl user passwd root --interactive=false <<<other");
@@ -204,7 +192,7 @@ fn commands_outlive_their_tokens() {
 
 #[test]
 fn a_watch_goes_on_after_auth_enable_and_prints_only_its_events() {
-    let (mut place, _) = serve("");
+    let mut place = serve("");
     place.run("quoinctl put app/k 1");
     place.start("quoinctl --user app:hunter3 watch app/k --rev 1 >out");
     place.wait_for("cat out", "PUT");
@@ -222,7 +210,7 @@ fn a_jwt_is_renewed_after_a_change_unless_it_is_given() {
     let key = tempfile::NamedTempFile::new().expect("a temporary file");
     std::fs::write(&key, [b'k'; 32]).expect("it is writable");
     let key = key.path().display();
-    let (mut place, _) = serve(&format!(
+    let mut place = serve(&format!(
         "--auth-token jwt,sign-method=HS256,priv-key={key}"
     ));
     place.run(USERS);
@@ -233,23 +221,23 @@ fn a_jwt_is_renewed_after_a_change_unless_it_is_given() {
     place.exports += &format!("; token={}", token["token"]);
     place.run("ETCDCTL_AUTH_JWT_TOKEN=$token quoinctl shell <<<$'put k 1\\nuser list'");
     place.run("quoinctl --user root:hunter2 shell <<<$'role add r\\nput k 2\\nrole add s\\ntop --reports 0'");
-    let said = place.refusal("quoinctl --auth-jwt-token $token get k");
-    assert!(said.contains("a new --auth-jwt-token"), "{said}");
+    place.refusal(
+        "quoinctl --auth-jwt-token $token get k",
+        &["a new --auth-jwt-token"],
+    );
 }
 
 #[test]
 fn a_terminal_shows_no_password_and_a_shell_keeps_none() {
-    let (place, address) = serve("");
+    let place = serve("");
     place.run(USERS);
-    let start =
-        |arguments| Terminal::start(Path::new(QUOINCTL), arguments, (&address, place.dir.path()));
-    let mut terminal = start(&["get", "k", "--user", "root"]);
+    let mut terminal = Terminal::start(&place, "exec quoinctl get k --user root");
     terminal.wait_for("Password: ");
     terminal.type_in("hun\x03");
     assert_eq!(terminal.finish(), Some(130));
     assert!(terminal.has_echo() && !terminal.shown().contains("hun"));
 
-    let mut terminal = start(&["shell", "--user", "root"]);
+    let mut terminal = Terminal::start(&place, "exec quoinctl shell --user root");
     for (prompt, typed) in [
         ("Password: ", "hunter2\r"),
         ("quoin> ", "user add bob\r"),
@@ -291,29 +279,23 @@ fn a_terminal_shows_no_password_and_a_shell_keeps_none() {
 #[test]
 fn a_member_without_a_leader_is_not_healthy_for_a_user_without_permissions() {
     let mut place = Workplace::new();
-    let [a, b, peer_a, peer_b] = [(); 4].map(|()| free_address());
-    for (name, client, peer) in [("a", a, peer_a), ("b", b, peer_b)] {
-        place.start(&format!(
-            "quoin --name {name} --listen-client-urls http://{client} --advertise-client-urls http://{client} \
-             --listen-peer-urls http://{peer} --initial-advertise-peer-urls http://{peer} \
-             --initial-cluster a=http://{peer_a},b=http://{peer_b} --bcrypt-cost 4"
-        ));
-    }
-    place.wait_for_logs("ready to serve client requests", 1);
-    place.exports = format!("export QUOINCTL_ENDPOINTS={a} QUOINCTL_DIAL_TIMEOUT=20s");
+    let mut cluster = cluster_in(&mut place, "data", 2)
+        .with_flags(&["--bcrypt-cost=4"])
+        .started();
+    place.exports += &format!("\nexport QUOINCTL_ENDPOINTS={}", cluster.endpoints(0)[0]);
     place.wait_for("quoinctl put app/k 1 && quoinctl role add first", "created");
     place.run(USERS);
     place.exports += " QUOINCTL_USER=app:hunter3";
     place.wait_for("quoinctl endpoint health --cluster", "is healthy");
     place.start("quoinctl watch app/k --rev 1 >out");
     place.wait_for("cat out", "PUT");
-    place.kill(1);
-    place.wait_for_end(2);
-    place.wait_for_log(2, "watch was canceled (etcdserver: no leader)", 1);
+    cluster.kill(1);
+    place.wait_for_end(0);
+    place.wait_for_log(0, "watch was canceled (etcdserver: no leader)", 1);
     let outputs = place.attempt_all(&[
         "quoinctl endpoint health --command-timeout 1s",
-        "quoinctl recover --command-timeout 60s",
-        "quoinctl snapshot save backup --user root:hunter2 --command-timeout 60s",
+        "quoinctl recover",
+        "quoinctl snapshot save backup --user root:hunter2",
     ]);
     let succeeded: Vec<bool> = outputs.iter().map(|it| it.status.success()).collect();
     assert_eq!(succeeded, [false, true, true], "{outputs:?}");
@@ -323,7 +305,7 @@ fn a_member_without_a_leader_is_not_healthy_for_a_user_without_permissions() {
 
 #[test]
 fn an_empty_password_causes_a_warning() {
-    let (place, _) = serve("");
+    let place = serve("");
     let run = |command: &str| {
         let output = place.attempt(&format!("quoinctl {command}"));
         assert!(output.status.success(), "{command}: {output:?}");
@@ -349,8 +331,10 @@ fn an_empty_password_causes_a_warning() {
     assert_eq!(printed, "Password updated\n");
     assert!(said.contains("nobody can log in as c"), "{said}");
     for password in ["", "secret"] {
-        let said = place.refusal(&format!("quoinctl --user c:{password} user get c"));
-        assert!(said.contains("authentication failed"), "{said}");
+        place.refusal(
+            &format!("quoinctl --user c:{password} user get c"),
+            &["authentication failed"],
+        );
     }
     run("--user root: user passwd root --interactive=false <<<secret");
     run("--user root:secret auth disable");

@@ -1,7 +1,8 @@
 //! A crash at every file operation. strace records those of an archiver that writes segments and
 //! snapshots, changes its chain, and deletes old files. Each beginning of that list is a crash.
 
-use crate::store::{Store, assert_says};
+use crate::store::Store;
+use crate::workplace::assert_says;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
@@ -83,15 +84,15 @@ fn record(store: &mut Store) -> String {
     let strace = format!("strace -D -f -z -y -xx -s 1000000 -A -o trace -e 'trace={CALLS}'");
     let mut other = Store::start("--initial-cluster-token other");
     for (endpoint, text, times) in [
-        (other.endpoints[0].clone(), "saved a snapshot", 1),
-        (store.endpoints[0].clone(), "deleted the files", 2),
+        (other.address, "saved a snapshot", 1),
+        (store.address, "deleted the files", 2),
     ] {
-        (**store).start(&format!("{strace} quoinctl --endpoints {endpoint} archive run archive --interval 300ms --keep 1s"));
-        let archiver = store.servers.len() - 1;
+        let archiver = (**store).start(&format!("{strace} quoinctl --endpoints {endpoint} archive run archive --interval 300ms --keep 1s"));
+
         store.wait_for_log(archiver, "saved a snapshot", 1);
         store.ctl("put a 1; put b 2 --ttl 6000; del a");
         store.wait_for_log(archiver, text, times);
-        store.terminate(archiver);
+        store.stop(archiver);
     }
     other.kill(0);
     assert_eq!(
@@ -109,7 +110,7 @@ fn record(store: &mut Store) -> String {
 fn a_crash_at_every_file_operation_leaves_an_archive_that_goes_on() {
     let mut store = Store::start("");
     if !store.attempt("strace -o /dev/null true").status.success() {
-        return crate::skip::skip("strace is missing, or may not trace");
+        return quoin_testkit::skip::skip("strace is missing, or may not trace");
     }
     let (mut files, mut seen, mut resumed, mut revisions) =
         (BTreeMap::new(), BTreeMap::new(), BTreeSet::new(), [0; 3]);
@@ -147,7 +148,7 @@ fn examine(store: &mut Store, image: &Image, resumed: &mut BTreeSet<Image>) -> i
     complete.retain(|name, _| name.extension().is_some_and(|it| it != "part"));
     if resumed.insert(complete) {
         store.client.put("next", "").unwrap();
-        let archiver = store.archive("");
+        let archiver = store.archive();
         assert!(store.wait_for_archive() <= 2);
         store.kill(archiver);
         assert_says(&store.ctl("archive check archive"), &["same hash"]);

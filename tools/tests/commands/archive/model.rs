@@ -3,21 +3,22 @@
 //! `QUOIN_CRASH_ROUNDS` is the number of faults, and `QUOIN_CRASH_SEED` the seed.
 
 use super::contents::{Contents, restored};
-use crate::ports::free_address;
-use crate::store::{Store, assert_says};
+use crate::clusters::restore;
+use crate::store::Store;
+use crate::workplace::client_of;
 use quoin_client::ClientError;
 use quoin_protocol::api::{
     Compare, CompareTarget, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RequestOp,
     TxnRequest,
 };
 use quoin_state::rng::Rng;
+use quoin_testkit::{Cluster, retry, server::from_env};
 use serde_json::Value;
 
 struct Test {
+    cluster: Cluster,
     store: Store,
     rng: Rng,
-    peers: [String; 3],
-    members: [usize; 3],
     archiver: usize,
     /// The contents by the revision; the last ones are current.
     history: Vec<Contents>,
@@ -28,33 +29,13 @@ struct Test {
 /// Repeats a write that does no harm twice, until its outcome is known.
 fn surely<T>(write: impl Fn() -> Result<T, ClientError>) {
     use quoin_protocol::api::Error::{LeaseExists, LeaseNotFound};
-    assert!((0..20).any(|_| matches!(
-        write(),
-        Ok(_) | Err(ClientError::Refused(LeaseExists | LeaseNotFound))
-    )));
+    retry(|| match write() {
+        Ok(_) | Err(ClientError::Refused(LeaseExists | LeaseNotFound)) => Ok(()),
+        Err(error) => Err(error),
+    });
 }
 
 impl Test {
-    fn identity(&self, at: usize) -> String {
-        let ([a, b, c], own, epoch) = (&self.peers, &self.peers[at], self.abandoned.len());
-        format!(
-            "--name m{at} --data-dir d{epoch}-{at} --initial-cluster m0={a},m1={b},m2={c} --initial-advertise-peer-urls {own}"
-        )
-    }
-
-    fn start(&mut self, members: &[usize]) {
-        for &at in members {
-            let (peer, client) = (&self.peers[at], &self.store.endpoints[at]);
-            let command = format!(
-                "quoin {} --listen-peer-urls {peer} --listen-client-urls http://{client} --advertise-client-urls http://{client}",
-                self.identity(at)
-            );
-            self.members[at] = self.store.servers.len();
-            (*self.store).start(&command);
-        }
-        self.store.wait_for("quoinctl endpoint health", "");
-    }
-
     fn revision(&self) -> i64 {
         self.history.len() as i64 - 1
     }
@@ -148,33 +129,22 @@ impl Test {
         }
     }
 
-    fn leader(&self) -> usize {
-        let all: Value =
-            serde_json::from_str(&self.store.wait_for("quoinctl endpoint status -w json", ""))
-                .unwrap();
-        (0..3)
-            .find(|at| all[at]["Status"]["leader"] == all[at]["Status"]["header"]["member_id"])
-            .unwrap_or(0)
-    }
-
     fn restore_older_backup(&mut self) {
-        self.store.wait_for(
-            &format!(
-                "quoinctl --endpoints {} snapshot save backup.db",
-                self.store.endpoints[0]
-            ),
-            "",
-        );
+        let first = self.cluster.addresses[0].clients;
+        // After the read, this member has all writes.
+        let save =
+            format!("QUOINCTL_ENDPOINTS={first}; quoinctl get n; quoinctl snapshot save backup.db");
+        self.store.wait_for(&save, "");
         let saved = self.history.clone();
         self.work();
         self.abandoned
             .push(std::mem::replace(&mut self.history, saved));
         for at in 0..3 {
-            self.store.kill(self.members[at]);
-            self.store
-                .ctl(&format!("snapshot restore backup.db {}", self.identity(at)));
+            self.cluster.kill(at);
+            std::fs::remove_dir_all(self.cluster.data_dir(at)).unwrap();
+            restore(&self.store, &self.cluster, at);
         }
-        self.start(&[0, 1, 2]);
+        self.cluster.start_all();
     }
 
     /// Causes a fault amid writes; returns whether it may leave a gap.
@@ -188,13 +158,13 @@ impl Test {
         match kind {
             1..=4 => {
                 let victim = if kind <= 2 {
-                    self.leader()
+                    self.cluster.leader()
                 } else {
                     self.rng.below(3) as usize
                 };
-                self.store.kill(self.members[victim]);
+                self.cluster.kill(victim);
                 self.work();
-                self.start(&[victim]);
+                self.cluster.restart(victim);
             }
             5 | 6 => {
                 let revision = (self.revision() - self.rng.below(20) as i64).max(1);
@@ -208,7 +178,7 @@ impl Test {
         }
         self.work();
         if kills_archiver {
-            self.archiver = self.store.archive("");
+            self.archiver = self.store.archive();
         }
         kind >= 5
     }
@@ -235,23 +205,28 @@ impl Test {
 
 #[test]
 fn restores_equal_the_model_after_random_faults() {
-    let setting = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
     let (rounds, seed) = (
-        setting("QUOIN_CRASH_ROUNDS", 12),
-        setting("QUOIN_CRASH_SEED", 20261228),
+        from_env("QUOIN_CRASH_ROUNDS", 12),
+        from_env("QUOIN_CRASH_SEED", 20261228),
     );
     println!("QUOIN_CRASH_SEED={seed} QUOIN_CRASH_ROUNDS={rounds}");
-    let mut store = Store::of(3);
+    // With these timeouts, a killed leader is soon replaced.
+    let flags = ["--election-timeout=500", "--heartbeat-interval=50"];
+    let (cluster, mut store) = (
+        Cluster::direct(3).with_flags(&flags).started(),
+        Store::new(),
+    );
+    store.exports += &format!(" QUOINCTL_ENDPOINTS={}", cluster.endpoints(0).join(","));
+    store.client = client_of(cluster.endpoints(0));
     let mut test = Test {
-        archiver: store.archive(""),
+        archiver: store.archive(),
         store,
         rng: Rng::new(seed),
-        peers: [0; 3].map(|_| format!("http://{}", free_address())),
-        members: [0; 3],
+        cluster,
         history: vec![Contents::default(); 2],
         abandoned: Vec::new(),
     };
-    test.start(&[0, 1, 2]);
+
     test.settle();
     let (mut settled, mut intervals) = (Vec::new(), 1);
     for round in 0..rounds {
@@ -273,7 +248,8 @@ fn restores_equal_the_model_after_random_faults() {
             test.history[revision as usize].clone(),
         ));
     }
-    assert_says(&test.store.ctl("archive check archive"), &["same hash"]);
+    test.store
+        .wait_for("quoinctl archive check archive 2>&1", "same hash");
     for (flags, expected) in settled {
         assert_eq!(restored(&test.store, &flags), expected, "{flags}");
     }

@@ -1,13 +1,13 @@
 //! etcdctl saves a backup in etcd's format, and quoinctl in quoin's. Every command treats both alike.
 
 use super::stores::Store;
-use super::{assert_equal, etcd, fill, flags, serve};
-use crate::ports::free_address;
-use crate::workplace::{Workplace, etcd_program};
+use super::{assert_equal, fill, flags, serve, serve_export};
+use crate::workplace::Workplace;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quoin_data::etcd_file::layout::is_bolt;
 use quoin_storage::snapshot::{SnapshotEncoder, SnapshotReader, SnapshotRecord};
+use quoin_testkit::{Cluster, Etcd, programs::program, retry, wait_until};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
@@ -65,7 +65,7 @@ const SAVED: &str = "saved() { quoinctl data save $1 saved.db; sha256sum saved.d
 
 /// Starts a server with a history, leases, users and alarms.
 fn serve_rich_store(place: &mut Workplace) -> Store {
-    let mut first = serve(place, "quoin", "first");
+    let mut first = serve(place, "first");
     let balance = json!({"key": "Yg==", "value": STANDARD.encode("balance=100")});
     first.call("kv/put", balance);
     fill(&mut first, 8);
@@ -88,7 +88,7 @@ fn serve_rich_store(place: &mut Workplace) -> Store {
     encoder.write(true, &mut changed).expect("the same length");
     fs::write(&path, changed).expect("it is written");
     place.run("quoinctl snapshot restore first.db --data-dir rich");
-    let mut rich = serve(place, "quoin", "rich");
+    let mut rich = serve(place, "rich");
     rich.log_in("root");
     rich.call("lease/grant", json!({"ID": "5", "TTL": 160_000}));
     for member in ["7", "300"] {
@@ -118,12 +118,13 @@ fn assert_nothing_is_lost(place: &Workplace, original: &Store, mut restored: Sto
 
 #[test]
 fn every_command_treats_both_formats_alike() {
-    let (Some(etcd), Some(etcdctl)) = (etcd(), etcd_program("etcdctl")) else {
-        return;
-    };
+    let Some(etcd) = Etcd::find() else { return };
     let mut place = Workplace::new();
     let rich = serve_rich_store(&mut place);
-    for (dir, program) in [("etcd", &*etcdctl.to_string_lossy()), ("own", "quoinctl")] {
+    for (dir, program) in [
+        ("etcd", &*etcd.etcdctl.to_string_lossy()),
+        ("own", "quoinctl"),
+    ] {
         let save = format!("{program} {} snapshot save backup.db", flags(&rich));
         place.run(&format!("mkdir {dir}; cd {dir}; {save}; {VARIANTS}"));
     }
@@ -148,16 +149,16 @@ fn every_command_treats_both_formats_alike() {
         }
     }
     for dir in ["own/plain", "etcd/plain"] {
-        let restored = serve(&mut place, "quoin", dir);
+        let restored = serve(&mut place, dir);
         assert_nothing_is_lost(&place, &rich, restored);
     }
-    let restored = etcd.serve(&mut place, "etcd/backup.db");
+    let restored = serve_export(&place, &etcd, "etcd/backup.db");
     assert_nothing_is_lost(&place, &rich, restored);
 }
 
 #[test]
 fn the_format_depends_on_the_client_unless_the_flag_names_one() {
-    let Some(etcdctl) = etcd_program("etcdctl") else {
+    let Some(etcdctl) = program("etcdctl") else {
         return;
     };
     for (flag, expected) in [
@@ -167,10 +168,10 @@ fn the_format_depends_on_the_client_unless_the_flag_names_one() {
         ("--snapshot-format etcd", [true; 3]),
     ] {
         let mut place = Workplace::new();
-        let address = serve(&mut place, &format!("quoin {flag}"), "data").address;
+        let address = serve(&mut place, &format!("data {flag}")).address;
         place.run(&format!(
-            r#"{} --endpoints {address} --dial-timeout 60s snapshot save etcdctl
-            quoinctl --endpoints {address} --dial-timeout 60s snapshot save quoinctl
+            r#"{} --endpoints {address} snapshot save etcdctl
+            quoinctl --endpoints {address} snapshot save quoinctl
             curl -sSf -A agent -d '{{}}' http://{address}/v3/maintenance/snapshot >json
             grep -m 1 -o '"blob":"[^"]*' json | cut -c 9- | base64 -d >gateway"#,
             etcdctl.display()
@@ -187,20 +188,20 @@ fn the_format_depends_on_the_client_unless_the_flag_names_one() {
 /// The supplement that the first file had must not hide what etcd has done since.
 #[test]
 fn a_file_that_etcd_has_changed_is_read_as_etcds() {
-    let Some(etcd) = etcd() else { return };
+    let Some(etcd) = Etcd::find() else { return };
     let mut place = Workplace::new();
-    let quoin = serve(&mut place, "quoin", "data");
+    let quoin = serve(&mut place, "data");
     quoin.call("lease/grant", json!({"ID": "1", "TTL": 100_000}));
     place.run(&format!("quoinctl {} snapshot export a.db", flags(&quoin)));
-    let restored = etcd.serve(&mut place, "a.db");
+    let restored = serve_export(&place, &etcd, "a.db");
     restored.call("lease/grant", json!({"ID": "2", "TTL": 100_000}));
     place.run(&format!("quoinctl {} snapshot save b.db", flags(&restored)));
-    place.kill(1);
+    drop(restored);
     for file in ["b.db", "a.db.etcd/member/snap/db"] {
         let shown = place.run(&format!(
             "quoinctl snapshot export copy.db --from {file}; {} snapshot status copy.db
             quoinctl snapshot check {file}; quoinctl snapshot check copy.db",
-            etcd.1.display()
+            etcd.etcdutl.display()
         ));
         assert_eq!(shown.matches("format      etcd").count(), 2, "{shown}");
         assert_eq!(shown.matches("leases      2").count(), 2, "{shown}");
@@ -215,52 +216,41 @@ fn change(revision: i64) -> [String; 3] {
     [key(revision + 7), key(revision), value].map(|text| STANDARD.encode(text))
 }
 
-/// Starts three members.
-fn serve_cluster(place: &mut Workplace) -> [Store; 3] {
-    let addresses = [(); 3].map(|()| (free_address(), free_address()));
-    let members = (0..3).map(|at| format!("m{at}=http://{}", addresses[at].1));
-    let members = members.collect::<Vec<_>>().join(",");
-    for (at, (client, peer)) in addresses.iter().enumerate() {
-        // The long timeout keeps the leader on a busy machine.
-        place.start(&format!(
-            "quoin --name m{at} --initial-cluster {members} --election-timeout 5000 \
-             --listen-client-urls http://{client} --advertise-client-urls http://{client} \
-             --listen-peer-urls http://{peer} --initial-advertise-peer-urls http://{peer}"
-        ));
-    }
-    place.wait_for_logs("ready to serve client requests", 1);
-    addresses.map(|(client, _)| Store::new(client))
-}
-
 #[test]
 fn each_member_of_a_busy_cluster_gives_etcd_one_moment() {
-    let (Some(etcd), Some(etcdctl)) = (etcd(), etcd_program("etcdctl")) else {
-        return;
-    };
+    let Some(etcd) = Etcd::find() else { return };
     let mut place = Workplace::new();
-    let members = serve_cluster(&mut place);
+    let cluster = Cluster::direct(3).started();
+    let members = [0, 1, 2].map(|at| Store::new(cluster.addresses[at].clients));
     let acknowledged = AtomicI64::new(1);
     let write = || {
         let revision = acknowledged.load(Ordering::SeqCst) + 1;
         let [deleted, key, value] = change(revision);
         let operations = json!([{"request_delete_range": {"key": deleted}},
             {"request_put": {"key": key, "value": value}}]);
-        members[0].call("kv/txn", json!({"success": operations}));
+        // An election may leave the outcome unknown; with this condition the change happens once.
+        let is_new =
+            json!([{"key": key, "target": "MOD", "result": "LESS", "mod_revision": revision}]);
+        let txn = json!({"compare": is_new, "success": operations});
+        retry(|| members[0].attempt("kv/txn", &txn));
         acknowledged.store(revision, Ordering::SeqCst);
         if revision > 30 && revision % 3 == 0 {
-            members[0].call("kv/compaction", json!({"revision": revision - 20}));
+            let _ = members[0].attempt("kv/compaction", &json!({"revision": revision - 20}));
         }
     };
     (0..60).for_each(|_| write());
     let oldest = [0, 1, 2].map(|at| {
         let oldest = acknowledged.load(Ordering::SeqCst);
-        let (program, flags) = (etcdctl.display(), flags(&members[at]));
+        let (program, flags) = (etcd.etcdctl.display(), flags(&members[at]));
+        // After this read, the member has these writes.
+        cluster.get(at, "any");
         thread::scope(|scope| {
-            let save =
-                scope.spawn(|| place.run(&format!("{program} {flags} snapshot save {at}.db")));
-            while !save.is_finished() {
+            let save = scope
+                .spawn(|| place.wait_for(&format!("{program} {flags} snapshot save {at}.db"), ""));
+            wait_until("the backup is saved", || {
                 write();
-            }
+                save.is_finished()
+            });
         });
         oldest
     });
@@ -268,7 +258,7 @@ fn each_member_of_a_busy_cluster_gives_etcd_one_moment() {
         place.run(&format!(
             "quoinctl snapshot restore {at}.db --data-dir {at}"
         ));
-        let restored = etcd.serve(&mut place, &format!("{at}.db"));
+        let restored = serve_export(&place, &etcd, &format!("{at}.db"));
         assert!(restored.revision() >= oldest);
         let mut expected = BTreeMap::new();
         for [deleted, key, value] in (2..=restored.revision()).map(change) {
@@ -282,7 +272,7 @@ fn each_member_of_a_busy_cluster_gives_etcd_one_moment() {
             .map(|it| (text(&it["key"]), text(&it["value"])))
             .collect();
         assert!(found == expected, "member {at}");
-        let quoin = serve(&mut place, "quoin", &at.to_string());
+        let quoin = serve(&mut place, &at.to_string());
         assert_equal(&place, &quoin, &restored);
     }
 }

@@ -2,9 +2,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quoin_testkit::{EtcdServer, gateway::Gateway};
 use serde_json::{Value, json};
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 pub const PASSWORD: &str = "secret";
 const LEASES: [i64; 4] = [1, 77, i64::MAX, 1 << 40];
@@ -12,7 +12,9 @@ const LEASES: [i64; 4] = [1, 77, i64::MAX, 1 << 40];
 /// A client of one server.
 pub struct Store {
     pub address: SocketAddr,
-    token: Option<String>,
+    token: String,
+    /// The process, if the server is etcd.
+    pub etcd: Option<EtcdServer>,
 }
 
 /// Returns a generator of numbers below a bound.
@@ -35,25 +37,27 @@ fn sorted(list: &Value) -> Vec<Value> {
 
 impl Store {
     pub fn new(address: SocketAddr) -> Store {
-        let token = None;
-        Store { address, token }
+        let (token, etcd) = (String::new(), None);
+        Store {
+            address,
+            token,
+            etcd,
+        }
     }
 
-    fn attempt(&self, path: &str, request: &Value) -> Result<Value, String> {
-        let (body, mut response) = (request.to_string(), String::new());
-        let token = self.token.as_ref();
-        let token = token.map_or(String::new(), |it| format!("Authorization: {it}\r\n"));
-        let request = format!(
-            "POST /v3/{path} HTTP/1.0\r\nHost: localhost\r\n{token}Content-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        let mut stream = TcpStream::connect(self.address).expect("it listens");
-        stream.write_all(request.as_bytes()).expect("it reads");
-        stream.read_to_string(&mut response).expect("a response");
-        let (head, body) = response.split_once("\r\n\r\n").expect("a response");
-        match &head[9..12] {
-            "200" => Ok(serde_json::from_str(body).expect("JSON")),
-            _ => Err(format!("{path}: {body}")),
+    pub fn of_etcd(etcd: EtcdServer) -> Store {
+        let store = Store::new(etcd.address);
+        Store {
+            etcd: Some(etcd),
+            ..store
+        }
+    }
+
+    pub fn attempt(&self, path: &str, request: &Value) -> Result<Value, String> {
+        let gateway = Gateway::new(self.address).with(&self.token);
+        match gateway.send(&format!("/v3/{path}"), &request.to_string()) {
+            (200, body) => Ok(serde_json::from_str(&body).expect("JSON")),
+            (_, body) => Err(format!("{path}: {body}")),
         }
     }
 
@@ -63,10 +67,7 @@ impl Store {
     }
 
     pub fn log_in(&mut self, user: &str) {
-        self.token = None;
-        let request = json!({"name": user, "password": PASSWORD});
-        let response = self.call("auth/authenticate", request);
-        self.token = response["token"].as_str().map(str::to_owned);
+        self.token = Gateway::new(self.address).log_in(user, PASSWORD).token;
     }
 
     pub fn revision(&self) -> i64 {

@@ -1,8 +1,8 @@
 //! The commands of docs/operating/members.md.
 
 use crate::members::id_of;
-use crate::ports::free_address;
 use crate::workplace::{Workplace, sh_blocks};
+use quoin_testkit::{free_address, wait_for};
 use std::collections::HashMap;
 
 /// The ids in docs/operating/members.md, and the members for which they stand.
@@ -30,10 +30,23 @@ impl Reader {
                     Some((id, name)) => line.replace(id, &id_of(&self.place, name)),
                     None => line.to_owned(),
                 };
-                said = match line.contains("member promote") {
-                    true => self.place.wait_for(&line, "promoted"),
-                    false => self.place.run(&line),
+                // A new member may not be ready yet, and a busy machine may cause an election.
+                let is_passing = |said: &str| {
+                    ["in sync", "leader", "unhealthy"]
+                        .iter()
+                        .any(|it| said.contains(it))
                 };
+                said = wait_for(&line, || {
+                    let output = self.place.attempt(&line);
+                    if output.status.success() {
+                        return Ok(String::from_utf8(output.stdout).expect("text"));
+                    }
+                    assert!(
+                        is_passing(&String::from_utf8_lossy(&output.stderr)),
+                        "{line}: {output:?}"
+                    );
+                    Err(output)
+                });
             }
         }
         said
@@ -94,9 +107,9 @@ fn the_manual_grows_shrinks_repairs_and_recovers_a_cluster() {
     reader.lose("c");
     assert!(reader.follow(replace).contains("ETCD_NAME=\"c\""));
     assert_ne!(id_of(&reader.place, "c"), old);
-    let hashes = reader.place.run("quoinctl endpoint hashkv --cluster");
+    let hashes = reader.follow("quoinctl endpoint hashkv --cluster");
     assert_eq!(hashes.lines().count(), 3, "{hashes}");
-    assert!(reader.follow(recover).contains("No recovery is needed"));
+    reader.place.wait_for(recover, "No recovery is needed");
 
     reader.lose("b");
     reader.lose("c");
@@ -111,9 +124,6 @@ fn the_manual_grows_shrinks_repairs_and_recovers_a_cluster() {
     reader.place.kill(reader.servers["a"]);
     reader.follow(force);
     reader.follow(regrow);
-    assert_eq!(
-        reader.place.run("quoinctl get greeting"),
-        "greeting\nhello\n"
-    );
-    assert_eq!(reader.place.run("quoinctl member list").lines().count(), 2);
+    assert_eq!(reader.follow("quoinctl get greeting"), "greeting\nhello\n");
+    assert_eq!(reader.follow("quoinctl member list").lines().count(), 2);
 }

@@ -1,7 +1,8 @@
 //! The commands of docs/operating/security.md.
 
-use crate::ports::free_address;
 use crate::workplace::{Workplace, sh_blocks};
+use quoin_testkit::free_address;
+use quoin_testkit::server::READY;
 
 #[test]
 fn the_manual_leads_to_mutual_tls_through_two_rotations_and_to_users() {
@@ -36,9 +37,9 @@ fn the_manual_leads_to_mutual_tls_through_two_rotations_and_to_users() {
             place.start(&format!("quoin --bcrypt-cost 4 {flags}"));
         }
     }
-    assert_eq!(place.servers.len(), 3);
-    place.wait_for_logs("ready to serve client requests", 1);
-    assert!(place.run(client).contains("OK"));
+    assert_eq!(place.processes.len(), 3);
+    place.wait_for_logs(READY, 1);
+    place.wait_for(client, "OK");
     let exports = client.lines().filter(|line| line.starts_with("export "));
     place.exports = exports.collect::<Vec<_>>().join("\n");
     assert!(settings.contains(&place.exports), "{settings}");
@@ -46,17 +47,13 @@ fn the_manual_leads_to_mutual_tls_through_two_rotations_and_to_users() {
     place.run("cp -r pki first");
     let first = "quoinctl get greeting --cert first/client.crt --key first/client.key";
     for (done, step) in [renew, trust, switch, forget].into_iter().enumerate() {
-        place.run(first);
+        place.wait_for(first, "");
         place.run(step);
         place.wait_for_logs("reloaded the certificates for clients", done + 1);
         place.wait_for_logs("reloaded the certificates for members", done + 1);
-        place.run("quoinctl endpoint health --cluster --command-timeout 30s");
+        place.wait_for("quoinctl endpoint health --cluster", "");
     }
-    let said = place.refusal(first);
-    assert!(
-        said.contains("first/client.crt: it is from no authority"),
-        "{said}"
-    );
+    place.refusal(first, &["first/client.crt: it is from no authority"]);
     // The directory now has the new authority, and its key.
     place.run("quoinctl certs --client late; quoinctl ping --cert pki/late.crt --key pki/late.key");
     follow_the_manual_on_users(&mut place, users);
@@ -77,8 +74,7 @@ fn follow_the_manual_on_users(place: &mut Workplace, blocks: &[&str]) {
         "get greeting --user shop",
         "put /shop/orders/1 free --cert pki/reports.crt --key pki/reports.key",
     ] {
-        let said = place.refusal(&format!("quoinctl {command}"));
-        assert!(said.contains("permission denied"), "{command}: {said}");
+        place.refusal(&format!("quoinctl {command}"), &["permission denied"]);
     }
     place.run(
         "k=kube-apiserver-etcd-client; quoinctl certs --client $k

@@ -1,27 +1,15 @@
 //! What quoinctl says when a request is too large, or its user lacks a permission.
 
-use crate::ports::free_address;
 use crate::workplace::Workplace;
+use quoin_testkit::free_address;
 
 /// Starts a server, which listens at `$a`. The function `bytes N` prints a text of that length.
 fn serve(flags: &str) -> Workplace {
-    let mut place = Workplace::new();
-    place.exports = format!(
-        "a={}; export QUOINCTL_ENDPOINTS=$a QUOINCTL_COMMAND_TIMEOUT=60s QUOINCTL_DIAL_TIMEOUT=20s
-         bytes() {{ head -c $1 /dev/zero | tr '\\0' x; }}",
-        free_address()
-    );
+    let mut place = Workplace::with_endpoint();
+    place.exports += r"; bytes() { head -c $1 /dev/zero | tr '\0' x; }";
     place.run("quoinctl certs 127.0.0.1 --client app");
-    place.serve(&format!("quoin --listen-client-urls http://$a {flags}"));
+    place.serve_quoin(flags);
     place
-}
-
-#[track_caller]
-fn assert_refused(place: &Workplace, script: &str, parts: &[&str]) {
-    let said = place.refusal(script);
-    for part in parts {
-        assert!(said.contains(part), "{script}: no '{part}' in {said}");
-    }
 }
 
 #[test]
@@ -44,15 +32,15 @@ fn a_refusal_for_size_names_the_size_the_limit_its_flag_and_the_line() {
             (pairs, "import", "line 3"),
         ] {
             let script = format!("printf '{input}' {value} | quoinctl {command}");
-            assert_refused(&place, &script, &[first_line, &size, limit, line]);
+            place.refusal(&script, &[first_line, &size, limit, line]);
         }
     }
     assert_eq!(place.run("quoinctl get a"), "a\n\n");
-    assert_refused(&place, "quoinctl lock $(bytes 2000) true", &[limit]);
+    place.refusal("quoinctl lock $(bytes 2000) true", &[limit]);
     let read = "echo get $(bytes 600000) | quoinctl shell";
-    assert_refused(&place, read, &["has 6000", "the limit is 525288"]);
+    place.refusal(read, &["has 6000", "the limit is 525288"]);
     let many = r"(echo; seq -f 'put %g v' 5; echo; echo) | quoinctl txn";
-    assert_refused(&place, many, &[" 5 ", "--max-txn-ops sets the limit"]);
+    place.refusal(many, &[" 5 ", "--max-txn-ops sets the limit"]);
 }
 
 #[test]
@@ -64,22 +52,22 @@ fn copies_fit_the_limits_of_their_destination() {
         "{export} >saved; quoinctl import saved; quoinctl export | diff - saved"
     ));
     let source = free_address();
-    place.serve(&format!(
-        "quoin --name source --listen-client-urls http://{source}"
+    place.serve_quoin(&format!(
+        "--name source --listen-client-urls http://{source}"
     ));
     let mirror = format!(
         "export QUOINCTL_ENDPOINTS={source}; quoinctl import saved; quoinctl put big $(bytes 2000)
-         timeout 60 quoinctl make-mirror $a"
+         quoinctl make-mirror $a"
     );
     let parts = ["2003 bytes", "the limit is 1000", "the key \"big\""];
-    assert_refused(&place, &mirror, &parts);
+    place.refusal(&mirror, &parts);
 }
 
 #[test]
 fn a_denial_names_the_user() {
     let secure = free_address();
     let place = serve(&format!(
-        "--listen-client-urls http://$a,https://{secure} --bcrypt-cost 4 --client-cert-auth \
+        "--listen-client-urls http://$a,https://{secure} --client-cert-auth \
          --cert-file pki/127.0.0.1.crt --key-file pki/127.0.0.1.key --trusted-ca-file pki/ca.crt"
     ));
     place.run(
@@ -105,18 +93,18 @@ fn a_denial_names_the_user() {
         ),
     ] {
         for command in ["get k", "user list", "snapshot save b", "shell <<<'del k'"] {
-            let said = place.refusal(&format!("{start} {command}"));
+            let said = place.refusal(&format!("{start} {command}"), &[]);
             let first = "Error: etcdserver: permission denied\n";
             assert!(said.starts_with(first), "{start} {command}: {said}");
             assert!(said.contains(user), "{start} {command}: {said}");
             assert!(!said.contains("hunter2"), "{start} {command}: {said}");
         }
     }
-    assert_refused(&place, "quoinctl defrag --user bob:hunter2", &[bob]);
+    place.refusal("quoinctl defrag --user bob:hunter2", &[bob]);
     // Without TLS, the certificate is not sent.
     let nobody = format!("quoinctl --endpoints http://$a {files} get k");
-    assert_refused(&place, &nobody, &["user name is empty\n", "without a user"]);
+    place.refusal(&nobody, &["user name is empty\n", "without a user"]);
     let mirror = "quoinctl --user root:hunter2 make-mirror $a --dest-user bob:hunter2";
-    let said = place.refusal(mirror);
+    let said = place.refusal(mirror, &[]);
     assert!(said.contains(bob) && !said.contains("\"root\""), "{said}");
 }

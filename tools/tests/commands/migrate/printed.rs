@@ -1,7 +1,7 @@
 //! The commands that `migrate` prints for the members.
 
-use super::{SERVES, Site};
-use crate::ports::free_address;
+use super::{READY, Site};
+use quoin_testkit::free_address;
 
 /// Returns the commands in the output of a move.
 fn commands(output: &str) -> &str {
@@ -24,12 +24,12 @@ pub fn start_cluster(site: &mut Site) {
             let file = place
                 .dir
                 .path()
-                .join(format!("start{}", place.servers.len()));
+                .join(format!("start{}", place.processes.len()));
             std::fs::write(&file, format!("{before}exec {line}\n")).expect("a script");
             place.serve(&format!("sh {}", file.display()));
             before.clear();
         } else if line.starts_with("quoinctl ") {
-            place.run(&format!("{line} <<<secret"));
+            place.wait_for(&format!("{line} <<<secret"), "");
         } else if line.starts_with("unset ") {
             before = format!("{line}\n");
         } else if let Some(copy) = line.strip_prefix("# Copy ") {
@@ -80,8 +80,8 @@ fn the_commands_replace_each_old_etcd_however_it_was_configured() {
     site.place
         .start(&format!("sh -c '. ./variables; exec {etcd}'"));
     site.place.start(&format!("{etcd} --config-file c.yaml"));
-    site.place.wait_for_logs(SERVES, 1);
-    site.place.run("$etcdctl put moved yes");
+    site.place.wait_for_logs(READY, 1);
+    site.place.wait_for("$etcdctl put moved yes", "OK");
 
     let migrate = "quoinctl migrate --data-dir 'new one'";
     let checked = site.place.run(&format!("{migrate} --dry-run"));
@@ -89,7 +89,7 @@ fn the_commands_replace_each_old_etcd_however_it_was_configured() {
     site.wait_for_move("stop etcd now", 1);
     assert_eq!(commands(&site.place.run("cat out")), commands(&checked));
     (0..3).for_each(|at| site.place.kill(at));
-    assert_eq!(site.exit_code(moving), Some(0));
+    assert_eq!(site.place.wait_for_end(moving), Some(0));
     start_cluster(&mut site);
     site.place
         .wait_for_log(moving + 1, "--watch-progress-notify-interval=5s", 1);
