@@ -68,12 +68,23 @@ const CALLS: &str = "\
 0 quoinctl snapshot restore backup.db --data-dir c --mark-compacted=false --initial-cluster-token t
 0 quoinctl snapshot restore backup.db --data-dir d2 --initial-advertise-peer-urls http://127.0.0.1:1
 1 quoinctl snapshot restore cut.db --data-dir e
+0 quoinctl archive status archive --max-age 36500d
+1 quoinctl archive status archive --max-age 1ms
+0 quoinctl archive restore archive --data-dir f
+1 quoinctl archive restore archive --data-dir g --revision 1000
+1 quoinctl --endpoints SERVER archive check archive
+0 quoinctl data move data
 0 quoinctl --endpoints SERVER put key value
 0 quoinctl --endpoints SERVER get key --prefix=true -w json
 0 quoinctl --endpoints SERVER me list
 0 quoinctl --endpoints SERVER lo name /bin/true
 0 quoinctl --endpoints SERVER endpoint health
 0 quoinctl --endpoints SERVER history key
+0 quoinctl --endpoints SERVER history key --prefix
+0 quoinctl --endpoints SERVER undo key --dry-run
+0 quoinctl --endpoints SERVER undo --revision 2 --yes
+1 quoinctl --endpoints SERVER undo --revision 1000 --yes
+0 quoinctl --endpoints SERVER member list --priorities
 0 quoinctl --endpoints SERVER du
 0 quoinctl --endpoints SERVER recover
 0 quoinctl --endpoints SERVER auth status
@@ -153,6 +164,9 @@ fn prepare_files(fixtures: &Fixtures, dir: &Path) {
     take("killed", "data", "split");
     take("killed", "log", "split-log");
     take("backup", "backup.db", "backup.db");
+    if fixtures.has("archive.tar.gz") {
+        take("archive", "archive", "archive");
+    }
     let tree = OpenOptions::new()
         .write(true)
         .open(crate::stores::store_of(&dir.join("damaged")).join("tree"));

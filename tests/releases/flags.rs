@@ -1,5 +1,5 @@
 //! The server's flags. Each line of `flags.txt` is a flag, followed by those of some sample values
-//! that the release has accepted for it.
+//! that the release has accepted for it. A flag has none if it needs another flag, or a special value.
 
 use crate::fixtures::{Fixtures, Lines};
 use crate::programs::{Programs, git, succeed};
@@ -10,7 +10,7 @@ const LIST: &str = "flags.txt";
 /// Some values of each type. The recorded server never gets far enough to use one.
 const SAMPLES: &str = "true false 0 1 -1 100 5000 33554432 10s 1h text * new existing periodic \
                        revision debug warn json console extensive http://127.0.0.1:2379 \
-                       unix://socket:0 default=http://localhost:2380";
+                       unix://socket:0 default=http://localhost:2380 auto etcd quoin epoll";
 
 /// Returns why a release does not start with a flag. The server opens its log after it has checked
 /// all flags and before it does anything else, and this log cannot be opened.
@@ -27,6 +27,10 @@ fn accepts(programs: &Programs, flag: &str) -> bool {
     start_error(programs, flag).starts_with("quoin: the log file 'missing/log'")
 }
 
+fn is_known(programs: &Programs, name: &str) -> bool {
+    !start_error(programs, &format!("--{name}=0")).contains("unknown flag")
+}
+
 pub fn record(programs: &Programs, fixtures: &Fixtures) {
     assert!(accepts(programs, "--name=a"));
     assert!(!accepts(programs, "--no-such-flag=a"));
@@ -41,14 +45,13 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
     let words = words.map(|word| word.trim_start_matches('-').to_owned());
     let names: Lines = words.filter(|word| !word.is_empty()).collect();
-    let is_known =
-        |name: &String| !start_error(programs, &format!("--{name}=0")).contains("unknown flag");
     let line = |name: String| {
         let is_accepted = |value: &&str| accepts(programs, &format!("--{name}={value}"));
         let values: Vec<&str> = SAMPLES.split(' ').filter(is_accepted).collect();
-        (!values.is_empty()).then(|| format!("{name} {}", values.join(" ")))
+        [&[&name[..]], &values[..]].concat().join(" ")
     };
-    fixtures.write(LIST, names.into_iter().filter(is_known).filter_map(line));
+    let known = names.into_iter().filter(|name| is_known(programs, name));
+    fixtures.write(LIST, known.map(line));
 }
 
 /// Returns whether today's server accepts a value as a flag, and understands it as a variable.
@@ -67,9 +70,13 @@ fn is_accepted(name: &str, value: &str) -> bool {
 }
 
 pub fn check(fixtures: &Fixtures) {
-    let mut lost = Vec::new();
+    let (today, mut lost) = (Programs::today(), Vec::new());
+    assert!(!is_known(&today, "no-such-flag"));
     for line in fixtures.read(LIST) {
-        let (name, values) = line.split_once(' ').expect("a flag and its values");
+        let Some((name, values)) = line.split_once(' ') else {
+            lost.extend((!is_known(&today, &line)).then_some(line));
+            continue;
+        };
         let refused = values.split(' ').filter(|value| !is_accepted(name, value));
         let refused: Vec<&str> = refused.collect();
         if !refused.is_empty() {

@@ -12,6 +12,10 @@ const ROUTES: &str = "routes.txt";
 const METRICS: &str = "metrics.txt";
 const CLUSTER_METRICS: &str = "cluster-metrics.txt";
 
+/// The flag for [`PROFILES`], whose paths the sources contain only in parts.
+const WITH_PROFILES: &str = "--enable-pprof";
+const PROFILES: [&str; 2] = ["/debug/pprof/heap", "/debug/pprof/profile?seconds=1"];
+
 /// The labels whose values depend on the machine, the version or the measurement.
 const VARYING: &str =
     "le core thread server_id server_version cluster_version version To From Local Remote";
@@ -54,7 +58,7 @@ fn possible_paths(commit: &str, address: SocketAddr) -> Lines {
         "--",
         "src",
     ]);
-    let mut paths = Lines::new();
+    let mut paths = Lines::from(PROFILES.map(str::to_owned));
     for path in strings.lines().map(|line| line.trim_matches('"')) {
         paths.extend(["", "/v3", "/v3beta"].map(|prefix| format!("{prefix}{path}")));
     }
@@ -120,7 +124,7 @@ fn cluster_metrics(programs: &Programs) -> Lines {
 
 pub fn record(programs: &Programs, fixtures: &Fixtures) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let server = programs.serve(&dir.path().join("data"), &[]);
+    let server = programs.serve(&dir.path().join("data"), &[WITH_PROFILES]);
     let mut routes = Vec::new();
     for path in possible_paths(&fixtures.commit, server.address) {
         routes.extend(["GET", "POST"].map(|method| route(server.address, method, &path)));
@@ -135,7 +139,7 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
 }
 
 pub fn check_routes(fixtures: &Fixtures) {
-    let server = crate::server::start();
+    let server = crate::server::start_with(&[WITH_PROFILES]);
     let today = fixtures.read(ROUTES).into_iter().map(|line| {
         let words: Vec<&str> = line.split(' ').collect();
         let today = route(server.address, words[0], words[1]);

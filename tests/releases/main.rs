@@ -11,6 +11,7 @@
 //! cargo test --workspace --all-features --test releases --test commands --test version
 //! ```
 
+mod archives;
 mod cluster;
 mod commands;
 mod contents;
@@ -36,28 +37,15 @@ use quoin_testkit::{app_user, server, two_users};
 
 type Recorder = fn(&Programs, &Fixtures);
 
-/// Defines a module of tests for each release.
+/// Defines a module for each release, with the common checks and the further ones that it names.
 macro_rules! releases {
-    (
-        before_users: { $($old_module:ident: $old_commit:literal,)* }
-        $($module:ident: $commit:literal,)*
-    ) => {
+    ($($module:ident: $commit:literal $(+ $further:ident)*,)*) => {
         /// The commits of all releases, from the oldest to the newest.
-        const RELEASES: &[&str] = &[$($old_commit,)* $($commit),*];
-        /// Those that have neither users, nor changes of members, nor an audit log.
-        const BEFORE_USERS: &[&str] = &[$($old_commit),*];
+        const RELEASES: &[&str] = &[$($commit),*];
 
-        $(mod $old_module {
-            common_checks!($old_commit);
-        })*
         $(mod $module {
             common_checks!($commit);
-            checks! {
-                $commit,
-                its_users_and_audit_logs_open_whole: protected::check_stores,
-                its_backup_with_users_is_restored_whole: protected::check_backup,
-                its_cluster_with_changed_members_opens_whole: members::check,
-            }
+            $($further!($commit);)*
         })*
     };
 }
@@ -81,6 +69,29 @@ macro_rules! common_checks {
     };
 }
 
+macro_rules! since_0_2_0 {
+    ($commit:literal) => {
+        checks! {
+            $commit,
+            its_users_and_audit_logs_open_whole: protected::check_stores,
+            its_backup_with_users_is_restored_whole: protected::check_backup,
+            its_cluster_with_changed_members_opens_whole: members::check,
+        }
+    };
+}
+
+macro_rules! since_0_3_0 {
+    ($commit:literal) => {
+        checks! {
+            $commit,
+            its_renewed_log_and_stop_record_open_whole: stores::check_renewed,
+            its_backup_in_etcds_format_is_restored_whole: stores::check_etcd_backup,
+            its_archive_is_restored_whole: archives::check_restores,
+            its_archive_is_continued: archives::check_continuation,
+        }
+    };
+}
+
 macro_rules! checks {
     ($commit:literal, $($name:ident: $module:ident::$check:ident,)*) => {$(
         #[test]
@@ -91,12 +102,16 @@ macro_rules! checks {
 }
 
 releases! {
-    before_users: {
-        release_4e4b940: "4e4b940",
-        release_7a8a845a: "7a8a845a",
-    }
-    release_0_2_0: "cf319b91",
+    release_4e4b940: "4e4b940",
+    release_7a8a845a: "7a8a845a",
+    release_0_2_0: "cf319b91" + since_0_2_0,
+    release_0_3_0: "debe3eb2" + since_0_2_0 + since_0_3_0,
 }
+
+/// The releases that have neither users, nor changes of members, nor an audit log.
+const BEFORE_USERS: &[&str] = RELEASES.split_at(2).0;
+/// The releases that have neither archives, nor stop records, nor backups in etcd's format.
+const BEFORE_ARCHIVES: &[&str] = RELEASES.split_at(3).0;
 
 #[test]
 fn every_folder_of_fixtures_is_checked() {
@@ -121,6 +136,11 @@ fn record_a_release() {
     if !BEFORE_USERS.contains(&&commit[..]) {
         modules.push(("protected", protected::record));
         modules.push(("members", members::record));
+    }
+    if !BEFORE_ARCHIVES.contains(&&commit[..]) {
+        // This comes first, because `commands` uses the archive.
+        modules.insert(0, ("archives", archives::record));
+        modules.push(("renewed", stores::record_renewed));
     }
     let names = chosen.split_whitespace();
     modules.retain(|(name, _)| chosen.is_empty() || names.clone().any(|it| it == *name));

@@ -1,5 +1,6 @@
 //! The programs of today's sources, or those of a release.
 
+use crate::cluster::eventually;
 use crate::server::{self, Server};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -92,18 +93,18 @@ impl Programs {
     }
 
     /// Starts `release_client.rs` as a release has built it.
-    pub fn start_client(&self, arguments: &[&str]) -> ReleaseClient {
+    pub fn start_client(&self, arguments: &[&str]) -> Process {
         let mut command = self.command("release-client");
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        ReleaseClient(command.args(arguments).spawn().expect("it starts"))
+        Process(command.args(arguments).spawn().expect("it starts"))
     }
 }
 
-/// A running `release_client.rs`. It is killed when dropped.
-pub struct ReleaseClient(Child);
+/// A running program. It is killed when dropped.
+pub struct Process(pub Child);
 
-impl ReleaseClient {
-    /// Waits until the program has used the server.
+impl Process {
+    /// Waits until `release_client.rs` has used the server.
     pub fn wait_until_ready(&mut self) {
         let mut line = [0; 6];
         let output = self.0.stdout.as_mut().expect("a pipe");
@@ -111,16 +112,25 @@ impl ReleaseClient {
         assert_eq!(&line, b"ready\n");
     }
 
-    /// Ends the program, and returns what it has printed since it was ready.
+    /// Ends `release_client.rs`, and returns what it has printed since it was ready.
     pub fn end(mut self) -> String {
         drop(self.0.stdin.take());
         let output = std::io::read_to_string(self.0.stdout.take().expect("a pipe"));
         assert!(self.0.wait().expect("the process is ours").success());
         output.expect("text")
     }
+
+    /// Sends SIGTERM, and expects the program to end without an error.
+    pub fn stop(mut self) {
+        let pid = i32::try_from(self.0.id()).expect("a process id");
+        // SAFETY: the child has not been waited for, so no other process can have its id.
+        assert_eq!(unsafe { libc::kill(pid, libc::SIGTERM) }, 0);
+        let status = eventually(|| self.0.try_wait().expect("it is ours").ok_or("running"));
+        assert!(status.success(), "{status}");
+    }
 }
 
-impl Drop for ReleaseClient {
+impl Drop for Process {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();

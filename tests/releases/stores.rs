@@ -7,6 +7,7 @@
 //! | `killed` | a server with a `--wal-dir` that was killed; its last writes are only in the log |
 //! | `backup` | a snapshot |
 //! | `cluster` | three members: two were killed, and the third was stopped earlier and is behind |
+//! | `renewed` | a server with a `--wal-dir` that began a new log from its stop record, and was stopped again; and its backup in etcd's format, `etcd.db` |
 
 use crate::cluster::{Cluster, eventually, member_call};
 use crate::contents::{self, LARGE_REQUESTS, LATE_VALUE, PATIENCE, describe};
@@ -14,9 +15,11 @@ use crate::fixtures::Fixtures;
 use crate::programs::{Programs, stop, succeed};
 use crate::server::Server;
 use crate::server::ports::free_address;
+use crate::two_users::backup;
 use quoin::api::{CompactRequest, DeleteRangeRequest, Error};
 use quoin::client::{BlockingClient, ClientError};
 use serde_json::json;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -45,7 +48,7 @@ pub fn store_of(data_dir: &Path) -> PathBuf {
 
 /// Fails unless a server can have the last writes only from its log.
 fn assert_tree_is_behind(data_dir: &Path) {
-    let tree = std::fs::read(store_of(data_dir).join("tree")).expect("the tree");
+    let tree = fs::read(store_of(data_dir).join("tree")).expect("the tree");
     let has_it = tree.windows(LATE_VALUE.len()).any(|it| it == LATE_VALUE);
     assert!(!has_it, "a checkpoint came before the kill; record again");
 }
@@ -102,6 +105,34 @@ fn record_cluster(programs: &Programs, fixtures: &Fixtures) {
     drop(cluster);
     let cluster = Cluster::start(programs, dir.path());
     fixtures.write("cluster.txt", describe(&cluster.client(0)));
+}
+
+pub fn record_renewed(programs: &Programs, fixtures: &Fixtures) {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let dir = dir.path();
+    let (server, client) = serve(programs, dir, true);
+    contents::write_first_part(&client);
+    stop(server);
+    fs::remove_dir_all(dir.join("log")).expect("it exists");
+    let log_dir = format!("--wal-dir={}", dir.join("log").display());
+    let server = programs.serve(&dir.join("data"), &[&log_dir, "--snapshot-format=etcd"]);
+    let client = server.client().with_deadline(PATIENCE);
+    contents::write_second_part(&client);
+    // Only the supplement of the backup has the alarm.
+    contents::raise_alarm(&client);
+    fixtures.write("renewed.txt", describe(&client));
+    fs::write(dir.join("etcd.db"), backup(server.address, "")).expect("a new file");
+    stop(server);
+    for (file, at, magic_and_version) in [
+        ("data/identity", 0, b"quoinid\n\x03"),
+        ("data/member/identity", 0, b"quoinid\n\x04"),
+        ("data/member/stopped.wal", 0, b"quoinend\x01"),
+        ("etcd.db", 2 * 4096 + 16, b"quoinsup\x01"),
+    ] {
+        let bytes = fs::read(dir.join(file)).expect(file);
+        assert!(bytes[at..].starts_with(magic_and_version), "{file}");
+    }
+    fixtures.pack("renewed", dir);
 }
 
 pub fn record(programs: &Programs, fixtures: &Fixtures) {
@@ -171,6 +202,26 @@ pub fn check_backup(fixtures: &Fixtures) {
     let dir = fixtures.unpack("backup");
     succeed(quoinctl(dir.path()).args(["snapshot", "restore", "backup.db", "--data-dir=data"]));
     check_store(dir.path(), false, &fixtures.read("backup.txt"));
+}
+
+pub fn check_renewed(fixtures: &Fixtures) {
+    let expected = fixtures.read("renewed.txt");
+    let dir = fixtures.unpack("renewed");
+    check_store(dir.path(), true, &expected);
+    // Either of the two is enough.
+    for lost in ["log", "data/member/stopped.wal"] {
+        let dir = fixtures.unpack("renewed");
+        fs::rename(dir.path().join(lost), dir.path().join("lost")).expect("it exists");
+        let (_server, client) = serve(&Programs::today(), dir.path(), true);
+        assert_eq!(describe(&client), expected, "without {lost}");
+    }
+}
+
+pub fn check_etcd_backup(fixtures: &Fixtures) {
+    let dir = fixtures.unpack("renewed");
+    fs::remove_dir_all(dir.path().join("data")).expect("it exists");
+    succeed(quoinctl(dir.path()).args(["snapshot", "restore", "etcd.db", "--data-dir=data"]));
+    check_store(dir.path(), false, &fixtures.read("renewed.txt"));
 }
 
 /// Adds a second member to a server with the data of a release, which must arrive there whole.
