@@ -5,13 +5,13 @@
 //! snapshot has etcd's format. `archive.txt` has the flags of some restores, each followed by the
 //! contents that the release restores. `archive-status.txt` has the output of `archive status`.
 
-use crate::cluster::eventually;
 use crate::contents;
 use crate::fixtures::{Fixtures, Lines};
-use crate::programs::{Process, Programs, stop, succeed};
+use crate::programs::{Programs, succeed};
 use crate::protected::{describe, root_client};
 use crate::server::Server;
 use crate::two_users::{CHEAP_HASHES, call, enable, log_in};
+use quoin_testkit::{Process, retry};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -65,11 +65,11 @@ impl Archive<'_> {
     /// Runs an archiver during `work`. Returns the newest interval.
     fn run_during(&self, server: &Server, flags: &str, work: impl FnOnce()) -> Value {
         let mut command = self.command_as_root(&format!("run archive {flags}"), server);
-        let archiver = Process(command.spawn().expect("it starts"));
+        let mut archiver = Process::start(&mut command);
         let archive_a_write = || {
             let written = root_client(server.address).put("archived", "");
             let revision = written.expect("a write").header.revision;
-            eventually(|| {
+            retry(|| {
                 let status = self.status();
                 (status["revision"] == revision).then_some(()).ok_or(status)
             });
@@ -77,7 +77,7 @@ impl Archive<'_> {
         archive_a_write();
         work();
         archive_a_write();
-        archiver.stop();
+        assert!(archiver.terminate().success());
         let status = self.status();
         let newest = status["intervals"].as_array().and_then(|it| it.last());
         newest.expect("an interval").clone()
@@ -118,7 +118,7 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     enable(server.address);
     let client = root_client(server.address);
     archive.run_during(&server, "--keep=2s", || {
-        eventually(|| archive.has("first").then_some(()).ok_or("all is kept"));
+        retry(|| archive.has("first").then_some(()).ok_or("all is kept"));
     });
     let end = archive.run_during(&server, "", || contents::write_first_part(&client));
     let time = end["last_time"].as_str().expect("a time");
@@ -135,7 +135,7 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
         client.put("unarchived", "").expect("a write");
     }
     contents::compact_lazily(&client);
-    stop(server);
+    server.stop();
     let server = programs.serve(&dir.join("data"), &["--snapshot-format=etcd"]);
     let newest = archive.run_during(&server, "", || {
         let revoked = root_client(server.address).lease_revoke(700);
@@ -143,7 +143,7 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     });
     assert_ne!(newest["chain"], end["chain"]);
     moments.push((String::new(), describe(server.address)));
-    stop(server);
+    server.stop();
 
     fixtures.pack(NAME, dir);
     fixtures.write(STATUS, archive.describe_status());

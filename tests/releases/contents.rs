@@ -6,7 +6,7 @@ use quoin::api::{
     RequestOp, TxnRequest, WatchCreate,
 };
 use quoin::client::{BlockingClient, ClientError, WatchMessage};
-use std::time::Duration;
+use quoin_testkit::PATIENCE;
 
 /// The flag with which a server accepts its largest requests.
 pub const LARGE_REQUESTS: &str = "--max-request-bytes=33554432";
@@ -14,8 +14,6 @@ pub const LARGE_REQUESTS: &str = "--max-request-bytes=33554432";
 pub const LARGE_VALUE_BYTES: usize = (159 << 20) / 10;
 /// A value that only [`write_second_part`] writes.
 pub const LATE_VALUE: &[u8] = b"written after the last checkpoint";
-/// A time limit that is long enough for the largest requests on a busy machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Returns a value that compresses well, and in which parts cannot be exchanged unnoticed.
 pub fn value(bytes: usize) -> Vec<u8> {

@@ -1,7 +1,7 @@
 //! What the server offers over HTTP/1.1: its routes, each with a method and the status of the
 //! response (`routes.txt`), and its metrics, each with its type and labels (`metrics.txt`).
 
-use crate::cluster::Cluster;
+use crate::cluster::ReleaseCluster;
 use crate::fixtures::{Fixtures, Lines};
 use crate::programs::{Programs, git};
 use crate::server::{open_tcp, read_all};
@@ -117,8 +117,8 @@ fn single_metrics(programs: &Programs) -> Lines {
 /// Returns the metrics about the other members of a cluster.
 fn cluster_metrics(programs: &Programs) -> Lines {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let cluster = Cluster::start(programs, dir.path());
-    let all = cluster.addresses.iter().flat_map(|it| metrics_in_use(*it));
+    let cluster = ReleaseCluster::start(programs, dir.path());
+    let all = (0..3).flat_map(|at| metrics_in_use(cluster.address(at)));
     all.filter(|line| line.contains("peer")).collect()
 }
 

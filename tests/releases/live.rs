@@ -6,9 +6,9 @@
 //! ```
 
 use crate::RELEASES;
-use crate::cluster::{Cluster, eventually};
-use crate::contents::{self, PATIENCE};
-use crate::programs::{Programs, stop, succeed};
+use crate::cluster::ReleaseCluster;
+use crate::contents::{self};
+use crate::programs::{Programs, succeed};
 use crate::server::ports::free_address;
 use crate::server::refused;
 use crate::stores::quoinctl;
@@ -16,12 +16,12 @@ use quoin::api::{
     DeleteRangeRequest, Error, PutRequest, RangeRequest, RequestOp, Response, TxnRequest,
 };
 use quoin::client::{BlockingClient, ClientError, ClientOptions};
+use quoin_testkit::{PATIENCE, retry, wait_until};
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
-use std::time::Duration;
 
 /// Writers of new keys, and readers that check each member.
 #[derive(Default)]
@@ -53,13 +53,14 @@ impl Load {
     }
 
     /// Starts a writer and a reader for each member.
-    fn start<'s>(&'s self, scope: &'s thread::Scope<'s, '_>, cluster: &Cluster) {
+    fn start<'s>(&'s self, scope: &'s thread::Scope<'s, '_>, cluster: &ReleaseCluster) {
         for member in 0..3 {
-            let mut addresses = cluster.addresses.map(|address| address.to_string());
-            addresses.rotate_left(member);
-            let writer = BlockingClient::new(addresses, ClientOptions::default());
+            let writer = BlockingClient::new(cluster.endpoints(member), ClientOptions::default());
             scope.spawn(move || self.write(member, &writer));
-            let reader = cluster.client(member);
+            // The usual deadline lets the reader of a dead member see the end of the load.
+            let reader = cluster
+                .client(member)
+                .with_deadline(ClientOptions::default().deadline);
             scope.spawn(move || self.read(member, &reader));
         }
     }
@@ -107,7 +108,7 @@ impl Load {
             reads.chain([self.acknowledged().len()]).collect::<Vec<_>>()
         };
         let before = counts();
-        eventually(|| {
+        retry(|| {
             assert!(!self.is_over(), "the load has failed");
             let now = counts();
             let has_grown = now.iter().zip(&before).all(|(now, old)| *now > old + 1_000);
@@ -128,8 +129,8 @@ impl Load {
 }
 
 /// Writes a value that 7a8a845a does not accept through an upgraded member, and reads it from all.
-fn check_large_value(cluster: &Cluster, upgraded: usize) {
-    let client = |member| cluster.client(member).with_deadline(PATIENCE);
+fn check_large_value(cluster: &ReleaseCluster, upgraded: usize) {
+    let client = |member| cluster.client(member);
     let value = contents::value(contents::LARGE_VALUE_BYTES + upgraded);
     client(upgraded).put("largest", &value).expect("a write");
     for member in 0..3 {
@@ -151,15 +152,14 @@ fn three_members_are_upgraded_one_by_one_under_load() {
 
 fn upgrade_under_load(release: &Programs) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(release, dir.path());
+    let mut cluster = ReleaseCluster::start(release, dir.path());
     let load = &Load::default();
     thread::scope(|scope| {
         let _running = Running(load);
         load.start(scope, &cluster);
         load.wait_for_progress();
         for member in 0..3 {
-            stop(cluster.take(member));
-            cluster.restart(member, &Programs::today());
+            cluster.upgrade(member);
             load.wait_for_progress();
             check_large_value(&cluster, member);
         }
@@ -174,10 +174,10 @@ fn upgrade_under_load(release: &Programs) {
 fn a_transaction_deletes_many_keys_once_all_members_are_upgraded() {
     let release = Programs::of_release("7a8a845a");
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(&release, dir.path());
-    let run = |cluster: &Cluster, member, success: Vec<RequestOp<'_>>| {
-        let client = cluster.client(member).with_deadline(PATIENCE);
-        eventually(|| client.get("is ready"));
+    let mut cluster = ReleaseCluster::start(&release, dir.path());
+    let run = |cluster: &ReleaseCluster, member, success: Vec<RequestOp<'_>>| {
+        let client = cluster.client(member);
+        retry(|| client.get("is ready"));
         let txn = TxnRequest {
             success,
             ..TxnRequest::default()
@@ -186,7 +186,7 @@ fn a_transaction_deletes_many_keys_once_all_members_are_upgraded() {
     };
     let delete = |from, to| vec![RequestOp::DeleteRange(DeleteRangeRequest::new(from, to))];
     let keys: Vec<String> = (0..100_101).map(|number| format!("k{number:06}")).collect();
-    let client = cluster.client(0).with_deadline(PATIENCE);
+    let client = cluster.client(0);
     for keys in keys.chunks(128) {
         let puts = keys
             .iter()
@@ -195,11 +195,10 @@ fn a_transaction_deletes_many_keys_once_all_members_are_upgraded() {
             success: puts.collect(),
             ..TxnRequest::default()
         };
-        eventually(|| client.txn(txn.clone()));
+        retry(|| client.txn(txn.clone()));
     }
     for member in 0..2 {
-        stop(cluster.take(member));
-        cluster.restart(member, &Programs::today());
+        cluster.upgrade(member);
     }
     // The member of the release could not apply a command without the bound.
     let refused = run(&cluster, 0, delete(b"k", b"l"));
@@ -207,19 +206,18 @@ fn a_transaction_deletes_many_keys_once_all_members_are_upgraded() {
         matches!(refused, Err(ClientError::Refused(Error::TxnTooCostly))),
         "{refused:?}"
     );
-    eventually(|| run(&cluster, 0, delete(b"k", b"k000100")));
-    let survivor = cluster.client(2).with_deadline(PATIENCE);
-    assert_eq!(eventually(|| survivor.get("k000099")).body, None);
-    stop(cluster.take(2));
-    cluster.restart(2, &Programs::today());
-    let responses = eventually(|| run(&cluster, 0, delete(b"k", b"l")));
+    retry(|| run(&cluster, 0, delete(b"k", b"k000100")));
+    let survivor = cluster.client(2);
+    assert_eq!(retry(|| survivor.get("k000099")).body, None);
+    cluster.upgrade(2);
+    let responses = retry(|| run(&cluster, 0, delete(b"k", b"l")));
     assert!(
         matches!(&responses[..], [Response::DeleteRange(done)] if done.deleted == 100_001),
         "{responses:?}"
     );
     for member in 0..3 {
-        let client = cluster.client(member).with_deadline(PATIENCE);
-        assert_eq!(eventually(|| client.get("k100100")).body, None);
+        let client = cluster.client(member);
+        assert_eq!(retry(|| client.get("k100100")).body, None);
     }
 }
 
@@ -228,12 +226,12 @@ fn a_transaction_deletes_many_keys_once_all_members_are_upgraded() {
 fn a_new_member_installs_a_snapshot_from_the_newest_release() {
     let release = Programs::of_release(RELEASES.last().expect("a release"));
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(&release, dir.path());
-    let client = cluster.client(0).with_deadline(PATIENCE);
+    let mut cluster = ReleaseCluster::start(&release, dir.path());
+    let client = cluster.client(0);
     contents::write_first_part(&client);
-    stop(cluster.take(2));
-    cluster.replace(2, 0);
-    eventually(|| cluster.client(2).get("config"));
+    cluster.stop(2);
+    cluster.replace(2);
+    retry(|| cluster.client(2).get("config"));
     let installed = contents::describe(&cluster.client(2));
     assert_eq!(installed, contents::describe(&client));
 }
@@ -246,27 +244,26 @@ fn a_member_that_is_dead_during_the_upgrade_is_replaced() {
 
 fn upgrade_with_a_dead_member(release: &Programs) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(release, dir.path());
+    let mut cluster = ReleaseCluster::start(release, dir.path());
     let load = &Load::default();
     thread::scope(|scope| {
         let _running = Running(load);
         load.start(scope, &cluster);
         load.wait_for_progress();
-        cluster.take(2).kill();
+        cluster.kill(2);
         load.wait_for_progress_of(2);
         for member in 0..2 {
-            stop(cluster.take(member));
-            cluster.restart(member, &Programs::today());
+            cluster.upgrade(member);
             load.wait_for_progress_of(2);
         }
-        cluster.replace(2, 0);
+        cluster.replace(2);
         load.wait_for_progress();
         check_large_value(&cluster, 2);
         // Without the first member, writes need the vote of the new one.
-        stop(cluster.take(0));
-        let client = cluster.client(2).with_deadline(PATIENCE);
-        eventually(|| client.put("voted", "yes"));
-        cluster.restart(0, &Programs::today());
+        cluster.stop(0);
+        let client = cluster.client(2);
+        retry(|| client.put("voted", "yes"));
+        cluster.restart(0);
         load.wait_for_progress();
     });
     // Writes may fail here: a member is killed, and each upgrade then interrupts the quorum.
@@ -275,9 +272,9 @@ fn upgrade_with_a_dead_member(release: &Programs) {
 
 /// Checks that all members run today's server and have every acknowledged write. Returns the number
 /// of failed writes.
-fn check_upgraded(cluster: &Cluster, load: &Load) -> usize {
+fn check_upgraded(cluster: &ReleaseCluster, load: &Load) -> usize {
     for member in 0..3 {
-        let client = cluster.client(member).with_deadline(PATIENCE);
+        let client = cluster.client(member);
         let version = client.status().expect("a reply").body;
         assert_eq!(version, env!("CARGO_PKG_VERSION"));
         load.assert_stored(member, &client);
@@ -303,10 +300,8 @@ fn errors_during_restarts(commit: &str, deadline_s: &str) -> String {
         let observer = server.client();
         let revision = || observer.ping().expect("a reply").revision;
         let goal = revision() + 200;
-        while revision() < goal {
-            thread::sleep(Duration::from_millis(5));
-        }
-        stop(server);
+        wait_until("more writes", || revision() >= goal);
+        server.stop();
         server = start();
     }
     client.end()
@@ -358,7 +353,7 @@ fn a_moved_store_is_refused_by_releases_until_it_is_moved_back() {
     let server = newest.serve(&data, &[]);
     contents::write_first_part(&server.client().with_deadline(PATIENCE));
     let expected = contents::describe(&server.client());
-    stop(server);
+    server.stop();
     succeed(quoinctl(dir.path()).args(["data", "move", "data"]));
     for commit in ["4e4b940", "7a8a845a", "cf319b91"] {
         let mut command = Programs::of_release(commit).command("quoin");
@@ -369,7 +364,7 @@ fn a_moved_store_is_refused_by_releases_until_it_is_moved_back() {
     }
     let server = Programs::today().serve(&data, &[]);
     assert_eq!(contents::describe(&server.client()), expected);
-    stop(server);
+    server.stop();
     succeed(
         Command::new("sh")
             .args(["-ec", &way_back])

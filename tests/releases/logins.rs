@@ -1,49 +1,34 @@
 //! Programs meet a server with authentication: those of releases, without a login, and quoin-bench.
 
 use crate::app_user::{self, PASSWORD};
-use crate::programs::Programs;
+use crate::programs::{Programs, Running};
 use crate::{RELEASES, server};
 use quoin::api::AuthError;
 use quoin::client::{BlockingClient, ClientOptions, Security};
+use quoin_testkit::{PATIENCE, wait_until};
 use std::net::SocketAddr;
-use std::process::{Child, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-fn start(programs: &Programs, name: &str, line: &str, server: SocketAddr) -> Child {
+fn start(programs: &Programs, name: &str, line: &str, server: SocketAddr) -> Running {
     let mut command = programs.command(name);
-    command
-        .args(line.split(' '))
-        .arg(format!("--endpoints={server}"));
-    command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    command.spawn().expect("it starts")
-}
-
-/// Waits for the end of a program that prints little; returns whether it has succeeded, and its output.
-fn finish(mut child: Child) -> (bool, String) {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while child.try_wait().expect("the process is ours").is_none() {
-        if Instant::now() > deadline {
-            child.kill().expect("the process is ours");
-            panic!("it hangs: {:?}", child.wait_with_output());
-        }
-        thread::sleep(Duration::from_millis(10));
-    }
-    let output = child.wait_with_output().expect("the process is ours");
-    let text = String::from_utf8([output.stdout, output.stderr].concat());
-    (output.status.success(), text.expect("text"))
+    Running::start(
+        command
+            .args(line.split(' '))
+            .arg(format!("--endpoints={server}")),
+    )
 }
 
 #[test]
 fn the_load_tool_logs_in_and_renews_its_token() {
     let server = server::start_with(&["--bcrypt-cost=4"]);
     let bench = |line: &str| {
-        let line = format!("{line} --quiet --timeout=60s");
+        let line = format!("{line} --quiet --timeout=120s");
         start(&Programs::today(), "quoin-bench", &line, server.address)
     };
     let few = "--warmup 0 --connections 2 --total 5";
     for target in crate::loads::targets() {
-        let (is_good, text) = finish(bench(&format!("put {few} --target {target} --user a:b")));
+        let (is_good, text) = bench(&format!("put {few} --target {target} --user a:b")).finish();
         assert!(is_good, "authentication is disabled: {text}");
     }
     app_user::enable(server.address);
@@ -54,7 +39,7 @@ fn the_load_tool_logs_in_and_renews_its_token() {
             format!("keepalive --leases 2 {few}"),
             "watch --connections 2 --watches 2 --total 3".to_owned(),
         ] {
-            let (is_good, text) = finish(bench(&format!("{line} {root}")));
+            let (is_good, text) = bench(&format!("{line} {root}")).finish();
             assert!(is_good, "{line} on {target}: {text}");
         }
         for (user, error) in [
@@ -62,25 +47,25 @@ fn the_load_tool_logs_in_and_renews_its_token() {
             ("app:secret", AuthError::PermissionDenied),
         ] {
             let (is_good, text) =
-                finish(bench(&format!("put {few} --target {target} --user {user}")));
+                bench(&format!("put {few} --target {target} --user {user}")).finish();
             assert!(
                 !is_good && text.contains(error.message()),
                 "{target}: {text}"
             );
         }
         // Setting the password ends the load's token, even if it is the same password.
-        let observer = server.client();
+        let observer = server.client().with_deadline(PATIENCE);
         let revision = || observer.ping().expect("a reply").revision;
         let before = revision();
         let mut load = bench(&format!(
             "put --warmup 0 --connections 3 --in-flight 2 --rate 100 --total 100 {root}"
         ));
-        while revision() == before && load.try_wait().expect("the process is ours").is_none() {
-            thread::sleep(Duration::from_millis(5));
-        }
+        wait_until("the load begins", || {
+            revision() != before || !load.process.is_running()
+        });
         let password = serde_json::json!({"name": "root", "password": PASSWORD});
         app_user::change(server.address, "user/changepw", password);
-        let (is_good, text) = finish(load);
+        let (is_good, text) = load.finish();
         assert!(is_good, "{target}: {text}");
         assert_eq!(revision(), before + 100, "{target}: {text}");
     }
@@ -129,8 +114,8 @@ fn the_quoinctl_of_releases_reports_that_it_lacks_a_user() {
         let quoinctl = |line| start(&release, "quoinctl", line, server.address);
         server.client().put("key", "").expect("a write");
         let mut watching = quoinctl("watch key --rev=1");
-        let events = watching.stdout.as_mut().expect("a pipe");
-        std::io::Read::read_exact(events, &mut [0]).expect("an event");
+
+        std::io::Read::read_exact(&mut watching.output, &mut [0]).expect("an event");
         app_user::enable(server.address);
         let lines = [
             "put k v",
@@ -146,7 +131,7 @@ fn the_quoinctl_of_releases_reports_that_it_lacks_a_user() {
         ];
         let started = lines.map(|line| (line, quoinctl(line)));
         for (line, child) in started.into_iter().chain([("a running watch", watching)]) {
-            let (is_good, text) = finish(child);
+            let (is_good, text) = child.finish();
             assert!(
                 !is_good && text.contains(AuthError::UserEmpty.message()),
                 "{commit}, {line}: {text}"
@@ -173,7 +158,7 @@ fn a_client_with_a_user_works_with_the_servers_of_releases() {
             key: b"k",
             ..Default::default()
         });
-        let message = stream.next(Duration::from_secs(60)).expect("no error");
+        let message = stream.next(PATIENCE).expect("no error");
         assert!(
             matches!(message, Some(quoin::client::WatchMessage::Created { .. })),
             "{commit}: {message:?}"

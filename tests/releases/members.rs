@@ -5,24 +5,25 @@
 //! users, and was promoted. A further learner was added, and has never started. Then `m0` was stopped,
 //! and the others were killed.
 
-use crate::cluster::{Cluster, PEERS, eventually};
+use crate::cluster::ReleaseCluster;
 use crate::contents::{self, LATE_VALUE};
 use crate::fixtures::Fixtures;
-use crate::programs::{Programs, stop};
+use crate::programs::Programs;
 use crate::protected::{self, root_client};
 use crate::two_users::{call, enable, log_in};
+use quoin_testkit::retry;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
 const NAME: &str = "members";
 const DESCRIPTION: &str = "members.txt";
-/// The peer URL of the learner that never starts; only the owner of [`PEERS`] uses it.
+/// The peer URL of the learner that never starts; only a [`ReleaseCluster`] uses it.
 const ABSENT: &str = "http://127.81.0.5:2380";
 
 /// Makes a call of the Cluster service as `root`, until the cluster is ready for it.
 fn member_call(server: SocketAddr, name: &str, body: Value) -> Value {
     let (root, path) = (log_in(server, "root"), format!("cluster/member/{name}"));
-    eventually(|| call(server, &root, &path, &body))
+    retry(|| call(server, &root, &path, &body))
 }
 
 fn members(server: SocketAddr) -> Vec<Value> {
@@ -44,42 +45,42 @@ fn describe(server: SocketAddr) -> Vec<String> {
 
 pub fn record(programs: &Programs, fixtures: &Fixtures) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(programs, dir.path());
-    let first = cluster.addresses[0];
-    eventually(|| call(first, "", "auth/role/add", &json!({"name": "unused"})));
+    let mut cluster = ReleaseCluster::start(programs, dir.path());
+    let first = cluster.address(0);
+    retry(|| call(first, "", "auth/role/add", &json!({"name": "unused"})));
     enable(first);
     contents::write_first_part(&root_client(first));
 
     let old = members(first).into_iter().find(|it| it["name"] == "m2");
-    stop(cluster.take(2));
+    cluster.stop(2);
     member_call(first, "remove", json!({"ID": old.expect("m2")["ID"]}));
-    let add_learner = |url| {
+    let add_learner = |url: String| {
         let learner = json!({"peerURLs": [url], "isLearner": true});
         member_call(first, "add", learner)["member"]["ID"].clone()
     };
-    let new = add_learner(PEERS[2]);
-    cluster.join(2, programs);
+    let new = add_learner(cluster.peer_url(2));
+    cluster.start_empty(2);
     member_call(first, "promote", json!({"ID": new}));
-    add_learner(ABSENT);
+    add_learner(ABSENT.to_owned());
 
     let written = root_client(first).put("config", LATE_VALUE);
     written.expect("a write");
-    fixtures.write(DESCRIPTION, describe(cluster.addresses[2]));
-    stop(cluster.take(0));
-    cluster.take(1).kill();
-    cluster.take(2).kill();
+    fixtures.write(DESCRIPTION, describe(cluster.address(2)));
+    cluster.stop(0);
+    cluster.kill(1);
+    cluster.kill(2);
     fixtures.pack(NAME, dir.path());
 }
 
 pub fn check(fixtures: &Fixtures) {
     let dir = fixtures.unpack(NAME);
-    let mut cluster = Cluster::start(&Programs::today(), dir.path());
+    let mut cluster = ReleaseCluster::start(&Programs::today(), dir.path());
     let expected = fixtures.read(DESCRIPTION);
-    for (member, address) in cluster.addresses.into_iter().enumerate() {
-        assert_eq!(describe(address), expected, "m{member}");
+    for member in 0..3 {
+        assert_eq!(describe(cluster.address(member)), expected, "m{member}");
     }
     // Without this founder, a write needs the vote of the promoted member.
-    stop(cluster.take(0));
-    let client = root_client(cluster.addresses[2]);
-    eventually(|| client.put("voted", "yes"));
+    cluster.stop(0);
+    let client = root_client(cluster.address(2));
+    retry(|| client.put("voted", "yes"));
 }

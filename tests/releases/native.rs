@@ -9,10 +9,10 @@
 //! | `N > end`, `N < end` | that side closes the connection |
 //! | `stop` | the server gets SIGTERM |
 
-use crate::cluster::eventually;
 use crate::fixtures::Fixtures;
 use crate::programs::Programs;
 use crate::server::open_tcp;
+use quoin_testkit::retry;
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -103,13 +103,13 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     let conversation = Conversation::default();
     let proxy = start_proxy(server.address, conversation.clone());
     let lines = || conversation.lock().expect("no panic");
-    let wait_for = |line: &str| eventually(|| lines().iter().position(|it| it == line).ok_or(line));
+    let wait_for = |line: &str| retry(|| lines().iter().position(|it| it == line).ok_or(line));
     let mut client = programs.start_client(&["calls", &proxy.to_string()]);
     client.wait_until_ready();
     // The connection of the watches has ended, and that of the other calls is still open.
     wait_for("1 < end");
     lines().push("stop".to_owned());
-    crate::programs::stop(server);
+    server.stop();
     let end = wait_for("0 < end");
     fixtures.write(CONVERSATION, lines()[..=end].to_vec());
     client.end();

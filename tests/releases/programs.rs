@@ -1,21 +1,9 @@
 //! The programs of today's sources, or those of a release.
 
-use crate::cluster::eventually;
-use crate::server::{self, Server};
+use quoin_testkit::{Process, Server};
+pub use quoin_testkit::{programs::root, succeed};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-
-pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
-
-/// Runs a command that must succeed, and returns its output.
-pub fn succeed(command: &mut Command) -> String {
-    let output = command.output().expect("the program starts");
-    let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?}: {errors}");
-    String::from_utf8(output.stdout).expect("text")
-}
+use std::process::{ChildStdout, Command, Stdio};
 
 /// Runs git in the repository. Only recording needs it.
 pub fn git(arguments: &[&str]) -> String {
@@ -53,6 +41,11 @@ impl Programs {
             dir: build("tools/lib/release.sh", commit),
             release: Some(commit.to_owned()),
         }
+    }
+
+    /// Returns the path of the server.
+    pub fn server(&self) -> PathBuf {
+        self.dir.join("quoin")
     }
 
     /// Returns the command for a program, without the variables of this process.
@@ -93,52 +86,43 @@ impl Programs {
     }
 
     /// Starts `release_client.rs` as a release has built it.
-    pub fn start_client(&self, arguments: &[&str]) -> Process {
-        let mut command = self.command("release-client");
-        command.stdin(Stdio::piped()).stdout(Stdio::piped());
-        Process(command.args(arguments).spawn().expect("it starts"))
+    pub fn start_client(&self, arguments: &[&str]) -> Running {
+        Running::start(self.command("release-client").args(arguments))
     }
 }
 
-/// A running program. It is killed when dropped.
-pub struct Process(pub Child);
+/// A running program that prints little, and its output.
+pub struct Running {
+    pub process: Process,
+    pub output: ChildStdout,
+}
 
-impl Process {
+impl Running {
+    pub fn start(command: &mut Command) -> Running {
+        let mut process = Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
+        let output = process.take_stdout();
+        Running { process, output }
+    }
+
     /// Waits until `release_client.rs` has used the server.
     pub fn wait_until_ready(&mut self) {
         let mut line = [0; 6];
-        let output = self.0.stdout.as_mut().expect("a pipe");
-        std::io::Read::read_exact(output, &mut line).expect("the client is ready");
+        std::io::Read::read_exact(&mut self.output, &mut line).expect("the client is ready");
         assert_eq!(&line, b"ready\n");
     }
 
     /// Ends `release_client.rs`, and returns what it has printed since it was ready.
     pub fn end(mut self) -> String {
-        drop(self.0.stdin.take());
-        let output = std::io::read_to_string(self.0.stdout.take().expect("a pipe"));
-        assert!(self.0.wait().expect("the process is ours").success());
+        drop(self.process.take_stdin());
+        let output = std::io::read_to_string(self.output);
+        assert!(self.process.wait().success());
         output.expect("text")
     }
 
-    /// Sends SIGTERM, and expects the program to end without an error.
-    pub fn stop(mut self) {
-        let pid = i32::try_from(self.0.id()).expect("a process id");
-        // SAFETY: the child has not been waited for, so no other process can have its id.
-        assert_eq!(unsafe { libc::kill(pid, libc::SIGTERM) }, 0);
-        let status = eventually(|| self.0.try_wait().expect("it is ours").ok_or("running"));
-        assert!(status.success(), "{status}");
+    /// Waits for the end; returns whether the program has succeeded, and its output and errors.
+    pub fn finish(mut self) -> (bool, String) {
+        let is_good = self.process.wait().success();
+        let output = std::io::read_to_string(self.output).expect("text");
+        (is_good, output + &self.process.log())
     }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// Stops a server with SIGTERM, and expects it to end without an error.
-pub fn stop(server: server::Server) {
-    let (status, log) = server.terminate();
-    assert!(status.success(), "{status}: {log:#?}");
 }

@@ -7,16 +7,17 @@
 //! | `users-stopped` | a server that was stopped with SIGTERM, and its backup `backup.db` |
 //! | `users-killed` | the same server, killed after further changes of keys, users and roles |
 
-use crate::contents::{self, LATE_VALUE, PATIENCE};
+use crate::contents::{self, LATE_VALUE};
 use crate::fixtures::Fixtures;
 use crate::http;
-use crate::programs::{Programs, stop, succeed};
+use crate::programs::{Programs, succeed};
 use crate::server::Server;
 use crate::stores::quoinctl;
 use crate::two_users::{CHEAP_HASHES, assert_checked, backup, call, enable, log_in, read};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quoin::client::{BlockingClient, ClientOptions, Security};
+use quoin_testkit::PATIENCE;
 use serde_json::{Value, json};
 use std::fs;
 use std::net::SocketAddr;
@@ -111,7 +112,7 @@ fn record_stopped(programs: &Programs, fixtures: &Fixtures, dir: &Path) {
     fs::write(dir.join("backup.db"), file).expect("a new file");
     let metrics = http::metrics(server.address).into_iter();
     fixtures.write(METRICS, metrics.filter(|line| line.contains("audit")));
-    stop(server);
+    server.stop();
     assert!(dir.join("audit/audit.log.000001").exists());
     fixtures.pack(STOPPED, dir);
     fixtures.write(&format!("{STOPPED}-audit.txt"), search_files(programs, dir));
@@ -155,7 +156,7 @@ fn check_store(fixtures: &Fixtures, name: &str) {
     fixtures.assert_kept(METRICS, &http::metrics(server.address));
     let written = root_client(server.address).put("config", "today");
     written.expect("a write");
-    stop(server);
+    server.stop();
 
     // The key was written four times before the stop, once more before the kill, and once today.
     let search = ["audit", "config", "--file=audit/audit.log"];

@@ -9,15 +9,16 @@
 //! | `cluster` | three members: two were killed, and the third was stopped earlier and is behind |
 //! | `renewed` | a server with a `--wal-dir` that began a new log from its stop record, and was stopped again; and its backup in etcd's format, `etcd.db` |
 
-use crate::cluster::{Cluster, eventually, member_call};
-use crate::contents::{self, LARGE_REQUESTS, LATE_VALUE, PATIENCE, describe};
+use crate::cluster::ReleaseCluster;
+use crate::contents::{self, LARGE_REQUESTS, LATE_VALUE, describe};
 use crate::fixtures::Fixtures;
-use crate::programs::{Programs, stop, succeed};
+use crate::programs::{Programs, succeed};
 use crate::server::Server;
 use crate::server::ports::free_address;
-use crate::two_users::backup;
+use crate::two_users::{backup, call};
 use quoin::api::{CompactRequest, DeleteRangeRequest, Error};
 use quoin::client::{BlockingClient, ClientError};
+use quoin_testkit::{PATIENCE, retry};
 use serde_json::json;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -60,7 +61,7 @@ fn record_stopped(programs: &Programs, fixtures: &Fixtures) {
     contents::write_second_part(&client);
     contents::raise_alarm(&client);
     fixtures.write("stopped.txt", describe(&client));
-    stop(server);
+    server.stop();
     fixtures.pack("stopped", dir.path());
 
     let (server, client) = serve(programs, dir.path(), false);
@@ -76,7 +77,7 @@ fn record_killed(programs: &Programs, fixtures: &Fixtures) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (server, client) = serve(programs, dir.path(), true);
     contents::write_first_part(&client);
-    stop(server);
+    server.stop();
     let (server, client) = serve(programs, dir.path(), true);
     // This comes first, because a checkpoint may follow it.
     contents::write_largest_value(&client);
@@ -92,18 +93,18 @@ fn record_killed(programs: &Programs, fixtures: &Fixtures) {
 
 fn record_cluster(programs: &Programs, fixtures: &Fixtures) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let mut cluster = Cluster::start(programs, dir.path());
-    let client = cluster.client(0).with_deadline(PATIENCE);
+    let mut cluster = ReleaseCluster::start(programs, dir.path());
+    let client = cluster.client(0);
     contents::write_first_part(&client);
-    stop(cluster.take(2));
+    cluster.stop(2);
     contents::write_second_part(&client);
     contents::compact_lazily(&client);
-    cluster.take(0).kill();
-    cluster.take(1).kill();
+    cluster.kill(0);
+    cluster.kill(1);
     assert_tree_is_behind(&dir.path().join("m0"));
     fixtures.pack("cluster", dir.path());
     drop(cluster);
-    let cluster = Cluster::start(programs, dir.path());
+    let cluster = ReleaseCluster::start(programs, dir.path());
     fixtures.write("cluster.txt", describe(&cluster.client(0)));
 }
 
@@ -112,7 +113,7 @@ pub fn record_renewed(programs: &Programs, fixtures: &Fixtures) {
     let dir = dir.path();
     let (server, client) = serve(programs, dir, true);
     contents::write_first_part(&client);
-    stop(server);
+    server.stop();
     fs::remove_dir_all(dir.join("log")).expect("it exists");
     let log_dir = format!("--wal-dir={}", dir.join("log").display());
     let server = programs.serve(&dir.join("data"), &[&log_dir, "--snapshot-format=etcd"]);
@@ -122,7 +123,7 @@ pub fn record_renewed(programs: &Programs, fixtures: &Fixtures) {
     contents::raise_alarm(&client);
     fixtures.write("renewed.txt", describe(&client));
     fs::write(dir.join("etcd.db"), backup(server.address, "")).expect("a new file");
-    stop(server);
+    server.stop();
     for (file, at, magic_and_version) in [
         ("data/identity", 0, b"quoinid\n\x03"),
         ("data/member/identity", 0, b"quoinid\n\x04"),
@@ -164,7 +165,7 @@ fn check_store(dir: &Path, has_log_dir: bool, expected: &[String]) {
     check_files();
     let (server, client) = serve(&today, dir, has_log_dir);
     assert_eq!(describe(&client), expected);
-    stop(server);
+    server.stop();
 
     let (server, client) = serve(&today, dir, has_log_dir);
     assert_eq!(describe(&client), expected, "after a restart");
@@ -181,7 +182,7 @@ fn check_store(dir: &Path, has_log_dir: bool, expected: &[String]) {
         physical: true,
     };
     client.compact(compact).expect("a compaction");
-    stop(server);
+    server.stop();
     check_files();
 }
 
@@ -238,33 +239,39 @@ pub fn check_growth(fixtures: &Fixtures) {
         Programs::today().serve(&dir.path().join(name), &[&own, more].concat())
     };
     let first = start(0, "data", &[]);
-    eventually(|| member_call(first.address, "add", &json!({"peerURLs": [urls[1]]})));
+    retry(|| {
+        call(
+            first.address,
+            "",
+            "cluster/member/add",
+            &json!({"peerURLs": [urls[1]]}),
+        )
+    });
     let list = format!("--initial-cluster=data={},second={}", urls[0], urls[1]);
     let second = start(1, "second", &[&list, "--initial-cluster-state=existing"]);
     let client = second.client().with_deadline(PATIENCE);
-    eventually(|| client.get("config"));
+    retry(|| client.get("config"));
     assert_eq!(describe(&client), fixtures.read("stopped.txt"));
     disarm(&client);
-    client.put("new", "value").expect("a write");
+    retry(|| client.put("new", "value"));
     let read = first.client().with_deadline(PATIENCE).get("new");
     assert!(read.expect("a read").body.is_some());
 }
 
 fn check_cluster(fixtures: &Fixtures) {
     let dir = fixtures.unpack("cluster");
-    let cluster = Cluster::start(&Programs::today(), dir.path());
+    let cluster = ReleaseCluster::start(&Programs::today(), dir.path());
     let expected = fixtures.read("cluster.txt");
     for member in 0..3 {
-        eventually(|| cluster.client(member).get("config"));
+        retry(|| cluster.client(member).get("config"));
         assert_eq!(describe(&cluster.client(member)), expected, "m{member}");
     }
     // Two of the three members are followers, which forward the write to the leader.
     let value = contents::value(contents::LARGE_VALUE_BYTES);
     for writer in 0..2 {
         let key = format!("largest/{writer}");
-        let client = |member| cluster.client(member).with_deadline(PATIENCE);
-        client(writer).put(&key, &value).expect("a write");
-        let read = client(2).get(&key).expect("a read").body;
+        retry(|| cluster.client(writer).put(&key, &value));
+        let read = retry(|| cluster.client(2).get(&key)).body;
         assert!(read.is_some_and(|pair| pair.value == value));
     }
 }

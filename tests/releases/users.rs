@@ -2,13 +2,14 @@
 //! otherwise, and no release serves such data without checks.
 
 use crate::BEFORE_USERS;
-use crate::contents::{LARGE_REQUESTS, PATIENCE, describe};
+use crate::contents::{LARGE_REQUESTS, describe};
 use crate::fixtures::Fixtures;
-use crate::programs::{Programs, stop, succeed};
+use crate::programs::{Programs, succeed};
 use crate::server::Server;
 use crate::stores::{disarm, quoinctl};
 use crate::two_users::{CHEAP_HASHES, assert_checked, backup, call, enable, log_in, read};
 use quoin::client::{BlockingClient, ClientOptions, Security};
+use quoin_testkit::{PATIENCE, retry};
 use serde_json::json;
 use std::fs;
 use std::path::Path;
@@ -35,7 +36,7 @@ pub fn check(fixtures: &Fixtures) {
 
     let server = serve(dir, "data");
     assert_checked(server.address, &token);
-    stop(server);
+    server.stop();
     run(dir, "data check data");
     let shown = run(dir, "data meta data");
     assert!(
@@ -79,7 +80,7 @@ fn the_files_let_an_operator_replace_the_lost_password_of_root() {
     let change = |password| json!({"name": "root", "password": password});
     call(server.address, &root, "auth/user/changepw", &change("lost")).expect("root may");
     // A checkpoint follows each change of users at once, but not the write below.
-    stop(server);
+    server.stop();
     let server = serve(dir, "data");
     let root = Security::default().with_user("root", "lost");
     let addresses = [server.address.to_string()];
@@ -95,7 +96,7 @@ fn the_files_let_an_operator_replace_the_lost_password_of_root() {
     assert!(reason.contains("stop it with SIGTERM"), "{reason}");
     assert!(refused.status.code() == Some(2) && !dir.join("backup.db").exists());
 
-    stop(serve(dir, "data"));
+    serve(dir, "data").stop();
     assert_eq!(run(dir, save), "saved revision 2 to backup.db\n");
     assert!(run(dir, "snapshot check backup.db").ends_with("its SHA-256 matches\n"));
     let restore = "snapshot restore backup.db --data-dir open --disable-auth";
@@ -125,7 +126,7 @@ fn the_files_let_an_operator_replace_the_lost_password_of_root() {
 /// These tests run on demand, together with those of [`crate::live`].
 mod live {
     use super::*;
-    use crate::cluster::{Cluster, eventually};
+    use crate::cluster::ReleaseCluster;
     use crate::server::refused;
     use quoin::api::AuthError;
     use std::process::Stdio;
@@ -172,7 +173,7 @@ mod live {
             };
             let is_refused = log.contains("unknown kind 13") || log.contains(reason);
             assert!(is_refused, "{commit}: {log}");
-            stop(serve(dir, "data"));
+            serve(dir, "data").stop();
             let log = refusal(&release, &dir.join("data"));
             assert!(log.contains(reason), "{commit}: {log}");
 
@@ -202,7 +203,7 @@ mod live {
         call(server.address, "", "auth/enable", &json!({})).expect_err("there is no root");
         call(server.address, "", "auth/disable", &json!({})).expect("it has no effect");
         fs::write(dir.join("backup.db"), backup(server.address, "")).expect("a new file");
-        stop(server);
+        server.stop();
         let restore = ["snapshot", "restore", "backup.db", "--data-dir", "restored"];
         succeed(release.command("quoinctl").current_dir(dir).args(restore));
         remove_guard(&dir.join("data"));
@@ -216,8 +217,8 @@ mod live {
     #[ignore = "builds a release from the repository's history, which takes minutes"]
     fn users_are_added_once_all_members_are_upgraded() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut cluster = Cluster::start(&Programs::of_release("7a8a845a"), dir.path());
-        let [first, _, last] = cluster.addresses;
+        let mut cluster = ReleaseCluster::start(&Programs::of_release("7a8a845a"), dir.path());
+        let [first, last] = [0, 2].map(|at| cluster.address(at));
         let answers = |member| {
             ["status", "disable", "user/list", "role/list"].map(|name| {
                 let mut answer = call(member, "", &format!("auth/{name}"), &json!({})).expect(name);
@@ -226,8 +227,7 @@ mod live {
             })
         };
         for member in 0..2 {
-            stop(cluster.take(member));
-            cluster.restart(member, &Programs::today());
+            cluster.upgrade(member);
         }
         let add = || {
             call(
@@ -239,16 +239,15 @@ mod live {
         };
         assert_eq!(add().unwrap_err(), AuthError::OldMember.message());
         assert_eq!(answers(first), answers(last));
-        eventually(|| cluster.client(0).put("config", "value"));
+        retry(|| cluster.client(0).put("config", "value"));
         assert_eq!(
             read(last, "", "config"),
             Ok(()),
             "it has understood the whole log"
         );
 
-        stop(cluster.take(2));
-        cluster.restart(2, &Programs::today());
-        eventually(add);
+        cluster.upgrade(2);
+        retry(add);
         enable(first);
         assert_checked(last, &log_in(first, "app"));
     }
