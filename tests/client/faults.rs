@@ -183,6 +183,8 @@ fn put() -> Request<'static> {
 
 fn options() -> ClientOptions {
     ClientOptions {
+        // A frame has no room for a much longer one.
+        deadline: PATIENCE / 2,
         backoff_max: ClientOptions::default().backoff_max,
         ..crate::options()
     }

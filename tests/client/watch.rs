@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::{PATIENT_SERVER, client, options, run};
 use quoin::api::{CompactRequest, EventKind, OwnedEvent, WatchCreate};
@@ -166,8 +166,9 @@ fn the_stream_for_tokio_may_be_dropped_at_any_await() {
 /// Writes until `stop` is set; returns what was acknowledged, by revision.
 fn write(client: &BlockingClient, stop: &AtomicBool, count: &AtomicUsize) -> BTreeMap<i64, String> {
     let mut acknowledged = BTreeMap::new();
-    let mut number = 0u64;
-    while !stop.load(Ordering::Relaxed) {
+    let (began, mut number) = (Instant::now(), 0u64);
+    // The time limit ends the writer of a test that has failed.
+    while !stop.load(Ordering::Relaxed) && began.elapsed() < 2 * PATIENCE {
         let key = format!("key/{}", number % 50);
         let value = number.to_string();
         number += 1;

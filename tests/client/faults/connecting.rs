@@ -201,7 +201,7 @@ fn an_endpoint_that_is_none_is_refused_at_once() {
         };
         assert!(error.to_string().contains(expected), "{error}");
         assert!(
-            start.elapsed() < PATIENCE,
+            start.elapsed() < options().deadline,
             "it has tried until its deadline"
         );
     }

@@ -111,6 +111,7 @@ fn who_loses_the_lease_loses_the_lock_and_is_told() {
                 async move { lock.acquire().await }
             });
             testbed.wait_for_keys("lock", 2).await;
+            // This pause only gives a faulty waiter the time to go on.
             sleep(100).await;
             let keys = client.leases().await.expect("a server").body;
             for id in keys {
@@ -365,6 +366,7 @@ fn a_lock_may_be_shared_with_etcds_clients() {
             let mut theirs =
                 etcdctl(&testbed, LONG_TTL, "echo they hold it").expect("it was there");
             testbed.wait_for_keys("shared", 2).await;
+            // This pause only gives a faulty waiter the time to go on.
             sleep(100).await;
             assert!(theirs.is_running(), "it waits");
             ours.release().await.expect("a server");

@@ -25,6 +25,7 @@ fn a_closed_barrier_holds_clients_back_until_it_is_opened() {
             }));
         }
         testbed.disrupt(3, 5).await;
+        // This pause only gives a faulty waiter the time to go on.
         sleep(100).await;
         assert_eq!(passed.load(Ordering::SeqCst), 0);
         gate.open().await.expect("a server");
