@@ -17,7 +17,11 @@ pub const LATE_VALUE: &[u8] = b"written after the last checkpoint";
 
 /// Returns a value that compresses well, and in which parts cannot be exchanged unnoticed.
 pub fn value(bytes: usize) -> Vec<u8> {
-    (0..bytes).map(|at| (at / 4093 % 251) as u8).collect()
+    let mut value = vec![0; bytes];
+    for (at, part) in value.chunks_mut(4093).enumerate() {
+        part.fill((at % 251) as u8);
+    }
+    value
 }
 
 fn put(client: &BlockingClient, key: &str, value: &[u8]) -> i64 {

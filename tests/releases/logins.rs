@@ -7,8 +7,6 @@ use quoin::api::AuthError;
 use quoin::client::{BlockingClient, ClientOptions, Security};
 use quoin_testkit::{PATIENCE, wait_until};
 use std::net::SocketAddr;
-use std::thread;
-use std::time::Duration;
 
 fn start(programs: &Programs, name: &str, line: &str, server: SocketAddr) -> Running {
     let mut command = programs.command(name);
@@ -76,7 +74,10 @@ fn the_load_tool_logs_in_and_renews_its_token() {
 fn the_libraries_of_releases_report_that_they_lack_a_user() {
     let reason = AuthError::UserEmpty.message();
     for commit in RELEASES {
-        let server = server::start_with(&["--bcrypt-cost=4"]);
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let log = dir.path().join("audit.log");
+        let server =
+            server::start_with(&["--bcrypt-cost=4", &format!("--audit-log={}", log.display())]);
         let (release, address) = (Programs::of_release(commit), server.address.to_string());
         let mut writer = release.start_client(&["writes", &address, "60"]);
         let mut watcher = release.start_client(&["watches", &address]);
@@ -91,7 +92,12 @@ fn the_libraries_of_releases_report_that_they_lack_a_user() {
             "{commit}: {messages}"
         );
         // The writer's errors can be read only at its end.
-        thread::sleep(Duration::from_secs(1));
+        wait_until("a write is refused", || {
+            let records = std::fs::read_to_string(&log).expect("an audit log");
+            records
+                .lines()
+                .any(|it| it.contains("\"refused\"") && it.contains("\"Put\""))
+        });
         let errors = writer.end();
         let is_understood =
             |line: &str| line.contains(": RefusedOther { code: 256") && line.contains(reason);
