@@ -7,6 +7,7 @@ mod model;
 use self::contents::restored;
 use super::store::Store;
 use super::workplace::assert_says;
+use quoin_protocol::api::{PutRequest, Request};
 
 #[test]
 fn a_time_restores_its_keys_leases_and_users() {
@@ -66,7 +67,12 @@ fn a_restored_server_begins_another_chain() {
         (0..megabytes).for_each(|at| store.fill(at..at + 1, &vec![0; 1 << 20]));
         let archiver = store.archive();
         store.wait_for_archive();
-        let repeat = |store: &Store| (0..300).for_each(|_| store.fill(99..100, b"same"));
+        // These writes are sent together, so that they need few syncs.
+        let repeat = |store: &Store| {
+            let put = Request::Put(PutRequest::new(b"same", b"same"));
+            let sent = Vec::from_iter((0..300).map(|_| store.client.submit(&put).unwrap()));
+            sent.into_iter().for_each(|put| drop(put.wait().unwrap()));
+        };
         store.ctl("put a 0; snapshot save backup.db; put a first");
         repeat(&store);
         store.wait_for_archive();

@@ -99,12 +99,12 @@ fn a_member_that_is_far_behind_catches_up_with_a_snapshot() {
         .with_flags(&flags)
         .started();
     cluster.kill(2);
-    let value = "v".repeat(120_000);
-    (0..160).for_each(|number| cluster.put(0, &number.to_string(), &value));
+    let value = "v".repeat(500_000);
+    (0..40).for_each(|number| cluster.put(0, &number.to_string(), &value));
     // The member starts itself again in the same process.
     let member = cluster.spawn(2);
     member.wait_for_log("installed the snapshot");
-    place.wait_for("$m2 get 159", &value);
+    place.wait_for("$m2 get 39", &value);
     let metrics = cluster.metrics(2).expect("it runs");
     assert_says(&metrics, &["\nquoin_needs_snapshot 0\n"]);
     place.wait_for("$m2 put key value && $m2 snapshot save backup.db", "OK");

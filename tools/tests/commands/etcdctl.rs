@@ -405,7 +405,8 @@ fn refusals_name_the_next_step() {
 /// The conformance tests run this script with etcdctl.
 #[test]
 fn a_script_for_etcdctl_runs_with_quoinctl() {
-    let place = Workplace::with_server("");
+    // The script expects short TTLs.
+    let place = Workplace::with_server("--election-timeout 1000");
     let script = root().join("tests/conformance/clients/etcdctl.sh");
     // The script sets the endpoints itself.
     place.run(&format!(

@@ -70,7 +70,7 @@ fn a_script_for_etcdutl_prints_the_same_with_quoinctl() {
 
 #[test]
 fn a_snapshot_may_come_from_a_pipe_or_have_any_name() {
-    let mut place = Workplace::with_server("");
+    let mut place = Workplace::with_server("--data-dir data");
     place.exports += r" ctl=quoinctl f=$'\xff.db'";
     place.run(&format!("{WRITES}; $ctl snapshot save $f"));
     let status = place.run("quoinctl snapshot status $f -w json");

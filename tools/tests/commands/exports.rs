@@ -4,7 +4,7 @@ mod formats;
 mod stores;
 
 use super::workplace::Workplace;
-use quoin_testkit::{Etcd, free_address};
+use quoin_testkit::{Etcd, EtcdServer, free_address};
 use serde_json::{Value, json};
 use stores::{PASSWORD, Store};
 
@@ -18,7 +18,14 @@ fn serve(place: &mut Workplace, flags: &str) -> Store {
 
 /// Starts etcd on a data directory. The server ends with the result.
 fn serve_etcd(place: &Workplace, etcd: &Etcd, dir: &str) -> Store {
-    Store::of_etcd(etcd.start(&place.dir.path().join(dir), &["--bcrypt-cost=4"]))
+    let address = free_address();
+    let mut command = etcd.command(&place.dir.path().join(dir), address);
+    command.args([
+        "--bcrypt-cost=4",
+        "--heartbeat-interval=20",
+        "--election-timeout=200",
+    ]);
+    Store::of_etcd(EtcdServer::start_as(command, address))
 }
 
 /// Checks a snapshot, restores it, and starts etcd on it.

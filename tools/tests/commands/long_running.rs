@@ -1,26 +1,23 @@
 //! Commands that run until the user stops them.
 
 use super::workplace::Workplace;
-
-/// Returns whether a lease was renewed after a restart of its server.
-fn outlives_a_restart(ttl: u32) -> bool {
-    let mut place = Workplace::with_server("--election-timeout 1000");
-    let keeper = place.start(&format!(
-        "quoinctl lease keep-alive $(quoinctl lease grant {ttl} | cut -d' ' -f2) --command-timeout 200ms >&2"
-    ));
-    let logs =
-        |place: &Workplace, text| place.processes[keeper].wait_for_log_or_end(text).is_some();
-    logs(&place, "keepalived");
-    place.kill(0);
-    logs(&place, "the lease was not renewed");
-    place.serve_quoin("--election-timeout 1000");
-    logs(&place, "keepalived")
-}
+use quoin_testkit::limits::with_growing_limit;
 
 #[test]
 fn a_lease_is_kept_alive_while_its_server_restarts() {
-    // If the restart takes longer than the TTL, a longer one is tried.
-    assert!([4, 20, 100].into_iter().any(outlives_a_restart));
+    with_growing_limit(4_000, |ttl| {
+        let mut place = Workplace::with_server("--election-timeout 1000");
+        let lease = format!("$(quoinctl lease grant {} | cut -d' ' -f2)", ttl.as_secs());
+        let keeper = place.start(&format!(
+            "quoinctl lease keep-alive {lease} --command-timeout {:?} >&2",
+            ttl / 10
+        ));
+        place.processes[keeper].wait_for_log("keepalived");
+        place.kill(0);
+        place.processes[keeper].wait_for_log("the lease was not renewed");
+        place.serve_quoin("--election-timeout 1000");
+        place.processes[keeper].wait_for_log("keepalived");
+    });
 }
 
 /// If the waiter's key stayed, the next waiter would have to wait until the lease of that key

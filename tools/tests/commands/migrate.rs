@@ -384,7 +384,9 @@ fn clients_of_a_protected_cluster_keep_their_watch_and_lock() {
     let holder = site.place.start("$etcdctl lock job --ttl 600 >held");
 
     // The pause of the writer only saves processor time.
-    let writer = site.place.start("bash -c 'n=0; while ETCDCTL_USER=app:other $0 put load/$((++n)) v; do echo load/$n >>acked; sleep 0.05; done' $etcdctl >/dev/null",
+    let writer = site.place.start(
+        "bash -c 'n=0; while ETCDCTL_USER=app:other $0 put load/$((++n)) v; do \
+         echo load/$n >>acked; sleep 0.05; done' $etcdctl >/dev/null",
     );
 
     let lock = site.place.wait_for("cat held", "job/");

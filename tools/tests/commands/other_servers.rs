@@ -3,6 +3,7 @@
 use super::clusters::cluster_in;
 use super::workplace::{Workplace, in_parallel};
 use quoin_testkit::free_address;
+use quoin_testkit::limits::with_growing_limit;
 use quoin_testkit::programs::program;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
@@ -17,7 +18,7 @@ fn check_refusals(place: &Workplace, cases: &[(String, &str)]) {
     });
 }
 
-/// Some commands report a fault only when their time has passed.
+/// Some commands give up on a protocol or a server only when their time has passed.
 const SHORT_TIMEOUTS: &str = "\nexport ETCDCTL_DIAL_TIMEOUT=2s ETCDCTL_COMMAND_TIMEOUT=2s";
 
 #[test]
@@ -45,10 +46,8 @@ fn at_an_etcd_each_command_works_or_names_it() {
         "snapshot save backup.db",
         "recover",
     ];
-    for output in place.attempt_all(&working.map(|it| format!("quoinctl {it}"))) {
-        assert!(output.status.success(), "{output:?}");
-    }
     place.exports += SHORT_TIMEOUTS;
+    in_parallel(&working, |it| place.wait_for(&format!("quoinctl {it}"), ""));
     let native = "get a; put a b; del a; compaction 1; lease list; lease keep-alive 1; alarm list; watch a; \
                   lock a; elect a b; elect -l a; history a; export; du; ping; check perf; make-mirror :1";
     let native = native.split("; ");
@@ -127,48 +126,51 @@ fn a_wrong_port_or_scheme_is_named() {
 
 #[test]
 fn waiting_commands_end_when_the_majority_dies() {
-    let mut place = Workplace::new();
-    let mut cluster = cluster_in(&mut place, "data", 2).started();
-    let ([a, b], peer_a) = (
-        [0, 1].map(|at| cluster.addresses[at].clients),
-        cluster.addresses[0].peers,
-    );
-    place.exports += &format!("\nexport QUOINCTL_ENDPOINTS={a}");
-    place.wait_for("quoinctl put key 1", "OK");
-    let waiting = [
-        "watch key --rev 1".to_owned(),
-        format!("watch key --rev 1 --endpoints {b},{a}"),
-        "lock held --ttl 8".to_owned(),
-        "lease keep-alive $(quoinctl lease grant 8 | cut -d' ' -f2)".to_owned(),
-    ];
-    for (at, command) in waiting.iter().enumerate() {
-        place.start(&format!("quoinctl {command} >out{at}"));
-        place.wait_for(&format!("test -s out{at} && echo printed"), "printed");
-    }
-    place.start("quoinctl lock held --ttl 8");
-    place.wait_for("quoinctl get held/ --prefix --count-only", "2");
-    cluster.kill(1);
-    place.exports += SHORT_TIMEOUTS;
+    with_growing_limit(4_000, |limit| {
+        let mut place = Workplace::new();
+        let mut cluster = cluster_in(&mut place, "data", 2).started();
+        let ([a, b], peer_a) = (
+            [0, 1].map(|at| cluster.addresses[at].clients),
+            cluster.addresses[0].peers,
+        );
+        place.exports += &format!("\nexport QUOINCTL_ENDPOINTS={a}");
+        place.wait_for("quoinctl put key 1", "OK");
+        let ttl = limit.as_secs();
+        let waiting = [
+            "watch key --rev 1".to_owned(),
+            format!("watch key --rev 1 --endpoints {b},{a}"),
+            format!("lock held --ttl {ttl}"),
+            format!("lease keep-alive $(quoinctl lease grant {ttl} | cut -d' ' -f2)"),
+        ];
+        for (at, command) in waiting.iter().enumerate() {
+            place.start(&format!("quoinctl {command} >out{at}"));
+            place.wait_for(&format!("test -s out{at} && echo printed"), "printed");
+        }
+        place.start(&format!("quoinctl lock held --ttl {ttl}"));
+        place.wait_for("quoinctl get held/ --prefix --count-only", "2");
+        cluster.kill(1);
+        place.exports += SHORT_TIMEOUTS;
 
-    // The first of these begin before the member has noticed the loss.
-    let commands = [
-        "get a",
-        "member list",
-        "history a",
-        "lock a",
-        "elect a b",
-        "watch a -w json",
-    ];
-    let mut cases = commands.map(|it| (it.to_owned(), "no leader")).to_vec();
-    for command in ["get a", "member list"] {
-        cases.push((format!("{command} --endpoints {peer_a}"), "is a peer port"));
-    }
-    check_refusals(&place, &cases);
-    for at in 0..place.processes.len() {
-        let code = place.wait_for_end(at);
-        assert_eq!(code, Some(if at < 2 { 5 } else { 1 }), "command {at}");
-    }
-    for at in [0, 1] {
-        place.wait_for_log(at, "watch was canceled (etcdserver: no leader)", 1);
-    }
+        // The first of these begin before the member has noticed the loss.
+        let commands = [
+            "get a",
+            "member list",
+            "history a",
+            "lock a",
+            "elect a b",
+            "watch a -w json",
+        ];
+        let mut cases = commands.map(|it| (it.to_owned(), "no leader")).to_vec();
+        for command in ["get a", "member list"] {
+            cases.push((format!("{command} --endpoints {peer_a}"), "is a peer port"));
+        }
+        check_refusals(&place, &cases);
+        for at in 0..place.processes.len() {
+            let code = place.wait_for_end(at);
+            assert_eq!(code, Some(if at < 2 { 5 } else { 1 }), "command {at}");
+        }
+        for at in [0, 1] {
+            place.wait_for_log(at, "watch was canceled (etcdserver: no leader)", 1);
+        }
+    });
 }

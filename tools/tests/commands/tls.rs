@@ -122,7 +122,10 @@ fn certs_protects_its_keys_and_replaces_nothing_unasked() {
 fn both_authorities_of_a_joined_file_count() {
     let mut place = Workplace::new();
     place.run("quoinctl certs 127.0.0.1; quoinctl certs 127.0.0.1 --dir old");
-    place.serve_quoin("--listen-client-urls https://$a --cert-file pki/127.0.0.1.crt --key-file pki/127.0.0.1.key");
+    place.serve_quoin(
+        "--listen-client-urls https://$a \
+         --cert-file pki/127.0.0.1.crt --key-file pki/127.0.0.1.key",
+    );
     place.exports = "export QUOINCTL_ENDPOINTS=https://$a".to_owned();
     for first in [
         "head -c -1 old/ca.crt",

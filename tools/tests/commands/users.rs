@@ -5,6 +5,7 @@ use super::etcdctl::compare_scripts;
 use super::terminal::Terminal;
 use super::workplace::Workplace;
 use quoin_testkit::free_address;
+use quoin_testkit::limits::with_growing_limit;
 use quoin_testkit::programs::program;
 
 /// Creates `root`, and `app`, who may read and write the prefix `app/`.
@@ -153,41 +154,47 @@ fn every_command_works_with_a_password_and_with_a_certificate() {
 
 #[test]
 fn commands_outlive_their_tokens() {
-    let mut place = serve("--auth-token-ttl 2 --election-timeout 1000");
-    place.run(USERS);
-    place.exports += "\nexport QUOINCTL_USER=root:hunter2";
-    place.run("quoinctl put app/k 1; mkfifo input");
-    let waiting = [
-        "watch app/k --rev 1",
-        "lock app/lock --ttl 600",
-        "elect app/leader one",
-        "lease keep-alive $(quoinctl lease grant 12 | cut -d' ' -f2)",
-        "shell <>input",
-    ];
-    for (at, command) in waiting.iter().enumerate() {
-        place.start(&format!("quoinctl {command} >out{at}"));
-    }
-    place.start(
-        "quoinctl make-mirror $a --prefix app/k --dest-prefix app/copy --dest-user app:hunter3",
-    );
-    place.run("printf 'get app/k\\nmember list\\n' >input");
-    place.wait_for(
-        "for n in 0 1 2 3; do test -s out$n; done; quoinctl get app/copy | grep -q 1; cat out4",
-        "started",
-    );
-    // The tokens of all commands expire between the two readings of this one.
-    place.run("quoinctl top --reports 1 --interval 3");
-    place.run("printf 'put app/k second\\nuser get app\\n' >input");
-    place.wait_for("cat out4", "Roles: app");
-    place.wait_for("cat out0", "second");
-    place.wait_for("quoinctl get app/copy", "second");
-    place.wait_for("sed 1d out3", "keepalived");
-    (2..=3).for_each(|holder| place.stop(holder));
-    assert_eq!(place.run("quoinctl get app/l --prefix --count-only"), "0\n");
-    // A watch does not outlive the password.
-    place.run("quoinctl user passwd root --interactive=false <<<other");
-    place.wait_for_end(1);
-    place.wait_for_log(1, "etcdserver: ", 1);
+    with_growing_limit(1_000, |limit| {
+        let ttl = limit.as_secs();
+        let mut place = serve(&format!("--auth-token-ttl {ttl} --election-timeout 1000"));
+        place.run(USERS);
+        place.exports += "\nexport QUOINCTL_USER=root:hunter2";
+        place.run("quoinctl put app/k 1; mkfifo input");
+        let waiting = [
+            "watch app/k --rev 1",
+            "lock app/lock --ttl 600",
+            "elect app/leader one",
+            &format!(
+                "lease keep-alive $(quoinctl lease grant {} | cut -d' ' -f2)",
+                6 * ttl
+            ),
+            "shell <>input",
+        ];
+        for (at, command) in waiting.iter().enumerate() {
+            place.start(&format!("quoinctl {command} >out{at}"));
+        }
+        place.start(
+            "quoinctl make-mirror $a --prefix app/k --dest-prefix app/copy --dest-user app:hunter3",
+        );
+        place.run("printf 'get app/k\\nmember list\\n' >input");
+        place.wait_for(
+            "for n in 0 1 2 3; do test -s out$n; done; quoinctl get app/copy | grep -q 1; cat out4",
+            "started",
+        );
+        // The tokens of all commands expire between the two readings of this one.
+        place.ctl(&format!("top --reports 1 --interval {}", ttl + 1));
+        place.run("printf 'put app/k second\\nuser get app\\n' >input");
+        place.wait_for("cat out4", "Roles: app");
+        place.wait_for("cat out0", "second");
+        place.wait_for("quoinctl get app/copy", "second");
+        place.wait_for("sed 1d out3", "keepalived");
+        (2..=3).for_each(|holder| place.stop(holder));
+        assert_eq!(place.run("quoinctl get app/l --prefix --count-only"), "0\n");
+        // A watch does not outlive the password.
+        place.run("quoinctl user passwd root --interactive=false <<<other");
+        place.wait_for_end(1);
+        place.wait_for_log(1, "etcdserver: ", 1);
+    });
 }
 
 #[test]

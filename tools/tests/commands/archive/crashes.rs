@@ -83,26 +83,22 @@ fn images(files: &BTreeMap<PathBuf, File>) -> [Image; 3] {
 fn record(store: &mut Store) -> String {
     let strace = format!("strace -D -f -z -y -xx -s 1000000 -A -o trace -e 'trace={CALLS}'");
     let mut other = Store::start("--initial-cluster-token other");
-    for (endpoint, text, times) in [
-        (other.address, "saved a snapshot", 1),
-        (store.address, "deleted the files", 2),
-    ] {
-        let archiver = (**store).start(&format!("{strace} quoinctl --endpoints {endpoint} archive run archive --interval 300ms --keep 1s"));
-
+    for endpoint in [other.address, store.address] {
+        let archiver = (**store).start(&format!(
+            "{strace} quoinctl --endpoints {endpoint} \
+             archive run archive --interval 300ms --keep 1s"
+        ));
         store.wait_for_log(archiver, "saved a snapshot", 1);
         store.ctl("put a 1; put b 2 --ttl 6000; del a");
-        store.wait_for_log(archiver, text, times);
+        if endpoint == store.address {
+            store.wait_for_archive();
+            let old_files_are_deleted =
+                "set -- archive/*/*.first; test -e $1 -a $# = 1; ! ls archive/*/*01.segment";
+            store.wait_for(old_files_are_deleted, "");
+        }
         store.stop(archiver);
     }
     other.kill(0);
-    assert_eq!(
-        store
-            .run("ls archive/*/*.first; ls archive/*/*01.segment || true")
-            .lines()
-            .count(),
-        1,
-        "old files are left"
-    );
     store.run("cat trace")
 }
 

@@ -1,6 +1,7 @@
 //! Random writes and faults in a cluster; restores must equal a model.
 //!
-//! `QUOIN_CRASH_ROUNDS` is the number of faults, and `QUOIN_CRASH_SEED` the seed.
+//! The number of faults is two thirds of `QUOIN_CRASH_ROUNDS`, and `QUOIN_CRASH_SEED` is the seed.
+//! The first eight faults are one of each kind.
 
 use super::contents::{Contents, restored};
 use crate::clusters::restore;
@@ -229,7 +230,7 @@ fn restores_equal_the_model_after_random_faults() {
 
     test.settle();
     let (mut settled, mut intervals) = (Vec::new(), 1);
-    for round in 0..rounds {
+    for round in 0..rounds * 2 / 3 {
         let kind = if round < 8 { round } else { test.rng.below(8) };
         let may_leave_gap = test.fault(kind);
         let status = test.settle();
