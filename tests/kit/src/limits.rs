@@ -1,19 +1,55 @@
 //! Tests in which a time limit of the product has to pass, such as a deadline or the TTL of a lease.
 
 use crate::PATIENCE;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::time::Duration;
+use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::thread;
+use std::time::{Duration, Instant};
 
-/// Runs a test with a short time limit, within which some of its steps must also fit. If the test
-/// fails, the machine may have been too slow for these, so it runs again with four times the limit.
-/// Only a failure with the longest limit counts.
+/// About this many steps, each of which waits for a core or the disk, have to fit into a limit.
+const STEPS: u32 = 20;
+
+/// Runs a test with a short time limit, within which some of its steps must also fit.
+///
+/// A failure counts, unless another thread has found meanwhile that the machine stalled for too long
+/// for this limit. Then the test runs again with four times the limit, and that is reported.
 pub fn with_growing_limit(milliseconds: u64, test: impl Fn(Duration)) {
     let mut limit = Duration::from_millis(milliseconds);
-    while 8 * limit < PATIENCE {
-        if catch_unwind(AssertUnwindSafe(|| test(limit))).is_ok() {
-            return;
+    loop {
+        let (running, ended) = channel();
+        let witness = thread::spawn(move || longest_stall(limit / STEPS, &ended));
+        let result = catch_unwind(AssertUnwindSafe(|| test(limit)));
+        drop(running);
+        let stall = witness.join().expect("the disk works");
+        match result {
+            Ok(()) => return,
+            Err(panic) if stall < limit / STEPS || 8 * limit >= PATIENCE => resume_unwind(panic),
+            Err(_) => limit *= 4,
         }
-        limit *= 4;
+        // The harness hides what a passing test prints through the macros, but not this.
+        let test = thread::current()
+            .name()
+            .map(str::to_owned)
+            .unwrap_or_default();
+        let note = format!("the machine stalled for {stall:?}; {test} runs again with {limit:?}");
+        writeln!(io::stderr(), "{note}").expect("standard error is open");
     }
-    test(limit);
+}
+
+/// Pauses and syncs a file in turns until `ended` is closed; returns the longest delay of a round.
+fn longest_stall(pause: Duration, ended: &Receiver<()>) -> Duration {
+    let file = tempfile::tempfile().expect("a temporary file");
+    let mut longest = Duration::ZERO;
+    loop {
+        let begun = Instant::now();
+        let goes_on = ended.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
+        let synced = file.write_all_at(b"x", 0).and_then(|()| file.sync_data());
+        synced.expect("the disk works");
+        longest = longest.max(begun.elapsed().saturating_sub(pause));
+        if !goes_on {
+            return longest;
+        }
+    }
 }
