@@ -12,7 +12,7 @@ use crate::pki::Files;
 use crate::programs::quoin;
 use crate::server::{self, ask, metrics};
 use crate::{Process, Server, free_address, retry, two_users, wait_for, wait_until};
-use quoin_client::{BlockingClient, ClientOptions};
+use quoin_client::BlockingClient;
 use serde_json::{Value, json};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -366,12 +366,18 @@ impl Cluster {
 
     /// Returns a client that uses only this member.
     pub fn client(&self, at: usize) -> BlockingClient {
-        BlockingClient::new(&self.endpoints(at)[..1], ClientOptions::default())
+        server::client([self.addresses[at].clients.to_string()])
     }
 
     /// Returns the metrics of a member; `None` if it does not answer.
     pub fn metrics(&self, at: usize) -> Option<String> {
         metrics(self.addresses[at].clients)
+    }
+
+    /// Returns whether a member answers, and its metrics have this line.
+    pub fn shows(&self, at: usize, sample: &str) -> bool {
+        let text = self.metrics(at).unwrap_or_default();
+        text.lines().any(|line| line == sample)
     }
 
     /// Sends a request to the JSON gateway of a member; `path` follows `/v3/`. Returns null if the
@@ -421,6 +427,16 @@ impl Cluster {
         follower.expect("several members run")
     }
 
+    /// Transfers the leadership to a member, and waits until that member leads.
+    #[track_caller]
+    pub fn make_leader(&self, at: usize) {
+        let target = json!({"targetID": self.ids[at].to_string()});
+        wait_until("the member leads", || {
+            self.post(self.leader(), "maintenance/transfer-leadership", &target);
+            self.status(at).is_some_and(|it| it.leader == self.ids[at])
+        });
+    }
+
     /// Writes a key on a member; retries while there is no leader.
     #[track_caller]
     pub fn put(&self, at: usize, key: &str, value: &str) {
@@ -434,6 +450,12 @@ impl Cluster {
         let client = self.client(at);
         let answer = retry(|| client.get(key));
         answer.body.map(|pair| pair.value.to_vec())
+    }
+
+    /// Fails unless a member returns this value for a key.
+    #[track_caller]
+    pub fn assert_value(&self, at: usize, key: &str, value: &str) {
+        assert_eq!(self.get(at, key), Some(value.into()), "{key} on m{at}");
     }
 }
 
@@ -482,7 +504,7 @@ impl Cluster {
             panic!("this cluster has no namespaces");
         };
         let limit = format!(
-            "tc qdisc add dev $(ip -o route show scope link | cut -d' ' -f3) root tbf rate {rate} \
+            "tc qdisc replace dev $(ip -o route show scope link | cut -d' ' -f3) root tbf rate {rate} \
              burst 16kb latency 100ms"
         );
         namespaces.machines.iter().all(|machine| {

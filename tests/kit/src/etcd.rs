@@ -2,7 +2,7 @@
 
 use crate::programs::{old_etcd, program};
 use crate::server::READY;
-use crate::{Process, free_address, succeed, wait_until};
+use crate::{PATIENCE, Process, free_address, succeed, wait_until};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
@@ -93,7 +93,7 @@ impl Etcd {
     fn client(&self, server: SocketAddr, line: &str) -> Command {
         let mut command = Command::new(&self.etcdctl);
         command.arg(format!("--endpoints={server}"));
-        command.args(["--dial-timeout=30s", "--command-timeout=30s"]);
+        command.args(["dial", "command"].map(|it| format!("--{it}-timeout={PATIENCE:?}")));
         command.args(line.split(' '));
         command
     }

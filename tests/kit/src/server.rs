@@ -17,7 +17,6 @@ use std::ops::{Deref, DerefMut};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
-use std::time::Duration;
 use tempfile::TempDir;
 
 /// What quoin and etcd log when they serve.
@@ -34,12 +33,11 @@ pub struct Server {
     _dir: Option<TempDir>,
 }
 
-/// Opens a connection on which the test waits at most 20 s for anything.
+/// Opens a connection on which the test waits at most [`PATIENCE`] for anything.
 pub fn open_tcp(address: SocketAddr) -> TcpStream {
     let stream = TcpStream::connect(address).expect("it serves");
-    let limit = Some(Duration::from_secs(20));
-    stream.set_read_timeout(limit).expect("a socket");
-    stream.set_write_timeout(limit).expect("a socket");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    stream.set_write_timeout(Some(PATIENCE)).expect("a socket");
     stream
 }
 
@@ -68,6 +66,20 @@ pub fn ask(server: SocketAddr, request: &str) -> Option<String> {
 pub fn metrics(server: SocketAddr) -> Option<String> {
     let request = "GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
     ask(server, request)
+}
+
+/// Returns the value of a metric; `sample` is its name, with the labels if it has any.
+#[track_caller]
+pub fn metric(server: SocketAddr, sample: &str) -> u64 {
+    let text = metrics(server).expect("it serves");
+    let mut lines = text.lines();
+    let value = lines.find_map(|line| line.strip_prefix(sample)?.strip_prefix(' '));
+    value.expect(sample).parse().expect("a number")
+}
+
+/// Returns a client whose calls may take [`PATIENCE`].
+pub fn client(endpoints: impl IntoIterator<Item = String>) -> BlockingClient {
+    BlockingClient::new(endpoints, ClientOptions::default()).with_deadline(PATIENCE)
 }
 
 /// Returns a runtime that runs its tasks on the thread that waits for them.
@@ -218,7 +230,20 @@ impl Server {
 
     /// Returns a client of this server.
     pub fn client(&self) -> BlockingClient {
-        BlockingClient::new([self.address.to_string()], ClientOptions::default())
+        client([self.address.to_string()])
+    }
+
+    /// Returns the value of a metric; `sample` is its name, with the labels if it has any.
+    #[track_caller]
+    pub fn metric(&self, sample: &str) -> u64 {
+        metric(self.address, sample)
+    }
+
+    /// Fails unless the server has logged `what` before it accepted requests.
+    #[track_caller]
+    pub fn assert_start_logged(&self, what: &str) {
+        let log = self.start_log.join("\n");
+        assert!(log.contains(what), "'{what}' is missing: {log}");
     }
 
     /// Waits for a log line that contains `what` followed by an address, and returns the address.

@@ -17,3 +17,10 @@ pub fn writer_of(value: &[u8]) -> usize {
     let number = value.first_chunk::<8>().expect("eight bytes");
     usize::try_from(u64::from_le_bytes(*number)).expect("a small number")
 }
+
+/// Returns the positions of `needle` in `bytes`. Unlike the test programs, this crate is optimized.
+pub fn find_all(bytes: &[u8], needle: &[u8]) -> Vec<usize> {
+    let places = bytes.windows(needle.len()).enumerate();
+    let found = places.filter(|(_, place)| place[0] == needle[0] && *place == needle);
+    found.map(|(at, _)| at).collect()
+}

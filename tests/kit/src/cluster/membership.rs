@@ -18,18 +18,29 @@ impl Cluster {
     }
 
     /// Calls `cluster/member/METHOD` on the last member that runs, and returns the response. Repeats
-    /// the call while the cluster is not ready for it.
+    /// the call while the cluster is not ready for it. If an attempt with an unknown outcome has made
+    /// the change, the response is the list of the members.
     #[track_caller]
     pub fn change_members(&self, method: &str, request: &Value) -> Value {
         let at = self.running().last().expect("a member runs");
         let path = format!("cluster/member/{method}");
+        let mut may_be_done = false;
         wait_for(&path, || {
             let response = self.post(at, &path, request);
             let Some(error) = response["message"].as_str() else {
                 return Ok(response);
             };
-            let passing = ["in sync", "no leader", "unhealthy", "not enough started"];
-            assert!(passing.iter().any(|it| error.contains(it)), "{response}");
+            let is_any = |texts: &[&str]| texts.iter().any(|it| error.contains(it));
+            if may_be_done
+                && is_any(&["already exists", "not found", "can only promote a learner"])
+                && !is_any(&["in sync"])
+            {
+                return Ok(json!({"members": self.list_members()}));
+            }
+            let is_unknown = is_any(&["timed out", "leader changed"]);
+            may_be_done |= is_unknown;
+            let is_early = is_any(&["in sync", "no leader", "unhealthy", "not enough started"]);
+            assert!(is_unknown || is_early, "{response}");
             Err(response)
         })
     }
@@ -46,9 +57,9 @@ impl Cluster {
     pub fn add(&mut self, at: usize, is_learner: bool) {
         let request = json!({"peerURLs": [self.peer_url(at)], "isLearner": is_learner});
         let added = self.change_members("add", &request);
-        let id = added["member"]["ID"]
-            .as_str()
-            .and_then(|id| id.parse().ok());
+        let mut members = added["members"].as_array().expect("a list").iter();
+        let member = members.find(|it| it["peerURLs"] == request["peerURLs"]);
+        let id = member.and_then(|it| it["ID"].as_str()?.parse().ok());
         self.grow(at + 1);
         self.ids[at] = id.unwrap_or_else(|| panic!("{added}"));
     }
