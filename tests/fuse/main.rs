@@ -9,16 +9,10 @@
 mod mount;
 
 use mount::{Fuse, assert_durable};
-use quoin::client::BlockingClient;
 use quoin_testkit::{programs, server, skip};
 use server::{Server, unconfined_command};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
-
-fn client(server: &Server) -> BlockingClient {
-    server.client().with_deadline(Duration::from_secs(60))
-}
 
 fn count(syncs: &[PathBuf], end: &str) -> usize {
     let matches = |path: &&PathBuf| path.to_string_lossy().ends_with(end);
@@ -40,7 +34,7 @@ fn check_syncs(backend: &str) {
     }
     assert!(syncs.iter().any(|it| it == Path::new("audit")), "{syncs:?}");
 
-    let writer = client(&server);
+    let writer = server.client();
     let mut audit_syncs = 0;
     for number in 0..20 {
         writer.put("key", [number]).expect("a write");
@@ -51,13 +45,13 @@ fn check_syncs(backend: &str) {
     drop(writer);
 
     // The checkpoint of the stop syncs its pages, and then the meta page that names them.
-    assert_eq!(server.terminate().0.code(), Some(0));
+    server.stop();
     let syncs = fuse.take_syncs();
     assert!(count(&syncs, "/tree") >= 2, "{syncs:?}");
     assert!(audit_syncs + count(&syncs, "/audit.log") > 0, "{syncs:?}");
 
     let server = Server::start_as(&mut command);
-    let pair = client(&server).get("key").expect("a read").body;
+    let pair = server.client().get("key").expect("a read").body;
     assert_eq!(pair.expect("it exists").value, [19][..]);
 }
 
@@ -77,7 +71,7 @@ fn quoinctl_syncs_backups_stores_and_certificates() {
         return;
     };
     let server = server::start();
-    client(&server).put("key", "value").expect("a write");
+    server.client().put("key", "value").expect("a write");
     for (line, names) in [
         ("snapshot save backup.db", &["backup.db"][..]),
         ("snapshot export etcd.db", &["etcd.db"]),

@@ -1,17 +1,16 @@
 //! A file system in user space, fuse-overlayfs, whose syncs are observed with strace.
 
 use crate::skip::skip;
+use quoin_testkit::{Process, wait_until};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
 /// A mounted file system in a temporary directory. It is unmounted when dropped.
 pub struct Fuse {
-    tracer: Child,
+    tracer: Process,
     /// How many calls [`Fuse::take_syncs`] has returned.
     taken: usize,
     dir: TempDir,
@@ -32,29 +31,29 @@ impl Fuse {
         for name in ["lower", "upper", "work", "mounted"] {
             fs::create_dir(dir.path().join(name)).expect("a new folder");
         }
-        let errors = dir.path().join("errors");
-        let tracer = Command::new("strace")
-            .args("-f --seccomp-bpf -y -e trace=fsync,fdatasync -o trace".split(' '))
-            .args("fuse-overlayfs -f -o lowerdir=lower,upperdir=upper,workdir=work".split(' '))
-            .arg(dir.path().join("mounted"))
-            .current_dir(&dir)
-            .stdin(Stdio::null())
-            .stderr(fs::File::create(&errors).expect("a new file"))
-            .spawn();
+        // With `env`, a machine without strace is one more on which the tracer ends.
+        let tracer = Process::start(
+            Command::new("env")
+                .arg("strace")
+                .args("-f --seccomp-bpf -y -e trace=fsync,fdatasync -o trace".split(' '))
+                .args("fuse-overlayfs -f -o lowerdir=lower,upperdir=upper,workdir=work".split(' '))
+                .arg(dir.path().join("mounted"))
+                .current_dir(&dir)
+                .stdin(Stdio::null()),
+        );
         let mut fuse = Fuse {
-            tracer: tracer.map_err(|error| error.to_string())?,
+            tracer,
             taken: 0,
             dir,
         };
         let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
-        let deadline = Instant::now() + Duration::from_secs(120);
-        while device(&fuse.path()) == device(fuse.dir.path()) {
-            if fuse.tracer.try_wait().expect("it is ours").is_some() {
-                let errors = fs::read_to_string(errors).expect("text");
-                return Err(errors.replace('\n', " "));
-            }
-            assert!(Instant::now() < deadline, "nothing is mounted");
-            thread::sleep(Duration::from_millis(10));
+        let is_mounted = |fuse: &Fuse| device(&fuse.path()) != device(fuse.dir.path());
+        wait_until("the mount", || {
+            is_mounted(&fuse) || !fuse.tracer.is_running()
+        });
+        if !is_mounted(&fuse) {
+            fuse.tracer.wait();
+            return Err(fuse.tracer.log().replace('\n', " "));
         }
         Ok(fuse)
     }
@@ -86,10 +85,9 @@ impl Drop for Fuse {
         let mut unmount = Command::new("fusermount3");
         unmount.args(["-u", "-z", "-q"]).arg(self.path());
         // The daemon ends when the file system is no longer in use, and strace ends with it.
-        if !unmount.status().is_ok_and(|status| status.success()) {
-            let _ = self.tracer.kill();
+        if unmount.output().is_ok_and(|it| it.status.success()) && !std::thread::panicking() {
+            self.tracer.wait();
         }
-        let _ = self.tracer.wait();
     }
 }
 
