@@ -150,8 +150,10 @@ fn a_client_that_does_not_read_is_paused_and_others_are_served() {
 fn slow_clients_are_served_when_they_are_ready() {
     let server = start();
     let mut stream = open_tcp(server.address);
+    stream.set_nodelay(true).expect("a socket");
     for byte in put_bytes(b"slowly") {
         stream.write_all(&[byte]).expect("it is read");
+        // The pause is the input: with any length, the response is the same.
         std::thread::sleep(Duration::from_millis(1));
     }
     let mut response = vec![0; wire::SERVER_PREAMBLE_BYTES + wire::FRAME_HEADER_BYTES];
@@ -203,10 +205,9 @@ fn no_request_is_too_large_for_the_log() {
     let refused = |link: &mut Link, bytes: usize| {
         let value = vec![b'v'; bytes];
         let put = PutRequest::new(b"k", &value);
-        link.request(&Request::Put(put), 1);
-        match link.response() {
-            Ok((_, _, Response::Written)) => false,
-            Ok((_, _, Response::Refused(Some(Error::RequestTooLarge)))) => true,
+        match link.call(&Request::Put(put)) {
+            Ok((_, Response::Written)) => false,
+            Ok((_, Response::Refused(Some(Error::RequestTooLarge)))) => true,
             // A frame longer than the maximum ends the connection.
             Err(_) if bytes > quoin_state::limits::REQUEST_BYTES_CEILING => true,
             other => panic!("{bytes} bytes: {other:?}"),

@@ -1,9 +1,9 @@
 //! Tests starts on the files of etcd, and on a folder `member` that a tool has replaced.
 
 use crate::link::OpenLink as _;
-use crate::member_folder::move_store_out;
+use crate::member_folder::{self, move_store_out};
 use crate::server::ports::free_address;
-use crate::server::{Server, command, refused};
+use crate::server::{Server, refused};
 use crate::startup::assert_refused;
 use crate::two_users::call;
 use quoin_data::data_dir::Steps;
@@ -14,26 +14,34 @@ use quoin_server::data_dir::adoption::adopt;
 use quoin_storage::disk::RealDisk;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::{self, TreeOptions};
-use quoin_testkit::{Etcd, succeed};
+use quoin_testkit::{Etcd, Process, retry, succeed};
 use serde_json::Value;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::ops::Deref;
 use std::os::unix::fs::{MetadataExt, symlink};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
-use tempfile::TempDir;
 
 const NOT_CONVERTED: &str = "The data of etcd cannot be converted";
 const OTHER_FOLDER: &str = "The folder member does not fit the data";
 
 /// A folder with `etcd`, the directory of a stopped etcd, and `etcd.db`, a snapshot of it.
 struct Place {
-    root: TempDir,
+    root: member_folder::Place,
     etcd: Etcd,
     /// What etcd has served.
     expected: Value,
+}
+
+impl Deref for Place {
+    type Target = member_folder::Place;
+
+    fn deref(&self) -> &Self::Target {
+        &self.root
+    }
 }
 
 impl Place {
@@ -42,8 +50,8 @@ impl Place {
     }
 
     fn with(etcd: Etcd) -> Place {
-        let root = tempfile::tempdir().expect("a folder");
-        let server = etcd.start(&root.path().join("etcd"), &["--initial-cluster-token=t"]);
+        let root = member_folder::Place::new();
+        let server = etcd.start(&root.path("etcd"), &["--initial-cluster-token=t"]);
         let ctl = |line: &str| etcd.ctl(server.address, line);
         for line in ["put k1 a", "put k1 b", "put k2 c", "del k2"] {
             ctl(line);
@@ -51,7 +59,7 @@ impl Place {
         // etcd 3.4 does not store the index of these entries.
         ctl("compaction 3 --physical");
         ctl("lease grant 9000");
-        ctl(&format!("snapshot save {}/etcd.db", root.path().display()));
+        ctl(&format!("snapshot save {}", root.path("etcd.db").display()));
         let expected = etcd.describe(server.address);
         server.stop();
         Place {
@@ -59,22 +67,6 @@ impl Place {
             etcd,
             expected,
         }
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.root.path().join(name)
-    }
-
-    fn run(&self, line: &str) {
-        let mut words = line.split(' ');
-        let mut command = Command::new(words.next().expect("a program"));
-        succeed(command.args(words).current_dir(self.root.path()));
-    }
-
-    fn quoin(&self, dir: &str, flags: &[&str]) -> Command {
-        let mut command = command(Path::new(dir));
-        command.current_dir(self.root.path()).args(flags);
-        command
     }
 
     fn start(&self, dir: &str, flags: &[&str]) -> Server {
@@ -264,7 +256,7 @@ fn the_swap_counts_the_keys_of_api_version_2() {
         for request in requests {
             let request = request.replace(' ', &format!(" {}/v2/keys/", server.address));
             place.run(&format!(
-                "curl --silent --noproxy * -d value=x -X {request}"
+                "set -f; curl --silent --noproxy * -d value=x -X {request}"
             ));
         }
         server.stop();
@@ -319,15 +311,12 @@ fn a_restored_cluster_keeps_its_ids_and_so_does_its_last_member() {
     for _ in 0..2 {
         assert_eq!(etcd.describe(place.start("alone", &[]).address), expected);
     }
-    let servers = std::thread::scope(|scope| {
-        let starting = members.each_ref().map(|(name, url)| {
-            let mut command = place.quoin(name, &["--name", name, "--listen-peer-urls", url]);
-            scope.spawn(move || Server::start_as(&mut command))
-        });
-        starting.map(|server| server.join().expect("it starts"))
+    let starting = members.each_ref().map(|(name, url)| {
+        Process::start(&mut place.quoin(name, &["--name", name, "--listen-peer-urls", url]))
     });
+    let servers = starting.map(Server::ready);
     assert_eq!(etcd.describe(servers[0].address), expected);
-    etcd.ctl(servers[0].address, "put old x");
+    retry(|| servers[0].client().put("old", "x"));
     assert!(has_old(&servers[1]));
 }
 

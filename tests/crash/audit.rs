@@ -1,7 +1,7 @@
 //! The audit log accounts for every change, whatever happens to the process and to the disk.
 
 use crate::full_disk::SmallDisk;
-use crate::server::{Server, command, metrics, refused, unconfined_command};
+use crate::server::{Server, command, metric, refused, unconfined_command};
 use quoin::api::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use quoin::client::{BlockingClient, Security};
 use quoin_data::audit_files;
@@ -91,18 +91,16 @@ fn gaps(records: &[Value]) -> Vec<&str> {
         .collect()
 }
 
-fn metric(server: &Server, name: &str) -> u64 {
-    let text = metrics(server.address).expect("it serves");
-    let value = text
-        .lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-    value.expect(name).parse().expect("a number")
-}
-
 fn stop(server: Server) -> String {
     let (status, said) = server.terminate();
     assert!(status.success(), "{said:?}");
     said.join("\n")
+}
+
+fn wait_for_record(log: &Path, text: &str) {
+    wait_until(text, || {
+        fs::read_to_string(log).expect("text").contains(text)
+    });
 }
 
 /// Writes the 100 keys of a group in one transaction; returns its revision.
@@ -130,6 +128,7 @@ fn kills_neither_lose_nor_repeat_changes() {
             "--audit-log-max-bytes=65536",
             "--audit-log-max-files=9999",
         ]);
+        // After the kill, this client ends at its deadline. If it ends earlier, there is less load.
         let client = server.client().with_deadline(Duration::from_millis(200));
         let others = server.client();
         let said = thread::scope(|scope| {
@@ -178,13 +177,8 @@ fn what_a_power_cut_tears_off_is_replayed_or_becomes_a_gap() {
     let index = number(events(&read(&place.log), "put")[0], "index");
     tear("0000/40");
     let server = place.start(&[]);
-    assert!(
-        server
-            .start_log
-            .iter()
-            .any(|line| line.contains("the audit log lacks the entries"))
-    );
-    assert_eq!(metric(&server, "quoin_audit_gaps_total"), 2);
+    server.assert_start_logged("the audit log lacks the entries");
+    assert_eq!(server.metric("quoin_audit_gaps_total"), 2);
     stop(server);
     let records = read(&place.log);
     assert_eq!(
@@ -200,11 +194,7 @@ fn what_a_power_cut_tears_off_is_replayed_or_becomes_a_gap() {
     // After a kill, the transaction is applied again.
     let server = place.start(&[]);
     put_group(&server.client(), 1);
-    wait_until("the write", || {
-        fs::read_to_string(&place.log)
-            .expect("text")
-            .contains("0001/99")
-    });
+    wait_for_record(&place.log, "0001/99");
     server.kill();
     tear("0001/40");
     stop(place.start(&[]));
@@ -246,14 +236,10 @@ fn each_key_of_a_long_delete_is_recorded_in_files_of_bounded_size_and_number() {
         "--audit-prefix=lease/,x",
         "--audit-log-max-bytes=262144",
         "--audit-log-max-files=7",
+        // This allows a TTL of one second.
+        "--election-timeout=500",
     ];
-    let server = place.start(
-        &[
-            &flags[..],
-            &["--election-timeout=200", "--heartbeat-interval=20"],
-        ]
-        .concat(),
-    );
+    let server = place.start(&flags);
     let client = server.client();
     (0..60)
         .chain([100])
@@ -262,16 +248,12 @@ fn each_key_of_a_long_delete_is_recorded_in_files_of_bounded_size_and_number() {
         .delete_range(DeleteRangeRequest::new(b"key/", b"key0"))
         .expect("a delete");
     assert_eq!(deleted.body.deleted, 6_100);
-    let attach = |lease| {
-        client.put_with(PutRequest {
-            lease,
-            ..PutRequest::new(b"lease/a", b"v")
-        })
-    };
-    let mut lease = client.lease_grant(1).expect("a lease").body.id;
-    while attach(lease).is_err() {
-        lease = client.lease_grant(1).expect("a lease").body.id;
-    }
+    // The lease may expire before the put.
+    let lease = retry(|| {
+        let lease = client.lease_grant(1)?.body.id;
+        let put = PutRequest::new(b"lease/a", b"v");
+        client.put_with(PutRequest { lease, ..put }).map(|_| lease)
+    });
     wait_until("the expiry", || {
         client.get("lease/a").expect("a read").body.is_none()
     });
@@ -323,23 +305,19 @@ fn each_key_of_a_long_delete_is_recorded_in_files_of_bounded_size_and_number() {
 /// either recorded whole, or counted in a gap that names its entry.
 fn overflow(server: Server, log: &Path, recover: impl FnOnce()) -> String {
     let (client, mut count) = (server.client(), 0);
-    while metric(&server, "quoin_audit_lost_records_total") < 300 {
+    while server.metric("quoin_audit_lost_records_total") < 300 {
         put_group(&client, count);
         count += 1;
         assert!(count < 2_000, "nothing is dropped");
     }
-    assert!(metric(&server, "quoin_audit_buffer_bytes") < 2 * 65_536);
+    assert!(server.metric("quoin_audit_buffer_bytes") < 2 * 65_536);
     recover();
     wait_until("an empty buffer", || {
-        metric(&server, "quoin_audit_buffer_bytes") == 0
+        server.metric("quoin_audit_buffer_bytes") == 0
     });
     let newest = put_group(&client, count);
-    wait_until("the write", || {
-        fs::read_to_string(log)
-            .expect("text")
-            .contains(&format!("{count:04}/99"))
-    });
-    let (records, lost) = (read(log), metric(&server, "quoin_audit_lost_records_total"));
+    wait_for_record(log, &format!("{count:04}/99"));
+    let (records, lost) = (read(log), server.metric("quoin_audit_lost_records_total"));
     let (puts, gaps) = (events(&records, "put"), events(&records, "gap"));
     assert_eq!(
         gaps.iter().map(|gap| number(gap, "records")).sum::<u64>(),
@@ -354,7 +332,7 @@ fn overflow(server: Server, log: &Path, recover: impl FnOnce()) -> String {
             .any(|gap| (number(gap, "from_index")..=number(gap, "to_index")).contains(&index));
         assert_eq!(recorded, if is_in_gap { 0 } else { 100 }, "entry {index}");
     }
-    assert_eq!(metric(&server, "quoin_audit_failing"), 0);
+    assert_eq!(server.metric("quoin_audit_failing"), 0);
     let said = stop(server);
     assert!(
         said.contains("records of the audit log are dropped"),
@@ -383,13 +361,7 @@ fn a_disk_that_hangs_stops_neither_writes_nor_checkpoints() {
     });
     fs::rename(&replacement, &place.log).expect("ours");
     let address = server.address;
-    let checkpoints = move || {
-        let text = metrics(address).expect("it serves");
-        let count = text
-            .lines()
-            .find_map(|line| line.strip_prefix("quoin_checkpoint_duration_seconds_count "));
-        count.expect("the metric").to_owned()
-    };
+    let checkpoints = move || metric(address, "quoin_checkpoint_duration_seconds_count");
     let before = checkpoints();
     let said = overflow(server, &place.log, || {
         wait_until("a checkpoint", || checkpoints() != before);
@@ -427,15 +399,13 @@ fn a_full_disk_stops_no_writes() {
         .arg(&log)
         .arg("--audit-buffer-bytes=65536");
     let server = Server::start_as(&mut disk.enter(&command));
-    let log = PathBuf::from(format!("/proc/{}/root{}", server.id(), log.display()));
+    let log = disk.path("audit.log");
     let (taker, address) = (disk.crowd(), server.address);
     let said = overflow(server, &log, || {
         wait_until("the failure", || {
-            metrics(address)
-                .expect("it serves")
-                .contains("quoin_audit_failing 1")
+            metric(address, "quoin_audit_failing") == 1
         });
-        disk.clear(taker);
+        drop(taker);
     });
     assert!(
         said.contains("No space left on device") && said.contains("is written again"),
@@ -461,13 +431,7 @@ fn every_member_records_the_same_and_a_snapshot_leaves_a_gap() {
     fs::remove_file(cluster.data_dir(2).join("member/tree")).expect("ours");
     cluster.restart(2);
     cluster.put(2, "after", "v");
-    for at in 0..3 {
-        wait_until("the write", || {
-            fs::read_to_string(log(at))
-                .expect("text")
-                .contains("\"after\"")
-        });
-    }
+    (0..3).for_each(|at| wait_for_record(&log(at), "\"after\""));
     cluster.members.clear();
     let [first, second, third] = [0, 1, 2].map(|at| read(&log(at)));
     // A change without a stamp has the time at which each member has written it.

@@ -3,8 +3,8 @@
 use crate::sandbox::command_with;
 use crate::server::{Server, under};
 use crate::startup::folder;
-use quoin_testkit::retry;
 use quoin_testkit::seccomp::forbid;
+use quoin_testkit::{retry, wait_until};
 use std::fs;
 use std::thread;
 use std::time::Duration;
@@ -28,26 +28,25 @@ fn sleeps(server: &Server) -> u64 {
 
 #[test]
 fn a_worker_that_polls_serves_and_never_sleeps() {
+    let (_parent, dir) = folder();
     for backend in ["auto", "epoll"] {
-        let [usual, polling] = ["--poll=false", "--poll"].map(|flag| {
-            let (_parent, dir) = folder();
+        // A thread that polls may still wait for a lock, or for a page of the program.
+        for (flag, expected) in [("--poll=false", 20..u64::MAX), ("--poll", 0..5)] {
             let server = Server::start_as(command_with(&dir, backend).args(["--fronts=0", flag]));
             let client = server.client();
             retry(|| client.put("key", "value"));
-            let before = sleeps(&server);
-            for _ in 0..50 {
-                thread::sleep(Duration::from_millis(10));
-                assert_eq!(
-                    retry(|| client.get("key")).body.expect("it exists").value,
-                    b"value"
-                );
-            }
-            let slept = sleeps(&server) - before;
-            assert!(server.terminate().0.success());
-            slept
-        });
-        // A thread that polls may still wait for a lock, or for a page of the program.
-        assert!(polling * 2 < usual, "{backend}: {polling} against {usual}");
+            wait_until(&format!("{backend}, {flag}: {expected:?} sleeps"), || {
+                let before = sleeps(&server);
+                for _ in 0..20 {
+                    // The idle time is the input. If the worker has had none, the wait goes on.
+                    thread::sleep(Duration::from_millis(5));
+                    let pair = retry(|| client.get("key")).body;
+                    assert_eq!(pair.expect("it exists").value, b"value");
+                }
+                expected.contains(&(sleeps(&server) - before))
+            });
+            server.stop();
+        }
     }
 }
 
@@ -60,8 +59,7 @@ fn polling_on_a_shared_core_causes_warnings() {
     let (_parent, dir) = folder();
     let flags = ["--poll", "--fronts=1", &format!("--cores={core}")];
     let server = Server::start_with(&dir, &flags);
-    let told = |line: &String| line.contains("no core is left");
-    assert!(server.start_log.iter().any(told), "{:?}", server.start_log);
+    server.assert_start_logged("no core is left");
     server.wait_for_log("% of its core");
 }
 
@@ -84,12 +82,12 @@ fn what_the_tree_file_holds_and_gains_is_locked() {
     let server = Server::start(&dir);
     fill(&server);
     assert_eq!(locked_kib(&server), 0);
-    assert!(server.terminate().0.success());
+    server.stop();
     let server = Server::start_with(&dir, &["--memory-mlock", "--snapshot-count=4"]);
     let at_start = locked_kib(&server);
     assert!(at_start >= 1024, "{at_start}");
     (0..3).for_each(|_| fill(&server));
-    quoin_testkit::wait_until("the new pages are locked", || {
+    wait_until("the new pages are locked", || {
         locked_kib(&server) >= at_start + 1024
     });
 }
@@ -103,5 +101,5 @@ fn a_refused_lock_is_reported_and_stops_nothing() {
     let told = |line: &String| line.contains("only the first 0 MiB") && line.contains("ulimit -l");
     assert!(server.start_log.iter().any(told), "{:?}", server.start_log);
     retry(|| server.client().put("key", "value"));
-    assert!(server.terminate().0.success());
+    server.stop();
 }

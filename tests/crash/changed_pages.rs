@@ -2,11 +2,12 @@
 
 use crate::server::{Server, ask};
 use crate::startup::folder;
+use crate::values::find_all;
 use quoin::api::{Error, WatchCreate};
-use quoin::client::{BlockingClient, ClientError, ClientOptions, WatchMessage};
+use quoin::client::{BlockingClient, ClientError, WatchMessage};
 use quoin_storage::disk::RealDisk;
 use quoin_storage::tree::check;
-use quoin_testkit::{Cluster, retry, wait_until};
+use quoin_testkit::{Cluster, PATIENCE, retry, wait_until};
 use rustix::fs::{Advice, fadvise};
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -16,14 +17,14 @@ use std::time::Duration;
 
 const BALANCE: &[u8] = b"balance100";
 
-/// A response that begins this long after damage has no wrong byte.
+/// A response that begins this long after damage has no wrong byte. A longer sleep only makes
+/// the check weaker.
 const PROMISE: Duration = Duration::from_millis(1_001);
 
 /// Returns the positions of some bytes in a tree file.
 fn find(dir: &Path, needle: &[u8]) -> Vec<usize> {
     let file = fs::read(dir.join("member/tree")).expect("it is ours");
-    let places = 0..file.len() - needle.len();
-    (places.filter(|at| file[*at..].starts_with(needle))).collect()
+    find_all(&file, needle)
 }
 
 /// Changes a byte of each occurrence of `needle` on the disk, and asks the kernel to evict the file.
@@ -59,7 +60,7 @@ fn change_and(meet: impl Fn(&Server)) -> Vec<String> {
     let (_parent, dir) = folder();
     let server = Server::start(&dir);
     server.client().put("balance", "100").expect("a write");
-    assert!(server.terminate().0.success());
+    server.stop();
     let server = Server::start(&dir);
     assert_eq!(value(&server.client(), "balance").expect("a read"), b"100");
     change(&dir, BALANCE, 7);
@@ -94,7 +95,7 @@ fn a_single_server_fails_only_what_meets_the_damage() {
     let (_parent, dir) = folder();
     let server = Server::start(&dir);
     fill(&server.client());
-    assert!(server.terminate().0.success());
+    server.stop();
     let server = Server::start(&dir);
     let client = server.client();
     assert_eq!(value(&client, "balance").expect("a read"), b"100");
@@ -124,15 +125,11 @@ fn a_single_server_fails_only_what_meets_the_damage() {
 fn the_clients_of_a_damaged_member_go_on_with_the_others() {
     let cluster = Cluster::start_with(3, &["--snapshot-count=10"]);
     fill(&cluster.client(0));
-    let leader = (0..3).find(|at| {
-        let metrics = cluster.metrics(*at);
-        metrics.is_some_and(|metrics| metrics.contains("etcd_server_is_leader 1"))
-    });
-    let damaged = leader.unwrap_or(0);
+    let damaged = cluster.leader();
     let dir = cluster.data_dir(damaged);
     wait_until("a checkpoint", || !find(&dir, BALANCE).is_empty());
-    let client = BlockingClient::new(cluster.endpoints(damaged), ClientOptions::default());
-    let client = client.with_deadline(Duration::from_secs(60));
+    let client = crate::server::client(cluster.endpoints(damaged));
+
     assert_eq!(value(&client, "balance").expect("a read"), b"100");
     change(&dir, BALANCE, 7);
     thread::sleep(PROMISE);
@@ -145,7 +142,7 @@ fn the_clients_of_a_damaged_member_go_on_with_the_others() {
     });
     assert_eq!(value(&client, "balance").expect("a read"), b"100");
     let events = loop {
-        match stream.next(Duration::from_secs(60)).expect("a message") {
+        match stream.next(PATIENCE).expect("a message") {
             Some(WatchMessage::Events { events, .. }) => break events,
             Some(WatchMessage::Created { .. }) => {}
             other => panic!("{other:?}"),
@@ -154,9 +151,7 @@ fn the_clients_of_a_damaged_member_go_on_with_the_others() {
     assert_eq!(events[0].kv.value, b"100");
     wait_until("the member is repaired", || {
         assert_eq!(value(&client, "balance").expect("a read"), b"100");
-        let metrics = cluster.metrics(damaged);
-        metrics.is_some_and(|metrics| metrics.contains("quoin_repairs_total 1\n"))
+        cluster.shows(damaged, "quoin_repairs_total 1")
     });
-    let repaired = cluster.get(damaged, "balance");
-    assert_eq!(repaired.as_deref(), Some(&b"100"[..]));
+    cluster.assert_value(damaged, "balance", "100");
 }

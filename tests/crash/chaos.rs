@@ -14,13 +14,16 @@ use quoin::api::{EventKind, WatchCreate};
 use quoin::client::WatchMessage;
 use quoin_state::rng::Rng;
 use quoin_testkit::namespaces::Namespaces;
-use quoin_testkit::{Cluster, PATIENCE, retry};
+use quoin_testkit::{Cluster, PATIENCE, retry, wait_until};
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// A follower begins an election after one to two times this duration.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The flags for that timeout. Tests of faults wait for elections, and tolerate needless ones.
+pub const QUICK_ELECTIONS: &[&str] = &["--election-timeout=500"];
 
 struct Chaos {
     cluster: Cluster,
@@ -52,7 +55,7 @@ impl Chaos {
         self.rng.below(self.cluster.members.len() as u64) as usize
     }
 
-    /// Waits for the duration of a fault, a random time below `most`.
+    /// Waits for the duration of a fault, a random time below `most`. Every duration is a valid input.
     fn wait(&mut self, most: Duration) {
         let ms = self.rng.below(most.as_millis() as u64);
         thread::sleep(Duration::from_millis(ms));
@@ -66,7 +69,7 @@ impl Chaos {
         self.kill_process(killed);
         if leader == Some(killed) {
             // The others must elect a leader; `tools/compare --rows failover` measures how soon.
-            self.load.wait_for_write(Instant::now());
+            self.load.wait_for_write();
             self.killed_leaders += 1;
         }
         self.wait(ELECTION_TIMEOUT);
@@ -81,8 +84,7 @@ impl Chaos {
     /// Pauses a member; while it is paused, another one may be killed.
     fn pause(&mut self) {
         let paused = self.member();
-        let server = self.cluster.member(paused);
-        server.freeze();
+        self.cluster.member(paused).freeze();
         self.pauses += 1;
         self.wait(3 * ELECTION_TIMEOUT);
         let killed = self.member();
@@ -90,8 +92,7 @@ impl Chaos {
             self.kill_process(killed);
             self.wait(ELECTION_TIMEOUT);
         }
-        let server = self.cluster.member(paused);
-        server.resume();
+        self.cluster.member(paused).resume();
         if killed != paused {
             self.cluster.restart(killed);
         }
@@ -201,7 +202,7 @@ fn read_changes(cluster: &Cluster, at: usize, newest: i64, changes: &mut Changes
 
 fn run(size: usize) {
     let kills = from_env("QUOIN_CRASH_ROUNDS", 24) / 6;
-    let mut chaos = Chaos::start(Cluster::start(size));
+    let mut chaos = Chaos::start(Cluster::start_with(size, QUICK_ELECTIONS));
     while chaos.kills < kills {
         chaos.round();
     }
@@ -212,7 +213,7 @@ fn run_in_namespaces(size: usize, secure: bool) {
     let Some(namespaces) = Namespaces::connect(size) else {
         return;
     };
-    let mut cluster = Cluster::new_in(namespaces);
+    let mut cluster = Cluster::new_in(namespaces).with_flags(QUICK_ELECTIONS);
     if secure {
         cluster = cluster.with_peer_tls();
     }
@@ -252,11 +253,9 @@ fn five_members_in_namespaces_survive_every_fault() {
 
 #[test]
 fn a_rolling_restart_loses_nothing() {
-    let mut chaos = Chaos::start(Cluster::start(3));
+    let mut chaos = Chaos::start(Cluster::start_with(3, QUICK_ELECTIONS));
     for at in 0..3 {
-        let server = chaos.cluster.take(at);
-        let (status, said) = server.terminate();
-        assert!(status.success(), "{status}: {said:?}");
+        chaos.cluster.stop(at);
         chaos.cluster.restart(at);
         chaos.load.wait_for_all();
     }
@@ -278,16 +277,16 @@ fn clients_are_served_while_a_member_has_a_full_disk() {
     });
     let chaos = Chaos::start(cluster.started());
     let Chaos { cluster, load, .. } = &chaos;
-    let is_full = |metrics: String| metrics.lines().any(|line| line == "quoin_disk_full 1");
+
     let others = disk.crowd();
-    let (value, since) = ("v".repeat(100_000), Instant::now());
-    while !cluster.metrics(0).is_some_and(is_full) || chaos.cluster.known_leader() == Some(0) {
-        assert!(since.elapsed() < PATIENCE, "the member goes on");
+    let value = "v".repeat(100_000);
+    wait_until("the member is full, and does not lead", || {
         cluster.put(1, "x", &value);
-    }
-    load.wait_for_write(Instant::now());
+        cluster.shows(0, "quoin_disk_full 1") && cluster.known_leader() != Some(0)
+    });
+    load.wait_for_write();
     load.wait_for_all();
-    disk.clear(others);
+    drop(others);
     load.wait_for_all();
     chaos.finish();
 }

@@ -1,27 +1,23 @@
 //! Several members as real processes: each serves reads and writes, members are killed in turn, and
 //! nothing acknowledged is lost.
 
-use crate::server::{Server, command, refused};
+use crate::chaos::QUICK_ELECTIONS;
+use crate::server::{command, refused};
 use crate::startup::assert_refused;
 use quoin::api::{RangeRequest, WatchCreate};
 use quoin::client::{BlockingClient, ClientOptions, WatchMessage};
-use quoin_testkit::{Cluster, PATIENCE};
+use quoin_testkit::{Cluster, PATIENCE, retry, wait_for, wait_until};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 #[test]
 fn a_majority_goes_on_whoever_is_killed() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     for at in 0..3 {
         let name = format!("written on {at}");
         cluster.put(at, &name, "first");
         for other in 0..3 {
-            let read = cluster.get(other, &name);
-            assert_eq!(
-                read.as_deref(),
-                Some(&b"first"[..]),
-                "{name}, read on {other}"
-            );
+            cluster.assert_value(other, &name, "first");
         }
     }
     for killed in 0..3 {
@@ -29,11 +25,9 @@ fn a_majority_goes_on_whoever_is_killed() {
         let running = [(killed + 1) % 3, (killed + 2) % 3];
         let key = format!("without {killed}");
         cluster.put(running[0], &key, "written");
-        let read = cluster.get(running[1], &key);
-        assert_eq!(read.as_deref(), Some(&b"written"[..]));
+        cluster.assert_value(running[1], &key, "written");
         cluster.restart(killed);
-        let read = cluster.get(killed, &key);
-        assert_eq!(read.as_deref(), Some(&b"written"[..]), "it has caught up");
+        cluster.assert_value(killed, &key, "written");
     }
 }
 
@@ -50,8 +44,8 @@ fn a_member_starts_again_without_the_list_of_members_but_not_without_its_data() 
     again.args(["--listen-client-urls", &format!("http://{}", own.clients)]);
     again.args(["--listen-peer-urls", &format!("http://{}", own.peers)]);
     again.args(["--initial-cluster-state", "existing"]);
-    cluster.members[2] = Some(Server::start_as(&mut again));
-    assert_eq!(cluster.get(2, "key").as_deref(), Some(&b"value"[..]));
+    cluster.restart_as(2, &mut again);
+    cluster.assert_value(2, "key", "value");
 
     cluster.kill(2);
     // As if its disk were not mounted.
@@ -64,8 +58,8 @@ fn a_member_starts_again_without_the_list_of_members_but_not_without_its_data() 
 fn clients_leave_a_member_that_is_cut_off_from_the_others() {
     let cluster = Cluster::start(3);
     cluster.put(0, "key", "old");
-    let client = BlockingClient::new(cluster.endpoints(0), ClientOptions::default());
-    let lease = client.lease_grant(60).expect("it serves").body.id;
+    let client = crate::server::client(cluster.endpoints(0));
+    let lease = retry(|| client.lease_grant(600)).body.id;
     let options = ClientOptions {
         // The client also checks at this interval whether the server of a watch has a leader.
         deadline: Duration::from_secs(2),
@@ -89,11 +83,11 @@ fn clients_leave_a_member_that_is_cut_off_from_the_others() {
         "{changed:?}"
     );
 
-    let client = BlockingClient::new(cluster.endpoints(0), ClientOptions::default());
+    let client = crate::server::client(cluster.endpoints(0));
     let read = client.get("key").expect("the others serve reads");
     assert!(read.body.is_some_and(|pair| pair.value == b"value"));
 
-    let client = BlockingClient::new(cluster.endpoints(0), ClientOptions::default());
+    let client = crate::server::client(cluster.endpoints(0));
     let renewed = client
         .lease_keep_alive(lease)
         .expect("the others renew leases");
@@ -104,23 +98,28 @@ fn clients_leave_a_member_that_is_cut_off_from_the_others() {
 fn a_lease_is_kept_alive_while_the_member_of_its_client_is_cut_off() {
     let cluster = Cluster::start(3);
     cluster.put(0, "key", "value");
-    let follower = cluster.follower();
-    let client = BlockingClient::new(cluster.endpoints(follower), ClientOptions::default());
-    let lease = client.lease_grant(6).expect("it serves").body.id;
-    let keeper = client.keep_lease(lease).expect("the lease lives");
-    cluster.isolate(follower);
-    let since = Instant::now();
-    while since.elapsed() < Duration::from_secs(8) {
-        // The member answers this serializable read, but not the renewals.
-        let read = RangeRequest {
-            key: b"key",
-            serializable: true,
-            ..RangeRequest::default()
-        };
-        client.range(read).expect("every member serves it");
-        let lost = keeper.lost(Duration::from_millis(100));
-        assert!(lost.is_none(), "{lost:?}");
-    }
+    // A machine that stands still loses the lease, too. A client that stays loses it every time.
+    wait_for("the lease outlives its TTL", || {
+        cluster.heal();
+        let follower = cluster.follower();
+        cluster.get(follower, "key");
+        let client = crate::server::client(cluster.endpoints(follower));
+        let keeper = client.keep_lease(client.lease_grant(6)?.body.id)?;
+        let since = Instant::now();
+        cluster.isolate(follower);
+        while since.elapsed() < Duration::from_secs(8) {
+            // The member answers this serializable read, but not the renewals.
+            let read = RangeRequest {
+                serializable: true,
+                ..RangeRequest::new(b"key", b"")
+            };
+            client.range(read).expect("every member serves it");
+            if let Some(lost) = keeper.lost(Duration::from_millis(100)) {
+                return Err(format!("{lost:?}").into());
+            }
+        }
+        Ok::<_, Box<dyn std::error::Error>>(())
+    });
 }
 
 #[test]
@@ -128,19 +127,11 @@ fn a_client_of_a_follower_changes_to_the_leader() {
     let cluster = Cluster::start(3);
     cluster.put(0, "key", "value");
     let follower = cluster.follower();
-    let client = BlockingClient::new(cluster.endpoints(follower), ClientOptions::default());
-    // If a write takes too long just when the client changes, the client tries again a minute later.
-    let patience = PATIENCE + Duration::from_secs(60);
-    let since = Instant::now();
-    loop {
-        let put = client.put("key", "value").expect("it serves");
-        let leader = cluster.status(follower).expect("it runs").leader;
-        if put.header.member_id == leader {
-            return;
-        }
-        assert!(since.elapsed() < patience, "it stays with the follower");
-        thread::sleep(Duration::from_millis(20));
-    }
+    let client = crate::server::client(cluster.endpoints(follower));
+    wait_until("the client uses the leader", || {
+        let put = client.put("key", "value");
+        put.is_ok_and(|put| put.header.member_id == cluster.ids[cluster.leader()])
+    });
 }
 
 #[test]
@@ -150,10 +141,12 @@ fn a_broken_connection_is_opened_once_again() {
     let forwarders = cluster.forwarders();
     let before = forwarders.accepted();
     forwarders.disconnect();
+    wait_until("a new connection", || forwarders.accepted() > before);
+    // Connections that replace each other without end would add up in this time; others do not.
     thread::sleep(Duration::from_secs(3));
     // Each member opens its connections to both others again, and each receiver opens another one to
     // check whether the sender still runs: up to 24 in all, and a few more if an attempt fails.
     let opened = forwarders.accepted() - before;
-    assert!((1..80).contains(&opened), "{opened} connections");
+    assert!(opened < 80, "{opened} connections");
     cluster.put(1, "key", "after");
 }

@@ -62,7 +62,7 @@ fn a_damaged_leaf_is_an_error_to_the_client_and_named_in_the_log() {
         assert_eq!(response, Response::Written);
     }
     // The stop ends with a checkpoint, so the next start does not write to these pages.
-    assert_eq!(server.terminate().0.code(), Some(0));
+    server.stop();
     let (page, above) = first_leaf(&dir.join("member"));
     assert!(above > 0, "a start looks at the roots");
     flip(&dir.join("member/tree"), page * PAGE_SIZE as u64 + 3_000, 8);

@@ -3,12 +3,10 @@
 use crate::pki::Files;
 use crate::server::ports::free_address;
 use crate::server::{Server, command, refused};
-use quoin::client::{BlockingClient, ClientOptions};
-use quoin_testkit::retry;
+use quoin_testkit::{Process, retry};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
-use std::thread;
 
 const SIZE_KEY: &str = "/_etcd/registry/blue/_config/size";
 
@@ -37,21 +35,14 @@ fn members_with_the_same_name_do_not_start_alone() {
             .arg(dir.path().join(at.to_string()));
         command
     };
-    let starting = [0, 1].map(|at| {
-        let mut command = command("default", at);
-        thread::spawn(move || refused(&mut command))
-    });
-    for member in starting {
-        let (code, said) = member.join().expect("it ends");
-        assert_eq!(code, Some(1), "{said}");
-        assert!(said.contains("are called 'default'"), "{said}");
+    let starting = [0, 1].map(|at| Process::start(&mut command("default", at)));
+    for mut member in starting {
+        assert_eq!(member.wait().code(), Some(1));
+        member.wait_for_log("are called 'default'");
     }
     // With names of their own, the same members form a cluster.
-    let starting = [("a", 0), ("b", 1)].map(|(name, at)| {
-        let mut command = command(name, at);
-        thread::spawn(move || Server::start_as(&mut command))
-    });
-    let servers = starting.map(|member| member.join().expect("it serves"));
+    let starting = [("a", 0), ("b", 1)].map(|(name, at)| Process::start(&mut command(name, at)));
+    let servers = starting.map(Server::ready);
     retry(|| servers[0].client().put("key", "value"));
 }
 
@@ -65,15 +56,11 @@ fn members_register_and_need_the_service_only_once() {
     let commands = [("a", a), ("b", b), ("c", c)]
         .map(|(name, peers)| member(dir.path(), name, service.address, peers));
     // No member serves before all are registered, so all are started at the same time.
-    let starting =
-        commands.map(|mut command| thread::spawn(move || Server::start_as(&mut command)));
-    let [a_server, b_server, c_server] = starting.map(|member| member.join().expect("it serves"));
+    let starting = commands.map(|mut command| Process::start(&mut command));
+    let [a_server, b_server, c_server] = starting.map(Server::ready);
     retry(|| a_server.client().put("key", "value"));
     let read = retry(|| b_server.client().get("key"));
-    assert_eq!(
-        read.body.map(|pair| pair.value.to_vec()),
-        Some(b"value".to_vec())
-    );
+    assert_eq!(read.body.expect("it exists").value, b"value");
 
     let (code, said) = refused(&mut member(dir.path(), "late", service.address, late));
     assert_eq!(code, Some(1));
@@ -84,10 +71,7 @@ fn members_register_and_need_the_service_only_once() {
     c_server.kill();
     let c_server = Server::start_as(&mut member(dir.path(), "c", address, c));
     let read = retry(|| c_server.client().get("key"));
-    assert_eq!(
-        read.body.map(|pair| pair.value.to_vec()),
-        Some(b"value".to_vec())
-    );
+    assert_eq!(read.body.expect("it exists").value, b"value");
 }
 
 #[test]
@@ -109,7 +93,7 @@ fn the_service_may_ask_for_certificates() {
     let service = files.start(&format!(
         "--listen-client-urls=https://127.0.0.1:0,http://{open}"
     ));
-    let registry = BlockingClient::new([open.to_string()], ClientOptions::default());
+    let registry = crate::server::client([open.to_string()]);
     registry.put(SIZE_KEY, "1").expect("the service runs");
     let mut command = member(files.dir.path(), "a", service.address, free_address());
     command.current_dir(files.dir.path());
@@ -119,9 +103,5 @@ fn the_service_may_ask_for_certificates() {
         "--discovery-cert=cert",
         "--discovery-key=key",
     ]);
-    let log = Server::start_as(&mut command).start_log.join("\n");
-    assert!(
-        log.contains("found the members of the cluster: a="),
-        "{log}"
-    );
+    Server::start_as(&mut command).assert_start_logged("found the members of the cluster: a=");
 }

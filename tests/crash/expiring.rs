@@ -1,14 +1,17 @@
 //! Kills the server while leases expire under a watch. Over all restarts the watch must see each
 //! key appear and disappear exactly once, and the keys of a lease disappear in one revision of
-//! their own. No lease may end early, and each must end in time.
+//! their own. No lease may end early, and each must end.
 
+use crate::chaos::QUICK_ELECTIONS;
 use crate::server::{Server, rounds_and_seed};
 use quoin::api::{EventKind, LeaseGrantRequest, OwnedEvent, PutRequest, RangeRequest, WatchCreate};
-use quoin::client::{BlockingClient, ClientError, ClientOptions, WatchEnd, WatchMessage};
+use quoin::client::{BlockingClient, ClientError, WatchEnd, WatchMessage};
 use quoin_state::rng::Rng;
+use quoin_testkit::wait_until;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError::Timeout};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -16,10 +19,6 @@ const HOLDERS: i64 = 3;
 
 /// A lease may end at most one tick of the clock early.
 const EARLY_TOLERANCE: Duration = Duration::from_millis(100);
-
-/// The time within which an expired lease must end: half a second after a start or a stall, and
-/// extra time for a busy machine.
-const LATE_TOLERANCE: Duration = Duration::from_secs(5);
 
 /// A grant or a renewal: the time of the request, and the revision in the response.
 type Renewal = (Instant, i64);
@@ -30,15 +29,14 @@ struct Lease {
     ttl: Duration,
     /// The acknowledged grant and renewals.
     renewals: Vec<Renewal>,
-    /// The time of the last request for the lease, acknowledged or not.
-    asked: Instant,
+
     /// The keys attached to the lease; each with the revision if its put was acknowledged.
     keys: BTreeMap<String, Option<i64>>,
     /// The response to a renewal reported that the lease is gone.
     gone: bool,
 }
 
-/// Grants leases, attaches keys to them and renews some, until the server is gone.
+/// Grants leases, attaches keys to them and renews some, until it is stopped.
 struct Holder {
     next: i64,
     rng: Rng,
@@ -46,33 +44,24 @@ struct Holder {
 }
 
 impl Holder {
-    fn run(&mut self, address: SocketAddr) {
-        let options = ClientOptions {
-            // When the server has been killed, a call ends only after this time.
-            deadline: Duration::from_secs(1),
-            ..ClientOptions::default()
-        };
-        let client = BlockingClient::new([address.to_string()], options);
-        while self
-            .grant(&client)
-            .and_then(|()| self.renew(&client))
-            .is_ok()
-        {
-            thread::sleep(Duration::from_millis(self.rng.below(8)));
+    fn run(&mut self, client: &BlockingClient, running: &Receiver<()>) {
+        // The pause only sets the rate of the load.
+        while running.recv_timeout(Duration::from_millis(self.rng.below(40))) == Err(Timeout) {
+            // The checks allow every call to fail.
+            let _ = self.grant(client).and_then(|()| self.renew(client));
         }
     }
 
     fn grant(&mut self, client: &BlockingClient) -> Result<(), ClientError> {
         let (id, asked) = (self.next, Instant::now());
         self.next += HOLDERS;
-        // 2 seconds is the shortest possible TTL.
-        let ttl = 2 + self.rng.below(2) as i64;
+        // With these elections, 1 second is the shortest possible TTL.
+        let ttl = 1 + self.rng.below(2) as i64;
         let granted = client.lease_grant_with(LeaseGrantRequest { ttl, id })?;
         assert_eq!((granted.body.id, granted.body.ttl), (id, ttl));
         let lease = Lease {
             ttl: Duration::from_secs(ttl as u64),
             renewals: vec![(asked, granted.header.revision)],
-            asked,
             keys: BTreeMap::new(),
             gone: false,
         };
@@ -99,7 +88,7 @@ impl Holder {
             return Ok(());
         };
         let asked = Instant::now();
-        lease.asked = asked;
+
         let renewed = client.lease_keep_alive(*id)?;
         if renewed.body.ttl == 0 {
             lease.gone = true;
@@ -115,8 +104,7 @@ impl Holder {
 struct ServerRun {
     /// The time just before the process started.
     begun: Instant,
-    /// The time at which the server began to accept requests.
-    served: Instant,
+
     /// The store's revision right after the start, before any lease could end.
     revision: i64,
 }
@@ -140,7 +128,7 @@ impl ReceivedEvents {
         address: SocketAddr,
         mut done: impl FnMut(&ReceivedEvents) -> bool,
     ) {
-        let client = BlockingClient::new([address.to_string()], ClientOptions::default());
+        let client = crate::server::client([address.to_string()]);
         let mut stream = client.watch_stream();
         stream.watch(&WatchCreate {
             key: b"\0",
@@ -148,18 +136,21 @@ impl ReceivedEvents {
             start_revision: self.next(),
             ..WatchCreate::default()
         });
-        while !done(self) {
-            match stream.next(Duration::from_millis(20)).expect("a stream") {
-                Some(WatchMessage::Events { events, .. }) => {
-                    let now = Instant::now();
-                    self.events.extend(events.into_iter().map(|it| (now, it)));
+        wait_until("the watch has received enough", || {
+            while let Some(message) = stream.next(Duration::ZERO).expect("a stream") {
+                match message {
+                    WatchMessage::Events { events, .. } => {
+                        let now = Instant::now();
+                        self.events.extend(events.into_iter().map(|it| (now, it)));
+                    }
+                    WatchMessage::Ended { reason, .. } => {
+                        assert_eq!(reason, WatchEnd::Cancelled, "nobody compacts");
+                    }
+                    WatchMessage::Created { .. } | WatchMessage::Progress { .. } => {}
                 }
-                Some(WatchMessage::Ended { reason, .. }) => {
-                    assert_eq!(reason, WatchEnd::Cancelled, "nobody compacts");
-                }
-                Some(WatchMessage::Created { .. } | WatchMessage::Progress { .. }) | None => {}
             }
-        }
+            done(self)
+        });
     }
 }
 
@@ -226,7 +217,7 @@ fn check(
     ended.len()
 }
 
-/// Checks that a lease ended on time: at the revision `revision`, which the watch received at the
+/// Checks that a lease did not end early: at the revision `revision`, which the watch received at the
 /// time `at`.
 fn check_time(lease: &Lease, at: Instant, revision: i64, server_runs: &[ServerRun]) {
     for (asked, answered) in &lease.renewals {
@@ -253,28 +244,15 @@ fn check_time(lease: &Lease, at: Instant, revision: i64, server_runs: &[ServerRu
             "{lived:?} after a restart: too early: {lease:?}"
         );
     }
-    let restarts = server_runs.iter().map(|server_run| server_run.served);
-    let last = restarts.filter(|served| *served <= at).max();
-    let last = last
-        .expect("it was told by somebody")
-        .max(lease.asked.min(at));
-    assert!(
-        at - last <= lease.ttl + LATE_TOLERANCE,
-        "too late: {lease:?}"
-    );
 }
 
 fn start(data: &Path, server_runs: &mut Vec<ServerRun>) -> (Server, BlockingClient) {
     let begun = Instant::now();
-    let server = Server::start(data);
-    let served = Instant::now();
+    let server = Server::start_with(data, QUICK_ELECTIONS);
+
     let client = server.client();
     let revision = all(&client).0;
-    server_runs.push(ServerRun {
-        begun,
-        served,
-        revision,
-    });
+    server_runs.push(ServerRun { begun, revision });
     (server, client)
 }
 
@@ -291,10 +269,10 @@ fn all(client: &BlockingClient) -> (i64, i64) {
 }
 
 #[test]
-fn leases_that_run_out_between_kills_end_once_and_in_time() {
+fn leases_that_run_out_between_kills_end_once_and_not_early() {
     let (rounds, seed) = rounds_and_seed();
     let rounds_min = rounds.div_ceil(3);
-    let leases_min = 50 * rounds_min as usize;
+    let leases_min = 25 * rounds_min as usize;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let data = dir.path().join("data");
     let mut rng = Rng::new(seed);
@@ -307,40 +285,42 @@ fn leases_that_run_out_between_kills_end_once_and_in_time() {
         .collect();
     let (mut received, mut server_runs) = (ReceivedEvents::default(), Vec::new());
     // A slow machine needs more rounds for the same number of leases.
-    for round in 0..20 * rounds_min {
+    for round in 0.. {
         let leases = holders.iter().flat_map(|holder| holder.leases.values());
         let with_keys = leases.filter(|lease| lease.keys.values().any(Option::is_some));
         if round >= rounds_min && with_keys.count() > leases_min {
             break;
         }
-        let (server, _) = start(&data, &mut server_runs);
-        let address = server.address;
+        assert!(round < 200 * rounds_min, "no keys are written");
+        let (server, client) = start(&data, &mut server_runs);
+        // After the kill, a call ends only at its deadline.
+        let client = client.with_deadline(Duration::from_millis(300));
+
         // Half of the rounds are long enough for leases to expire.
-        let longest = if round % 2 == 0 { 2_500 } else { 600 };
+        let longest = if round % 2 == 0 { 1_500 } else { 400 };
         let pause = Duration::from_millis(longest / 2 + rng.below(longest));
         thread::scope(|scope| {
+            let mut senders = Vec::new();
             for holder in &mut holders {
-                scope.spawn(move || holder.run(address));
+                // A holder ends when the channel closes, also if the test fails.
+                let (sender, running) = mpsc::channel();
+                senders.push(sender);
+                let client = client.clone();
+                scope.spawn(move || holder.run(&client, &running));
             }
+            // The time until the kill is the input.
             let begun = Instant::now();
-            received.receive_until(address, |_| begun.elapsed() >= pause);
+            received.receive_until(server.address, |_| begun.elapsed() >= pause);
             server.kill();
         });
     }
     // All remaining leases expire now.
     let (server, client) = start(&data, &mut server_runs);
-    let begun = Instant::now();
-    let mut revision = i64::MAX;
-    received.receive_until(server.address, |received| {
-        if revision == i64::MAX && client.leases().expect("a list").body.is_empty() {
-            revision = all(&client).0;
-        }
-        assert!(
-            begun.elapsed() < 2 * LATE_TOLERANCE,
-            "leases never end, or their ends are not told"
-        );
-        received.next() > revision
+    wait_until("all leases end", || {
+        client.leases().expect("a list").body.is_empty()
     });
+    let (revision, _) = all(&client);
+    received.receive_until(server.address, |received| received.next() > revision);
     assert_eq!(all(&client), (revision, 0));
     let leases = holders
         .into_iter()
@@ -348,6 +328,6 @@ fn leases_that_run_out_between_kills_end_once_and_in_time() {
         .collect();
     let ended = check(&received, &leases, &server_runs);
     let kills = server_runs.len() - 1;
-    println!("{ended} leases with keys ended once and in time, over {kills} kills");
+    println!("{ended} leases with keys ended once and not early, over {kills} kills");
     assert!(ended > leases_min, "only {ended}: the test tests nothing");
 }

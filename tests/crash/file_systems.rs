@@ -1,11 +1,11 @@
 //! Tests file systems and sandboxes that lack optional calls. A seccomp filter returns their errors.
 
 use crate::full_disk::SmallDisk;
-use crate::link::{OpenLink as _, Response};
+use crate::link::OpenLink as _;
 use crate::sandbox::command_with;
 use crate::server::{Server, command, refused, unconfined_command, under};
 use crate::startup::{assert_refused, folder};
-use quoin::api::{CompactRequest, DeleteRangeRequest, Error, PutRequest, Request};
+use quoin::api::{DeleteRangeRequest, Error, PutRequest, Request};
 use quoin_storage::disk::{AlignedBuf, Disk as _, RealDisk, at_once};
 use quoin_testkit::seccomp::{enter, forbid, forbid_flags, forbid_value};
 use quoin_testkit::wait_until;
@@ -16,29 +16,12 @@ use std::thread;
 
 const SECTION: &str = "'The file system lacks a feature'";
 
-/// Sends a request until it does not time out, as it may on a busy machine.
-fn ask(server: &Server, request: &Request<'_>) -> Result<i64, Option<Error>> {
-    let mut link = server.link();
-    for _ in 0..10 {
-        link.request(request, 1);
-        match link.response().expect("an answer") {
-            (_, _, Response::Refused(Some(Error::Timeout))) => {}
-            (_, _, Response::Refused(error)) => return Err(error),
-            (_, revision, _) => return Ok(revision),
-        }
-    }
-    Err(Some(Error::Timeout))
-}
-
 /// Puts up to `count` values of 1 MiB; returns how many there was space for.
 fn put_large(server: &Server, count: u16) -> u16 {
-    let value = vec![7; 1 << 20];
+    let (mut link, value) = (server.link(), vec![7; 1 << 20]);
     let is_stored = |number: &u16| {
         let key = format!("large{number}");
-        match ask(
-            server,
-            &Request::Put(PutRequest::new(key.as_bytes(), &value)),
-        ) {
+        match link.ask(&Request::Put(PutRequest::new(key.as_bytes(), &value))) {
             Ok(_) => true,
             Err(Some(Error::NoSpace)) => false,
             Err(other) => panic!("put {number}: {other:?}"),
@@ -50,17 +33,8 @@ fn put_large(server: &Server, count: u16) -> u16 {
 /// Deletes the values of [`put_large`], and their history.
 fn remove_large(server: &Server) {
     let delete = Request::DeleteRange(DeleteRangeRequest::new(b"large", b"largf"));
-    compact(server, ask(server, &delete).expect("deleted"));
-}
-
-/// Compacts, and waits until the space is free.
-pub fn compact(server: &Server, revision: i64) {
-    let compact = CompactRequest {
-        revision,
-        physical: true,
-    };
-    let compacted = ask(server, &Request::Compact(compact));
-    assert!(matches!(compacted, Ok(_) | Err(Some(Error::Compacted))));
+    let revision = server.link().ask(&delete).expect("deleted");
+    server.link().compact(revision);
 }
 
 /// Fills a server until it raises its alarm, and follows the steps of the manual, with a kill after
@@ -85,7 +59,7 @@ pub fn fill_and_recover(command: &mut Command) -> Vec<String> {
         }
         put_large(&server, 16) == 16
     });
-    assert_eq!(server.terminate().0.code(), Some(0));
+    server.stop();
     log
 }
 
@@ -141,7 +115,7 @@ fn pinning_and_barriers_are_optional_with_io_uring_too() {
     let mut command = command_with(&dir, "io_uring");
     let server = Server::start_as(under(&mut command, forbid(&calls, libc::EPERM)));
     server.link().put(b"key", b"value").expect("it serves");
-    assert_eq!(server.terminate().0.code(), Some(0));
+    server.stop();
 }
 
 /// A write that does not wait for its sync would not notice that the sync fails.

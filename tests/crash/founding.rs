@@ -1,9 +1,10 @@
 //! What the tools that manage a cluster rely on when it is founded and restarted.
 
+use crate::chaos::QUICK_ELECTIONS;
+use crate::server::ask;
 use crate::server::ports::free_address;
-use crate::server::{Server, ask};
 use quoin_testkit::forwarders::Forwarders;
-use quoin_testkit::{Cluster, wait_until};
+use quoin_testkit::{Cluster, wait_for, wait_until};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::TcpListener;
@@ -20,7 +21,7 @@ fn list(cluster: &Cluster, at: usize, is_linearizable: bool) -> Value {
 
 #[test]
 fn once_there_is_data_the_stored_members_count() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     let own = format!(
         "--initial-cluster=m0=http://{}",
         cluster.addresses[0].advertised
@@ -32,26 +33,18 @@ fn once_there_is_data_the_stored_members_count() {
     ] {
         cluster.kill(0);
         cluster.put(1, "key", flags[0]);
-        let server = Server::start_as(cluster.command(0).args(flags));
-        let log = &server.start_log;
-        for text in [
-            "have no effect",
-            "established TCP streaming connection with remote peer",
-        ] {
-            assert!(
-                log.iter().any(|line| line.contains(text)),
-                "{text}: {log:?}"
-            );
-        }
-        cluster.members[0] = Some(server);
-        assert_eq!(cluster.get(0, "key").as_deref(), Some(flags[0].as_bytes()));
+        cluster.restart_as(0, cluster.command(0).args(flags));
+        let member = cluster.member(0);
+        member.assert_start_logged("have no effect");
+        member.assert_start_logged("established TCP streaming connection with remote peer");
+        cluster.assert_value(0, "key", flags[0]);
     }
 }
 
 #[test]
 fn a_list_of_members_is_complete_at_once_and_proves_a_quorum() {
-    let mut cluster = Cluster::start(3);
-    let members = list(&cluster, 0, true)["members"].clone();
+    let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
+    let members = wait_for("a list", || list(&cluster, 0, true).get("members").cloned());
     assert!(
         (0..3).all(|at| members[at]["clientURLs"][0].is_string()),
         "{members}"
@@ -94,7 +87,7 @@ fn founders_wait_for_all_and_say_so_unless_a_majority_is_enough() {
     cluster.put(0, "key", "value");
     cluster.set_flags(&[]);
     cluster.restart(2);
-    assert_eq!(cluster.get(2, "key").as_deref(), Some(&b"value"[..]));
+    cluster.assert_value(2, "key", "value");
 }
 
 #[test]
@@ -133,7 +126,8 @@ fn a_founder_that_could_not_dial_another_at_first_takes_part_when_it_can() {
         let mut lines = metrics.lines();
         lines.any(|line| line.starts_with("etcd_network_active_peers{") && line.ends_with(" 1"))
     });
-    // Meanwhile the second opens connections on which the first can send.
+    // After two seconds in which the first cannot dial it, the second opens connections on which the
+    // first can send. The fault has to last that long to matter; the result is the same for any length.
     thread::sleep(Duration::from_secs(4));
     let listener = TcpListener::bind(cluster.addresses[1].peers).expect("the port is free");
     let _route = Forwarders::new(vec![(listener, moved)]);

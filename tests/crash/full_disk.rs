@@ -1,37 +1,22 @@
 //! Tests a full disk: another process repeatedly takes all free space while clients only delete,
 //! and the server is killed.
 
-use crate::link::{Link, OpenLink as _, Response};
+use crate::link::{Link, OpenLink as _};
+use crate::sandbox::unshared;
 use crate::server::{Server, unconfined_command};
 use crate::skip::skip;
-use quoin::api::{CompactRequest, DeleteRangeRequest, Error, Request};
-use std::ffi::OsStr;
-use std::io::Read as _;
-use std::os::unix::process::CommandExt as _;
+use quoin::api::{DeleteRangeRequest, Error, Request};
+use quoin_testkit::{Process, wait_for, wait_until};
+use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError::Timeout};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// A child process that ends with the test. If it leads a process group, the group ends, too.
-pub struct Helper(Child);
-
-impl Drop for Helper {
-    fn drop(&mut self) {
-        let group = format!("-{}", self.0.id());
-        let mut kill = Command::new("kill");
-        let _ = kill
-            .args(["-KILL", "--", &group])
-            .stderr(Stdio::null())
-            .status();
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// A small in-memory file system that exists as long as the helper process runs.
+/// A small in-memory file system that exists as long as its holder runs.
 pub struct SmallDisk {
-    helper: Helper,
+    holder: Process,
     /// Where processes with access find the file system.
     at: PathBuf,
 }
@@ -39,53 +24,40 @@ pub struct SmallDisk {
 impl SmallDisk {
     /// If no file system with direct I/O can be mounted here, reports a skip and returns `None`.
     pub fn mount(at: &Path, mib: u32) -> Option<SmallDisk> {
-        let disk = SmallDisk::try_mount(at, mib);
-        if disk.is_none() {
-            skip("no tmpfs with direct I/O can be mounted in a user namespace");
-        }
-        disk
-    }
-
-    fn try_mount(at: &Path, mib: u32) -> Option<SmallDisk> {
         let script = format!(
             "mount -t tmpfs -o mode=700,size={mib}m none \"$1\" && \
              dd if=/dev/zero of=\"$1\"/direct bs=4096 count=1 oflag=direct && \
-             rm \"$1\"/direct && echo mounted && exec sleep 600"
+             rm \"$1\"/direct && echo it is usable >&2 && read -r line"
         );
-        let mut holder = Command::new("unshare");
-        holder
-            .args(["--map-root-user", "--mount", "sh", "-c", &script, "sh"])
-            .arg(at)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null());
-        let mut holder = Helper(holder.spawn().ok()?);
-        let mut said = [0; 7];
-        let out = holder.0.stdout.as_mut().expect("it is piped");
-        out.read_exact(&mut said).ok()?;
-        Some(SmallDisk {
-            helper: holder,
-            at: at.to_owned(),
-        })
+        let holder = Process::start(unshared(&script).arg(at).stdin(Stdio::piped()));
+        if holder.wait_for_log_or_end("it is usable").is_none() {
+            skip("no tmpfs with direct I/O can be mounted in a user namespace");
+            return None;
+        }
+        let at = at.to_owned();
+        Some(SmallDisk { holder, at })
     }
 
-    /// Returns a command that can access the file system.
-    fn command(&self, program: impl AsRef<OsStr>) -> Command {
-        let mut command = Command::new("nsenter");
-        command
-            .args(["--preserve-credentials", "--user", "--mount", "--target"])
-            .arg(self.helper.0.id().to_string())
-            .arg(program)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped());
-        command
+    /// Returns the path at which this process finds a file of the file system.
+    pub fn path(&self, name: &str) -> PathBuf {
+        format!(
+            "/proc/{}/root{}/{name}",
+            self.holder.id(),
+            self.at.display()
+        )
+        .into()
     }
 
     /// Returns the same command for a process that can access the file system.
     pub fn enter(&self, command: &Command) -> Command {
-        let mut entered = self.command(command.get_program());
-        entered.args(command.get_args());
+        let mut entered = Command::new("nsenter");
+        entered
+            .args(["--preserve-credentials", "--user", "--mount", "--target"])
+            .arg(self.holder.id().to_string())
+            .arg(command.get_program())
+            .args(command.get_args())
+            .stdin(Stdio::null())
+            .stdout(Stdio::null());
         entered
     }
 
@@ -96,35 +68,27 @@ impl SmallDisk {
         (server, link)
     }
 
-    /// Starts a process that takes all free space, and whatever becomes free, twenty times a
-    /// second.
-    pub fn crowd(&self) -> Helper {
-        let take = "while :; do cat /dev/zero >> \"$1\"/others; sleep 0.05; done";
-        let mut command = self.command("sh");
-        command.args(["-c", take, "sh"]).arg(&self.at);
-        command.process_group(0);
-        let taker = Helper(command.stderr(Stdio::null()).spawn().expect("a shell"));
-        let full =
-            "until ! head -c 65536 /dev/zero > \"$1\"/mine; do sleep 0.05; done; rm \"$1\"/mine";
-        let mut command = self.command("sh");
-        let waited = command.args(["-c", full, "sh"]).arg(&self.at).status();
-        assert!(waited.expect("a shell").success());
-        taker
-    }
-
-    /// Ends the process that [`SmallDisk::crowd`] has started, and frees the space that it took.
-    pub fn clear(&self, taker: Helper) {
-        drop(taker);
-        let removed = self.command("rm").arg(self.at.join("others")).status();
-        assert!(removed.expect("rm runs").success());
-    }
-}
-
-fn ask(link: &mut Link, request: &Request<'_>) -> Result<i64, Option<Error>> {
-    link.request(request, 1);
-    match link.response().expect("an answer") {
-        (_, _, Response::Refused(error)) => Err(error),
-        (_, revision, _) => Ok(revision),
+    /// Takes all free space, and whatever becomes free, twenty times a second. The space is freed
+    /// after the result was dropped.
+    pub fn crowd(&self) -> mpsc::Sender<()> {
+        let file = tempfile::tempfile_in(self.path("")).expect("a file");
+        let take = move || {
+            let free = fstatvfs(&file).map(|it| it.f_bavail * it.f_frsize);
+            let (end, free) = (
+                file.metadata().expect("a file").len(),
+                free.expect("a file"),
+            );
+            // This fails if a server has taken some of the space meanwhile.
+            free == 0 || fallocate(&file, FallocateFlags::empty(), end, free).is_ok()
+        };
+        wait_until("the disk is full", &take);
+        let (sender, running) = mpsc::channel();
+        thread::spawn(move || {
+            while running.recv_timeout(Duration::from_millis(50)) == Err(Timeout) {
+                take();
+            }
+        });
+        sender
     }
 }
 
@@ -148,56 +112,31 @@ fn deletes_compaction_and_starts_go_on_while_another_process_takes_all_space() {
             (server, link) = disk.start();
         }
         let delete = Request::DeleteRange(DeleteRangeRequest::new(key, b""));
-        let asked = Instant::now();
-        loop {
-            match ask(&mut link, &delete) {
-                Ok(at) => {
-                    revision = at;
-                    break;
-                }
-                // On a busy machine a checkpoint can take longer than a request may wait.
-                Err(Some(Error::NoSpace | Error::Timeout)) => {}
-                Err(other) => panic!("delete {number}: {other:?}"),
-            }
-            assert!(
-                asked.elapsed() < Duration::from_secs(30),
-                "delete {number} finds no space"
-            );
-            let compact = CompactRequest {
-                revision,
-                physical: true,
-            };
-            // If there is nothing left to compact, a checkpoint still needs the space that the last
-            // compaction has freed. Then repeating the delete is enough.
-            match ask(&mut link, &Request::Compact(compact)) {
-                Ok(_) => compactions += 1,
-                Err(Some(Error::Compacted | Error::Timeout)) => {}
-                Err(other) => panic!("a compaction before delete {number}: {other:?}"),
-            }
-        }
+        revision = wait_for(&format!("space for delete {number}"), || {
+            link.ask(&delete).inspect_err(|error| {
+                assert_eq!(*error, Some(Error::NoSpace), "delete {number}");
+                // If there is nothing left to compact, a checkpoint still needs the space that the
+                // last compaction has freed. Then repeating the delete is enough.
+                compactions += u32::from(link.compact(revision));
+            })
+        });
     }
     assert!(compactions > 0, "the reserve held all of history");
-    let compact = CompactRequest {
-        revision,
-        physical: true,
-    };
-    ask(&mut link, &Request::Compact(compact)).expect("a compaction");
+    link.compact(revision);
     server.kill();
     let (server, mut link) = disk.start();
     let pairs = link.all(b"\0").expect("a read");
     assert_eq!(pairs, (Vec::new(), revision));
     // The user follows the steps of `quoin explain 'The disk is full'`.
-    disk.clear(others);
+    drop(others);
     // The server notices the free space at its next checkpoint; a write before that raises the
     // alarm again.
     let client = server.client();
-    let freed = Instant::now();
-    while let Err(error) = client.put(b"new", b"value") {
-        assert!(freed.elapsed() < Duration::from_secs(20), "{error}");
-        for alarm in client.alarms().expect("the alarms").body {
-            client.disarm(alarm).expect("it is taken back");
+    wait_for("a write", || {
+        for alarm in client.alarms()?.body {
+            client.disarm(alarm)?;
         }
-        thread::sleep(Duration::from_millis(100));
-    }
-    assert_eq!(server.terminate().0.code(), Some(0));
+        client.put(b"new", b"value")
+    });
+    server.stop();
 }

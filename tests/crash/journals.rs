@@ -4,29 +4,20 @@
 //! At `check` it verifies that no acknowledged write is missing, no write is doubled, no watch has a
 //! gap and no lock had two holders, and prints its totals.
 
+use crate::chaos::QUICK_ELECTIONS;
 use crate::programs::{ClientProcess, number, program};
 use crate::server::rounds_and_seed;
-use quoin_testkit::{Cluster, wait_until};
+use quoin_testkit::Cluster;
 use std::path::Path;
 
-fn leader(cluster: &Cluster) -> usize {
-    let leads = |at: &usize| (cluster.status(*at)).is_some_and(|of| of.leader == of.member);
-    let mut leader = None;
-    wait_until("a member leads", || {
-        leader = cluster.running().find(leads);
-        leader.is_some()
-    });
-    leader.expect("the wait has ended")
-}
-
 fn survives_faults(program: &Path, arguments: &[&str]) {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     let endpoints = cluster.endpoints(0).join(",");
     let mut client = ClientProcess::start(program, &[arguments, &[&endpoints]].concat());
     client.command("progress");
     for round in 0..(rounds_and_seed().0 as usize / 4).max(6) {
         // Each fault meets the leader, and then a follower. It lasts until the client has got past it.
-        let at = (leader(&cluster) + round / 3) % 3;
+        let at = (cluster.leader() + round / 3) % 3;
         match round % 3 {
             0 => {
                 cluster.kill(at);

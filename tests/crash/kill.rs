@@ -4,13 +4,14 @@
 use crate::journal::Journal;
 use crate::link::{Link, OpenLink as _, Response};
 use crate::server::{Server, flags_of_round, rounds_and_seed};
-use quoin::api::{DeleteRangeRequest, PutRequest, Request};
+use quoin::api::{DeleteRangeRequest, Error, PutRequest, Request};
 use quoin_state::rng::Rng;
+use quoin_testkit::wait_until;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
 use tempfile::TempDir;
 
 const WRITERS: usize = 4;
@@ -35,8 +36,8 @@ impl Writer {
         format!("w{}/{number:05}", self.number).into_bytes()
     }
 
-    /// Writes until the server is gone.
-    fn run(&mut self, address: SocketAddr) {
+    /// Writes until the server is gone, and counts the acknowledgements.
+    fn run(&mut self, address: SocketAddr, acknowledged: &AtomicU64) {
         let Ok(mut link) = Link::open(address) else {
             return;
         };
@@ -56,7 +57,12 @@ impl Writer {
                 Ok((id, revision, response)) => {
                     let key = open.remove(&id).expect("an answer to a request of ours");
                     match response {
-                        Response::Written => self.journal.acknowledged(&key, revision),
+                        Response::Written => {
+                            self.journal.acknowledged(&key, revision);
+                            acknowledged.fetch_add(1, Ordering::Relaxed);
+                        }
+                        // The outcome stays unknown until the next check.
+                        Response::Refused(Some(Error::Timeout)) => {}
                         Response::Refused(Some(error)) if !error.has_unknown_outcome() => {
                             self.journal.refused(&key);
                         }
@@ -120,12 +126,14 @@ impl CrashTest {
         let server = Server::start_with(&self.dir, flags);
         self.check(&server);
         let address = server.address;
-        let pause = Duration::from_millis(20 + self.rng.below(400));
+        let (enough, acknowledged) = (20 + self.rng.below(1_500), &AtomicU64::new(0));
         thread::scope(|scope| {
             for writer in &mut self.writers {
-                scope.spawn(move || writer.run(address));
+                scope.spawn(move || writer.run(address, acknowledged));
             }
-            thread::sleep(pause);
+            wait_until("enough writes", || {
+                acknowledged.load(Ordering::Relaxed) >= enough
+            });
             end(server);
         });
     }
@@ -142,8 +150,7 @@ impl CrashTest {
     fn finish(mut self) -> u64 {
         let server = Server::start(&self.dir);
         self.check(&server);
-        let (status, said) = server.terminate();
-        assert!(status.success(), "{status}: {said:?}");
+        server.stop();
         let journals = self.writers.iter().map(|writer| &writer.journal);
         journals.map(|journal| journal.acknowledged).sum()
     }
@@ -158,20 +165,13 @@ fn what_was_acknowledged_survives_every_kill() {
     }
     let acknowledged = crash_test.finish();
     println!("{acknowledged} acknowledged writes survived {rounds} kills");
-    assert!(
-        acknowledged > rounds * 10,
-        "only {acknowledged} writes in {rounds} rounds: the test tests nothing"
-    );
 }
 
 #[test]
 fn a_stop_under_load_answers_what_it_took_and_loses_nothing() {
     let mut crash_test = CrashTest::new(rounds_and_seed().1);
     for flags in [&[][..], &["--fronts", "2"]] {
-        crash_test.round(flags, |server| {
-            let (status, said) = server.terminate();
-            assert_eq!(status.code(), Some(0), "{said:?}");
-        });
+        crash_test.round(flags, Server::stop);
     }
-    assert!(crash_test.finish() > 20);
+    crash_test.finish();
 }

@@ -8,7 +8,7 @@ use crate::server::open_tcp;
 use h2::Reason;
 use quoin::api::{Error, RangeRequest, Request, WatchCreate};
 use quoin::client::{BlockingClient, ClientError, ClientOptions, WatchMessage};
-use quoin_testkit::{Cluster, wait_until};
+use quoin_testkit::{Cluster, PATIENCE, wait_until, wait_until_async};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::pin::Pin;
@@ -17,6 +17,9 @@ use std::time::{Duration, Instant};
 
 /// Three election timeouts.
 const LEADERLESS: Duration = Duration::from_secs(3);
+
+/// With this flag, a member's own time limits are about as long as [`PATIENCE`].
+const NO_ELECTIONS: &str = "--election-timeout=50000";
 
 #[test]
 fn without_a_leader_a_member_is_healthy_and_ends_the_streams_that_require_one() {
@@ -128,7 +131,6 @@ fn calls_through_the_gateway_can_require_a_leader() {
 
 #[test]
 fn native_requests_and_watches_can_require_a_leader() {
-    const PATIENCE: Duration = Duration::from_secs(60);
     let is_no_leader =
         |error: ClientError| matches!(error.root(), ClientError::Refused(Error::NoLeader));
     let mut cluster = Cluster::start(3);
@@ -181,12 +183,10 @@ fn native_requests_and_watches_can_require_a_leader() {
 fn a_write_ends_when_its_client_cancels_it() {
     let mut cluster = Cluster::start(3);
     let address = cluster.member(0).address;
-    (1..3).for_each(|at| cluster.kill(at));
-    // A member that still follows a dead leader refuses writes at once, because it cannot reach that
-    // leader.
-    wait_until("the member has no leader", || {
-        cluster.status(0).expect("it runs").leader == 0
-    });
+    (0..3).for_each(|at| cluster.kill(at));
+    // A write waits for a leader for three election timeouts.
+    let _alone = cluster.spawn_as(0, cluster.command(0).arg(NO_ELECTIONS));
+    wait_until("it answers", || cluster.status(0).is_some());
     run(async {
         let (client, _connection) = connect(address).await;
         let (_response, mut write) = open(&client, request(PUT)).await;
@@ -194,31 +194,29 @@ fn a_write_ends_when_its_client_cancels_it() {
         // Calls begin in the order in which they were sent, so the write has begun, too.
         call(&client, HEALTH, framed(&[])).await;
         write.send_reset(Reason::CANCEL);
-        loop {
+        wait_until_async("the write has ended", async || {
             call(&client, HEALTH, framed(&[])).await;
             let metrics = cluster.metrics(0).expect("it runs");
             let has_ended = |code: &str| {
-                let mut lines = metrics.lines();
-                lines.any(|line| {
-                    line.starts_with("grpc_server_handled_total")
-                        && line.contains(code)
-                        && !line.ends_with(" 0")
-                        && line.contains("grpc_method=\"Put\"")
-                })
+                let parts = ["grpc_server_handled_total", "grpc_method=\"Put\"", code];
+                let mut counts = metrics.lines().filter(|line| !line.ends_with(" 0"));
+                counts.any(|line| parts.iter().all(|part| line.contains(part)))
             };
             assert!(!has_ended("Unavailable"), "the write waited for a leader");
-            if has_ended("Canceled") {
-                return;
-            }
-        }
+            has_ended("Canceled")
+        })
+        .await;
     });
 }
 
 /// Renewals of leases and pings share their connection with the writes of a client.
 #[test]
 fn writes_that_wait_for_the_replica_do_not_hold_up_their_connection() {
-    // Accepted writes are answered after 15 s.
-    let cluster = Cluster::start_with(3, &["--election-timeout", "5000"]);
+    let cluster = Cluster::new(3).with_commands(|at, command| {
+        command.args((at == 0).then_some(NO_ELECTIONS));
+    });
+    let cluster = cluster.started();
+    cluster.make_leader(0);
     cluster.put(0, "key", "value");
     let member = |at: usize| cluster.member(at);
     (1..3).for_each(|at| member(at).freeze());

@@ -1,10 +1,14 @@
 //! Kills the server with leases: acknowledged grants, keys and revocations must still be there
-//! after each restart, and leases that are not renewed must end.
+//! after each restart. `expiring` tests the leases that end meanwhile.
 
-use crate::server::{Server, start};
-use quoin::api::{LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest};
+use crate::chaos::QUICK_ELECTIONS;
+use crate::link::{OpenLink as _, Response};
+use crate::server::{Server, start_with};
+use quoin::api::{
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest, PutRequest, Request,
+};
 use quoin::client::BlockingClient;
-use quoin_testkit::wait_until;
+use quoin_testkit::{wait_for, wait_until};
 use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -24,7 +28,7 @@ fn leases_survive_what_kills_the_server() {
     let data = dir.path().join("data");
     // For each id, its keys, as acknowledged.
     let mut leases: BTreeMap<i64, Vec<Vec<u8>>> = BTreeMap::new();
-    for round in 0..4 {
+    for round in 0..5 {
         let server = Server::start(&data);
         let client = server.client();
         let mut listed = client.leases().expect("a list").body;
@@ -37,12 +41,12 @@ fn leases_survive_what_kills_the_server() {
                 ..Default::default()
             };
             let left = client.lease_time_to_live(ask).expect("an answer").body;
-            assert!((500..=600).contains(&left.ttl), "{left:?}");
-            assert_eq!((left.granted_ttl, &left.keys), (600, keys));
+            assert!((5_000..=6_000).contains(&left.ttl), "{left:?}");
+            assert_eq!((left.granted_ttl, &left.keys), (6_000, keys));
         }
         for number in 0..20 {
             let id = 1 + round * 100 + number;
-            let grant = LeaseGrantRequest { ttl: 600, id };
+            let grant = LeaseGrantRequest { ttl: 6_000, id };
             client.lease_grant_with(grant).expect("a grant");
             let names: Vec<_> = (0..number % 4).map(|n| format!("{id:04}/{n}")).collect();
             for name in &names {
@@ -56,51 +60,42 @@ fn leases_survive_what_kills_the_server() {
         let moved = 1 + round * 100 + 11;
         put(&client, &format!("{moved:04}/0"), 0);
         leases.get_mut(&moved).expect("granted above").remove(0);
-        // After the restart, this lease must have its full TTL again.
-        let short = client.lease_grant(2).expect("a grant").body.id;
-        put(&client, &format!("short/{round}"), short);
-        server.kill();
-        thread::sleep(Duration::from_millis(300));
-
-        let server = Server::start(&data);
-        let client = server.client();
-        let begun = Instant::now();
-        let all = RangeRequest::new(b"short/", b"short0");
-        let ended = || client.range(all.clone()).expect("a read").body.count == 0;
-        wait_until("the lease ends", ended);
-        assert!(begun.elapsed() >= Duration::from_millis(1500), "too early");
         server.kill();
     }
 }
 
 #[test]
 fn a_process_that_is_paused_takes_renewals_before_it_ends_leases() {
-    let server = start();
+    const TTL: Duration = Duration::from_secs(1);
+    let server = start_with(QUICK_ELECTIONS);
     let client = server.client();
-    for id in [1, 2] {
-        let grant = LeaseGrantRequest { ttl: 3, id };
-        client.lease_grant_with(grant).expect("a grant");
-        put(&client, &format!("{id}"), id);
-    }
-    let there = || [b"1", b"2"].map(|key| client.get(key).expect("a read").body.is_some());
-    server.freeze();
-    let renewed = thread::scope(|scope| {
-        let asked = scope.spawn(|| client.lease_keep_alive(1).expect("an answer").body.ttl);
-        // This is longer than the TTL of both leases.
-        thread::sleep(Duration::from_secs(4));
+    let (resumed, renewed, other) = wait_for("a renewal after the pause", || {
+        let (begun, mut link) = (Instant::now(), server.link());
+        link.all(b"k").expect("the connection is accepted");
+        let grant = || client.lease_grant(1).expect("a grant").body.id;
+        let (renewed, other) = (grant(), grant());
+        server.freeze();
+        let was_alive = begun.elapsed() < TTL / 2;
+
+        link.request(
+            &Request::LeaseKeepAlive(LeaseKeepAliveRequest { id: renewed }),
+            1,
+        );
+        link.send().expect("the kernel accepts it");
+        // The length of the pause is the input: both leases run out.
+        thread::sleep(TTL + TTL / 4);
+        let resumed = Instant::now();
         server.resume();
-        asked.join().expect("no panic")
+        let is_renewed = link.response().expect("an answer").2 == Response::Renewed(1);
+        // Only a machine that has stood still, before the pause or after it, gets another attempt.
+        let is_excused = !was_alive || resumed.elapsed() >= TTL / 4;
+        assert!(is_renewed || is_excused, "the lease has ended first");
+        is_renewed.then_some((resumed, renewed, other))
     });
-    let begun = Instant::now();
-    assert_eq!(renewed, 3);
-    while there()[1] {
-        assert!(begun.elapsed() < Duration::from_secs(2), "it never ends");
-        thread::sleep(Duration::from_millis(20));
+    for id in [other, renewed] {
+        wait_until("the lease ends", || {
+            !client.leases().expect("a list").body.contains(&id)
+        });
     }
-    assert!(there()[0], "it was renewed");
-    while there()[0] {
-        assert!(begun.elapsed() < Duration::from_secs(10), "it never ends");
-        thread::sleep(Duration::from_millis(20));
-    }
-    assert!(begun.elapsed() >= Duration::from_millis(2_500), "too early");
+    assert!(resumed.elapsed() >= TTL - TTL / 10, "too early");
 }

@@ -5,19 +5,18 @@ use crate::values::writer_of;
 use quoin::api::Response;
 use quoin::client::{BlockingClient, ClientError, ClientOptions, ClientResponse};
 use quoin_state::rng::Rng;
-use quoin_testkit::{Cluster, PATIENCE};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use quoin_testkit::{Cluster, wait_for, wait_until};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 const KEYS: u64 = 8;
 
-/// A client gives up after this time, and the outcome of its call is unknown.
+/// A client gives up after this time, and the outcome of its call is unknown. The checks allow that.
 const DEADLINE: Duration = Duration::from_secs(3);
 
-/// The longest pause between two calls, and the pause after one that failed.
-const PAUSE_MS: u64 = 8;
-const RETRY_AFTER: Duration = Duration::from_millis(10);
+/// The longest pause between two calls. The pauses only set the rate of the load.
+const PAUSE_MS: u64 = 20;
 
 #[derive(Default)]
 struct Record {
@@ -32,10 +31,7 @@ struct Record {
 }
 
 #[derive(Default)]
-struct Shared {
-    record: Mutex<Record>,
-    succeeded: Condvar,
-}
+struct Shared(Mutex<Record>);
 
 /// The clients; see the module.
 pub struct Load {
@@ -45,7 +41,7 @@ pub struct Load {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, Record> {
-        self.record.lock().expect("no client has failed")
+        self.0.lock().expect("no client has failed")
     }
 
     /// Records the beginning of a call; `None` if the load has ended.
@@ -75,7 +71,6 @@ impl Shared {
             if is_write {
                 record.written = record.written.max(Some(since));
             }
-            self.succeeded.notify_all();
         }
     }
 
@@ -104,10 +99,7 @@ impl Shared {
                 *newest = own.or(found).unwrap_or(*newest);
             }
             self.end(client, number, since, outcome);
-            thread::sleep(match outcome {
-                Outcome::Done { .. } => Duration::from_millis(rng.below(PAUSE_MS)),
-                _ => RETRY_AFTER,
-            });
+            thread::sleep(Duration::from_millis(rng.below(PAUSE_MS)));
         }
     }
 }
@@ -144,7 +136,7 @@ impl Load {
     pub fn start(cluster: &Cluster, rng: &mut Rng) -> Load {
         let shared = Arc::new(Shared::default());
         let members = cluster.members.len();
-        let count = 4 * members;
+        let count = 2 * members;
         shared.lock().served = vec![None; count];
         let options = ClientOptions {
             deadline: DEADLINE,
@@ -162,27 +154,19 @@ impl Load {
         Load { shared, clients }
     }
 
-    fn wait(&self, what: &str, holds: impl Fn(&Record) -> bool) {
-        let record = self.shared.lock();
-        let waits = |record: &mut Record| !holds(record);
-        let waited = self
-            .shared
-            .succeeded
-            .wait_timeout_while(record, PATIENCE, waits);
-        let (record, timeout) = waited.expect("no client has failed");
-        assert!(!timeout.timed_out(), "never: {what}; {:?}", record.served);
-    }
-
-    /// Waits until a write that began after `since` has succeeded.
-    pub fn wait_for_write(&self, since: Instant) {
-        self.wait("a write", |record| record.written > Some(since));
+    /// Waits until a write that begins from now on has succeeded.
+    pub fn wait_for_write(&self) {
+        let since = Some(Instant::now());
+        wait_until("a write", || self.shared.lock().written > since);
     }
 
     /// Waits until every client has been served.
     pub fn wait_for_all(&self) {
         let since = Some(Instant::now());
-        self.wait("all clients are served", |record| {
-            record.served.iter().all(|served| *served > since)
+        wait_for("every client is served", || {
+            let served = &self.shared.lock().served;
+            let waiting = served.iter().position(|began| *began <= since);
+            waiting.map_or(Ok(()), |client| Err(format!("client {client} is not")))
         });
     }
 

@@ -2,26 +2,20 @@
 //! and never while a write of the previous process may still reach the disk.
 
 use crate::link::OpenLink as _;
+use crate::sandbox::command_with;
 use crate::server::{Server, refused, unconfined_command, under};
 use crate::skip::skip;
 use crate::startup::folder;
+use quoin_testkit::Process;
 use quoin_testkit::seccomp::forbid;
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
 
 const BACKENDS: [&str; 2] = ["io_uring", "epoll"];
 
-fn command(dir: &Path, backend: &str) -> Command {
-    let mut command = unconfined_command(dir);
-    command.args(["--io-backend", backend]);
-    command
-}
-
-fn segments(dir: &Path) -> Vec<PathBuf> {
+/// Returns the files of the log.
+pub fn segments(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir.join("member")).expect("the store");
     let paths = entries.map(|entry| entry.expect("a file").path());
     paths
@@ -38,13 +32,13 @@ fn is_locked(segment: &Path) -> bool {
 fn only_a_server_without_io_uring_writes_its_log_with_a_system_call() {
     let (_parent, dir) = folder();
     let filter = || forbid(&[libc::SYS_pwritev2], libc::EIO);
-    let server = Server::start_as(under(&mut command(&dir, "io_uring"), filter()));
+    let server = Server::start_as(under(&mut command_with(&dir, "io_uring"), filter()));
     server.link().put(b"key", b"value").expect("it is served");
     if server.start_log.concat().contains("RWF_DSYNC") {
         return skip("the temporary directory is not on ext4, XFS or btrfs");
     }
     server.kill();
-    let (code, said) = refused(under(&mut command(&dir, "epoll"), filter()));
+    let (code, said) = refused(under(&mut command_with(&dir, "epoll"), filter()));
     assert_ne!(code, Some(0));
     assert!(said.contains("Input/output error"), "{said}");
 }
@@ -76,7 +70,7 @@ fn a_server_holds_the_lock_of_each_segment_that_it_has_created_or_found() {
     for backend in BACKENDS {
         let (_parent, dir) = folder();
         for start in ["created", "found"] {
-            let _server = Server::start_as(&mut command(&dir, backend));
+            let _server = Server::start_as(&mut command_with(&dir, backend));
             let segments = segments(&dir);
             assert!(segments.len() >= 2, "{segments:?}");
             for segment in segments {
@@ -91,13 +85,13 @@ fn a_server_holds_the_lock_of_each_segment_that_it_has_created_or_found() {
 #[test]
 fn a_server_reads_its_log_only_after_the_last_write_of_the_previous_process() {
     for backend in BACKENDS {
-        let (parent, dir) = folder();
-        let server = Server::start_as(&mut command(&dir, "io_uring"));
+        let (_parent, dir) = folder();
+        let server = Server::start_as(&mut command_with(&dir, "io_uring"));
         server.link().put(b"k1", b"early").expect("it is served");
         server.kill();
         let segment = dir.join("member/log-000001.seg");
         let before = fs::read(&segment).expect("a segment");
-        let server = Server::start_as(&mut command(&dir, "io_uring"));
+        let server = Server::start_as(&mut command_with(&dir, "io_uring"));
         server.link().put(b"k2", b"late").expect("it is served");
         server.kill();
         let in_flight = File::open(&segment).expect("a segment");
@@ -106,24 +100,12 @@ fn a_server_reads_its_log_only_after_the_last_write_of_the_previous_process() {
         assert!(before != after, "the log is in another segment");
         fs::write(&segment, before).expect("written");
 
-        let messages = parent.path().join("messages");
-        let mut next = command(&dir, backend);
-        next.arg(format!("--log-outputs=stderr,{}", messages.display()));
-        let starting = thread::spawn(move || Server::start_as(&mut next));
-        let deadline = Instant::now() + Duration::from_secs(30);
-        let has_said = |what| fs::read_to_string(&messages).is_ok_and(|said| said.contains(what));
-        while !has_said("a write of the previous process to log-000001.seg") {
-            assert!(!starting.is_finished(), "the server does not wait");
-            assert!(
-                Instant::now() < deadline,
-                "the server does not say why it waits"
-            );
-            thread::sleep(Duration::from_millis(5));
-        }
+        let starting = Process::start(&mut command_with(&dir, backend));
+        starting.wait_for_log("a write of the previous process to log-000001.seg");
         fs::write(&segment, after).expect("written");
         drop(in_flight);
 
-        let server = starting.join().expect("it starts");
+        let server = Server::ready(starting);
         let (pairs, _) = server.link().all(b"k").expect("it is served");
         let values: Vec<&[u8]> = pairs.iter().map(|pair| &pair.value[..]).collect();
         assert_eq!(values, [&b"early"[..], b"late"], "{backend}");

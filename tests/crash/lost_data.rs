@@ -1,6 +1,7 @@
 //! Members whose data directory is gone must not take part in their cluster again, but members that
 //! start for the first time must.
 
+use crate::chaos::QUICK_ELECTIONS;
 use crate::startup::kill_when_founded;
 use quoin_testkit::{Cluster, Process};
 use std::fs;
@@ -14,7 +15,7 @@ fn assert_lost(mut member: Process) {
 
 #[test]
 fn a_member_without_its_data_cannot_make_the_others_forget_a_write() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     cluster.kill(1);
     // Only members 0 and 2 have this write.
     cluster.put(0, "key", "value");
@@ -25,14 +26,13 @@ fn a_member_without_its_data_cannot_make_the_others_forget_a_write() {
     assert_lost(cluster.spawn(2));
     for (at, member) in [(0, cluster.spawn(0)), (1, behind)] {
         cluster.wait_until_serves(at, member);
-        let read = cluster.get(at, "key");
-        assert_eq!(read.as_deref(), Some(&b"value"[..]));
+        cluster.assert_value(at, "key", "value");
     }
 }
 
 #[test]
 fn a_majority_without_its_data_does_not_begin_a_new_cluster() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     cluster.put(0, "key", "value");
     (0..3).for_each(|at| cluster.kill(at));
     for at in [1, 2] {
@@ -45,7 +45,7 @@ fn a_majority_without_its_data_does_not_begin_a_new_cluster() {
 
 #[test]
 fn a_member_may_restart_during_the_founding_or_start_late() {
-    let mut cluster = Cluster::new(3);
+    let mut cluster = Cluster::new(3).with_flags(QUICK_ELECTIONS);
     kill_when_founded(&mut cluster.command(0), &cluster.data_dir(0));
     let early = [0, 1].map(|at| cluster.spawn(at));
     kill_when_founded(&mut cluster.command(2), &cluster.data_dir(2));
@@ -55,14 +55,13 @@ fn a_member_may_restart_during_the_founding_or_start_late() {
     }
     cluster.put(0, "key", "value");
     for at in 0..3 {
-        let read = cluster.get(at, "key");
-        assert_eq!(read.as_deref(), Some(&b"value"[..]), "member {at}");
+        cluster.assert_value(at, "key", "value");
     }
 }
 
 #[test]
 fn a_member_with_the_data_of_an_earlier_cluster_does_not_stop_the_others() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     cluster.put(0, "key", "old");
     (0..3).for_each(|at| cluster.kill(at));
     let (data, old) = (cluster.data_dir(1), cluster.data_dir(3));
@@ -79,6 +78,5 @@ fn a_member_with_the_data_of_an_earlier_cluster_does_not_stop_the_others() {
     fs::rename(&old, &data).expect("it is ours");
     assert_lost(cluster.spawn(1));
     cluster.put(0, "key", "newer");
-    let read = cluster.get(2, "key");
-    assert_eq!(read.as_deref(), Some(&b"newer"[..]));
+    cluster.assert_value(2, "key", "newer");
 }

@@ -3,14 +3,13 @@
 
 use crate::file_systems::fill_and_recover;
 use crate::link::OpenLink as _;
-use crate::sandbox::{command_with, limited, uses_io_uring};
+use crate::sandbox::{command_with, limited, start_after, uses_io_uring};
 use crate::server::{Server, command, refused, under};
 use crate::skip::skip;
 use crate::startup::{assert_refused, folder};
 use quoin_testkit::seccomp::forbid_value;
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 const ADDRESS_SPACE: &str = "'The address space is too small'";
 
@@ -20,7 +19,7 @@ fn a_server_runs_in_39_bits_of_address_space() {
     let server = Server::start_as(limited(&mut command(&dir), libc::RLIMIT_AS, 1 << 39));
     server.link().put(b"key", b"value").expect("it serves");
     assert!(!server.start_log.concat().contains(ADDRESS_SPACE));
-    assert_eq!(server.terminate().0.code(), Some(0));
+    server.stop();
 }
 
 #[test]
@@ -48,24 +47,6 @@ fn a_server_whose_executors_get_no_rings_uses_epoll_and_says_so() {
     assert_eq!(server.start_log.iter().filter(warns).count(), 1);
     assert!(!uses_io_uring(&server));
     server.link().put(b"key", b"value").expect("it serves");
-}
-
-/// Starts a server after `script` has changed its mounts; `None` if that is impossible here.
-fn start_after(script: &str, server: &Command) -> Option<Server> {
-    let script = format!("{script} && exec \"$@\"");
-    let unshared = || {
-        let mut command = Command::new("unshare");
-        command.args(["--map-root-user", "--mount", "sh", "-c", &script, "sh"]);
-        command.stdin(Stdio::null()).stderr(Stdio::piped());
-        command
-    };
-    if !unshared().arg("true").status().is_ok_and(|it| it.success()) {
-        skip("nothing can be mounted in a user namespace");
-        return None;
-    }
-    let mut command = unshared();
-    command.arg(server.get_program()).args(server.get_args());
-    Some(Server::start_as(&mut command))
 }
 
 #[test]
@@ -103,7 +84,7 @@ fn a_share_of_the_cores_gives_one_worker_and_no_pinning() {
         return;
     };
     server.link().put(b"key", b"value").expect("it serves");
-    assert!(server.start_log.concat().contains("the time of 1 of "));
+    server.assert_start_logged("the time of 1 of ");
     let mut names = String::new();
     for task in fs::read_dir(format!("/proc/{}/task", server.id())).expect("it runs") {
         let task = task.expect("a thread").path();

@@ -31,19 +31,19 @@ pub fn move_store_out(dir: &Path) {
 }
 
 /// A folder in which servers and scripts run.
-struct Place(TempDir);
+pub struct Place(TempDir);
 
 impl Place {
-    fn new() -> Place {
+    pub fn new() -> Place {
         Place(tempfile::tempdir().expect("a folder"))
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
     #[track_caller]
-    fn run(&self, script: &str) {
+    pub fn run(&self, script: &str) {
         succeed(
             Command::new("sh")
                 .args(["-ec", script])
@@ -51,7 +51,7 @@ impl Place {
         );
     }
 
-    fn quoin(&self, dir: &str, flags: &[&str]) -> Command {
+    pub fn quoin(&self, dir: &str, flags: &[&str]) -> Command {
         let mut command = command(Path::new(dir));
         command.current_dir(&self.0).args(flags);
         command
@@ -75,12 +75,6 @@ impl Place {
     }
 }
 
-#[track_caller]
-fn stop(server: Server) {
-    let (status, said) = server.terminate();
-    assert_eq!(status.code(), Some(0), "{said:?}");
-}
-
 #[test]
 fn an_archive_of_a_stopped_server_starts_wherever_the_log_was_and_is() {
     for flags in [
@@ -90,7 +84,7 @@ fn an_archive_of_a_stopped_server_starts_wherever_the_log_was_and_is() {
         &["--wal-dir=d"],
     ] {
         let place = Place::new();
-        stop(place.serve("d", flags, "", "a"));
+        place.serve("d", flags, "", "a").stop();
         place.run("tar cSf backup.tar -C d member");
         for (dir, flags) in [("x", &[][..]), ("y", &["--wal-dir=y.log"])] {
             place.run(&format!("mkdir {dir}; tar xf backup.tar -C {dir}"));
@@ -105,9 +99,9 @@ fn an_archive_of_a_stopped_server_starts_wherever_the_log_was_and_is() {
 #[test]
 fn a_newer_or_older_log_is_set_aside_and_never_comes_back() {
     let place = Place::new();
-    stop(place.serve("d", APART, "", "a"));
+    place.serve("d", APART, "", "a").stop();
     place.run("cp -r d first");
-    stop(place.serve("d", APART, "a", "b"));
+    place.serve("d", APART, "a", "b").stop();
     place.run("cp -r d second; test ! -e log/quoin.1");
     place.serve("d", APART, "ab", "c").kill();
     place.run("mv d killed; mkdir d");
@@ -115,7 +109,7 @@ fn a_newer_or_older_log_is_set_aside_and_never_comes_back() {
         let before = files(&place.path("log"));
         place.replace_member(from);
         let server = place.serve("d", APART, keys, "z");
-        assert!(server.start_log.concat().contains(aside));
+        server.assert_start_logged(aside);
         server.kill();
         assert!(files(&place.path("log")).is_superset(&before));
     }
@@ -134,9 +128,9 @@ fn a_newer_or_older_log_is_set_aside_and_never_comes_back() {
 #[test]
 fn a_record_from_an_earlier_stop_undoes_nothing() {
     let place = Place::new();
-    stop(place.serve("d", APART, "", "a"));
+    place.serve("d", APART, "", "a").stop();
     place.run("cp d/member/stopped.wal .");
-    stop(place.serve("d", APART, "a", "b"));
+    place.serve("d", APART, "a", "b").stop();
     place.serve("d", APART, "ab", "c").kill();
     place.run("echo damaged >d/member/stopped.wal");
     let refusal = refused(&mut place.quoin("d", APART));
@@ -148,7 +142,7 @@ fn a_record_from_an_earlier_stop_undoes_nothing() {
 #[test]
 fn a_start_that_fails_leaves_the_folder_complete() {
     let place = Place::new();
-    stop(place.serve("d", APART, "", "a"));
+    place.serve("d", APART, "", "a").stop();
     // The audit log is opened after the store.
     let (_, said) = refused(&mut place.quoin("d", &["--wal-dir=log", "--audit-log=log"]));
     assert!(said.contains("audit log"), "{said}");
@@ -200,13 +194,13 @@ fn without_the_folder_the_directory_is_empty() {
 #[test]
 fn a_store_beside_the_folder_stays_there_until_the_folder_is_replaced() {
     let place = Place::new();
-    stop(place.serve("other", &[], "", "z"));
+    place.serve("other", &[], "", "z").stop();
     place.serve("d", &[], "", "a").kill();
     place.run("cp -r d same");
     move_store_out(&place.path("d"));
     let server = place.serve("d", &[], "a", "b");
-    assert!(server.start_log.concat().contains("quoinctl data move d"));
-    stop(server);
+    server.assert_start_logged("quoinctl data move d");
+    server.stop();
     place.run("test -e d/tree; test ! -e d/member/tree");
     place.replace_member("same");
     assert_refused(
@@ -311,7 +305,7 @@ fn nor_does_one_while_the_log_is_begun_anew() {
         return;
     }
     let place = Place::new();
-    stop(place.serve("d", APART, "", "a"));
+    place.serve("d", APART, "", "a").stop();
     place.run("rm d/member/tree.spare; cp -r d case");
     place.serve("d", APART, "a", "b").kill();
     place.run("mv log newer");

@@ -1,6 +1,6 @@
 //! Members are added, removed, replaced and moved while clients write and read.
 
-use crate::chaos::judge;
+use crate::chaos::{QUICK_ELECTIONS, judge};
 use crate::load::Load;
 use crate::pki::Files;
 use crate::server::ports::free_address;
@@ -8,12 +8,11 @@ use crate::server::{Server, ask, refused};
 use quoin::api::{RangeRequest, WatchCreate};
 use quoin::client::WatchMessage;
 use quoin_state::rng::Rng;
-use quoin_testkit::{Cluster, retry, succeed, wait_until};
+use quoin_testkit::{Cluster, PATIENCE, retry, succeed, wait_until};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 /// Sends a request to change the members to the last one that runs; returns the response.
 fn call(cluster: &Cluster, what: &str, request: &Value) -> Value {
@@ -29,17 +28,17 @@ fn id(cluster: &Cluster, at: usize) -> Value {
 fn a_server_grows_to_three_and_five_members_and_shrinks_again_under_load() {
     let mut cluster = Cluster::start_alone(5);
     let load = Load::start(&cluster, &mut Rng::new(1));
-    load.wait_for_write(Instant::now());
+    load.wait_for_write();
     for at in 1..5 {
         cluster.join(at);
-        load.wait_for_write(Instant::now());
+        load.wait_for_write();
     }
     load.wait_for_all();
     assert_eq!(cluster.list_members().len(), 5);
     // The first one leads.
     for at in [0, 1] {
         cluster.remove(at);
-        load.wait_for_write(Instant::now());
+        load.wait_for_write();
     }
     let names: Vec<_> = cluster
         .list_members()
@@ -55,13 +54,13 @@ fn a_server_grows_to_three_and_five_members_and_shrinks_again_under_load() {
 
 #[test]
 fn every_member_is_replaced_twice_under_load() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     let load = Load::start(&cluster, &mut Rng::new(2));
     for round in 0..6 {
         // In the first round each member has lost its disk, and in the second one it runs.
         if round < 3 {
             cluster.kill(round);
-            load.wait_for_write(Instant::now());
+            load.wait_for_write();
         }
         cluster.remove(round % 3);
         cluster.join(round % 3);
@@ -80,7 +79,7 @@ fn a_member_that_has_slept_while_all_others_were_replaced_returns() {
     cluster.put(4, "key", "value");
     cluster.restart(3);
     cluster.kill(5);
-    assert_eq!(cluster.get(3, "key").as_deref(), Some(&b"value"[..]));
+    cluster.assert_value(3, "key", "value");
 }
 
 #[test]
@@ -119,14 +118,9 @@ fn a_second_voter_that_has_not_started_costs_no_quorum() {
         assert!(error.contains(expected), "{what}: {error}");
     }
     cluster.restart_as(1, &mut cluster.joining(1));
-    let transfer = json!({"targetID": cluster.ids[1].to_string()});
-    wait_until("the leader has promoted it", || {
-        cluster.post(0, "maintenance/transfer-leadership", &transfer);
-        cluster
-            .status(1)
-            .is_some_and(|status| status.leader == status.member)
-    });
-    assert_eq!(cluster.get(1, "key").as_deref(), Some(&b"value"[..]));
+    // The leader promotes it first.
+    cluster.make_leader(1);
+    cluster.assert_value(1, "key", "value");
 
     cluster.kill(1);
     fs::remove_dir_all(cluster.data_dir(1)).expect("it is ours");
@@ -140,15 +134,14 @@ fn a_second_voter_that_has_not_started_costs_no_quorum() {
 /// etcd refuses both changes until the members have been connected for five seconds.
 #[test]
 fn members_that_have_just_connected_accept_a_change() {
-    let is_accepted = |_| {
+    // A slow machine may cause an election. Each attempt has new connections, so a wait fails all.
+    wait_until("both changes are accepted", || {
         let cluster = Cluster::start(3);
         let new = json!({"peerURLs": [format!("http://{}", free_address())]});
         [("add", new), ("remove", id(&cluster, 0))]
             .iter()
             .all(|(what, request)| call(&cluster, what, request)["members"].is_array())
-    };
-    // A slow machine may cause an election. Each attempt has new connections, so a wait fails all.
-    assert!((0..5).any(is_accepted));
+    });
 }
 
 #[test]
@@ -164,7 +157,7 @@ fn a_member_with_an_older_folder_keeps_the_log_on_which_the_others_rely() {
     for value in ["old", "new"] {
         cluster.restart_as(1, &mut command);
         cluster.put(1, "key", value);
-        assert!(cluster.take(1).terminate().0.success());
+        cluster.stop(1);
         if !copy.exists() {
             copy_folder(&dir.join("member"), &copy);
         }
@@ -172,15 +165,10 @@ fn a_member_with_an_older_folder_keeps_the_log_on_which_the_others_rely() {
     fs::remove_dir_all(dir.join("member")).expect("it is ours");
     copy_folder(&copy, &dir.join("member"));
     let server = Server::start_as(&mut command);
-    assert!(
-        server
-            .start_log
-            .concat()
-            .contains("is newer than the folder")
-    );
+    server.assert_start_logged("is newer than the folder");
     assert!(!log.join("quoin.1").exists());
     cluster.members[1] = Some(server);
-    assert_eq!(cluster.get(1, "key").as_deref(), Some(&b"new"[..]));
+    cluster.assert_value(1, "key", "new");
 }
 
 #[test]
@@ -194,7 +182,7 @@ fn a_removed_member_joins_again_without_its_folder_member() {
             let mut command = cluster.joining(1);
             command.args(has_log_dir.then(|| format!("--wal-dir={}", log.display())));
             cluster.restart_as(1, &mut command);
-            assert_eq!(cluster.get(1, "key").as_deref(), Some(round.as_bytes()));
+            cluster.assert_value(1, "key", round);
             cluster.remove(1);
             fs::remove_dir_all(dir.join("member")).expect("it is ours");
         }
@@ -212,8 +200,8 @@ fn a_stopped_member_continues_with_only_its_folder_member() {
         command.arg("--wal-dir").arg(dir.join("log"));
         let member = Server::start_as(&mut command);
         cluster.put(0, "key", round);
-        assert_eq!(cluster.get(1, "key").as_deref(), Some(round.as_bytes()));
-        assert_eq!(member.terminate().0.code(), Some(0));
+        cluster.assert_value(1, "key", round);
+        member.stop();
         fs::rename(dir.join("member"), &copy).expect("it is ours");
         fs::remove_dir_all(&dir).expect("it is ours");
         fs::create_dir(&dir).expect("a folder");
@@ -242,10 +230,7 @@ fn a_learner_is_a_read_replica() {
     });
     cluster.put(0, "key", "new");
     wait_until("the event arrives", || {
-        matches!(
-            stream.next(Duration::from_secs(1)),
-            Ok(Some(WatchMessage::Events { .. }))
-        )
+        matches!(stream.next(PATIENCE), Ok(Some(WatchMessage::Events { .. })))
     });
     // Its connections stay open, so only the silence shows that the leader is gone.
     cluster.member(0).freeze();
@@ -262,12 +247,12 @@ fn a_learner_is_a_read_replica() {
 
 #[test]
 fn a_forced_member_goes_on_alone_with_all_its_writes_and_grows_again() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     cluster.put(0, "key", "value");
     (0..3).for_each(|at| cluster.kill(at));
     cluster.set_flags(&["--force-new-cluster"]);
     cluster.restart(0);
-    assert_eq!(cluster.get(0, "key").as_deref(), Some(&b"value"[..]));
+    cluster.assert_value(0, "key", "value");
     assert_eq!(cluster.list_members().len(), 1);
     cluster.join(1);
     cluster.put(1, "key", "newer");
@@ -281,12 +266,12 @@ fn a_forced_member_goes_on_alone_with_all_its_writes_and_grows_again() {
     wait_until("the old member answers", || cluster.status(2).is_some());
     assert_eq!(cluster.status(2).map(|status| status.leader), Some(0));
     old.kill();
-    assert_eq!(cluster.get(0, "key").as_deref(), Some(&b"newer"[..]));
+    cluster.assert_value(0, "key", "newer");
 }
 
 #[test]
 fn the_members_move_from_http_to_https_under_load() {
-    let mut cluster = Cluster::start(3);
+    let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     let load = Load::start(&cluster, &mut Rng::new(3));
     let files = Files::new();
     files.write_identity(
@@ -295,7 +280,7 @@ fn the_members_move_from_http_to_https_under_load() {
     );
     let secure = [(); 3].map(|()| format!("https://{}", free_address()));
     let restart = |cluster: &mut Cluster, at: usize, urls: &str| {
-        cluster.take(at).terminate();
+        cluster.stop(at);
         let mut command = cluster.command(at);
         for (flag, file) in [("trusted-ca", "ca"), ("cert", "cert"), ("key", "key")] {
             command

@@ -82,5 +82,5 @@ fn a_second_force_says_how_to_force_again() {
     drop(without);
     cluster.restart_as(0, &mut forced(&cluster));
     assert_eq!(cluster.list_members().len(), 1);
-    assert_eq!(cluster.get(0, "key").as_deref(), Some(&b"value"[..]));
+    cluster.assert_value(0, "key", "value");
 }

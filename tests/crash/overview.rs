@@ -4,7 +4,7 @@ use crate::server::{self, ports::free_address};
 use crate::skip::skip;
 use crate::two_users::{CHEAP_HASHES, call, enable, log_in};
 use quoin_testkit::namespaces::Namespaces;
-use quoin_testkit::{Cluster, PATIENCE, retry, wait_until};
+use quoin_testkit::{Cluster, PATIENCE, retry, wait_for};
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -24,12 +24,10 @@ fn get(server: SocketAddr, headers: &str) -> Option<(u16, Value)> {
 
 /// Returns the first overview of a server for which `holds` is true.
 fn overview(server: SocketAddr, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
-    let mut page = Value::Null;
-    wait_until(what, || {
-        page = get(server, "").map_or(Value::Null, |(_, page)| page);
-        page["members"].is_array() && holds(&page)
-    });
-    page
+    wait_for(what, || {
+        let (_, page) = get(server, "")?;
+        (page["members"].is_array() && holds(&page)).then_some(page)
+    })
 }
 
 fn members(page: &Value) -> impl Iterator<Item = &Value> {
@@ -190,7 +188,8 @@ fn members_with_tls_report_their_certificates_and_the_progress_of_a_repair() {
     assert!(cluster.get(1, "key").is_none(), "it has applied the writes");
     cluster.kill(2);
     fs::remove_file(cluster.data_dir(2).join("member/tree")).expect("it has one");
-    if !cluster.limit_links("8mbit") {
+    // At this rate the transfer takes more than a minute.
+    if !cluster.limit_links("1mbit") {
         return skip("slow links need the queueing discipline tbf");
     }
     let repairing = cluster.spawn(2);
@@ -212,6 +211,7 @@ fn members_with_tls_report_their_certificates_and_the_progress_of_a_repair() {
             json!([true, true])
         );
     }
+    cluster.limit_links("1gbit");
     cluster.wait_until_serves(2, repairing);
     overview(first, "the repair has ended", |page| {
         let report = &member(page, ids[2])["report"];

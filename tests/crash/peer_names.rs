@@ -1,6 +1,7 @@
 //! A member returns to a leader whose host it has never heard of. Each member has a machine of its
 //! own, because its certificate must name the address from which it connects.
 
+use crate::chaos::QUICK_ELECTIONS;
 use crate::dns::{PrivateNetwork, Record};
 use crate::pki::Files;
 use quoin_testkit::namespaces::Namespaces;
@@ -8,7 +9,6 @@ use quoin_testkit::{Cluster, Process, wait_until};
 use serde_json::json;
 use std::net::Ipv4Addr;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 /// The hosts of the machines, which have the addresses 10.0.0.1 to 10.0.0.5.
 const HOSTS: [&str; 5] = [
@@ -19,8 +19,6 @@ const HOSTS: [&str; 5] = [
     "m4.etcd.test",
 ];
 const WILDCARD: &str = "*.etcd.test";
-
-const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(180);
 
 /// Three founders, and two more machines.
 struct Site {
@@ -43,7 +41,7 @@ impl Site {
         network.write("resolv.conf", "nameserver 10.0.0.254\n");
         let mut site = Site {
             machines: [0, 1, 2, 3, 4],
-            cluster: Cluster::new_in(namespaces),
+            cluster: Cluster::new_in(namespaces).with_flags(QUICK_ELECTIONS),
             files: Files::new(),
             network,
             hosts: [HOSTS[0], HOSTS[1], HOSTS[2], HOSTS[3]],
@@ -129,12 +127,7 @@ impl Site {
         cluster.put(3, "key", self.hosts[3]);
         let _returned = self.spawn(0);
         wait_until("it follows the newcomer", || follows(0));
-        // It may need a snapshot, which is sent at a low priority.
-        let (client, since) = (cluster.client(0), Instant::now());
-        while let Err(error) = client.get("key") {
-            assert!(since.elapsed() < SNAPSHOT_PATIENCE, "{error}");
-        }
-        assert_eq!(cluster.get(0, "key"), Some(self.hosts[3].into()));
+        cluster.assert_value(0, "key", self.hosts[3]);
     }
 }
 

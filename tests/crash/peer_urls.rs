@@ -1,9 +1,8 @@
 //! Members get URLs at which they do not listen, or not yet, while clients write and read.
 
-use crate::chaos::judge;
+use crate::chaos::{QUICK_ELECTIONS, judge};
 use crate::load::Load;
 use crate::pki::Files;
-use crate::server::Server;
 use crate::server::ports::free_address;
 use quoin_state::rng::Rng;
 use quoin_testkit::Cluster;
@@ -11,8 +10,6 @@ use quoin_testkit::forwarders::Forwarders;
 use serde_json::json;
 use std::net::TcpListener;
 use std::process::Command;
-use std::thread;
-use std::time::Instant;
 
 fn update(cluster: &Cluster, urls: &[String; 3]) {
     for (id, url) in cluster.ids.iter().zip(urls) {
@@ -45,11 +42,11 @@ fn with_certificates(mut command: Command, files: &Files) -> Command {
 fn all_members_get_https_urls_before_the_first_one_listens_with_tls() {
     let files = Files::new();
     for has_certificates in [true, false] {
-        let mut cluster = Cluster::start(3);
+        let mut cluster = Cluster::start_with(3, QUICK_ELECTIONS);
         for at in (0..3).filter(|_| has_certificates) {
             cluster.kill(at);
             let mut command = with_certificates(cluster.command(at), &files);
-            cluster.members[at] = Some(Server::start_as(&mut command));
+            cluster.restart_as(at, &mut command);
         }
         let load = Load::start(&cluster, &mut Rng::new(4));
         load.wait_for_all();
@@ -57,17 +54,17 @@ fn all_members_get_https_urls_before_the_first_one_listens_with_tls() {
         update_in_vain(&cluster, &load, &urls);
         let mut starting = Vec::new();
         for (at, url) in urls.iter().enumerate() {
-            cluster.take(at).terminate();
+            cluster.stop(at);
             let mut command = with_certificates(cluster.command(at), &files);
             command.args(["--listen-peer-urls", url]);
-            starting.push((at, thread::spawn(move || Server::start_as(&mut command))));
+            starting.push((at, cluster.spawn_as(at, &mut command)));
             // Members without certificates cannot connect to the first one, so it waits for the second.
             if has_certificates || at > 0 {
                 for (at, member) in starting.drain(..) {
-                    cluster.members[at] = Some(member.join().expect("it serves"));
+                    cluster.wait_until_serves(at, member);
                 }
             }
-            load.wait_for_write(Instant::now());
+            load.wait_for_write();
         }
         load.wait_for_all();
         judge(&cluster, load);
@@ -76,7 +73,7 @@ fn all_members_get_https_urls_before_the_first_one_listens_with_tls() {
 
 #[test]
 fn wrong_urls_can_be_taken_back_and_late_ones_replace_the_connections() {
-    let cluster = Cluster::start(3);
+    let cluster = Cluster::start_with(3, QUICK_ELECTIONS);
     let load = Load::start(&cluster, &mut Rng::new(5));
     load.wait_for_all();
     let url = |address| format!("http://{address}");

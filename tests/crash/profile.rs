@@ -3,18 +3,16 @@
 //! In a container, a call that the profile lacks fails, often unnoticed. Here it ends the server
 //! with SIGSYS; `dmesg` then shows the number of the call.
 
-use crate::file_systems::compact;
+use crate::link::OpenLink as _;
 use crate::pki::{Files, MUTUAL};
 use crate::server::ports::free_address;
 use crate::server::{Server, metrics, unconfined_command, under};
 use libc::c_long;
-use quoin::client::{BlockingClient, ClientOptions};
-use quoin_testkit::retry;
 use quoin_testkit::seccomp::{allow_only, forbid};
+use quoin_testkit::{Process, retry};
 use serde_json::Value;
 use std::fs;
 use std::process::Command;
-use std::thread;
 
 const PROFILE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -84,35 +82,24 @@ fn the_profile_allows_every_call_of_a_cluster() {
         "--listen-client-urls=https://127.0.0.1:0,http://{open}"
     ));
     let service = Server::start_as(&mut command);
-    let registry = BlockingClient::new([open.to_string()], ClientOptions::default());
+    let registry = crate::server::client([open.to_string()]);
     retry(|| registry.put("/_etcd/registry/blue/_config/size", "3"));
     let names = [("a", "io_uring"), ("b", "epoll"), ("c", "epoll")];
     let mut commands = names.map(|name| member(&files, name, &service));
-    let mut members: Vec<Server> = thread::scope(|scope| {
-        let starting = (commands.each_mut()).map(|it| scope.spawn(|| Server::start_as(it)));
-        starting.map(|it| it.join().expect("it serves")).into()
-    });
+    let mut members = Vec::from(commands.each_mut().map(Process::start).map(Server::ready));
     let client = members[2].client();
     for _ in 0..4 {
         retry(|| client.put("key", vec![1; 1 << 20]));
     }
-    compact(&members[2], 5);
+    members[2].link().compact(5);
     for (command, (name, _)) in commands.iter_mut().zip(names).take(2) {
-        assert_eq!(members.remove(0).terminate().0.code(), Some(0));
+        members.remove(0).stop();
         fs::remove_file(files.path(name).join("member/tree")).expect("it is ours");
         let repaired = Server::start_as(command);
-        assert!(
-            repaired
-                .start_log
-                .concat()
-                .contains("installed the snapshot")
-        );
+        repaired.assert_start_logged("installed the snapshot");
         retry(|| repaired.client().put("key", name));
         assert!(metrics(repaired.address).is_some());
         members.push(repaired);
     }
-    for server in members.into_iter().chain([service]) {
-        let (status, said) = server.terminate();
-        assert_eq!(status.code(), Some(0), "{status}: {said:?}");
-    }
+    members.into_iter().chain([service]).for_each(Server::stop);
 }

@@ -5,12 +5,13 @@
 use crate::full_disk::SmallDisk;
 use crate::link::{Link, OpenLink as _};
 use crate::programs::quoin;
-use crate::server::{Server, command, command_of, metrics, refused, unconfined_command};
+use crate::server::{Server, command, command_of, refused, unconfined_command};
 use crate::server::{under, under_container_rules};
 use crate::skip::skip;
-use crate::startup::{assert_refused, folder};
+use crate::startup::{assert_refused, fill_log, folder};
 use libc::c_long;
 use quoin_testkit::seccomp::{forbid, forbid_flags};
+use quoin_testkit::{Process, retry};
 use std::fs::{self, Permissions};
 use std::io;
 use std::net::TcpStream;
@@ -18,7 +19,6 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 /// Returns the command for a server with this I/O backend, and without a seccomp filter.
 pub fn command_with(dir: &Path, backend: &str) -> Command {
@@ -35,15 +35,28 @@ const IO_URING: [(c_long, &str); 3] = [
 
 /// Whether the server's metrics say that it uses io_uring.
 pub fn uses_io_uring(server: &Server) -> bool {
-    let text = metrics(server.address).expect("it answers");
-    let value = text
-        .lines()
-        .find_map(|line| line.strip_prefix("quoin_io_uring_enabled "));
-    match value {
-        Some("0") => false,
-        Some("1") => true,
-        _ => panic!("the metric is missing: {text}"),
+    server.metric("quoin_io_uring_enabled") == 1
+}
+
+/// Returns the command for a shell script that may mount file systems, which only it sees.
+pub fn unshared(script: &str) -> Command {
+    // With `env`, a machine without `unshare` is one more on which the script fails.
+    let mut command = Command::new("env");
+    command.args("unshare --map-root-user --mount sh -c".split(' '));
+    command.args([script, "sh"]).stdin(Stdio::null());
+    command
+}
+
+/// Starts a server after `script` has changed its mounts; `None` if that is impossible here.
+pub fn start_after(script: &str, server: &Command) -> Option<Server> {
+    let command = || unshared(&format!("{script} && exec \"$@\""));
+    if !Process::start(command().arg("true")).wait().success() {
+        skip("nothing can be mounted in a user namespace");
+        return None;
     }
+    Some(Server::start_as(
+        command().arg(server.get_program()).args(server.get_args()),
+    ))
 }
 
 /// Docker and containerd forbid the three system calls of io_uring with EPERM; gVisor does not have
@@ -83,7 +96,7 @@ fn a_server_whose_sandbox_forbids_io_uring_uses_epoll_and_says_so() {
         let (pairs, _) = link.all(b"k").expect("it is served");
         let values: Vec<&[u8]> = pairs.iter().map(|pair| &pair.value[..]).collect();
         assert_eq!(values, [&b"epoll"[..], b"io_uring"]);
-        assert_eq!(server.terminate().0.code(), Some(0));
+        server.stop();
     }
 }
 
@@ -94,7 +107,7 @@ fn a_server_runs_under_the_default_rules_of_a_container() {
     assert!(!uses_io_uring(&server));
     let mut link = server.link();
     link.put(b"key", b"value").expect("it is served");
-    assert_eq!(server.terminate().0.code(), Some(0));
+    server.stop();
 }
 
 #[test]
@@ -185,13 +198,13 @@ fn too_few_files_are_refused_with_a_number_that_is_enough() {
     let server = Server::start_as(limited(&mut command(&dir), libc::RLIMIT_NOFILE, needed));
     let mut link = server.link();
     link.put(b"key", b"value").expect("it is served");
-    assert_eq!(server.terminate().0.code(), Some(0));
+    server.stop();
 }
 
 /// Idle connections do not prevent new clients from connecting.
 #[test]
 fn a_new_connection_replaces_an_idle_one_before_the_open_files_run_out() {
-    const FILES: u64 = 600;
+    const FILES: u64 = 256;
     let (_parent, dir) = folder();
     let server = Server::start_as(limited(&mut command(&dir), libc::RLIMIT_NOFILE, FILES));
     let mut idle = Vec::new();
@@ -305,56 +318,24 @@ fn clients_do_not_take_the_last_file_descriptors() {
         .collect();
     // This connection replaces an idle one.
     let mut link = server.link();
-    // More data than the existing segments hold.
-    let value = vec![b'v'; 1 << 20];
-    for number in 0..140u8 {
-        link.put(&[b'k', number], &value).expect("it is served");
-    }
+    fill_log(&mut link, &dir);
     server.wait_for_log("there are too many, and its address has the most");
     drop(idle);
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while Link::open(server.address)
-        .and_then(|mut link| link.put(b"key", b"after"))
-        .is_err()
-    {
-        assert!(Instant::now() < deadline, "nobody can connect any more");
-    }
-    assert_eq!(server.terminate().0.code(), Some(0));
+    retry(|| Link::open(server.address)?.put(b"key", b"after"));
+    server.stop();
 }
 
 /// A static program may run in a plain chroot, where neither `/proc` nor `/sys` is mounted.
 #[test]
 fn a_server_runs_without_proc_and_sys() {
     let (_parent, dir) = folder();
-    let hidden = |program: &str| {
-        let script = "mount -t tmpfs none /proc && mount -t tmpfs none /sys && exec \"$@\"";
-        let mut command = Command::new("unshare");
-        command
-            .args([
-                "--map-root-user",
-                "--mount",
-                "sh",
-                "-c",
-                script,
-                "sh",
-                program,
-            ])
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        command
-    };
-    if !hidden("true").status().is_ok_and(|status| status.success()) {
-        skip("nothing can be mounted in a user namespace");
+    let script = "mount -t tmpfs none /proc && mount -t tmpfs none /sys";
+    let Some(server) = start_after(script, &unconfined_command(&dir)) else {
         return;
-    }
-    let mut command = hidden(quoin().to_str().expect("text"));
-    command.arg("--data-dir").arg(&dir);
-    command.args(["--listen-client-urls", "http://127.0.0.1:0"]);
-    let server = Server::start_as(&mut command);
+    };
     let mut link = server.link();
     link.put(b"key", b"value").expect("it is served");
-    assert_eq!(server.terminate().0.code(), Some(0));
+    server.stop();
 }
 
 #[test]

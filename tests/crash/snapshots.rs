@@ -7,6 +7,7 @@ use crate::damage::flip;
 use crate::history::LEASED;
 use crate::load::Load;
 use crate::server::{ask, rounds_and_seed};
+use crate::values::find_all;
 use quoin_node::cluster::book::{BOOK, Book};
 use quoin_state::rng::Rng;
 use quoin_testkit::{Cluster, retry, wait_until};
@@ -14,7 +15,7 @@ use serde_json::json;
 use std::fs;
 use std::path::Path;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Members keep no entries for others, except those in memory.
 const FORGETFUL: &[&str] = &["--catch-up-log-bytes=0", "--snapshot-count=50"];
@@ -57,16 +58,14 @@ fn a_member_that_is_far_behind_catches_up_by_itself() {
     let load = Load::start(&cluster, &mut Rng::new(1));
     load.wait_for_all();
     cluster.kill(2);
-    fill(&cluster, 0, 200);
+    // This is more than the 16 MiB that stay in memory.
+    fill(&cluster, 0, 80);
     cluster.restart(2);
-    let log = &cluster.member(2).start_log;
-    assert!(
-        log.iter()
-            .any(|line| line.contains("installed the snapshot")),
-        "{log:?}"
-    );
+    cluster
+        .member(2)
+        .assert_start_logged("installed the snapshot");
     cluster.kill(0);
-    load.wait_for_write(Instant::now());
+    load.wait_for_write();
     let (_, newest) = judge(&cluster, load);
     assert_same_hashes(&cluster, newest);
 }
@@ -95,6 +94,7 @@ fn a_kill_at_any_moment_of_a_transfer_or_an_installation_loses_nothing() {
         let moment = moments[rng.below(4) as usize];
         let mut child = cluster.spawn(2);
         child.wait_for_log(moment);
+        // The delay of the kill is the input; every moment must be safe.
         thread::sleep(Duration::from_micros(rng.below(20_000)));
         child.kill();
         if rng.one_in(2) {
@@ -120,7 +120,7 @@ fn flipped_bytes_in_the_tree_file_of_a_running_member_are_healed() {
         let at = (round % 3) as usize;
         let (tree, repaired) = (
             cluster.data_dir(at).join("member/tree"),
-            format!("quoin_repairs_total {}\n", round / 3 + 1),
+            format!("quoin_repairs_total {}", round / 3 + 1),
         );
         // Most of the file is in the large values. Its length does not show that they are written: a
         // checkpoint extends the file first, and would overwrite the damage.
@@ -128,14 +128,10 @@ fn flipped_bytes_in_the_tree_file_of_a_running_member_are_healed() {
         wait_until("a checkpoint", || {
             let file = fs::read(&tree).unwrap_or_default();
             bytes = file.len() as u64;
-            file.iter().filter(|byte| **byte == VALUE_BYTE).count() >= 16 * VALUE_BYTES
+            find_all(&file, &[VALUE_BYTE]).len() >= 16 * VALUE_BYTES
         });
         (0..30).for_each(|_| flip(&tree, rng.below(bytes), 1));
-        wait_until("the member is repaired", || {
-            cluster
-                .metrics(at)
-                .is_some_and(|metrics| metrics.contains(&repaired))
-        });
+        wait_until("the member is repaired", || cluster.shows(at, &repaired));
         load.wait_for_all();
     }
     let (_, newest) = judge(&cluster, load);
@@ -149,8 +145,7 @@ fn the_snapshot_and_the_promotion_of_a_learner_are_in_the_metrics() {
     let learner = json!({"ID": cluster.ids[1].to_string()});
     let promote = |cluster: &Cluster| cluster.post(0, "cluster/member/promote", &learner);
     let shows = |cluster: &Cluster, at: usize, sample: &str| {
-        let has_it = |text: String| text.lines().any(|line| line == sample);
-        wait_until(sample, || cluster.metrics(at).is_some_and(has_it));
+        wait_until(sample, || cluster.shows(at, sample));
     };
     let refused = promote(&cluster)["message"].to_string();
     let sample = format!("etcd_server_learner_promote_failures{{Reason={refused}}} 1");
@@ -189,10 +184,8 @@ fn a_member_that_waits_for_its_first_snapshot_answers_probes_and_no_reads() {
     cluster.put(0, "key", "value");
     cluster.add(1, false);
     cluster.restart_as(1, &mut cluster.joining(1));
-    let transfer = json!({"targetID": cluster.ids[1].to_string()});
-    wait_until("it votes", || {
-        cluster.post(0, "maintenance/transfer-leadership", &transfer)["message"].is_null()
-    });
+    // Only a voter can lead.
+    cluster.make_leader(1);
     cluster.add(2, true);
     // Without a quorum, the cluster cannot record the new member.
     wait_until("all know it", || {
@@ -213,5 +206,5 @@ fn a_member_that_waits_for_its_first_snapshot_answers_probes_and_no_reads() {
     );
     cluster.restart(1);
     cluster.restart(2);
-    assert_eq!(cluster.get(2, "key").as_deref(), Some(&b"value"[..]));
+    cluster.assert_value(2, "key", "value");
 }

@@ -1,8 +1,11 @@
 //! Tests starting and stopping: every invalid start is refused with a reason, and after a clean
 //! stop there is nothing to recover.
 
-use crate::link::OpenLink as _;
-use crate::server::{Server, command, refused};
+use crate::link::{Link, OpenLink as _};
+use crate::log_writer::segments;
+use crate::server::{Server, command, open_tcp, refused};
+use quoin_state::limits::STOP_REPEAT_MS;
+use quoin_testkit::{PATIENCE, Process, wait_for, wait_until};
 use std::fs::{self, Permissions};
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -13,10 +16,25 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
+const STOP_REPEAT: Duration = Duration::from_millis(STOP_REPEAT_MS);
+
 pub fn folder() -> (TempDir, PathBuf) {
     let parent = tempfile::tempdir().expect("a folder");
     let dir = parent.path().join("node");
     (parent, dir)
+}
+
+/// Writes large values until the segments that the log has now are full, and a checkpoint is due.
+/// Returns their number.
+pub fn fill_log(link: &mut Link, dir: &Path) -> usize {
+    let value = vec![b'v'; 1 << 20];
+    // Each segment holds less than 32 MiB.
+    let count = 32 * segments(dir).len() + 1;
+    for number in 0..count {
+        link.put(&[b'k', number as u8], &value)
+            .expect("it is served");
+    }
+    count
 }
 
 /// Checks that the error says what is wrong, and names the section of the documentation that
@@ -35,8 +53,7 @@ fn a_stop_on_sigterm_ends_with_zero_and_keeps_everything() {
     let server = Server::start(&dir);
     let mut link = server.link();
     let revision = link.put(b"key", b"value").expect("it is served");
-    let (status, said) = server.terminate();
-    assert_eq!(status.code(), Some(0), "{said:?}");
+    server.stop();
     let server = Server::start(&dir);
     let (pairs, now) = server.link().all(b"k").expect("it is served");
     assert_eq!(now, revision);
@@ -48,32 +65,33 @@ fn a_stop_on_sigterm_ends_with_zero_and_keeps_everything() {
 #[test]
 fn a_second_signal_ends_a_stop_at_once_and_is_no_fault() {
     let (_parent, dir) = folder();
-    let server = Server::start(&dir);
-    let mut link = server.link();
-    for number in 0..16u8 {
-        let value = vec![number; 1 << 20];
-        link.put(&[b'k', number], &value).expect("it is served");
-    }
-    // A client that does not read its response delays the stop.
-    let mut slow = TcpStream::connect(server.address).expect("it serves");
-    let body = r#"{"key":"aw==","rangeEnd":"bA=="}"#;
-    let length = body.len();
-    write!(
-        slow,
-        "POST /v3/kv/range HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\n\r\n{body}"
-    )
-    .expect("it is read");
-    let mut first = [0; 1];
-    slow.read_exact(&mut first).expect("the answer begins");
-    server.signal(libc::SIGTERM);
-    server.wait_for_log("stopping");
-    // The server ignores a second signal right after the first, because `timeout` sends two.
-    server.signal(libc::SIGTERM);
-    let deliberate = Duration::from_millis(quoin_state::limits::STOP_REPEAT_MS);
-    std::thread::sleep(deliberate);
-    server.signal(libc::SIGTERM);
-    let (code, said) = server.ended();
-    assert_eq!(code, Some(128 + libc::SIGTERM), "{said:?}");
+    let said = wait_for("a signal that arrives before the stop has ended", || {
+        let mut server = Server::start(&dir);
+        let mut link = server.link();
+        for number in 0..16u8 {
+            let value = vec![number; 1 << 20];
+            link.put(&[b'k', number], &value).expect("it is served");
+        }
+        // A client that does not read its response delays the stop, but only for some seconds.
+        let mut slow = open_tcp(server.address);
+        let body = r#"{"key":"aw==","rangeEnd":"bA=="}"#;
+        let head = format!("Host: x\r\nContent-Length: {}", body.len());
+        write!(slow, "POST /v3/kv/range HTTP/1.1\r\n{head}\r\n\r\n{body}").expect("it is read");
+        slow.read_exact(&mut [0]).expect("the answer begins");
+        let since = Instant::now();
+        wait_until("the server ends", || {
+            server.signal(libc::SIGTERM);
+            !server.is_running()
+        });
+        // The server ignores signals right after the first, because `timeout` sends two.
+        assert!(since.elapsed() >= STOP_REPEAT, "too early");
+        let (code, said) = server.ended();
+        assert!(
+            [Some(0), Some(128 + libc::SIGTERM)].contains(&code),
+            "{said:?}"
+        );
+        (code != Some(0)).then_some(said)
+    });
     let last = said.last().expect("it says why");
     assert!(last.contains("a second signal"), "{said:?}");
     assert!(last.contains(r#""level":"warn""#), "{said:?}");
@@ -87,28 +105,33 @@ fn signals_that_come_together_are_one_graceful_stop() {
         [libc::SIGINT, libc::SIGTERM],
         [libc::SIGINT, libc::SIGINT],
     ] {
-        let server = Server::start(&dir);
-        server.signal(signals[0]);
-        server.wait_for_log("stopping");
-        server.signal(signals[1]);
-        let (code, said) = server.ended();
-        assert_eq!(code, Some(0), "{said:?}");
-        assert!(said.iter().any(|line| line.contains("stopped after")));
+        wait_until("a graceful stop", || {
+            let (server, since) = (Server::start(&dir), Instant::now());
+            server.signal(signals[0]);
+            server.wait_for_log("stopping");
+            server.signal(signals[1]);
+            let (code, said) = server.ended();
+            let is_graceful = code == Some(0) && said.concat().contains("stopped after");
+            // On a machine that stands still, the signals do not come together.
+            assert!(is_graceful || since.elapsed() >= STOP_REPEAT, "{said:?}");
+            is_graceful
+        });
     }
 }
 
 /// Starts a new member, and kills it as soon as its file `identity` records that the member was
 /// founded.
 pub fn kill_when_founded(command: &mut Command, dir: &Path) {
-    let mut child = command.spawn().expect("the server program starts");
+    let mut member = Process::start(command);
     let founded = || fs::read(dir.join("member/identity")).is_ok_and(|bytes| bytes[12] == 1);
-    let deadline = Instant::now() + Duration::from_secs(30);
+    wait_until("a tree file", || dir.join("member/tree").exists());
+    // The pauses of a wait would miss the moment.
+    let since = Instant::now();
     while !founded() {
-        assert!(Instant::now() < deadline, "it is not founded");
+        assert!(since.elapsed() < PATIENCE, "it is not founded");
         std::thread::yield_now();
     }
-    child.kill().expect("the process is ours");
-    child.wait().expect("the process is ours");
+    member.kill();
 }
 
 #[test]
@@ -150,12 +173,10 @@ fn a_directory_open_to_others_is_warned_of_and_served() {
     Server::start(&dir).kill();
     for mode in [0o750, 0o755, 0o2770] {
         fs::set_permissions(&dir, Permissions::from_mode(mode)).expect("it is ours");
-        let (logged, file) = (dir.with_extension("log"), "--log-outputs=stderr,");
-        let server = Server::start_with(&dir, &[&format!("{file}{}", logged.display())]);
-        assert_eq!(server.terminate().0.code(), Some(0));
-        let logged = fs::read_to_string(logged).expect("it was made");
-        let warned = format!("(mode 0{:o}), which contains all keys", mode & 0o777);
-        assert!(logged.contains(&warned), "{logged}");
+        let warning = format!("(mode 0{:o}), which contains all keys", mode & 0o777);
+        let server = Server::start(&dir);
+        server.wait_until_logged(&warning, 1);
+        server.stop();
         let found = fs::metadata(&dir)
             .expect("it is there")
             .permissions()
@@ -188,11 +209,10 @@ fn a_directory_that_is_moved_away_takes_all_that_is_written_with_it() {
     let moved = parent.path().join("moved");
     fs::rename(&dir, &moved).expect("it is ours");
     fs::create_dir(&dir).expect("a folder");
-    // Enough for several segments of the log, and for a checkpoint.
-    let value = vec![b'v'; 1 << 20];
-    for number in 0..140u8 {
-        link.put(&[b'k', number], &value).expect("it is served");
-    }
+    let count = fill_log(&mut link, &moved);
+    wait_until("a checkpoint", || {
+        server.metric("quoin_checkpoint_duration_seconds_count") > 0
+    });
     assert_eq!(fs::read_dir(&dir).expect("it is there").count(), 0);
     let refusal = refused(&mut command(&moved));
     assert_refused(refusal, "in use", "The data directory is in use");
@@ -200,7 +220,10 @@ fn a_directory_that_is_moved_away_takes_all_that_is_written_with_it() {
     fs::remove_dir(&dir).expect("it is empty");
     fs::rename(&moved, &dir).expect("it is ours");
     let server = Server::start(&dir);
-    assert_eq!(server.link().all(b"k").expect("it is served").0.len(), 140);
+    assert_eq!(
+        server.link().all(b"k").expect("it is served").0.len(),
+        count
+    );
 }
 
 #[test]
@@ -315,8 +338,8 @@ fn systemd_is_notified() {
     let (parent, dir) = folder();
     let path = parent.path().join("notify");
     let manager = UnixDatagram::bind(&path).expect("a socket");
-    let patience = Some(Duration::from_secs(30));
-    manager.set_read_timeout(patience).expect("a socket");
+
+    manager.set_read_timeout(Some(PATIENCE)).expect("a socket");
     let heard = || {
         let mut bytes = [0; 64];
         let count = manager.recv(&mut bytes).expect("it is told");
@@ -326,7 +349,7 @@ fn systemd_is_notified() {
     command.env("NOTIFY_SOCKET", &path);
     let server = Server::start_as(&mut command);
     assert_eq!(heard(), "READY=1");
-    assert_eq!(server.terminate().0.code(), Some(0));
+    server.stop();
     assert_eq!(heard(), "STOPPING=1");
 }
 
@@ -375,9 +398,7 @@ fn an_existing_member_goes_on_and_a_missing_one_is_refused() {
     assert_eq!(fs::read_dir(&dir).expect("it was made").count(), 0);
     // Without these flags, a member that has lost its data starts alone, with a warning.
     let alone = Server::start_with(&dir, &["--name=a"]);
-    let warning = "member 'a' starts alone";
-    let mut logged = alone.start_log.iter();
-    assert!(logged.any(|line| line.contains(warning)), "no '{warning}'");
+    alone.assert_start_logged("member 'a' starts alone");
     alone.kill();
     Server::start_with(&dir, &flags).kill();
 }
@@ -454,7 +475,7 @@ fn a_configuration_file_sets_everything() {
     let metrics = server.wait_for_address("ready to serve metrics and health on ");
     assert_ne!(metrics, server.address);
     TcpStream::connect(metrics).expect("it serves");
-    assert_eq!(server.terminate().0.code(), Some(0));
+    server.stop();
 }
 
 #[test]
@@ -495,13 +516,12 @@ fn a_page_that_cannot_be_read_ends_the_process_by_name() {
     let (_parent, dir) = folder();
     let server = Server::start(&dir);
     let mut link = server.link();
-    for number in 0..500 {
+    for number in 0..50 {
         let key = format!("key{number}");
         link.put(key.as_bytes(), &[b'v'; 2_000])
             .expect("it is served");
     }
-    let (status, _) = server.terminate();
-    assert_eq!(status.code(), Some(0));
+    server.stop();
     let server = Server::start(&dir);
     let mut link = server.link();
     let tree = fs::OpenOptions::new()

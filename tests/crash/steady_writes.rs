@@ -22,7 +22,7 @@ fn no_write_fails_when_a_follower_stops_and_then_needs_a_snapshot() {
         let endpoints = cluster.endpoints(0).join(",");
         let mut client = ClientProcess::start(&program, &[&endpoints, "steady"]);
         wait_for_puts(&mut client, 100);
-        cluster.take(follower).terminate();
+        cluster.stop(follower);
         wait_for_puts(&mut client, 100);
 
         let value = "v".repeat(120_000);
@@ -30,12 +30,9 @@ fn no_write_fails_when_a_follower_stops_and_then_needs_a_snapshot() {
             cluster.put((follower + 1) % 3, &key.to_string(), &value);
         }
         cluster.restart(follower);
-        let log = &cluster.member(follower).start_log;
-        assert!(
-            log.iter()
-                .any(|line| line.contains("installed the snapshot")),
-            "{log:?}"
-        );
+        cluster
+            .member(follower)
+            .assert_start_logged("installed the snapshot");
         wait_for_puts(&mut client, 300);
     }
 }

@@ -7,11 +7,6 @@ use quoin_testkit::{Cluster, wait_until};
 use serde_json::json;
 use std::fs;
 
-fn assert_has_installed(member: &Server) {
-    let log = member.start_log.join("\n");
-    assert!(log.contains("installed the snapshot"), "{log}");
-}
-
 #[test]
 fn users_and_tokens_survive_a_repair_and_a_forced_cluster_and_reach_a_new_member() {
     let mut cluster = Cluster::start_with(3, &[CHEAP_HASHES]);
@@ -40,7 +35,9 @@ fn users_and_tokens_survive_a_repair_and_a_forced_cluster_and_reach_a_new_member
     }
 
     cluster.start_all();
-    assert_has_installed(cluster.member(2));
+    cluster
+        .member(2)
+        .assert_start_logged("installed the snapshot");
     assert_checked(third, &token);
     (0..3).for_each(|at| cluster.kill(at));
 
@@ -51,7 +48,7 @@ fn users_and_tokens_survive_a_repair_and_a_forced_cluster_and_reach_a_new_member
     call(third, &log_in(third, "root"), "cluster/member/add", &new).expect("it is added");
     fs::remove_dir_all(cluster.data_dir(0)).expect("it has data");
     let added = Server::start_as(&mut cluster.joining(0));
-    assert_has_installed(&added);
+    added.assert_start_logged("installed the snapshot");
     assert_checked(first, &token);
     assert_checked(third, &log_in(first, "app"));
 }

@@ -3,11 +3,13 @@
 use crate::programs::{ClientProcess, program};
 use crate::raw;
 use crate::server::ports::free_address;
-use crate::server::{Server, ask, metrics, start_with};
+use crate::server::{ask, start_with};
 use quoin::api::PutRequest;
-use quoin_testkit::{Cluster, retry, wait_until};
+use quoin_state::limits::{QUEUED_TRACES, TRACE_FLUSH_MS};
+use quoin_testkit::{Cluster, retry, wait_for, wait_until};
 use serde_json::{Value, json};
 use std::net::{SocketAddr, TcpListener};
+use std::time::{Duration, Instant};
 
 const WRITE: [&str; 5] = ["queue", "log sync", "majority", "apply", "reply"];
 const PARENT: &str = "00f067aa0ba902b7";
@@ -71,16 +73,6 @@ fn traced_put(server: SocketAddr, key: &str, traceparent: &str) {
     });
 }
 
-fn count(server: &Server, what: &str) -> u64 {
-    let (text, name) = (
-        metrics(server.address).expect("it serves"),
-        format!("quoin_spans_{what}_total "),
-    );
-    text.lines()
-        .find_map(|line| line.strip_prefix(&name)?.parse().ok())
-        .expect("the metric")
-}
-
 #[test]
 fn a_traceparent_decides_and_is_continued() {
     for (rate, expected) in [(0, 2), (1_000_000, 3)] {
@@ -105,8 +97,7 @@ fn a_traceparent_decides_and_is_continued() {
             server.address,
             &format!("POST /v3/auth/user/add HTTP/1.1\r\n{headers}\r\n\r\n{body}"),
         );
-        // The last spans leave before the process ends.
-        server.terminate();
+        collector.request("etcdserverpb.Auth/UserAdd", "");
         let (span, parts) = collector.request("etcdserverpb.KV/Put", "chosen");
         assert_eq!(parts, WRITE);
         assert_eq!(
@@ -146,14 +137,39 @@ fn a_traceparent_decides_and_is_continued() {
 }
 
 #[test]
+fn the_last_spans_leave_before_the_process_ends() {
+    let address = free_address();
+    let Some(mut collector) = Collector::start(address) else {
+        return;
+    };
+    wait_until("the span has arrived", || {
+        let server = start_with(flags(address, 1_000_000));
+        retry(|| server.client().put("last", ""));
+        let since = Instant::now();
+        server.stop();
+        let has_arrived = !collector.spans().is_empty();
+        // The server waits only this long for a slow collector.
+        assert!(has_arrived || since.elapsed() >= Duration::from_millis(TRACE_FLUSH_MS));
+        has_arrived
+    });
+}
+
+#[test]
 fn native_requests_at_a_follower_show_forwarding_and_the_barrier() {
     let address = free_address();
     let Some(mut collector) = Collector::start(address) else {
         return;
     };
     let cluster = Cluster::start_with(3, flags(address, 1_000_000));
-    let client = cluster.client(cluster.follower());
-    retry(|| client.put("written", "secret"));
+    // An election may make the follower the leader.
+    let client = wait_for("a write at a follower", || {
+        let (follower, term) = (cluster.follower(), |at| {
+            cluster.status(at).map(|it| it.term)
+        });
+        let (client, before) = (cluster.client(follower), term(follower));
+        client.put("written", "secret").ok()?;
+        (term(follower) == before && cluster.leader() != follower).then_some(client)
+    });
     retry(|| client.get("written"));
     retry(|| client.lease_keep_alive(7));
     client
@@ -184,8 +200,11 @@ fn a_collector_that_hangs_or_is_absent_costs_only_spans() {
     let server = start_with(flags(address, 1_000_000));
     let client = server.client();
     let read = |times| (0..times).for_each(|_| drop(retry(|| client.get("key"))));
-    read(2 * quoin_state::limits::QUEUED_TRACES + 1);
-    assert!(count(&server, "dropped") > 0 && count(&server, "exported") == 0);
+    read(2 * QUEUED_TRACES + 1);
+    assert!(
+        server.metric("quoin_spans_dropped_total") > 0
+            && server.metric("quoin_spans_exported_total") == 0
+    );
     drop(silent);
     server.wait_for_log("spans are dropped");
     let Some(_collector) = Collector::start(address) else {
@@ -193,7 +212,7 @@ fn a_collector_that_hangs_or_is_absent_costs_only_spans() {
     };
     wait_until("spans arrive", || {
         read(1);
-        count(&server, "exported") > 0
+        server.metric("quoin_spans_exported_total") > 0
     });
 }
 
