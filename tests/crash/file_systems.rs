@@ -8,7 +8,7 @@ use crate::startup::{assert_refused, folder};
 use quoin::api::{DeleteRangeRequest, Error, PutRequest, Request};
 use quoin_storage::disk::{AlignedBuf, Disk as _, RealDisk, at_once};
 use quoin_testkit::seccomp::{enter, forbid, forbid_flags, forbid_value};
-use quoin_testkit::wait_until;
+use quoin_testkit::{retry, wait_until};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
@@ -44,18 +44,23 @@ pub fn fill_and_recover(command: &mut Command) -> Vec<String> {
     let log = std::mem::take(&mut server.start_log);
     let stored = put_large(&server, 1000);
     assert!((64..1000).contains(&stored), "{stored}");
-    assert_eq!(server.client().alarms().expect("it serves").body.len(), 1);
+    // While the log waits for a checkpoint to free a segment, writes are refused before the alarm is
+    // raised, and calls about alarms time out: both need an entry in the log.
+    let client = server.client();
+    wait_until("the alarm", || {
+        client.alarms().is_ok_and(|it| it.body.len() == 1)
+    });
     server.kill();
     let server = Server::start_as(command);
-    let last = server.client().get(format!("large{}", stored - 1));
-    assert!(last.expect("it serves").body.is_some());
+    let last = retry(|| server.client().get(format!("large{}", stored - 1)));
+    assert!(last.body.is_some());
     remove_large(&server);
     server.kill();
     let server = Server::start_as(command);
     let client = server.client();
     wait_until("the freed space is used again", || {
-        for alarm in client.alarms().expect("the alarms").body {
-            client.disarm(alarm).expect("it is taken back");
+        for alarm in retry(|| client.alarms()).body {
+            retry(|| client.disarm(alarm));
         }
         put_large(&server, 16) == 16
     });
