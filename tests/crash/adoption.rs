@@ -3,7 +3,7 @@
 use crate::link::OpenLink as _;
 use crate::member_folder::{self, move_store_out};
 use crate::server::ports::free_address;
-use crate::server::{Server, refused};
+use crate::server::{Server, refused, under};
 use crate::startup::assert_refused;
 use crate::two_users::call;
 use quoin_data::data_dir::Steps;
@@ -14,6 +14,7 @@ use quoin_server::data_dir::adoption::adopt;
 use quoin_storage::disk::RealDisk;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::{self, TreeOptions};
+use quoin_testkit::seccomp::forbid;
 use quoin_testkit::{Etcd, Process, retry, succeed};
 use serde_json::Value;
 use std::cell::Cell;
@@ -512,6 +513,11 @@ pub fn in_own_process(test: &str) -> bool {
     let is_alone = std::env::var_os(ALONE).is_some();
     if !is_alone {
         let mut alone = Command::new(std::env::current_exe().expect("this program"));
+        // These tests interrupt steps and cut no power, so their many syncs return at once.
+        under(
+            &mut alone,
+            forbid(&[libc::SYS_fsync, libc::SYS_fdatasync], 0),
+        );
         let report = succeed(alone.args(["--exact", test]).env(ALONE, "1"));
         assert!(report.contains(" 1 passed"), "{report}");
     }
