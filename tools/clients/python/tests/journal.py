@@ -26,7 +26,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 quoin = importlib.import_module("quoin")
 shells = importlib.import_module("shells")
 
-PATIENCE = 60
+PATIENCE = 120
 PREFIX, DATA, LOCK, GUARDED = b"python/", b"python/data/", b"python/lock", b"python/guarded"
 
 

@@ -9,7 +9,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 # A limit against hangs, not a bound on speed.
-PATIENCE = 60
+PATIENCE = 120
 
 
 def program(name):

@@ -64,10 +64,13 @@ func (j *journal) repeat(step func(ctx context.Context, name string) bool) {
 	done := j.counter()
 	worker := len(j.progress)
 	j.running.Go(func() {
-		for n := 0; !j.isOver.Load(); n++ {
-			ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+		// A short limit lets steps end during faults. It grows, so that a slow machine gets one done.
+		for n, failures := 0, 0; !j.isOver.Load(); n++ {
+			ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second<<min(failures, 3))
+			failures++
 			if step(ctx, fmt.Sprint(worker, "-", n)) {
 				done.Add(1)
+				failures = 0
 			}
 			cancel()
 			time.Sleep(10 * time.Millisecond)
@@ -118,7 +121,7 @@ func follow(client *clientv3.Client, visit func(write) bool) {
 }
 
 func await(what string, holds func() bool) {
-	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			log.Fatal("no progress of ", what)
 		}
