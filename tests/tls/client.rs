@@ -1,6 +1,6 @@
 //! A client with TLS, for HTTP/1.1 and the native protocol.
 
-use crate::pki::Identity;
+use crate::pki::{Files, Identity};
 use crate::server::open_tcp;
 use quoin::api::{PutRequest, Request};
 use quoin::client::raw::{Connection, Options, RawReply};
@@ -27,6 +27,11 @@ fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
 impl Client {
     pub fn new(authorities: &str, identity: Option<&Identity>) -> Client {
         Client::with_versions(authorities, identity, rustls::ALL_VERSIONS)
+    }
+
+    /// Returns a client that the servers with these files admit.
+    pub fn of(files: &Files) -> Client {
+        Client::new(&files.authority.pem, Some(&files.authority.issue("client")))
     }
 
     pub fn with_versions(
