@@ -9,22 +9,19 @@ use crate::server::{Server, open_tcp};
 use crate::skip::skip;
 use quoin::api::{RangeRequest, Request};
 use quoin::wire::Reply;
+use quoin_testkit::{succeed, wait_for};
 use rcgen::ExtendedKeyUsagePurpose::ServerAuth;
 use rustls::version::{TLS12, TLS13};
 use std::fs;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-fn client_of(files: &Files) -> Client {
-    Client::new(&files.authority.pem, Some(&files.authority.issue("client")))
-}
-
 #[test]
 fn long_responses_arrive_whole_at_a_client_that_reads_late() {
     for flags in ["--fronts=0", "--fronts=2"] {
         let files = Files::new();
         let server = files.start(flags);
-        let mut native = client_of(&files).native(server.address);
+        let mut native = Client::of(&files).native(server.address);
         let value: Vec<u8> = (0..1_000_003_u32).map(|at| (at % 251) as u8).collect();
         native.put(b"key", &value).expect("a write");
         // These responses are far more than the sockets can hold.
@@ -55,18 +52,11 @@ fn etcdctl_works_with_certificates_over_tcp_and_a_unix_socket() {
     files.write_identity("client-", &files.authority.issue("client"));
     let server = files.start("--listen-client-urls=https://127.0.0.1:0,unixs://socket:0");
     let run = |endpoint: &str, line: &str| {
-        let output = Command::new(&etcdctl)
-            .current_dir(files.dir.path())
-            .args(["--cacert=ca", "--cert=client-cert", "--key=client-key"])
-            .args(["--endpoints", endpoint])
-            .args(line.split(' '))
-            .output()
-            .expect("it starts");
-        assert!(output.status.success(), "{endpoint} {line}: {output:?}");
-        String::from_utf8_lossy(&output.stdout).into_owned()
+        let mut command = crate::etcdctl(&etcdctl, &files, endpoint);
+        succeed(command.args(line.split(' ')))
     };
     let tcp = format!("https://{}", server.address);
-    let mut native = client_of(&files).native(server.address);
+    let mut native = Client::of(&files).native(server.address);
     native.put(b"long", &vec![b'x'; 1 << 20]).expect("a write");
     run(&tcp, "put key value");
     assert_eq!(run("unixs://socket:0", "get key"), "key\nvalue\n");
@@ -94,6 +84,7 @@ fn every_kind_of_listener_refuses_wrong_certificates_and_both_ends_learn_why() {
     let for_servers = authority.issue_with("server", &own, |it| {
         it.extended_key_usages = vec![ServerAuth]
     });
+    // These make 18 lines in the log; a worker logs only twenty such lines a second.
     for (identity, alert, logged) in [
         (None, "CertificateRequired", "has presented no certificate"),
         (
@@ -121,14 +112,12 @@ fn every_kind_of_listener_refuses_wrong_certificates_and_both_ends_learn_why() {
             let line = server.wait_for_log(logged);
             assert!(line.contains("the client at 127.0.0.1:"), "{line}");
         }
-        // A worker logs only twenty such lines a second.
-        std::thread::sleep(std::time::Duration::from_millis(250));
     }
     for address in [http, metrics] {
-        let health = client_of(&files).get(address, "/health").expect("a page");
+        let health = Client::of(&files).get(address, "/health").expect("a page");
         assert!(health.starts_with("HTTP/1.1 200"), "{health}");
     }
-    client_of(&files)
+    Client::of(&files)
         .native(server.address)
         .put(b"k", b"v")
         .expect("a write");
@@ -149,7 +138,7 @@ fn a_client_without_tls_is_served_only_if_the_address_is_listed_both_ways() {
     // Only a request without TLS must name a listed host.
     let plain = get(&mut open_tcp(both), "/version").expect("a response");
     assert!(plain.starts_with("HTTP/1.1 421"), "{plain}");
-    let secure = client_of(&files).get(both, "/version").expect("a page");
+    let secure = Client::of(&files).get(both, "/version").expect("a page");
     assert!(secure.starts_with("HTTP/1.1 200"), "{secure}");
 }
 
@@ -163,7 +152,7 @@ fn a_client_that_offers_both_versions_of_http_gets_http2() {
         (server.address, &["http/1.1"], "http/1.1"),
         (metrics, &["h2", "http/1.1"], "h2"),
     ] {
-        let mut client = client_of(&files);
+        let mut client = Client::of(&files);
         client.0.alpn_protocols = offered.iter().map(|it| it.as_bytes().to_vec()).collect();
         let mut stream = client.connect(address);
         stream
@@ -191,15 +180,12 @@ fn any_text_may_be_the_name_of_the_server() {
         r#"{{"peerURLs":["https://{}"],"isLearner":true}}"#,
         free_address()
     );
-    let stream = client_of(&files).connect(server.address);
+    let stream = Client::of(&files).connect(server.address);
     assert_eq!(
         exchange(stream, "/v3/cluster/member/add", "", &learner).0,
         200
     );
-    assert!((0..3000).any(|_| {
-        std::thread::sleep(std::time::Duration::from_millis(20));
-        std::net::TcpStream::connect(peers).is_ok()
-    }));
+    wait_for("the member listens", || std::net::TcpStream::connect(peers));
     // With these protocols, the first message is longer than the shortest record.
     let split = format!("-max_send_frag 512 -alpn {0},{0},http/1.1", "x".repeat(250));
     for (name, flags) in [

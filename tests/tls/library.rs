@@ -7,10 +7,9 @@ use quoin::client::recipes::{BlockingRecipes, Lock};
 use quoin::client::{
     BlockingClient, Client, ClientError, ClientOptions, Security, TlsOptions, WatchMessage,
 };
+use quoin_testkit::{PATIENCE, wait_until};
 use rcgen::date_time_ymd;
 use std::time::Duration;
-
-const PATIENCE: Duration = Duration::from_secs(30);
 
 fn trusting(files: &Files) -> TlsOptions {
     TlsOptions::default().authorities_file(files.path("ca"))
@@ -30,6 +29,7 @@ fn security(files: &Files) -> Security {
 
 fn blocking(endpoint: impl ToString, security: &Security) -> BlockingClient {
     BlockingClient::with_security([endpoint.to_string()], ClientOptions::default(), security)
+        .with_deadline(PATIENCE)
 }
 
 fn watch_all() -> WatchCreate<'static> {
@@ -174,13 +174,16 @@ fn a_refusal_says_at_once_what_to_change() {
 fn only_one_end_with_tls_is_named_as_the_cause() {
     let files = Files::new();
     let (secure, plain) = (files.start(""), start());
-    let short = |client: BlockingClient| client.with_deadline(Duration::from_secs(2));
-    let error = |client| short(client).ping().expect_err("refused").to_string();
-    for said in [
-        error(blocking(plain.address, &security(&files))),
-        error(blocking(secure.address, &Security::default())),
+    for client in [
+        blocking(plain.address, &security(&files)),
+        blocking(secure.address, &Security::default()),
     ] {
-        assert!(said.contains("https://"), "{said}");
+        // A client tries until its deadline, and then reports the last cause, if it has seen one.
+        let client = client.with_deadline(Duration::from_millis(200));
+        wait_until("the error names the scheme", || {
+            let said = client.ping().expect_err("refused").to_string();
+            said.contains("https://")
+        });
     }
     let explicit = format!("http://{}", plain.address);
     (blocking(explicit, &security(&files)).ping()).expect("the scheme counts");

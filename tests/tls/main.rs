@@ -15,3 +15,15 @@ mod strangers;
 mod verdicts;
 
 use quoin_testkit::{dns, gateway, pki, programs, raw, server, skip};
+use std::path::Path;
+use std::process::Command;
+
+/// Returns the command for an etcdctl with the files `ca`, `client-cert` and `client-key`.
+fn etcdctl(program: &Path, files: &pki::Files, endpoint: &str) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(files.dir.path());
+    command.args(["--cacert=ca", "--cert=client-cert", "--key=client-key"]);
+    command.args(["--dial-timeout=120s", "--command-timeout=120s"]);
+    command.args(["--endpoints", endpoint]);
+    command
+}

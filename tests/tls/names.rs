@@ -10,7 +10,6 @@ use quoin::api::{PutRequest, Request};
 use rustls::HandshakeKind;
 use rustls::version::{TLS12, TLS13};
 use serde_json::json;
-use std::process::Command;
 
 /// Starts a server on which the user `app` may write the key `k`. Also returns a client at another
 /// address, without TLS.
@@ -66,19 +65,9 @@ fn the_common_name_is_the_user_in_every_protocol() {
         check(reply.starts_with("Put"), reply);
         if let Some(etcdctl) = &etcdctl {
             files.write_identity("client-", &identity);
-            let output = Command::new(etcdctl)
-                .current_dir(files.dir.path())
-                .args([
-                    "--cacert=ca",
-                    "--cert=client-cert",
-                    "--key=client-key",
-                    "put",
-                    "k",
-                    "v",
-                ])
-                .arg(format!("--endpoints=https://{}", server.address))
-                .output()
-                .expect("it starts");
+            let mut command =
+                crate::etcdctl(etcdctl, &files, &format!("https://{}", server.address));
+            let output = command.args(["put", "k", "v"]).output().expect("it starts");
             check(
                 output.status.success(),
                 String::from_utf8_lossy(&output.stderr).into_owned(),

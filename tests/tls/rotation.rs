@@ -70,7 +70,7 @@ fn a_revocation_ends_the_connection_and_the_session_cannot_be_resumed() {
 fn unusable_files_keep_the_previous_certificates() {
     let files = Files::new();
     let server = files.start("");
-    let client = Client::new(&files.authority.pem, Some(&files.authority.issue("client")));
+    let client = Client::of(&files);
     let next = files.authority.issue("next");
     for (cert, why) in [
         (&next.cert[..100], "cert is incomplete"),
@@ -109,7 +109,7 @@ fn a_replaced_symbolic_link_is_noticed() {
     symlink("second", files.path("next")).expect("linked");
     fs::rename(files.path("next"), files.path("current")).expect("replaced");
     server.wait_for_log("reloaded the certificates for clients");
-    let client = Client::new(&files.authority.pem, Some(&files.authority.issue("client")));
+    let client = Client::of(&files);
     assert!(
         client
             .get(server.address, "/metrics")

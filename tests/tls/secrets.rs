@@ -7,14 +7,13 @@ use crate::server::ports::free_address;
 use crate::server::{Server, command, open_tcp, read_all};
 use quoin::wire::{Features, Login, client_preamble, encode_login, encode_negotiate};
 use quoin_etcd::pb::put_bytes;
+use quoin_testkit::{Process, wait_until};
 use serde_json::json;
 use std::fs;
 use std::io::Write as _;
 use std::net::Shutdown;
 use std::path::Path;
 use std::process::Command;
-use std::thread;
-use std::time::Duration;
 
 /// Every password begins with this. It is a number, so that it can also have the wrong type in JSON.
 const MARK: &str = "80417395562";
@@ -98,17 +97,15 @@ fn no_password_or_token_is_in_the_log_the_metrics_an_error_or_the_data() {
         let log = || fs::read_to_string(files.path("log")).expect("a log");
         let mut written = log_in_without_json(&root, &password);
         // A worker logs only twenty slow requests a second.
-        let is_logged = (0..300).any(|_| {
+        wait_until("a slow call with a token is logged", || {
             raw::run(async {
                 let (connection, _task) = raw::connect(root.address).await;
                 let request =
                     raw::request("/etcdserverpb.Auth/UserList").header("token", &root.token);
                 raw::expect_ok(&raw::ask(&connection, request, vec![0; 5]).await);
             });
-            thread::sleep(Duration::from_millis(100));
             log().contains("/etcdserverpb.Auth/UserList")
         });
-        assert!(is_logged, "no slow call with a token is logged");
         for call in ["authenticate", "user/add", "user/changepw"] {
             for value in [
                 MARK.to_owned(),
@@ -162,20 +159,9 @@ fn a_member_logs_in_at_its_discovery_service_and_keeps_the_password_to_itself() 
     };
     Server::start_as(&mut member("open", MARK)).kill();
     Gateway::new(service.address).enable(MARK);
-    let log = files.path("log");
-    let refused = member("closed", &format!("{MARK}x"))
-        .arg("--log-outputs")
-        .arg(&log)
-        .spawn();
-    let mut refused = refused.expect("it starts");
-    let has_failed = (0..3_000).any(|_| {
-        thread::sleep(Duration::from_millis(10));
-        fs::read_to_string(&log).is_ok_and(|log| log.contains("invalid user ID or password"))
-    });
-    refused.kill().expect("the process is ours");
-    refused.wait().expect("the process is ours");
-    assert!(has_failed);
+    let mut refused = Process::start(&mut member("closed", &format!("{MARK}x")));
+    refused.wait_for_log("invalid user ID or password");
+    refused.kill();
     let started = Server::start_as(&mut member("closed", MARK));
-    assert!(!started.start_log.concat().contains(MARK));
-    assert!(!has_any(&log, &[MARK]));
+    assert!(!(refused.log() + &started.log()).contains(MARK));
 }

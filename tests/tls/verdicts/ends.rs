@@ -3,6 +3,7 @@
 use crate::client::{Client, get};
 use crate::pki::{Files, Identity};
 use crate::server::ports::free_address;
+use quoin_testkit::{EtcdServer, PATIENCE, Process, wait_for};
 use quoin_transport::tls::{DialSettings, Dialler};
 use quoin_transport::{Encryption as _, Protocol};
 use rustls::crypto::aws_lc_rs::{default_provider, sign::any_supported_type};
@@ -11,46 +12,12 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ServerConfig, ServerConnection, SupportedProtocolVersion};
 use serde_json::json;
-use std::io;
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 use std::{fs, thread};
-
-const PATIENCE: Duration = Duration::from_secs(120);
-
-/// A process that ends with the test.
-pub struct Process(Child);
-
-impl Process {
-    pub fn start(command: &mut Command) -> Process {
-        let quiet = command.stdout(Stdio::null()).stderr(Stdio::null());
-        Process(quiet.spawn().expect("it starts"))
-    }
-
-    /// Waits until `attempt` succeeds; returns `None` if the process ends before.
-    fn wait_for<T>(&mut self, attempt: impl Fn() -> io::Result<T>) -> Option<T> {
-        let deadline = Instant::now() + PATIENCE;
-        while self.0.try_wait().expect("the process is ours").is_none() {
-            if let Ok(found) = attempt() {
-                return Some(found);
-            }
-            assert!(Instant::now() < deadline, "the process does nothing");
-            thread::sleep(Duration::from_millis(5));
-        }
-        None
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// Does not check that the key belongs to the certificate.
 fn presenting(identity: &Identity) -> Arc<SingleCertAndKey> {
@@ -75,11 +42,13 @@ pub fn is_served(
 }
 
 /// Starts an etcd that admits clients with these common names.
-pub fn start_etcd(program: &Path, files: &Files, names: &[&str]) -> (Process, SocketAddr) {
+pub fn start_etcd(program: &Path, files: &Files, names: &[&str]) -> (EtcdServer, SocketAddr) {
     let (address, peer) = (free_address(), format!("http://{}", free_address()));
     let settings = json!({
         "data-dir": "etcd",
         "unsafe-no-fsync": true,
+        "heartbeat-interval": 10,
+        "election-timeout": 100,
         "listen-client-urls": format!("https://{address}"),
         "advertise-client-urls": format!("https://{address}"),
         "listen-peer-urls": peer,
@@ -93,10 +62,8 @@ pub fn start_etcd(program: &Path, files: &Files, names: &[&str]) -> (Process, So
     files.write("etcd.json", settings.to_string());
     let mut command = Command::new(program);
     command.current_dir(files.dir.path());
-    let mut etcd = Process::start(command.arg("--config-file=etcd.json"));
-    let listens = etcd.wait_for(|| TcpStream::connect(address));
-    listens.expect("etcd accepts its settings");
-    (etcd, address)
+    command.arg("--config-file=etcd.json");
+    (EtcdServer::start_as(command, address), address)
 }
 
 /// Returns whether the client completes the handshake.
@@ -128,7 +95,10 @@ pub fn etcdctl_accepts(command: &mut Command, dir: &Path, host: &str, server: &I
         "key",
     ]);
     let mut etcdctl = Process::start(command);
-    let accepted = etcdctl.wait_for(|| listener.accept());
+    let accepted = wait_for("etcdctl connects or ends", || match listener.accept() {
+        Ok(accepted) => Some(Some(accepted)),
+        Err(_) => (!etcdctl.is_running()).then_some(None),
+    });
     fs::remove_file(dir.join(socket)).expect("removed");
     accepted.is_some_and(|(socket, _)| serve(socket, server))
 }

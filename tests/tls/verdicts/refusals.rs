@@ -1,12 +1,13 @@
 //! What the matrix cannot show: the server's log, keys that are not the certificate's, and bounds.
 
 use super::cases::{below, leaf, root};
-use super::ends::{Process, is_served, quoin_accepts};
+use super::ends::{is_served, quoin_accepts};
 use super::maker::{Maker, made_by};
 use crate::pki::{Authority, Files, Identity, MUTUAL};
 use crate::programs::program;
 use crate::server::refused;
 use quoin::client::{BlockingClient, ClientOptions, Security, TlsOptions};
+use quoin_testkit::Process;
 use quoin_transport::tls::DialSettings;
 use quoin_transport::tls::pem::Source;
 use rcgen::{
@@ -14,7 +15,6 @@ use rcgen::{
     NameConstraints, SigningKey, date_time_ymd,
 };
 use rustls::version::{TLS12, TLS13};
-use std::process::Command;
 
 #[test]
 fn version_1_works_at_both_ends_but_only_with_its_key() {
@@ -75,11 +75,8 @@ fn the_log_names_the_certificate_at_fault_and_what_to_do() {
         );
         files.write_identity("client-", &chain.identity);
         let server = files.start("");
-        let mut command = Command::new(&etcdctl);
-        command.current_dir(files.dir.path());
-        command.arg(format!("--endpoints=https://{}", server.address));
-        command.args("--cacert=ca --cert=client-cert --key=client-key get k".split(' '));
-        let _etcdctl = Process::start(command.arg("--dial-timeout=120s"));
+        let mut command = crate::etcdctl(&etcdctl, &files, &format!("https://{}", server.address));
+        let _etcdctl = Process::start(command.args(["get", "k"]));
         server.wait_for_log(why);
     }
     let own = format!("{MUTUAL} --cert-file=client-cert --key-file=client-key");
