@@ -1,65 +1,18 @@
 //! Makes random histories in etcd, converts its files, and compares what both servers answer.
 
 use crate::caller::{Caller, Observations, auth};
-use crate::programs::program;
 use crate::raw::{self, bytes_of, field, messages, number, number_of};
-use crate::server::ports::free_address;
 use crate::server::{Server, from_env};
 use quoin_data::data_dir::convert::{Converted, convert};
 use quoin_data::data_dir::restore::RestoreOptions;
 use quoin_data::etcd_file::EtcdFile;
 use quoin_etcd::hash::Hasher;
 use quoin_state::rng::Rng;
-use rustix::process::{Pid, Signal, kill_process};
-use std::net::{SocketAddr, TcpStream};
+use quoin_testkit::{Etcd, EtcdServer, free_address};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(300);
 /// The number of random calls in a history.
 const CALLS: usize = 250;
-
-struct Etcd {
-    child: Child,
-    address: SocketAddr,
-}
-
-impl Etcd {
-    async fn start(program: &Path, dir: &Path) -> (Etcd, Caller) {
-        let address = free_address();
-        let child = Command::new(program)
-            .arg("--data-dir")
-            .arg(dir)
-            .arg(format!("--listen-client-urls=http://{address}"))
-            .arg(format!("--advertise-client-urls=http://{address}"))
-            .arg(format!("--listen-peer-urls=http://{}", free_address()))
-            .args(["--unsafe-no-fsync", "--bcrypt-cost=4"])
-            .args(["--heartbeat-interval=20", "--election-timeout=200"])
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("etcd starts");
-        let mut etcd = Etcd { child, address };
-        while TcpStream::connect(etcd.address).is_err() {
-            assert_eq!(etcd.child.try_wait().unwrap(), None, "etcd has ended");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        // etcd reads the first request when it has a leader.
-        (etcd, Caller::connect(address).await)
-    }
-
-    fn stop(mut self) {
-        kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
-        self.child.wait().unwrap();
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
 
 fn random_key(rng: &mut Rng) -> Vec<u8> {
     vec![b"ak\xff"[rng.below(3) as usize], rng.below(8) as u8]
@@ -191,12 +144,13 @@ async fn serve(file: &Path, dir: &Path) -> (Server, Caller, Converted) {
 }
 
 /// Compares etcd with its converted snapshot, and with its converted file `member/snap/db`.
-fn compare(program: &Path, has_auth_status: bool) {
+fn compare(programs: &Etcd, has_auth_status: bool) {
     let seed = from_env("QUOIN_ALIKE_SEED", 1) + u64::from(has_auth_status);
     let dir = tempfile::tempdir().unwrap();
     let (snapshot, data) = (dir.path().join("snapshot.db"), dir.path().join("etcd"));
-    raw::run_for(PATIENCE, async {
-        let (etcd, mut caller) = Etcd::start(program, &data).await;
+    raw::run(async {
+        let etcd = programs.start(&data, &["--unsafe-no-fsync", "--bcrypt-cost=4"]);
+        let mut caller = Caller::connect(etcd.address).await;
         make_history(&caller, &mut Rng::new(seed)).await;
         enable_auth(&mut caller).await;
         let expected = observe(&mut caller).await;
@@ -227,14 +181,14 @@ fn compare(program: &Path, has_auth_status: bool) {
 
 #[test]
 fn a_random_history_of_etcd_3_7_is_converted() {
-    if let Some(etcd) = program("etcd") {
+    if let Some(etcd) = Etcd::find() {
         compare(&etcd, true);
     }
 }
 
 #[test]
 fn a_random_history_of_debians_etcd_is_converted() {
-    if let Some(etcd) = program("../etcd-3.4/etcd") {
+    if let Some(etcd) = Etcd::find_old() {
         compare(&etcd, false);
     }
 }
@@ -242,27 +196,24 @@ fn a_random_history_of_debians_etcd_is_converted() {
 /// etcdutl adds a bump record, and schedules a compaction that it does not run.
 #[test]
 fn a_bumped_revision_is_kept() {
-    let (Some(program), Some(etcdutl)) = (program("etcd"), program("etcdutl")) else {
+    let Some(programs) = Etcd::find() else {
         return;
     };
     let dir = tempfile::tempdir().unwrap();
     let (sample, data) = (dir.path().join("sample.db"), dir.path().join("etcd"));
     std::fs::write(&sample, crate::sample::SAMPLE).unwrap();
-    let restored = Command::new(etcdutl)
-        .args([
-            "snapshot",
-            "restore",
-            "--bump-revision=1000",
-            "--mark-compacted",
-            "--data-dir",
-        ])
-        .args([&data, &sample])
-        .output();
-    assert!(restored.unwrap().status.success());
-    raw::run_for(PATIENCE, async {
+    programs.restore(
+        &sample,
+        &data,
+        &["--bump-revision=1000", "--mark-compacted"],
+    );
+    raw::run(async {
         let file = data.join("member/snap/db");
         let (_server, mut quoin, converted) = serve(&file, &dir.path().join("quoin")).await;
-        let (_etcd, mut etcd) = Etcd::start(&program, &data).await;
+        // `Etcd::start` waits for a read, which this etcd refuses without a login.
+        let address = free_address();
+        let _etcd = EtcdServer::start_as(programs.command(&data, address), address);
+        let mut etcd = Caller::connect(address).await;
         assert!(etcd.log_in("root", "secret").await && quoin.log_in("root", "secret").await);
         assert_eq!(
             (etcd.revision().await, quoin.revision().await),

@@ -4,4 +4,4 @@ mod caller;
 mod histories;
 mod sample;
 
-use quoin_testkit::{programs, raw, server};
+use quoin_testkit::{raw, server};

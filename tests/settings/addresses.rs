@@ -1,10 +1,10 @@
 //! Where the servers listen, and which URLs they take for the same.
 
 use crate::dns::{PrivateNetwork, run};
-use crate::process::{Process, READY, call, command, members, quoin};
-use crate::programs::program;
-use crate::server::under;
-use quoin_testkit::seccomp;
+use crate::process::{call, command, members, ready};
+use crate::programs::{program, quoin};
+use crate::server::{READY, under};
+use quoin_testkit::{Process, seccomp, wait_for, wait_until};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 
@@ -27,10 +27,10 @@ fn listening(program: &Path, host: &str) -> [[bool; 3]; 3] {
          --initial-cluster=default=http://localhost:2380,b=http://127.0.0.1:4"
     );
     let mut server = Process::start(&mut command(program, dir.path(), &flags));
-    while [1, 2, 3].map(reachable).contains(&[false; 3]) {
-        assert!(server.is_running(), "{host}: {}", server.refusal());
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
+    wait_until("the server listens", || {
+        assert!(server.is_running(), "{host}");
+        ![1, 2, 3].map(reachable).contains(&[false; 3])
+    });
     let found = [1, 2, 3].map(reachable);
     drop(server);
     wait_until_closed(&[1, 2, 3]);
@@ -39,9 +39,9 @@ fn listening(program: &Path, host: &str) -> [[bool; 3]; 3] {
 
 /// The kernel closes the sockets of io_uring only some time after their process has ended.
 fn wait_until_closed(ports: &[u16]) {
-    while ports.iter().any(|port| reachable(*port) != [false; 3]) {
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
+    wait_until("the ports are closed", || {
+        ports.iter().all(|port| reachable(*port) == [false; 3])
+    });
 }
 
 #[test]
@@ -76,12 +76,8 @@ fn a_wildcard_serves_both_families_and_leaves_listed_addresses_to_their_listener
     let flags = "--listen-client-urls=http://0.0.0.0:1,http://0.0.0.0:2,http://[::1]:2,\
                  http://[::]:3,http://0.0.0.0:3,http://[fe80::1%25lo]:4,http://0.0.0.0:5,\
                  unix:/proc/self/cwd/socket";
-    let server = Process::start(&mut command(&quoin(), dir.path(), flags)).ready();
-    assert!(
-        server.log.contains("0.0.0.0:5 serves only IPv4"),
-        "{}",
-        server.log
-    );
+    let server = ready(Process::start(&mut command(&quoin(), dir.path(), flags)));
+    assert!(server.log().contains("0.0.0.0:5 serves only IPv4"));
     assert!(dir.path().join("socket").exists());
     let of_both = (1..=3).flat_map(|port| [format!("127.0.0.1:{port}"), format!("[::1]:{port}")]);
     for address in of_both.chain(["[fe80::1%1]:4".to_owned(), "127.0.0.1:5".to_owned()]) {
@@ -98,7 +94,7 @@ fn wildcards_serve_ipv4_on_a_kernel_without_ipv6() {
     let flags = "--listen-client-urls=http://0.0.0.0:1,http://[::]:2";
     let mut command = command(&quoin(), dir.path(), flags);
     let filter = seccomp::forbid_value(libc::SYS_socket, 0, libc::AF_INET6, libc::EAFNOSUPPORT);
-    let _server = Process::start(under(&mut command, filter)).ready();
+    let _server = ready(Process::start(under(&mut command, filter)));
     assert_eq!([1, 2].map(reachable), [[true, true, false]; 2]);
 }
 
@@ -110,21 +106,26 @@ fn the_log_shows_ipv4_addresses_as_such() {
     let dir = tempfile::tempdir().expect("a directory");
     let flags = "--listen-client-urls=http://0.0.0.0:2379 --warning-unary-request-duration=1ns \
                  --listen-peer-urls=http://0.0.0.0:2380";
-    let mut server = Process::start(&mut command(&quoin(), dir.path(), flags)).ready();
+    let server = ready(Process::start(&mut command(&quoin(), dir.path(), flags)));
     let add = r#"{"peerURLs": ["http://127.0.0.1:1"], "isLearner": true}"#;
-    let put = command(&etcdctl, dir.path(), "--command-timeout=60s put a b").output();
+    let put = command(
+        &etcdctl,
+        dir.path(),
+        "--dial-timeout=120s --command-timeout=120s put a b",
+    )
+    .output();
     assert!(put.expect("etcdctl runs").status.success());
-    let line = server.wait_for("Put").expect("it is logged");
+    let line = server.wait_for_log("Put");
     assert!(
         line.contains("127.0.0.1:") && !line.contains("ffff:"),
         "{line}"
     );
     call(CLIENTS, "/v3/cluster/member/add", add);
-    while TcpStream::connect("127.0.0.1:2380").is_err() {
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
-    let line = server.wait_for("to the address for peers was refused");
-    assert!(line.expect("it is logged").contains("from 127.0.0.1:"));
+    wait_for("the member listens", || {
+        TcpStream::connect("127.0.0.1:2380")
+    });
+    let line = server.wait_for_log("to the address for peers was refused");
+    assert!(line.contains("from 127.0.0.1:"));
 }
 
 #[test]
@@ -157,9 +158,9 @@ fn the_own_entry_of_the_initial_cluster_is_compared_by_address() {
         );
         let dirs = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
         let start = |program: &Path, dir: &Path| {
-            let mut server = Process::start(&mut command(program, dir, &flags));
-            let found = server.wait_for(READY).map(|_| members(CLIENTS));
-            assert!(!server.log.contains("have no effect"), "{}", server.log);
+            let server = Process::start(&mut command(program, dir, &flags));
+            let found = server.wait_for_log_or_end(READY).map(|_| members(CLIENTS));
+            assert!(!server.log().contains("have no effect"));
             drop(server);
             wait_until_closed(&[2379]);
             found
@@ -185,28 +186,22 @@ fn members_found_and_join_a_cluster_under_names_and_addresses() {
         Process::start(command(&quoin(), dir.path(), &flags).args(more))
     };
     let founders = ["--initial-cluster", "a=http://one:2380, b=http://two:2380,"];
-    let mut a = start("a", "127.0.0.1", &founders);
+    let a = start("a", "127.0.0.1", &founders);
     // As in Kubernetes, the names appear after the first member has started.
-    let waits = a.wait_for("the host one cannot be resolved");
-    assert!(waits.is_some(), "{}", a.log);
+    a.wait_for_log("the host one cannot be resolved");
     network.write("hosts", "127.0.0.1 one\n127.0.0.2 two\n127.0.0.3 three\n");
-    let _founders = [a, start("b", "127.0.0.2", &founders)].map(Process::ready);
+    let _founders = [a, start("b", "127.0.0.2", &founders)].map(ready);
     let add = r#"{"peerURLs": ["HTTP://three:2380"], "isLearner": true}"#;
     // Changes are refused until the members have been connected for a while.
-    let added = (0..600).find_map(|_| {
-        std::thread::sleep(std::time::Duration::from_millis(100));
-        call(CLIENTS, "/v3/cluster/member/add", add)
-            .get("member")
-            .cloned()
+    let added = wait_for("the member is added", || {
+        let response = call(CLIENTS, "/v3/cluster/member/add", add);
+        response.get("member").cloned().ok_or(response)
     });
     let joins = [
         "--initial-cluster=a=http://one:2380,c=http://127.0.0.3:2380",
         "--initial-cluster-state=existing",
     ];
-    let _c = start("c", "127.0.0.3", &joins).ready();
+    let _c = ready(start("c", "127.0.0.3", &joins));
     let status = call("127.0.0.3:2379", "/v3/maintenance/status", "{}");
-    assert_eq!(
-        status["header"]["member_id"],
-        added.expect("it is added")["ID"]
-    );
+    assert_eq!(status["header"]["member_id"], added["ID"]);
 }

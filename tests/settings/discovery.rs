@@ -1,8 +1,9 @@
 //! `--discovery-srv`, with the settings of `/etc/resolv.conf`.
 
 use crate::dns::{PrivateNetwork, Record};
-use crate::process::{Process, command, members, quoin};
-use crate::programs::program;
+use crate::process::{command, members, ready};
+use crate::programs::{program, quoin};
+use quoin_testkit::{Process, retry};
 use quoin_transport::dns::find_servers;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
@@ -47,7 +48,7 @@ fn members_find_each_other_through_the_search_list_of_a_pod() {
             );
             Process::start(&mut command(program, dir.path(), &flags))
         });
-        let _servers = servers.map(Process::ready);
+        let _servers = servers.map(ready);
         let members = members("127.0.0.1:2379").into_iter();
         Vec::from_iter(members.map(|member| (member["ID"].clone(), member["peerURLs"].clone())))
     };
@@ -124,12 +125,10 @@ fn all_servers_are_asked_and_a_part_of_the_records_is_not_enough() {
     records.extend([half, ("_s._tcp.half", Record::Srv("a", 1))]);
     network.serve_dns("127.0.0.3", &records);
     let working = "nameserver 127.0.0.2\nnameserver 127.0.0.3\n";
-    let all = format!("nameserver 127.0.0.1\n{working}options timeout:3 attempts:1");
+    let all = format!("nameserver 127.0.0.1\n{working}options timeout:1 attempts:1");
     network.write("resolv.conf", &all);
-    assert_eq!(
-        find_servers("s", "", "long").map(|found| found.len()),
-        Ok(200)
-    );
+    // The timeout has to pass for the silent server. On a busy machine it may also pass for another.
+    assert_eq!(retry(|| find_servers("s", "", "long")).len(), 200);
     network.write("resolv.conf", working);
     let refused = find("", "half").unwrap_err();
     assert!(

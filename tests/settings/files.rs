@@ -1,9 +1,10 @@
 //! Configuration files in the forms that etcd's YAML library reads.
 
 use crate::dns::PrivateNetwork;
-use crate::process::{Process, command, quoin};
-use crate::programs::program;
+use crate::process::command;
+use crate::programs::{program, quoin};
 use crate::reading::{Input, assert_none, difference};
+use quoin_testkit::Server;
 
 fn compare<T: AsRef<[u8]>>(files: &[T], are_valid: bool) {
     let (Some(etcd), Some(_network)) = (program("etcd"), PrivateNetwork::enter()) else {
@@ -223,8 +224,8 @@ fn the_data_lands_where_the_file_says() {
     let text = "\u{feff}base: &base\r\n  data-dir: wanted\r\n<<: *base\r\nwal-dir: NULL\r\n";
     let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     std::fs::write(dir.path().join("file"), bytes).expect("it is writable");
-    let server = Process::start(&mut command(&quoin(), dir.path(), "--config-file file")).ready();
-    assert!(!server.log.contains("unknown key"), "{}", server.log);
+    let server = Server::start_as(&mut command(&quoin(), dir.path(), "--config-file file"));
+    assert!(!server.log().contains("unknown key"));
     let entries = std::fs::read_dir(dir.path()).expect("it is readable");
     let mut names = Vec::from_iter(entries.map(|entry| entry.expect("an entry").file_name()));
     names.sort();

@@ -2,10 +2,10 @@
 
 use crate::server::{self, Server};
 use jiff::{SignedDuration, Timestamp};
+use quoin_testkit::wait_for;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
-use std::time::{Duration, Instant};
 use tempfile::{TempDir, tempdir};
 
 const MIB: usize = 1 << 20;
@@ -30,19 +30,14 @@ fn name_in(hours: i64) -> String {
 
 /// Waits until the directory has `count` files; returns their sorted names.
 fn wait_for_files(dir: &TempDir, count: usize) -> Vec<String> {
-    let began = Instant::now();
-    loop {
+    wait_for("the files are rotated", || {
         let names = fs::read_dir(dir)
             .unwrap()
             .map(|entry| entry.unwrap().file_name());
         let mut names: Vec<_> = names.map(|name| name.into_string().unwrap()).collect();
         names.sort();
-        if names.len() == count {
-            return names;
-        }
-        assert!(began.elapsed() < Duration::from_secs(60), "{names:?}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+        (names.len() == count).then(|| names.clone()).ok_or(names)
+    })
 }
 
 #[test]
@@ -91,13 +86,9 @@ fn old_logs_are_removed_and_the_others_compressed() {
             &[&log],
             &format!(r#"{{"maxsize":1,"compress":true,{limit}}}"#),
         );
-        let began = Instant::now();
-        let names = loop {
-            let names = wait_for_files(&dir, 5);
-            if names[1].ends_with(".gz") || began.elapsed() > Duration::from_secs(60) {
-                break names;
-            }
-        };
+        let names = wait_for("the rotated file is compressed", || {
+            Some(wait_for_files(&dir, 5)).filter(|names| names[1].ends_with(".gz"))
+        });
         assert_eq!(names[0], kept + ".gz");
         assert_eq!(names[2..], [foreign[0], "q.log", foreign[1]]);
         for (name, text) in names.iter().zip(["old", &"\n".repeat(MIB)]) {

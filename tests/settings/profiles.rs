@@ -2,10 +2,10 @@
 
 use crate::gateway::{Gateway, exchange};
 use crate::server::{self, Server, open_tcp};
+use quoin_testkit::{PATIENCE, wait_for, wait_until};
 use serde_json::json;
 use std::io::Write as _;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 /// Returns the program behind `go tool pprof`.
 fn find_pprof() -> Option<String> {
@@ -19,22 +19,18 @@ fn find_pprof() -> Option<String> {
 
 /// Reads a profile again and again, until pprof prints all of `expected`: samples are random.
 fn expect_in_profile(pprof: &str, url: &str, expected: &[&str]) {
-    let (dir, began) = (tempfile::tempdir().unwrap(), Instant::now());
-    loop {
+    let dir = tempfile::tempdir().unwrap();
+    wait_for("the profile has the expected names", || {
         let mut command = Command::new(pprof);
         command
             .args(["-traces", url])
             .env("PPROF_TMPDIR", dir.path());
         let output = command.output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        if expected.iter().all(|part| text.contains(part)) {
-            break;
-        }
-        assert!(
-            output.status.success() && began.elapsed().as_secs() < 60,
-            "{text:.9000}"
-        );
-    }
+        let is_complete = expected.iter().all(|part| text.contains(part));
+        assert!(is_complete || output.status.success(), "{text:.9000}");
+        is_complete.then_some(()).ok_or(format!("{text:.9000}"))
+    });
 }
 
 fn timers(server: &Server) -> String {
@@ -56,13 +52,13 @@ fn profile_under_load(prepare: fn(&mut Command) -> &mut Command) {
         // Only a stack that is unwound to its end has `thread_start`.
         expect(
             "profile?seconds=1",
-            &["Type: cpu", "thread:", "quoin::node::", "thread_start"][..],
+            &["Type: cpu", "thread:", "quoin_node::", "thread_start"][..],
         );
-        expect("heap", &["Type: inuse_space", "quoin::runtime::"]);
+        expect("heap", &["Type: inuse_space", "quoin_server::runtime::"]);
         expect("goroutine", &["no Go program"]);
     });
     let (gateway, mut writes) = (Gateway::new(server.address), 0);
-    let client = server.client();
+    let client = server.client().with_deadline(PATIENCE);
     while !reader.is_finished() {
         client.put(b"k", [7; 1000]).unwrap();
         writes += 1;
@@ -138,11 +134,7 @@ fn one_profile_runs_at_a_time_and_ends_with_its_client_or_server() {
     server.wait_for_log("profile of the processor begins");
     assert_eq!([status("profile"), status("heap")], [b"409"; 2]);
     drop(first);
-    let began = Instant::now();
-    while status("heap") != b"200" {
-        assert!(began.elapsed().as_secs() < 60, "the profile goes on");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_until("the profile ends", || status("heap") == b"200");
     let _second = ask("profile?seconds=300");
     server.wait_for_log("profile of the processor begins");
     assert!(server.terminate().0.success());

@@ -1,7 +1,8 @@
 //! Compares the settings that etcd logs at its start with those that quoin reads.
 
-use crate::process::{Process, command};
+use crate::process::command;
 use quoin_server::config::{self, Command, Config, Url};
+use quoin_testkit::Process;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -27,8 +28,8 @@ pub fn difference(etcd: &Path, input: &Input<'_>, is_valid: bool) -> Option<Stri
     let variables = input.variables.iter();
     let variables = Vec::from_iter(variables.map(|(k, v)| (k.to_string(), v.to_string())));
     let mut command = command(etcd, dir.path(), "");
-    let mut process = Process::start(command.args(&args).env_clear().envs(variables.clone()));
-    let logged = process.wait_for("\"starting an etcd server\"");
+    let process = Process::start(command.args(&args).env_clear().envs(variables.clone()));
+    let logged = process.wait_for_log_or_end("\"starting an etcd server\"");
     let logged = logged.map(|line| serde_json::from_str::<Value>(&line).expect("JSON"));
     let read = match config::parse(args, &variables, config::read_file) {
         Ok(Command::Serve(config)) => Ok(settings(&config)),
@@ -45,7 +46,7 @@ pub fn difference(etcd: &Path, input: &Input<'_>, is_valid: bool) -> Option<Stri
         (Some(_), read) => format!("etcd accepts it; quoin: {:?}", read.map(|_| "accepts it")),
         (None, read) => format!(
             "etcd refuses it ({}); quoin: {:?}",
-            process.log.lines().last().unwrap_or_default(),
+            process.log().lines().last().unwrap_or_default(),
             read.map(|_| "accepts it")
         ),
     };

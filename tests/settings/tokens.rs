@@ -2,13 +2,14 @@
 
 use crate::dns::{PrivateNetwork, run};
 use crate::gateway::Gateway;
-use crate::process::{Process, command};
+use crate::process::command;
 use crate::programs::program;
 use crate::server::{Server, refused};
 use crate::skip::skip;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
+use quoin_testkit::Process;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
@@ -107,13 +108,9 @@ fn etcd_and_quoin_accept_each_others_tokens() {
              --election-timeout=50 --listen-client-urls=http://{client} \
              --advertise-client-urls=http://{client} --listen-peer-urls=http://127.0.0.1:{peer}"
         );
-        let mut process = Process::start(&mut command(&etcd, keys.path(), &flags));
+        let process = Process::start(&mut command(&etcd, keys.path(), &flags));
         let quoin = start(keys.path(), &flag);
-        assert!(
-            process.wait_for("serving client traffic").is_some(),
-            "{}",
-            process.log
-        );
+        process.wait_for_log("serving client traffic");
         let etcd = Gateway::new(client.parse().expect("an address"));
         etcd.enable("password");
         let [theirs, ours] = [&etcd, &quoin.client].map(|at| at.log_in("root", "password").token);
@@ -195,6 +192,7 @@ fn tokens_expire() {
         .each_ref()
         .map(|server| server.client.log_in("root", "password"));
     let (simple, after) = (simple.client.log_in("root", "password"), now());
+    // The TTL has to pass without a call, which would renew the simple token.
     thread::sleep(Duration::from_millis(1_100));
     assert_eq!(simple.put(), 401);
     for client in clients {
