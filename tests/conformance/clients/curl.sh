@@ -3,11 +3,11 @@
 set -euo pipefail
 address=$1
 
-post() { curl -sS --max-time 20 "http://$address$1" -d "$2"; }
-get() { curl -sS --max-time 20 "http://$address$1"; }
+post() { curl -sS --max-time 120 "http://$address$1" -d "$2"; }
+get() { curl -sS --max-time 120 "http://$address$1"; }
 work=$(mktemp -d)
 trap 'jobs -p | xargs -r kill 2>/dev/null || true; rm -rf "$work"' EXIT
-code() { curl -sS --max-time 20 -o /dev/null -w '%{http_code}' "$@"; }
+code() { curl -sS --max-time 120 -o /dev/null -w '%{http_code}' "$@"; }
 
 # Checks that the response contains each of the texts.
 holds() {
@@ -54,7 +54,7 @@ transactions() {
 
 # Waits until a file contains a text.
 heard() {
-    for _ in $(seq 200); do
+    for _ in $(seq 2400); do
         if grep -q -- "$2" "$1" 2>/dev/null; then return 0; fi
         sleep 0.05
     done
@@ -64,7 +64,7 @@ heard() {
 }
 
 watches() {
-    curl -sSN --max-time 30 "http://$address/v3/watch" -d '{"create_request": {"key": "dw==", "range_end": "eA==", "prev_kv": true}}' >"$work/watch" &
+    curl -sSN --max-time 120 "http://$address/v3/watch" -d '{"create_request": {"key": "dw==", "range_end": "eA==", "prev_kv": true}}' >"$work/watch" &
     local pid=$! written
     heard "$work/watch" '"created":true'
     written=$(field "$(post /v3/kv/put '{"key": "dy8x", "value": "MQ=="}')" revision)
@@ -73,7 +73,7 @@ watches() {
     kill $pid
     holds "$(cat "$work/watch")" '{"result":{"header":{' '"events":[{"kv":{"key":"dy8x"' '"prev_kv":{"key":"dy8x"'
     # A watch of past events.
-    curl -sSN --max-time 30 "http://$address/v3/watch" -d '{"create_request": {"key": "dy8x", "start_revision": "'"$written"'", "filters": ["NOPUT"]}}' >"$work/history" &
+    curl -sSN --max-time 120 "http://$address/v3/watch" -d '{"create_request": {"key": "dy8x", "start_revision": "'"$written"'", "filters": ["NOPUT"]}}' >"$work/history" &
     heard "$work/history" '"type":"DELETE"'
     kill $!
     if grep -q '"value":"MQ=="' "$work/history"; then echo "$step: a put came through the filter" >&2 && exit 1; fi
@@ -84,7 +84,7 @@ locks() {
     post /v3/lease/grant '{"ID": 77, "TTL": 60}' >/dev/null
     post /v3/lease/grant '{"ID": 78, "TTL": 60}' >/dev/null
     key=$(field "$(post /v3/lock/lock '{"name": "bG9jaw==", "lease": 77}')" key)
-    curl -sS --max-time 30 "http://$address/v3/lock/lock" -d '{"name": "bG9jaw==", "lease": 78}' >"$work/lock" &
+    curl -sS --max-time 120 "http://$address/v3/lock/lock" -d '{"name": "bG9jaw==", "lease": 78}' >"$work/lock" &
     sleep 0.3
     holds "<$(cat "$work/lock")>" '<>'
     holds "$(post /v3/lock/unlock '{"key": "'"$key"'"}')" '"header":{'

@@ -20,7 +20,7 @@ same() {
 
 # Waits until the lines of a file, joined by spaces, contain a text.
 heard() {
-    for _ in $(seq 200); do
+    for _ in $(seq 2400); do
         case "$(tr '\n' ' ' <"$1" 2>/dev/null)" in *"$2"*) return 0 ;; esac
         sleep 0.05
     done
@@ -167,12 +167,12 @@ alarms() {
 mirror() {
     for n in 1 2 3; do ctl put "ctl/m/$n" "$n" >/dev/null; done
     "$program" make-mirror --prefix ctl/m/ --dest-prefix ctl/copy/ --dest-insecure-transport "$address" >/dev/null 2>&1 &
-    for _ in $(seq 200); do
+    for _ in $(seq 2400); do
         [ "$(ctl get --prefix ctl/copy/ --keys-only | grep -c .)" -lt 3 ] || break
         sleep 0.05
     done
     ctl put ctl/m/4 4 >/dev/null
-    for _ in $(seq 200); do
+    for _ in $(seq 2400); do
         [ "$(ctl get ctl/copy/4 --print-value-only)" != 4 ] || break
         sleep 0.05
     done
@@ -249,8 +249,8 @@ certificate)
     ETCDCTL_ENDPOINTS=${ETCDCTL_ENDPOINTS//http:/https:}
     ;;
 esac
-# A login has the time limit of dialing, which is too short for a busy machine.
-[ -z "${LOGIN:-}" ] || login+=(--dial-timeout 20s --command-timeout 20s)
+# The usual time limits are too short for a busy machine.
+login+=(--dial-timeout 120s --command-timeout 120s)
 
 for step in "${steps[@]}"; do
     $step

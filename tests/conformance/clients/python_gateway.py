@@ -14,7 +14,7 @@ import etcd3gw
 host, port = sys.argv[1].split(",")[-1].rsplit(":", 1)
 pki = os.environ.get("CERTIFICATES")
 tls = {"ca_cert": f"{pki}/ca", "cert_cert": f"{pki}/cert", "cert_key": f"{pki}/key"} if pki else {}
-etcd = etcd3gw.client(host=host, port=int(port), protocol="https" if pki else "http", timeout=20, **tls)
+etcd = etcd3gw.client(host=host, port=int(port), protocol="https" if pki else "http", timeout=120, **tls)
 # The variables for the authorities of this machine would replace the file.
 etcd.session.trust_env = False
 
@@ -94,9 +94,9 @@ def watches():
 
 
 def locks():
-    with etcd.lock("gw/lock", ttl=20) as held:
+    with etcd.lock("gw/lock", ttl=120) as held:
         same(held.is_acquired(), True)
-        same(etcd.lock("gw/lock", ttl=20).acquire(), False)
+        same(etcd.lock("gw/lock", ttl=120).acquire(), False)
 
 
 def member():

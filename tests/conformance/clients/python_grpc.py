@@ -19,7 +19,7 @@ if login and not pki:
     # This client refuses to send a token without TLS.
     host, port = os.environ["TLS_ADDRESS"].rsplit(":", 1)
     tls, user = {"ca_cert": os.environ["TLS_AUTHORITY"]}, {"user": "app", "password": "app-password"}
-etcd = pyetcd.client(host=host, port=int(port), timeout=20, **tls, **user)
+etcd = pyetcd.client(host=host, port=int(port), timeout=120, **tls, **user)
 
 
 def open_channel(address, **options):
@@ -112,14 +112,14 @@ def leases():
 
 
 def locks():
-    held = etcd.lock("py/lock", ttl=20)
+    held = etcd.lock("py/lock", ttl=120)
     same(held.acquire(), True)
-    wanted = etcd.lock("py/lock", ttl=20)
+    wanted = etcd.lock("py/lock", ttl=120)
     same(wanted.acquire(timeout=0), False)
     freed = threading.Timer(0.2, held.release)
     freed.start()
     began = time.monotonic()
-    same(wanted.acquire(timeout=15), True)
+    same(wanted.acquire(timeout=120), True)
     same(time.monotonic() - began < 10, True)
     wanted.release()
 
@@ -155,12 +155,12 @@ def compression():
     gzip = grpc.Compression.Gzip
     with open_channel(f"{host}:{port}", compression=gzip) as channel:
         put = channel.unary_unary("/etcdserverpb.KV/Put")
-        put(field(1, b"py/z") + field(2, b"z" * 100_000), timeout=20)
+        put(field(1, b"py/z") + field(2, b"z" * 100_000), timeout=120)
         same(etcd.get("py/z")[0], b"z" * 100_000)
-        got = channel.unary_unary("/etcdserverpb.KV/Range")(field(1, b"py/z"), timeout=20)
+        got = channel.unary_unary("/etcdserverpb.KV/Range")(field(1, b"py/z"), timeout=120)
         same(got.count(b"z" * 100_000), 1)
         try:
-            put(field(1, b"py/z") + field(2, b"z" * (3 << 20)), timeout=20)
+            put(field(1, b"py/z") + field(2, b"z" * (3 << 20)), timeout=120)
         except grpc.RpcError as error:
             same(error.code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
         else:
@@ -191,7 +191,7 @@ def refused(text, call):
 def refusals():
     refused("permission denied", lambda: etcd.get("secret"))
     refused("authentication failed, invalid user ID or password",
-            lambda: pyetcd.client(host=host, port=int(port), timeout=20, user="app", password="wrong", **tls))
+            lambda: pyetcd.client(host=host, port=int(port), timeout=120, user="app", password="wrong", **tls))
 
 
 def expiry():

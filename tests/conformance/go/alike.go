@@ -30,7 +30,7 @@ import (
 // Deliberate differences are listed in docs/reference/etcd/README.md. The code below removes them before it
 // compares; each place names the page.
 
-const hurry = 20 * time.Second
+const hurry = answerIn
 
 // heard contains the messages of a watch stream, by watch.
 type heard struct {

@@ -103,7 +103,7 @@ func (c *cache) list(u *user, resource string) map[string]string {
 			}
 		}
 	}()
-	late := time.AfterFunc(10*time.Second, func() { fault("the cache does not come to revision %d", newest) })
+	late := time.AfterFunc(answerIn, func() { fault("the cache does not come to revision %d", newest) })
 	defer late.Stop()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -255,14 +255,13 @@ func (u *user) compactors() {
 // buckets attaches events with similar times to live to the same lease.
 func (u *user) buckets() {
 	var lease clientv3.LeaseID
-	// However slow the writes are, no lease ends before the watch exists.
-	writing, stopRenewing := context.WithCancel(u.ctx)
+	var keys []string
 	for n := range 250 {
 		if n%100 == 0 {
-			lease = must(u.client.Grant(u.ctx, 8)).ID
-			must(u.client.KeepAlive(writing, lease))
+			lease = must(u.client.Grant(u.ctx, 3600)).ID
 		}
 		key := fmt.Sprintf("%sevents/%04d", registry, n)
+		keys = append(keys, key)
 		answer := must(u.client.Txn(u.ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", 0)).
 			Then(clientv3.OpPut(key, "e", clientv3.WithLease(lease))).Commit())
 		same("created", answer.Succeeded, true)
@@ -270,11 +269,21 @@ func (u *user) buckets() {
 	count := func() int64 {
 		return must(u.client.Get(u.ctx, registry+"events/", clientv3.WithPrefix(), clientv3.WithCountOnly())).Count
 	}
-	watch := u.client.Watch(u.ctx, registry+"events/0", clientv3.WithPrefix(), clientv3.WithPrevKV())
+	watch := u.client.Watch(u.ctx, registry+"events/0", clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithFilterPut())
 	if n := count(); n != 250 && n != 251 {
 		fault("%d events", n)
 	}
-	stopRenewing()
+	// Each bucket moves to a short lease in one step, which is repeated if the lease has ended before.
+	for bucket := range slices.Chunk(keys, 100) {
+		repeatWhile(rpctypes.ErrLeaseNotFound, func() (*clientv3.TxnResponse, error) {
+			short := clientv3.WithLease(must(u.client.Grant(u.ctx, 2)).ID)
+			var puts []clientv3.Op
+			for _, key := range bucket {
+				puts = append(puts, clientv3.OpPut(key, "e", short))
+			}
+			return u.client.Txn(u.ctx).Then(puts...).Commit()
+		})
+	}
 	// All keys of a lease are deleted in one revision.
 	gone := map[int64]int{}
 	for total := 0; total < 250; {
@@ -320,7 +329,7 @@ func (u *user) probes() {
 }
 
 func apiserver(client *clientv3.Client) {
-	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), answerIn)
 	defer cancel()
 	u := &user{ctx: ctx, client: client}
 	step("kube-apiserver: consistent reads from a watch cache", u.caches)

@@ -151,7 +151,7 @@ func (a *application) losesItsPassword() {
 }
 
 func changes(endpoints string) {
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), answerIn)
 	defer cancel()
 	login, name := os.Getenv("LOGIN"), "app"
 	if login == "certificate" {

@@ -43,7 +43,7 @@ type controlPlane struct {
 //	leave                          moves the leadership from the oldest member, and removes it
 //	verify                         ends the writers, and looks for their writes on each member
 func kubeadm(endpoint string) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*answerIn)
+	ctx, cancel := context.WithTimeout(context.Background(), answerIn)
 	defer cancel()
 	c := &controlPlane{ctx: ctx, client: quick(endpoint), stop: make(chan struct{}), acknowledged: map[string]int64{}}
 	for writer := range 4 {

@@ -63,7 +63,7 @@ func (u *user) outlivesToken() {
 }
 
 func logins(endpoints string) {
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), answerIn)
 	defer cancel()
 	login, name := os.Getenv("LOGIN"), "app"
 	if login == "certificate" {

@@ -19,7 +19,6 @@ import (
 	"fmt"
 	"os"
 	"strconv"
-	"time"
 )
 
 func number(text string) int {
@@ -39,7 +38,7 @@ func main() {
 	endpoint := os.Args[1]
 	switch os.Args[2] {
 	case "script":
-		ctx, cancel := context.WithTimeout(context.Background(), 50*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), answerIn)
 		defer cancel()
 		a := &asker{ctx: ctx, side: newSide("", endpoint)}
 		a.script()

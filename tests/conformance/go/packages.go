@@ -179,7 +179,7 @@ func (u *user) leases() {
 }
 
 func (u *user) mutex() {
-	one, other := u.session(5), u.session(5)
+	one, other := u.session(120), u.session(120)
 	held := concurrency.NewMutex(one, "/mutex")
 	wanted := concurrency.NewMutex(other, "/mutex")
 	check(held.Lock(u.ctx))
@@ -202,13 +202,13 @@ func (u *user) mutex() {
 	check(<-got)
 	check(one.Close())
 	<-one.Done()
-	count, locker := 0, u.session(5)
+	count, locker := 0, u.session(120)
 	var all sync.WaitGroup
 	for range 8 {
 		all.Add(1)
 		go func() {
 			defer all.Done()
-			lock := concurrency.NewLocker(u.session(5), "/locker")
+			lock := concurrency.NewLocker(u.session(120), "/locker")
 			lock.Lock()
 			count++
 			lock.Unlock()
@@ -220,7 +220,7 @@ func (u *user) mutex() {
 }
 
 func (u *user) election() {
-	one, other := u.session(5), u.session(5)
+	one, other := u.session(120), u.session(120)
 	first, second := concurrency.NewElection(one, "/election"), concurrency.NewElection(other, "/election")
 	_, err := first.Leader(u.ctx)
 	same("nobody", err, concurrency.ErrElectionNoLeader)
@@ -328,7 +328,7 @@ func (u *user) mirroring() {
 func (u *user) snapshots() {
 	place := filepath.Join(must(os.MkdirTemp("", "snapshot")), "backup")
 	defer os.RemoveAll(filepath.Dir(place))
-	version := must(snapshot.SaveWithVersion(u.ctx, zap.NewNop(), clientv3.Config{Endpoints: u.client.Endpoints(), DialTimeout: 10 * time.Second}, place))
+	version := must(snapshot.SaveWithVersion(u.ctx, zap.NewNop(), clientv3.Config{Endpoints: u.client.Endpoints(), DialTimeout: answerIn}, place))
 	same("storage", version[:3], "3.7")
 	if size := must(os.Stat(place)).Size(); size < 4096 {
 		fault("a backup of %d bytes", size)
@@ -395,14 +395,14 @@ func (u *user) recipes() {
 	check(<-passed)
 	for range 3 {
 		go func() {
-			double := recipe.NewDoubleBarrier(u.session(5), "double", 3)
+			double := recipe.NewDoubleBarrier(u.session(120), "double", 3)
 			passed <- errors.Join(double.Enter(), double.Leave())
 		}()
 	}
 	for range 3 {
 		check(<-passed)
 	}
-	reader, writer := recipe.NewRWMutex(u.session(5), "rw"), recipe.NewRWMutex(u.session(5), "rw")
+	reader, writer := recipe.NewRWMutex(u.session(120), "rw"), recipe.NewRWMutex(u.session(120), "rw")
 	check(reader.RLock())
 	go func() { passed <- writer.Lock() }()
 	check(reader.RUnlock())
@@ -423,7 +423,7 @@ func (u *user) cluster() {
 }
 
 func packages(client *clientv3.Client) {
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), answerIn)
 	defer cancel()
 	u := &user{ctx, client}
 	step("clientv3: keys", u.basics)

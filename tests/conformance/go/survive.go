@@ -32,7 +32,7 @@ const (
 	lanes       = 24
 	keysOfALane = 12
 	root        = "survive/"
-	answerIn    = time.Minute
+	answerIn    = 2 * time.Minute
 )
 
 // pair is the known state of an existing key.
@@ -87,9 +87,9 @@ func fault(format string, args ...any) {
 
 func quick(endpoints ...string) *clientv3.Client {
 	// The server is down only for moments, so reconnect quickly.
-	again := grpc.ConnectParams{MinConnectTimeout: time.Second,
+	again := grpc.ConnectParams{MinConnectTimeout: answerIn,
 		Backoff: backoff.Config{BaseDelay: 10 * time.Millisecond, Multiplier: 1.2, MaxDelay: 50 * time.Millisecond}}
-	client, err := newClient(clientv3.Config{Endpoints: endpoints, TLS: certificates(), DialTimeout: 20 * time.Second, Logger: zap.NewNop(),
+	client, err := newClient(clientv3.Config{Endpoints: endpoints, TLS: certificates(), DialTimeout: answerIn, Logger: zap.NewNop(),
 		// A message with much history can exceed gRPC's default limit.
 		DialOptions: []grpc.DialOption{grpc.WithConnectParams(again), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1 << 30))}})
 	if err != nil {

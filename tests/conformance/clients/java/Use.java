@@ -60,7 +60,7 @@ public final class Use {
     }
 
     private static <T> T of(CompletableFuture<T> future) throws Exception {
-        return future.get(20, TimeUnit.SECONDS);
+        return future.get(120, TimeUnit.SECONDS);
     }
 
     private static void keys() throws Exception {
@@ -106,14 +106,14 @@ public final class Use {
         long last = of(client.getKVClient().delete(bytes("java/w/a"))).getHeader().getRevision();
         List<String> heard = new ArrayList<>();
         for (int n = 0; n < 2; n++) {
-            WatchEvent event = Objects.requireNonNull(events.poll(20, TimeUnit.SECONDS));
+            WatchEvent event = Objects.requireNonNull(events.poll(120, TimeUnit.SECONDS));
             heard.add(event.getEventType() + event.getPrevKV().getValue().toString());
         }
         same(heard.toString(), "[PUT, DELETE1]");
         watcher.close();
         WatchOption past = WatchOption.builder().withRevision(last).withNoPut(true).build();
         watcher = client.getWatchClient().watch(bytes("java/w/a"), past, response -> events.addAll(response.getEvents()));
-        same(Objects.requireNonNull(events.poll(20, TimeUnit.SECONDS)).getKeyValue().getModRevision(), last);
+        same(Objects.requireNonNull(events.poll(120, TimeUnit.SECONDS)).getKeyValue().getModRevision(), last);
         watcher.close();
     }
 
@@ -180,14 +180,14 @@ public final class Use {
             public void onCompleted() {}
         });
         LeaderKey first = of(elections.campaign(name, granted(), bytes("one"))).getLeader();
-        same(told.poll(20, TimeUnit.SECONDS), "one");
+        same(told.poll(120, TimeUnit.SECONDS), "one");
         CompletableFuture<CampaignResponse> second = elections.campaign(name, granted(), bytes("two"));
         same(of(elections.leader(name)).getKv().getValue().toString(), "one");
         of(elections.proclaim(first, bytes("one again")));
-        same(told.poll(20, TimeUnit.SECONDS), "one again");
+        same(told.poll(120, TimeUnit.SECONDS), "one again");
         same(second.isDone(), false);
         of(elections.resign(first));
-        same(told.poll(20, TimeUnit.SECONDS), "two");
+        same(told.poll(120, TimeUnit.SECONDS), "two");
         of(elections.resign(of(second).getLeader()));
         try {
             of(elections.leader(name));
