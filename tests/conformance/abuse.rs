@@ -5,189 +5,107 @@
 //! `tools/compare --rows neighbour`.
 
 mod answers;
-
 mod http1;
-
 mod http2;
-
 mod neighbours;
-
 mod pace;
-
 mod patience;
-
 mod small_container;
-
 mod turns;
-
 mod unread_lists;
-
 mod watches;
 
 use crate::misbehaving::floods::{self, Flood, FloodOutcome};
-use crate::misbehaving::{Misbehaviour, frames};
-use crate::raw::{self, PUT, RANGE, connect, expect_ok, get, put};
+use crate::misbehaving::{Misbehaviour, Pace, Result, frames, grpc, neighbour};
 use crate::server::{Server, open_tcp};
-use crate::start;
+use crate::{PATIENT, start_with};
+use quoin_testkit::PATIENCE;
 use std::io::Write;
-use std::net::{SocketAddr, TcpStream};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::net::TcpStream;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
 
 /// The kind of frame with which a server ends a connection.
 pub const GOAWAY: u8 = 7;
 
-/// Waits until no other test attacks a server. The others then wait until the returned value is
-/// dropped, because an attack may need a gigabyte of memory and nearly all files of this process.
+/// Waits until no other test runs a server that may need a gigabyte of memory. The others then wait
+/// until the returned value is dropped.
 pub fn take_turn() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A well-behaved client: it reads and writes all the time.
-struct ProbeClient {
-    stop: Arc<AtomicBool>,
-    counts: Arc<Counts>,
-    thread: JoinHandle<()>,
-}
-
-#[derive(Default)]
-struct Counts {
-    reads: AtomicU64,
-    writes: AtomicU64,
-}
-
-impl ProbeClient {
-    fn start(address: SocketAddr) -> ProbeClient {
-        let stop = Arc::new(AtomicBool::new(false));
-        let counts = Arc::new(Counts::default());
-        let (over, noted) = (stop.clone(), counts.clone());
-        let thread = thread::spawn(move || {
-            raw::run(async {
-                let (client, _) = connect(address).await;
-                let reads = async {
-                    while !over.load(Relaxed) {
-                        expect_ok(&raw::call(&client, RANGE, get(b"witness")).await);
-                        noted.reads.fetch_add(1, Relaxed);
-                    }
-                };
-                let writes = async {
-                    while !over.load(Relaxed) {
-                        expect_ok(&raw::call(&client, PUT, put(b"witness", b"v")).await);
-                        noted.writes.fetch_add(1, Relaxed);
-                    }
-                };
-                tokio::join!(reads, writes);
-            });
-        });
-        ProbeClient {
-            stop,
-            counts,
-            thread,
-        }
-    }
-
-    /// Returns the number of reads and writes served so far.
-    fn served(&self) -> (u64, u64) {
-        let Counts { reads, writes, .. } = &*self.counts;
-        (reads.load(Relaxed), writes.load(Relaxed))
-    }
-
-    /// Waits until the server has answered `count` more reads.
-    fn wait_for_reads(&self, count: u64) {
-        let enough = self.served().0 + count;
-        let deadline = Instant::now() + Duration::from_secs(20);
-        while self.served().0 < enough {
-            assert!(Instant::now() < deadline, "other clients are not served");
-            thread::sleep(Duration::from_millis(1));
-        }
-    }
-
-    /// Stops the client; returns the number of reads and writes served.
-    fn end(self) -> (u64, u64) {
-        self.stop.store(true, Relaxed);
-        let served = self.served();
-        self.thread.join().expect("it was served to the end");
-        served
-    }
-}
-
-/// Sets a flag when dropped.
-struct SetOnDrop<'a>(&'a AtomicBool);
-
-impl Drop for SetOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Relaxed);
-    }
-}
-
 /// Returns the result of `act`, and the most memory that the server used during this call, in KiB.
 pub fn with_peak_memory<T>(server: &Server, act: impl FnOnce() -> T) -> (T, u64) {
-    let (memory, done, most_kib) = (server.memory(), AtomicBool::new(false), AtomicU64::new(0));
-    let result = thread::scope(|scope| {
-        scope.spawn(|| {
-            while !done.load(Relaxed) {
-                most_kib.fetch_max(memory.resident_kib(), Relaxed);
-                thread::sleep(Duration::from_millis(2));
+    let (memory, (acting, ended)) = (server.memory(), channel::<()>());
+    thread::scope(move |scope| {
+        let sampler = scope.spawn(move || {
+            let mut most_kib = 0;
+            while ended.recv_timeout(Duration::from_millis(5)) == Err(RecvTimeoutError::Timeout) {
+                most_kib = most_kib.max(memory.resident_kib());
             }
+            most_kib.max(memory.resident_kib())
         });
-        // The flag is also set if `act` panics.
-        let _done = SetOnDrop(&done);
-        act()
-    });
-    (result, most_kib.into_inner())
+        let result = act();
+        drop(acting);
+        (result, sampler.join().expect("the server runs"))
+    })
+}
+
+/// Runs `act` while a neighbour uses the server. Returns the first error of either, and the most
+/// memory that the server used, in KiB.
+fn with_neighbour(server: &Server, act: impl FnOnce(Pace<'_>) -> Result<()>) -> (Result<()>, u64) {
+    let act = |puts: &_| {
+        act(Pace {
+            puts,
+            is_timed: false,
+        })
+    };
+    with_peak_memory(server, || {
+        neighbour::beside(server.address, None, act).map(drop)
+    })
 }
 
 /// Starts a server and runs an attack against it. The server's memory may grow by at most
 /// `grows_mib`.
-fn attack(grows_mib: u64, attack: impl FnOnce(&Server)) {
-    let _turn = take_turn();
-    let server = start();
-    let probe = ProbeClient::start(server.address);
-    loop {
-        let (reads, writes) = probe.served();
-        if reads >= 20 && writes >= 1 {
-            break;
-        }
-        thread::yield_now();
-    }
-    let before = server.resident_kib();
-    let (reads_before, writes_before) = probe.served();
-    let ((), most_kib) = with_peak_memory(&server, || {
-        attack(&server);
-        probe.wait_for_reads(20);
+fn attack(grows_mib: u64, attack: impl FnOnce(&Server, Pace<'_>)) {
+    const TEN_PUTS: Duration = Duration::from_millis(200);
+    let _turn = (grows_mib > 256).then(take_turn);
+    let (server, mut before) = (start_with(&[PATIENT]), 0);
+    let (served, most_kib) = with_neighbour(&server, |pace| {
+        pace.pause(TEN_PUTS)?;
+        before = server.resident_kib();
+        attack(&server, pace);
+        pace.pause(TEN_PUTS)
     });
-    let (reads, writes) = probe.end();
-    let (reads, writes) = (reads - reads_before, writes - writes_before);
+    served.expect("others are served");
     let grown = most_kib.saturating_sub(before) >> 10;
-    println!("another client's {reads} reads and {writes} writes; {grown} MiB more");
+    println!("{grown} MiB more");
     assert!(grown <= grows_mib, "memory grew by {grown} MiB");
 }
 
 /// Like `attack`, with a client that ends by itself.
 fn attack_by(grows_mib: u64, client: Misbehaviour) {
     println!("{}", client.name);
-    attack(grows_mib, |server| {
+    attack(grows_mib, |server, pace| {
         (client.prepare)(server.address).expect("the store is filled");
-        let ran = client.run(server.address, &AtomicUsize::new(0));
-        ran.expect(client.name);
+        client.run_at(pace, server.address).expect(client.name);
     });
 }
 
 /// Like `attack`, with each of these floods. `expected` is how they must end, if that matters.
 fn flood(grows_mib: u64, floods: impl IntoIterator<Item = Flood>, expected: Option<FloodOutcome>) {
-    let duration = match expected {
-        // The server ends this flood long before the limit.
-        Some(FloodOutcome::Closed) => Duration::from_secs(10),
-        _ => floods::DURATION,
-    };
     for flood in floods {
         let name = flood.name;
         println!("{name}");
-        attack(grows_mib, |server| {
-            let outcome = flood.run(server.address, duration).expect(name);
+        attack(grows_mib, |server, pace| {
+            let outcome = match expected {
+                Some(FloodOutcome::Closed) => flood.run(server.address, PATIENCE),
+                _ => flood.run_while(server.address, pace.begin(floods::DURATION)),
+            };
+            let outcome = outcome.expect(name);
             if let Some(expected) = &expected {
                 assert_eq!(outcome, *expected, "{name}");
             }
@@ -197,10 +115,8 @@ fn flood(grows_mib: u64, floods: impl IntoIterator<Item = Flood>, expected: Opti
 
 /// Makes a call on a new connection. The call must succeed.
 fn call_once(server: &Server, path: &str, message: Vec<u8>) {
-    raw::run(async {
-        let (client, _) = connect(server.address).await;
-        expect_ok(&raw::call(&client, path, message).await);
-    });
+    let response = grpc::call_once(server.address, path, message);
+    response.and_then(grpc::Response::ok).expect(path);
 }
 
 /// Opens a connection and sends the client's preface with these settings.

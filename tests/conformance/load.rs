@@ -4,7 +4,7 @@
 use crate::abuse::{take_turn, with_peak_memory};
 use crate::programs::{ClientProcess, go_clients, number};
 use crate::server::Server;
-use crate::{container, start_with};
+use crate::{PATIENT, container, start_with};
 
 /// Runs loads of the form "KIND CLIENTS CALLS BYTES"; the server must stay below `memory_kib`.
 fn run(server: &Server, memory_kib: u64, loads: &[&str]) {
@@ -20,20 +20,17 @@ fn run(server: &Server, memory_kib: u64, loads: &[&str]) {
     }
 }
 
-/// On a busy machine, the disk may need longer for the accepted writes than requests wait by default.
-const PATIENT: [&str; 2] = ["--election-timeout", "30000"];
-
 #[test]
 fn many_large_puts_at_once_all_succeed() {
     let _turn = take_turn();
     let loads = ["put 1 400 1048576", "put 12 16 1048576"];
-    run(&start_with(&PATIENT), 1 << 20, &loads);
+    run(&start_with(&[PATIENT]), 1 << 20, &loads);
 }
 
 #[test]
 fn a_small_container_serves_large_calls_of_every_kind_within_its_memory() {
     let _turn = take_turn();
-    let Some((server, _dir)) = container::start(&PATIENT) else {
+    let Some((server, _dir)) = container::start(&[PATIENT]) else {
         return;
     };
     let loads = [

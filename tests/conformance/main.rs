@@ -1,9 +1,7 @@
 //! Tests etcd's API on a real server, through etcd's own clients and through plain HTTP/2.
 
 mod abuse;
-
 mod clients;
-
 mod container;
 
 #[cfg(feature = "etcd-client")]
@@ -11,56 +9,40 @@ mod crate_client;
 
 #[cfg(feature = "etcd-client")]
 mod crate_kills;
-
 mod dashboard;
 mod differential;
 mod elections;
-
 mod gateway;
-
 mod hashes;
-
 mod health;
-
 mod http1;
-
 mod http2;
-
 mod http2_routes;
-
-mod load;
-
-mod metrics;
-
-mod monitoring;
-
-mod reports;
-
 mod kills;
-
 mod kubeadm;
+mod load;
+mod metrics;
+mod monitoring;
+mod reports;
 
 #[allow(dead_code, reason = "shared with the load tool, which uses more of it")]
 #[path = "../../bench/src/misbehaving/mod.rs"]
 mod misbehaving;
-
 mod proxy;
-
 mod ranges;
-
 mod slow;
-
 mod snapshots;
-
 mod unix;
-
 mod users;
-
 mod watch_streams;
 
 use quoin_testkit::{pki, programs, raw, server, skip};
 use raw::grpc_messages;
 use server::{start, start_with};
+
+/// With this flag, a busy machine causes no election, and a request may wait for more than a minute.
+/// It also raises the shortest TTL to 45 s, and delays the first election of several founders.
+const PATIENT: &str = "--election-timeout=30000";
 
 #[cfg(not(feature = "etcd-client"))]
 #[test]

@@ -4,9 +4,9 @@
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use super::Action::Hold;
+use super::Action::{Hold, Once};
 use super::frames::*;
 use super::{HOLD, Held, Misbehaviour, Result, grpc, sockets};
 use crate::grpc_messages::{
@@ -108,15 +108,15 @@ pub const LOCK_WAITERS: Misbehaviour = holding("waiters for one lock", |server| 
     Ok(Box::new(sockets::offer_on_many(5, server, &[], &calls)?))
 });
 
-pub const ABANDONED_CAMPAIGNS: Misbehaviour = holding("abandoned campaigns", |server| {
-    let campaign = framed(&[field(1, b"name"), field(3, b"value")].concat());
-    let began = Instant::now();
-    while began.elapsed() < HOLD {
-        let calls = on_streams(1_000, |id| call(id, CAMPAIGN, &campaign));
-        sockets::offer(server, &[], &calls)?;
-    }
-    Ok(Box::new(()))
-});
+pub const ABANDONED_CAMPAIGNS: Misbehaviour = Misbehaviour::new(
+    "abandoned campaigns",
+    Once(|server, pace| {
+        let campaign = framed(&[field(1, b"name"), field(3, b"value")].concat());
+        let calls = || on_streams(1_000, |id| call(id, CAMPAIGN, &campaign));
+        pace.repeat(HOLD, || sockets::offer(server, &[], &calls()).map(drop))?;
+        pace.pause(2 * HOLD)
+    }),
+);
 
 pub const UNKNOWN_LEASES: Misbehaviour = holding("renewals of unknown leases", |server| {
     let renewals = framed(&number(1, 77)).repeat(20);

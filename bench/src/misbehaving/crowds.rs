@@ -3,14 +3,13 @@
 use std::future::poll_fn;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::Action::Once;
 use super::frames::*;
-use super::{Misbehaviour, Result, ensure, grpc, sockets};
+use super::{Misbehaviour, Pace, Result, ensure, grpc, sockets};
 use crate::grpc_messages::{PUT, RANGE, WATCH, put};
 
 /// All clients of this file.
@@ -24,19 +23,18 @@ pub const ALL: &[Misbehaviour] = &[
 
 pub const PARTIAL_HEADS: Misbehaviour = Misbehaviour::new("partial heads", Once(partial_heads));
 
-fn partial_heads(server: SocketAddr) -> Result<()> {
+fn partial_heads(server: SocketAddr, pace: Pace<'_>) -> Result<()> {
     let part = format!("POST /v3/kv/put HTTP/1.1\r\nx: {}", "a".repeat(15_000));
     let streams = (0..2_000).map(|_| sockets::open(server, part.as_bytes()));
     let _open: Vec<TcpStream> = streams.collect::<Result<_>>()?;
-    thread::sleep(Duration::from_millis(300));
-    Ok(())
+    pace.pause(Duration::from_millis(300))
 }
 
 /// The events have more than a gigabyte in total.
 pub const UNREAD_GATEWAY_EVENTS: Misbehaviour =
     Misbehaviour::new("unread events of the gateway", Once(unread_gateway_events));
 
-fn unread_gateway_events(server: SocketAddr) -> Result<()> {
+fn unread_gateway_events(server: SocketAddr, pace: Pace<'_>) -> Result<()> {
     let create = r#"{"create_request":{"key":"aG90"}}"#;
     let head = "POST /v3/watch HTTP/1.1\r\nHost: x\r\n";
     let request = format!("{head}Content-Length: {}\r\n\r\n{create}", create.len());
@@ -49,14 +47,13 @@ fn unread_gateway_events(server: SocketAddr) -> Result<()> {
     }
     let puts = (0..200).map(|_| put(b"hot", &[b'v'; 4_000]));
     grpc::call_all(server, PUT, 1, puts)?;
-    thread::sleep(Duration::from_millis(500));
-    Ok(())
+    pace.pause(Duration::from_millis(500))
 }
 
 pub const EXPANDING_HEADERS: Misbehaviour =
     Misbehaviour::new("headers that unpack to much more", Once(expanding_headers));
 
-fn expanding_headers(server: SocketAddr) -> Result<()> {
+fn expanding_headers(server: SocketAddr, _: Pace<'_>) -> Result<()> {
     let kept = [call_headers(RANGE), kept_header(b"bomb", &[b'x'; 3_900])].concat();
     // 62 is the first entry of the dynamic table: 16 KB of references expand to 60 MB.
     let references = [call_headers(RANGE), vec![0x80 | 62; 15_000]].concat();
@@ -77,7 +74,7 @@ fn expanding_headers(server: SocketAddr) -> Result<()> {
 /// Each connection may have 4096 streams, and a watch stream may be silent for ever.
 pub const SILENT_STREAMS: Misbehaviour = Misbehaviour::new("silent streams", Once(silent_streams));
 
-fn silent_streams(server: SocketAddr) -> Result<()> {
+fn silent_streams(server: SocketAddr, pace: Pace<'_>) -> Result<()> {
     let calls = on_streams(4_096, |id| open_call(id, WATCH));
     let mut streams = Vec::new();
     for _ in 0..80 {
@@ -87,7 +84,7 @@ fn silent_streams(server: SocketAddr) -> Result<()> {
         let _ = stream.write_all(&calls);
         streams.push(stream);
     }
-    thread::sleep(Duration::from_millis(500));
+    pace.pause(Duration::from_millis(500))?;
     for stream in streams {
         let _ = stream.shutdown(Shutdown::Both);
     }
@@ -97,7 +94,7 @@ fn silent_streams(server: SocketAddr) -> Result<()> {
 /// The client sends 400 MB, more than a front accepts for incomplete messages.
 pub const PARTIAL_MESSAGES: Misbehaviour = Misbehaviour::new(
     "partial messages",
-    Once(|server| grpc::run(partial_messages(server))),
+    Once(|server, _| grpc::run(partial_messages(server))),
 );
 
 async fn partial_messages(server: SocketAddr) -> Result<()> {

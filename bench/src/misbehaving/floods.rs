@@ -79,19 +79,29 @@ impl Flood {
     }
 
     /// Sends pieces until the server closes the connection, at most for `duration`.
-    pub fn run(mut self, server: SocketAddr, duration: Duration) -> Result<FloodOutcome> {
+    pub fn run(self, server: SocketAddr, duration: Duration) -> Result<FloodOutcome> {
+        let began = Instant::now();
+        self.run_while(server, || began.elapsed() < duration)
+    }
+
+    /// Sends pieces until the server closes the connection, or `goes_on` returns false.
+    pub fn run_while(
+        mut self,
+        server: SocketAddr,
+        goes_on: impl Fn() -> bool,
+    ) -> Result<FloodOutcome> {
         let mut stream = sockets::open(server, &self.opening)?;
         let reader = self.reads.then(|| sockets::discard_input(&stream));
         let reader = reader.transpose()?;
         // If the client does not read, the server may stop reading, too, and a write would never end.
         stream.set_write_timeout(Some(Duration::from_millis(200)))?;
-        let (began, mut piece, mut sent) = (Instant::now(), Vec::new(), 0);
+        let (mut piece, mut sent) = (Vec::new(), 0);
         let outcome = loop {
             // The server may close only its half of the connection. Writes still succeed then.
             if reader.as_ref().is_some_and(|reader| reader.is_finished()) {
                 break FloodOutcome::Closed;
             }
-            if began.elapsed() >= duration {
+            if !goes_on() {
                 break FloodOutcome::Accepted;
             }
             if sent == piece.len() {

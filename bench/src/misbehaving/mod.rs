@@ -29,7 +29,7 @@ pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + S
 pub type Held = Box<dyn Any>;
 
 /// The time after which a server that has not answered counts as hung.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const PATIENCE: Duration = Duration::from_secs(120);
 
 /// How long connections are held, and also how long the server is observed after they are closed.
 const HOLD: Duration = Duration::from_secs(2);
@@ -40,6 +40,9 @@ const REPEAT: Duration = Duration::from_secs(3);
 /// The fewest puts that the neighbour makes while a request is repeated. With fewer, the 99th
 /// percentile would be the single put that waits until a delete of everything is applied.
 const PUTS_MIN: usize = 300;
+
+/// The time that a put stands for; see [`Pace`].
+const TIME_PER_PUT: Duration = Duration::from_millis(20);
 
 /// A client that misbehaves, with the server that it needs.
 #[derive(Clone, Copy)]
@@ -57,7 +60,7 @@ pub struct Misbehaviour {
 #[derive(Clone, Copy)]
 pub enum Action {
     /// Ends by itself.
-    Once(fn(SocketAddr) -> Result<()>),
+    Once(fn(SocketAddr, Pace<'_>) -> Result<()>),
     /// Is repeated for some seconds.
     Repeat(fn(SocketAddr) -> Result<()>),
     /// Opens connections, which stay open for a while and then close all at once.
@@ -87,26 +90,73 @@ impl Misbehaviour {
 
     /// Runs the client against a prepared server. `puts` counts the puts of the neighbour.
     pub fn run(&self, server: SocketAddr, puts: &AtomicUsize) -> Result<()> {
+        let pace = Pace {
+            puts,
+            is_timed: true,
+        };
+        self.run_at(pace, server)
+    }
+
+    /// Like `run`, at any pace.
+    pub fn run_at(&self, pace: Pace<'_>, server: SocketAddr) -> Result<()> {
         match self.action {
-            Action::Once(act) => act(server)?,
+            Action::Once(act) => act(server, pace),
             Action::Repeat(act) => {
-                let began = Instant::now();
-                while began.elapsed() < REPEAT || puts.load(Ordering::Relaxed) < PUTS_MIN {
+                pace.repeat(REPEAT, || act(server))?;
+                while pace.is_timed && pace.puts.load(Ordering::Relaxed) < PUTS_MIN {
                     act(server)?;
-                    ensure(
-                        began.elapsed() < 4 * PATIENCE,
-                        "the neighbour is not served",
-                    )?;
                 }
+                Ok(())
             }
             Action::Hold(act) => {
                 let held = act(server)?;
-                thread::sleep(HOLD);
+                pace.pause(HOLD)?;
                 drop(held);
-                thread::sleep(HOLD);
+                pace.pause(HOLD)
             }
         }
+    }
+}
+
+/// Decides when a phase of a client ends. A measurement gives each phase a time. A test counts the
+/// neighbour's puts instead: the server takes turns between its clients, so the puts show its progress
+/// on a machine of any speed.
+#[derive(Clone, Copy)]
+pub struct Pace<'a> {
+    /// Counts the puts of the neighbour.
+    pub puts: &'a AtomicUsize,
+    /// Without this, a phase lasts for one put per [`TIME_PER_PUT`] of its length.
+    pub is_timed: bool,
+}
+
+impl Pace<'_> {
+    /// Begins a phase; the returned function tells whether it goes on.
+    pub fn begin(self, length: Duration) -> impl Fn() -> bool {
+        let (began, puts) = (Instant::now(), move || self.puts.load(Ordering::Relaxed));
+        let enough = puts().saturating_add(length.div_duration_f32(TIME_PER_PUT) as usize);
+        move || match self.is_timed {
+            true => began.elapsed() < length,
+            false => puts() < enough,
+        }
+    }
+
+    /// Repeats `act` for a phase, at least once.
+    fn repeat(self, length: Duration, mut act: impl FnMut() -> Result<()>) -> Result<()> {
+        let (began, goes_on) = (Instant::now(), self.begin(length));
+        act()?;
+        while goes_on() {
+            ensure(began.elapsed() < PATIENCE, "the neighbour is not served")?;
+            act()?;
+        }
         Ok(())
+    }
+
+    /// Lets the server work for a phase.
+    pub fn pause(self, length: Duration) -> Result<()> {
+        self.repeat(length, || {
+            thread::sleep(Duration::from_millis(5));
+            Ok(())
+        })
     }
 }
 

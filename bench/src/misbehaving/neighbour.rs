@@ -65,7 +65,12 @@ pub fn beside_with_token(
     };
     let (ended, puts) = (AtomicBool::new(false), AtomicUsize::new(0));
     thread::scope(|scope| {
-        let neighbour = scope.spawn(|| grpc::run(use_server(server, list, &ended, &puts)));
+        let neighbour = scope.spawn(|| {
+            let times = grpc::run(use_server(server, list, &ended, &puts));
+            // After an error, `act` must not wait for further puts.
+            puts.store(usize::MAX, Relaxed);
+            times
+        });
         // The neighbour must end even if an assertion of a test fails.
         let acted = catch_unwind(AssertUnwindSafe(|| act(&puts)));
         ended.store(true, Relaxed);

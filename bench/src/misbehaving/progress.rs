@@ -25,6 +25,14 @@ pub const REQUESTS: usize = 48;
 /// Returns how long each request for progress took, and the bytes that the other streams read
 /// meanwhile. Each request must be answered, and each read must be complete.
 pub async fn beside_large_reads(server: SocketAddr) -> Result<(Vec<Duration>, usize)> {
+    ask_beside_large_reads(server, REQUESTS).await
+}
+
+/// Like [`beside_large_reads`], with `count` requests for progress.
+pub async fn ask_beside_large_reads(
+    server: SocketAddr,
+    count: usize,
+) -> Result<(Vec<Duration>, usize)> {
     let mut builder = Builder::new();
     builder
         .initial_window_size(256 << 10)
@@ -42,7 +50,7 @@ pub async fn beside_large_reads(server: SocketAddr) -> Result<(Vec<Duration>, us
     let ended = Cell::new(false);
     let ask = async {
         let mut times = Vec::new();
-        for _ in 0..REQUESTS {
+        for _ in 0..count {
             let asked = Instant::now();
             requests.send_data(framed(&field(3, b"")).into(), false)?;
             next_message(&mut responses).await?;

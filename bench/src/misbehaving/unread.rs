@@ -3,26 +3,37 @@
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::Action::{Hold, Once};
 use super::frames::{call, greeting, on_streams};
-use super::{Misbehaviour, Result, grpc, sockets};
+use super::{Misbehaviour, Pace, Result, grpc, sockets};
 use crate::grpc_messages::{DELETE, PUT, RANGE, TXN, field, framed, number, put};
 
 /// Transactions that write, and return 12 MB each.
 pub const RESPONSES_TO_WRITES: [Misbehaviour; 2] = [
-    responses("writes at once", |server| transact(server, true, 0)),
-    responses("writes in turn", |server| transact(server, true, 10)),
+    responses("writes at once", |server, pace| {
+        transact(server, pace, true, 0)
+    }),
+    responses("writes in turn", |server, pace| {
+        transact(server, pace, true, 10)
+    }),
 ];
 
 /// Transactions that only read 12 MB. A range in a transaction is sent in one piece.
 pub const RESPONSES_TO_READS: [Misbehaviour; 2] = [
-    responses("reads at once", |server| transact(server, false, 0)),
-    responses("reads in turn", |server| transact(server, false, 10)),
+    responses("reads at once", |server, pace| {
+        transact(server, pace, false, 0)
+    }),
+    responses("reads in turn", |server, pace| {
+        transact(server, pace, false, 10)
+    }),
 ];
 
-const fn responses(name: &'static str, act: fn(SocketAddr) -> Result<()>) -> Misbehaviour {
+const fn responses(
+    name: &'static str,
+    act: fn(SocketAddr, Pace<'_>) -> Result<()>,
+) -> Misbehaviour {
     Misbehaviour::new(name, Once(act)).after(|server| {
         let puts = (0..12).map(|key| put(&[b'l', key], &vec![b'v'; 1_000_000]));
         grpc::call_all(server, PUT, 1, puts)
@@ -31,23 +42,23 @@ const fn responses(name: &'static str, act: fn(SocketAddr) -> Result<()>) -> Mis
 
 /// Sends a transaction on each of 84 connections; the responses have a gigabyte in total. Without a
 /// pause between them, the server works on all responses at the same time.
-fn transact(server: SocketAddr, writes: bool, pause_ms: u64) -> Result<()> {
+fn transact(server: SocketAddr, pace: Pace<'_>, writes: bool, pause_ms: u64) -> Result<()> {
     let write = field(2, &field(2, &[field(1, b"small"), field(2, b"v")].concat()));
     let read = field(2, &field(1, &[field(1, b"l"), field(2, b"m")].concat()));
     let txn = if writes { [write, read].concat() } else { read };
     let bytes = [greeting(&[]), call(1, TXN, &framed(&txn))].concat();
-    let until = Instant::now() + Duration::from_millis(2_500);
+    let goes_on = pace.begin(Duration::from_millis(2_500));
     let streams = (0..84).map(|_| sockets::open(server, b""));
     let mut streams: Vec<TcpStream> = streams.collect::<Result<_>>()?;
     for stream in &mut streams {
         stream.write_all(&bytes)?;
         thread::sleep(Duration::from_millis(pause_ms));
     }
-    grpc::run(ask_for_small_responses(server, until))
+    grpc::run(ask_for_small_responses(server, goes_on))
 }
 
 /// Puts and deletes that return the previous pair need the same memory. They must be served.
-async fn ask_for_small_responses(server: SocketAddr, until: Instant) -> Result<()> {
+async fn ask_for_small_responses(server: SocketAddr, goes_on: impl Fn() -> bool) -> Result<()> {
     let client = grpc::connect(server).await?;
     let put = [field(1, b"other"), field(2, b"v"), number(4, 1)].concat();
     let delete = [field(1, b"other"), number(3, 1)].concat();
@@ -55,7 +66,7 @@ async fn ask_for_small_responses(server: SocketAddr, until: Instant) -> Result<(
         for (path, message) in [(PUT, &put), (DELETE, &delete)] {
             grpc::call(&client, path, framed(message)).await?.ok()?;
         }
-        if Instant::now() >= until {
+        if !goes_on() {
             return Ok(());
         }
     }

@@ -20,7 +20,7 @@ fn heads_without_end() {
 
 #[test]
 fn a_head_too_long_is_refused_in_words() {
-    attack(24, |server| {
+    attack(24, |server, _| {
         let mut stream = open_tcp(server.address);
         let head = format!("GET /health HTTP/1.1\r\nx: {}\r\n\r\n", "a".repeat(100_000));
         let _ = stream.write_all(head.as_bytes());
@@ -45,8 +45,9 @@ fn many_heads_of_which_only_a_part_comes() {
 
 #[test]
 fn streams_of_the_gateway_that_are_not_read() {
-    attack(48, |server| {
-        let ran = floods::unread_gateway_stream().run(server.address, floods::DURATION);
+    attack(48, |server, pace| {
+        let ran =
+            floods::unread_gateway_stream().run_while(server.address, pace.begin(floods::DURATION));
         ran.expect("the head is read");
         let mut other = open_tcp(server.address);
         let health = b"GET /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";

@@ -30,7 +30,7 @@ fn streams_that_are_reset_at_once() {
 
 #[test]
 fn calls_that_are_cancelled_together_leave_the_connection_open() {
-    attack(24, |server| {
+    attack(24, |server, _| {
         let mut stream = open_tcp(server.address);
         let mut bytes = greeting(&[]);
         for id in (1..2_000).step_by(2) {
@@ -75,7 +75,7 @@ fn headers_that_unpack_to_much_more() {
 
 #[test]
 fn headers_too_long_are_refused_and_the_connection_lives() {
-    attack(24, |server| {
+    attack(24, |server, _| {
         let mut stream = greeted(server, &[]);
         let long = [call_headers(RANGE), header(b"x", &[b'a'; 15_900])].concat();
         let (first, rest) = long.split_at(16_000);
@@ -115,7 +115,7 @@ fn messages_of_which_only_a_part_comes() {
 
 #[test]
 fn what_is_no_frame_ends_the_connection() {
-    attack(24, |server| {
+    attack(24, |server, _| {
         let too_long = [&[0xff, 0xff, 0xff, DATA, 0, 0, 0, 0, 1][..], &[0; 100]].concat();
         for bytes in [
             too_long,

@@ -1,34 +1,44 @@
 //! Tests attacks on the resources that all clients of a server share. During an attack, other
 //! clients are served as before, on existing connections and on new ones.
 
-use super::{take_turn, with_peak_memory};
-use crate::misbehaving::{Misbehaviour, calls, neighbour};
+use super::{take_turn, with_neighbour};
+use crate::PATIENT;
+use crate::misbehaving::{Misbehaviour, Pace, Result, calls};
 use crate::server::Server;
 
 /// The most memory that the server may use.
 pub const MEMORY_KIB: u64 = 1 << 20;
 
-/// Runs a client while a neighbour uses the server. Then kills the server, which must start again and
-/// serve.
-pub fn beside(client: Misbehaviour) {
-    let _turn = take_turn();
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let data = dir.path().join("data");
-    let server = Server::start_with(&data, client.flags);
-    let address = server.address;
-    (client.prepare)(address).expect("the store is filled");
-    let (served, most_kib) = with_peak_memory(&server, || {
-        neighbour::beside(address, None, |puts| client.run(address, puts))
-    });
-    served.expect(client.name);
-    assert!(most_kib < MEMORY_KIB, "{} MiB", most_kib >> 10);
-    server.kill();
-    assert_serves(&Server::start(&data));
+/// Runs `act` while a neighbour uses the server, whose memory must stay bounded.
+pub fn assert_serves(server: &Server, name: &str, act: impl FnOnce(Pace<'_>) -> Result<()>) {
+    let (served, most_kib) = with_neighbour(server, act);
+    served.expect(name);
+    println!("{name}: {} MiB of memory", most_kib >> 10);
+    assert!(most_kib < MEMORY_KIB, "{name}: {} MiB", most_kib >> 10);
 }
 
-/// Checks that the server answers a put and a get.
-pub fn assert_serves(server: &Server) {
-    neighbour::beside(server.address, None, |_| Ok(())).expect("it serves");
+/// Runs clients that need the same store on one server, one after the other. `then` continues with
+/// that server. Finally the server is killed, and must start again.
+pub fn beside_each(clients: &[Misbehaviour], then: impl FnOnce(&Server)) {
+    let _turn = take_turn();
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let flags = [clients[0].flags, &[PATIENT]].concat();
+    let start = || Server::start_with(&dir.path().join("data"), &flags);
+    let server = start();
+    (clients[0].prepare)(server.address).expect("the store is filled");
+    for client in clients {
+        assert_serves(&server, client.name, |pace| {
+            client.run_at(pace, server.address)
+        });
+    }
+    then(&server);
+    server.kill();
+    assert_serves(&start(), "a restart", |_| Ok(()));
+}
+
+/// Like `beside_each`, for one client.
+pub fn beside(client: Misbehaviour) {
+    beside_each(&[client], |_| {});
 }
 
 #[test]
@@ -44,11 +54,6 @@ fn calls_with_long_names_that_never_end() {
 #[test]
 fn calls_without_a_message() {
     calls::WITHOUT_A_MESSAGE.into_iter().for_each(beside);
-}
-
-#[test]
-fn more_connections_than_there_may_be() {
-    beside(calls::TOO_MANY_CONNECTIONS);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use crate::server::{Server, open_tcp};
 use crate::start;
 use quoin::api::{RangeRequest, Request};
 use quoin::client::raw::{Connection, Options};
+use quoin_testkit::PATIENCE;
 use socket2::{Domain, Socket, Type};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -16,20 +17,15 @@ use std::time::{Duration, Instant};
 /// The length of the response that is read slowly.
 const LARGE: usize = 1_000_000;
 
-/// Returns whether the server closes the connection by that time.
-fn ends(stream: &mut TcpStream, by: Instant) -> bool {
-    let mut scratch = [0; 4096];
-    loop {
-        let left = by.saturating_duration_since(Instant::now());
-        let left = left.max(Duration::from_millis(1));
-        stream.set_read_timeout(Some(left)).expect("a socket");
-        match stream.read(&mut scratch) {
-            Ok(0) => return true,
-            Ok(_) => {}
-            Err(error) if error.kind() == ErrorKind::ConnectionReset => return true,
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return false,
-            Err(error) => panic!("{error}"),
-        }
+/// Discards what has arrived; returns whether the server has closed the connection.
+fn has_ended(mut stream: &TcpStream) -> bool {
+    stream.set_nonblocking(true).expect("a socket");
+    let read = stream.read_to_end(&mut Vec::new());
+    stream.set_nonblocking(false).expect("a socket");
+    match read.map_err(|error| error.kind()) {
+        Ok(_) | Err(ErrorKind::ConnectionReset) => true,
+        Err(ErrorKind::WouldBlock) => false,
+        Err(error) => panic!("{error}"),
     }
 }
 
@@ -40,21 +36,16 @@ fn ask_slowly(server: &Server, request: &[u8]) -> TcpStream {
     socket.set_recv_buffer_size(2_048).expect("a socket");
     socket.connect(&server.address.into()).expect("it serves");
     let mut stream = TcpStream::from(socket);
+    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
     stream.write_all(request).expect("it is read");
+    read_each(std::slice::from_mut(&mut stream), 1_000);
     stream
 }
 
-/// Reads 2 KB per second until `until`, then the rest of the response.
-fn read_slowly(mut stream: TcpStream, until: Instant) {
-    let mut read = 0;
-    while read < LARGE {
-        let mut scratch = [0; 200];
-        let count = stream.read(&mut scratch).expect("the server sends on");
-        assert!(count > 0, "the server has closed it after {read} bytes");
-        read += count;
-        if Instant::now() < until {
-            thread::sleep(Duration::from_millis(100));
-        }
+fn read_each(streams: &mut [TcpStream], bytes: usize) {
+    for stream in streams {
+        let read = stream.read_exact(&mut vec![0; bytes]);
+        read.expect("a client that reads is not closed");
     }
 }
 
@@ -128,18 +119,6 @@ fn half_of_something_is_given_half_a_minute() {
         ("half a body over HTTP/2", half_posted("/v3/kv/put")),
         ("half a line over HTTP/2", half_posted("/v3/watch")),
     ];
-    let mut streams = Vec::new();
-    for (name, bytes) in unfinished {
-        let mut stream = open_tcp(server.address);
-        stream.write_all(&bytes).expect("it is read");
-        if name == "half a head behind a request" {
-            let mut response = [0; 8];
-            stream.read_exact(&mut response).expect("it is answered");
-            std::thread::sleep(Duration::from_millis(100));
-            stream.write_all(b"GET /li").expect("it is read");
-        }
-        streams.push((name, stream));
-    }
     // These clients have no incomplete request, so their idle connections stay open.
     let mut idle_two = open_tcp(server.address);
     let mut begin = greeting(&[]);
@@ -149,20 +128,10 @@ fn half_of_something_is_given_half_a_minute() {
     let health = b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n";
     idle_one.write_all(health).expect("it is read");
 
-    let begun = Instant::now();
     let mut steady = open_tcp(server.address);
     let begin = b"POST /v3/lease/keepalive HTTP/1.1\r\nHost: x\r\n\
         Transfer-Encoding: chunked\r\n\r\n9\r\n{\"ID\":\"1\"\r\n";
     steady.write_all(begin).expect("it is read");
-    let steady = thread::spawn(move || {
-        // Each message is completed within a second, and at once followed by a part of the next one.
-        while begun.elapsed() < Duration::from_secs(35) {
-            thread::sleep(Duration::from_secs(1));
-            let next = b"a\r\n}{\"ID\":\"1\"\r\n";
-            steady.write_all(next).expect("the stream is open");
-        }
-        assert!(!ends(&mut steady, Instant::now()), "the stream is open");
-    });
     call_once(&server, PUT, put(b"large", &[b'v'; LARGE]));
     let window = 1 << 24_u32;
     let two = [
@@ -176,24 +145,41 @@ fn half_of_something_is_given_half_a_minute() {
     let range = RangeRequest::new(b"large", b"");
     let encoded = native.request(&Request::Range(range), 1);
     encoded.expect("a short key");
-    let slow = [&two.concat()[..], one, native.to_send()].map(|request| {
-        let stream = ask_slowly(&server, request);
-        thread::spawn(move || read_slowly(stream, begun + Duration::from_secs(35)))
-    });
-    for (name, stream) in &mut streams {
-        let ended = ends(stream, begun + Duration::from_secs(36));
-        assert!(ended, "{name} is waited for without end");
+    let mut slow = [&two.concat()[..], one, native.to_send()].map(|it| ask_slowly(&server, it));
+
+    // These begin last, so when they have ended, the limit has passed for all the others, too.
+    let mut streams = Vec::new();
+    for (name, bytes) in unfinished {
+        let mut stream = open_tcp(server.address);
+        stream.write_all(&bytes).expect("it is read");
+        if name == "half a head behind a request" {
+            let mut response = [0; 8];
+            stream.read_exact(&mut response).expect("it is answered");
+            stream.write_all(b"GET /li").expect("it is read");
+        }
+        streams.push((name, stream));
     }
-    assert!(!ends(&mut idle_two, Instant::now()), "HTTP/2 may be idle");
-    assert!(!ends(&mut idle_one, Instant::now()), "HTTP/1.1 may be idle");
+    let (begun, mut rest) = (Instant::now(), LARGE - 1_000);
+    while let Some((name, _)) = streams.first() {
+        assert!(
+            begun.elapsed() < PATIENCE,
+            "{name} is waited for without end"
+        );
+        // The pause makes the clients slow: they read 2 KB a second at most.
+        thread::sleep(Duration::from_millis(100));
+        read_each(&mut slow, 200);
+        rest -= 200;
+        // This completes a message, and begins the next one.
+        let next = b"a\r\n}{\"ID\":\"1\"\r\n";
+        steady.write_all(next).expect("the stream is open");
+        streams.retain(|(_, stream)| !has_ended(stream));
+    }
+    read_each(&mut slow, rest);
+    assert!(!has_ended(&steady), "each message was complete in time");
+    assert!(!has_ended(&idle_two), "HTTP/2 may be idle");
+    assert!(!has_ended(&idle_one), "HTTP/1.1 may be idle");
     idle_one.write_all(health).expect("it is read");
     let mut response = [0; 12];
-    let limit = Some(Duration::from_secs(10));
-    idle_one.set_read_timeout(limit).expect("a socket");
     idle_one.read_exact(&mut response).expect("it is answered");
     assert_eq!(&response, b"HTTP/1.1 200");
-    for slow in slow {
-        slow.join().expect("a client that reads is not closed");
-    }
-    steady.join().expect("each message was complete in time");
 }

@@ -1,9 +1,9 @@
 //! Tests misbehaving clients against a server with 512 MiB: it stays within that limit, and serves a
 //! neighbour.
 
-use super::{take_turn, with_peak_memory};
-use crate::container;
-use crate::misbehaving::{Misbehaviour, calls, crowds, neighbour, requests, unread, watches};
+use super::{take_turn, with_neighbour};
+use crate::misbehaving::{Misbehaviour, calls, crowds, requests, unread, watches};
+use crate::{PATIENT, container};
 
 /// Clients that exceed a limit of this server: on watches, and on connections, so that the server
 /// closes idle ones of their address, which is also the neighbour's. Only the memory is checked.
@@ -17,14 +17,12 @@ fn stays_within_the_limit(clients: impl IntoIterator<Item = Misbehaviour>) {
     let _turn = take_turn();
     let mut failures = Vec::new();
     for client in clients {
-        let Some((server, _dir)) = container::start(client.flags) else {
+        let Some((server, _dir)) = container::start(&[client.flags, &[PATIENT]].concat()) else {
             return;
         };
         let address = server.address;
         (client.prepare)(address).expect(client.name);
-        let (served, most_kib) = with_peak_memory(&server, || {
-            neighbour::beside(address, None, |puts| client.run(address, puts))
-        });
+        let (served, most_kib) = with_neighbour(&server, |pace| client.run_at(pace, address));
         let error = served.err();
         let result = format!("{}: {} MiB, {error:?}", client.name, most_kib >> 10);
         println!("{result}");

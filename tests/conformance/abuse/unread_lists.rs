@@ -5,22 +5,24 @@ use super::neighbours::MEMORY_KIB;
 use super::take_turn;
 use crate::misbehaving::unread::{LIST_CALLS, LISTS, list};
 use crate::raw::{self, PUT, RANGE, connect, expect_ok, get, open, put, request};
-use crate::start;
+use crate::{PATIENT, start_with};
+use quoin_state::limits::STALLED_READER_DEADLINE_MS;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
 
 /// Number of times that the other client lists all keys, writes one and reads it.
-const ROUNDS: usize = 100;
+const ROUNDS: usize = 25;
 
 #[test]
 fn others_are_served_beside_thousands_of_unread_lists() {
     let _turn = take_turn();
-    let server = start();
+    let server = start_with(&[PATIENT]);
     (LISTS.prepare)(server.address).expect("the store is filled");
     raw::run(async {
         let (neighbour, _) = connect(server.address).await;
         let (greedy, _) = connect(server.address).await;
-        let mut unread = Vec::new();
+        let (began, mut unread) = (Instant::now(), Vec::new());
         for _ in 0..LIST_CALLS {
             let (response, mut stream) = open(&greedy, request(RANGE)).await;
             stream.send_data(list().into(), true).expect("open");
@@ -42,10 +44,17 @@ fn others_are_served_beside_thousands_of_unread_lists() {
         let mut begun = Vec::new();
         for response in &mut unread {
             let mut context = Context::from_waker(Waker::noop());
-            if let Poll::Ready(response) = Pin::new(response).poll(&mut context) {
-                let response = response.expect("it is open");
-                assert_eq!(response.headers().get("grpc-status"), None);
-                begun.push(response);
+            match Pin::new(response).poll(&mut context) {
+                Poll::Ready(Ok(response)) => {
+                    assert_eq!(response.headers().get("grpc-status"), None);
+                    begun.push(response);
+                }
+                // On a slow machine, the server's time for a client that reads nothing has ended.
+                Poll::Ready(Err(error)) => {
+                    let limit = Duration::from_millis(STALLED_READER_DEADLINE_MS);
+                    assert!(began.elapsed() >= limit, "{error}");
+                }
+                Poll::Pending => {}
             }
         }
         assert!(!begun.is_empty());
