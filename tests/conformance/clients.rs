@@ -6,29 +6,12 @@ use crate::pki::Files;
 use crate::programs::{go_clients, program};
 use crate::server::ports::free_address;
 use crate::skip::skip;
-use std::net::SocketAddr;
+use quoin_testkit::{Etcd, Process, succeed};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use std::process::{Command, Stdio};
 
 /// The responses of etcd 3.7.3.
 const ETCD_RESPONSES: &str = include_str!("etcd-3.7.3.txt");
-
-fn ask(client: &Path, address: SocketAddr, args: &[&str]) -> String {
-    let output = Command::new(client)
-        .arg(address.to_string())
-        .args(args)
-        .output()
-        .expect("the client starts");
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    String::from_utf8(output.stdout).expect("the client prints text")
-}
 
 fn assert_same(asked_of_etcd: &str, asked_of_quoin: &str) {
     for (etcd, quoin) in asked_of_etcd.lines().zip(asked_of_quoin.lines()) {
@@ -44,118 +27,23 @@ fn assert_same(asked_of_etcd: &str, asked_of_quoin: &str) {
 fn etcds_client_hears_from_quoin_what_it_heard_from_etcd() {
     for client in go_clients() {
         let server = start();
-        let answers = ask(&client, server.address, &["script"]);
+        let answers = succeed(Command::new(client).args([&server.address.to_string(), "script"]));
         assert!(answers.lines().count() > 90, "{answers}");
         assert_same(ETCD_RESPONSES, &answers);
     }
 }
 
-/// An etcd server started by the test.
-pub struct Etcd {
-    child: Child,
-    pub address: SocketAddr,
-    peer: SocketAddr,
-    dir: tempfile::TempDir,
-    flags: String,
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
-impl Etcd {
-    pub fn start(program: &Path) -> Etcd {
-        Etcd::start_at(program, free_address(), "")
-    }
-
-    /// Like `start`, at an address and with more flags, which are separated by spaces.
-    pub fn start_at(program: &Path, address: SocketAddr, flags: &str) -> Etcd {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let peer = free_address();
-        Etcd {
-            child: run_etcd(program, flags, dir.path(), address, peer),
-            flags: flags.to_owned(),
-            address,
-            peer,
-            dir,
-        }
-    }
-
-    /// Kills etcd and restarts it with the same data.
-    pub fn restart(&mut self, program: &Path) {
-        self.kill();
-        self.child = run_etcd(
-            program,
-            &self.flags,
-            self.dir.path(),
-            self.address,
-            self.peer,
-        );
-    }
-
-    fn kill(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-fn run_etcd(
-    program: &Path,
-    flags: &str,
-    dir: &Path,
-    address: SocketAddr,
-    peer: SocketAddr,
-) -> Child {
-    let url = format!("http://{address}");
-    let child = Command::new(program)
-        .arg("--data-dir")
-        .arg(dir.join("data"))
-        .args(["--listen-client-urls", &url])
-        .args(["--advertise-client-urls", &url])
-        .args(["--listen-peer-urls", &format!("http://{peer}")])
-        // Only the process is killed, not the machine, so syncs are not needed.
-        .arg("--unsafe-no-fsync")
-        .args(flags.split_whitespace())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .spawn()
-        .expect("etcd starts");
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while std::net::TcpStream::connect(address).is_err() {
-        assert!(Instant::now() < deadline, "etcd does not serve");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    child
-}
-
 /// Runs a program that uses a server and prints `ok …` for each successful step.
 pub fn run_client(command: &mut Command, address: impl ToString, steps: usize) {
-    let mut child = command
-        .arg(address.to_string())
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the client starts");
-    let deadline = Instant::now() + PATIENCE;
-    while child.try_wait().expect("the process is ours").is_none() {
-        if Instant::now() > deadline {
-            child.kill().expect("the process is ours");
-            break;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    let output = child.wait_with_output().expect("the process is ours");
-    let said = String::from_utf8_lossy(&output.stdout);
-    println!("{said}");
-    assert!(
-        output.status.success(),
-        "{command:?}: {}: {said}{}",
-        output.status,
-        String::from_utf8_lossy(&output.stderr)
-    );
+    run_steps(command.arg(address.to_string()), steps);
+}
+
+fn run_steps(command: &mut Command, steps: usize) {
+    let mut client = Process::start(command.stdin(Stdio::null()).stdout(Stdio::piped()));
+    // The few lines fit into the pipe.
+    let status = client.wait();
+    let said = std::io::read_to_string(client.take_stdout()).expect("text");
+    assert!(status.success(), "{said}");
     let held = said.lines().filter(|line| line.starts_with("ok ")).count();
     assert_eq!(held, steps, "{said}");
 }
@@ -170,9 +58,9 @@ fn both(command: &str, args: &[&str], steps: usize) {
     let server = start();
     run_client(Command::new(command).args(args), server.address, steps);
     if is_long_run()
-        && let Some(etcd) = program("etcd")
+        && let Some(etcd) = Etcd::find()
     {
-        let etcd = Etcd::start(&etcd);
+        let etcd = etcd.start_at(free_address(), &[]);
         run_client(Command::new(command).args(args), etcd.address, steps);
     }
 }
@@ -226,12 +114,8 @@ fn the_packages_of_etcds_client_work() {
             &url,
         ];
         let server = start_with(&flags);
-        let said = ask(&conformance, server.address, &["packages"]);
-        assert_eq!(
-            said.lines().filter(|line| line.starts_with("ok ")).count(),
-            15,
-            "{said}"
-        );
+        let address = server.address.to_string();
+        run_steps(Command::new(conformance).args([&address, "packages"]), 15);
     }
 }
 
@@ -244,10 +128,8 @@ fn what_kube_apiserver_does_with_its_storage_works() {
             "--snapshot-count=10000",
         ];
         let server = start_with(&flags);
-        let said = ask(&conformance, server.address, &["apiserver"]);
-        println!("{said}");
-        let steps = said.lines().filter(|line| line.starts_with("ok ")).count();
-        assert_eq!(steps, 5, "{said}");
+        let address = server.address.to_string();
+        run_steps(Command::new(conformance).args([&address, "apiserver"]), 5);
     }
 }
 
@@ -258,17 +140,7 @@ fn etcds_client_works_with_mutual_tls() {
         let server = files.start("--watch-progress-notify-interval=5s");
         let mut command = Command::new(conformance);
         command.env("CERTIFICATES", files.dir.path());
-        let output = command
-            .args([&server.address.to_string(), "apiserver"])
-            .output();
-        let output = output.expect("the client starts");
-        assert!(output.status.success(), "{output:?}");
-        let said = String::from_utf8_lossy(&output.stdout);
-        assert_eq!(
-            said.lines().filter(|line| line.starts_with("ok ")).count(),
-            5,
-            "{said}"
-        );
+        run_steps(command.args([&server.address.to_string(), "apiserver"]), 5);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Uses etcd's Rust client (`etcd-client`) with a real server.
 
-use super::raw::run_for;
+use super::raw::run;
 use super::start;
 use crate::pki::Files;
 use etcd_client::{
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Runs a client's actions with a time limit.
 fn with_client<F: Future<Output = ()>>(act: impl FnOnce(Client) -> F) {
     let server = start();
-    run_for(Duration::from_secs(60), async {
+    run(async {
         let address = server.address.to_string();
         let client = Client::connect([address], None).await.expect("it serves");
         act(client).await;
@@ -145,7 +145,7 @@ fn mutual_tls() {
     let tls = TlsOptions::new()
         .ca_certificate(Certificate::from_pem(&files.authority.pem))
         .identity(Identity::from_pem(own.cert, own.key));
-    run_for(Duration::from_secs(60), async {
+    run(async {
         let (url, options) = (
             format!("https://{}", server.address),
             ConnectOptions::new().with_tls(tls),
@@ -204,7 +204,7 @@ pub fn as_user(addresses: &[SocketAddr], certificates: Option<&Path>, pause: Opt
         .iter()
         .map(|address| format!("{scheme}://{address}"))
         .collect();
-    run_for(Duration::from_secs(60), async {
+    run(async {
         let mut client = Client::connect(&urls, Some(options))
             .await
             .expect("a login");

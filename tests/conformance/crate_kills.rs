@@ -4,17 +4,17 @@
 //! `QUOIN_CRASH_ROUNDS` sets how often the server is killed (default 24). `QUOIN_CRASH_SEED`
 //! determines when.
 
+use crate::kills::wait_for_writes;
 use crate::server::ports::free_address;
 use crate::server::{Server, rounds_and_seed, runtime};
 use etcd_client::{Client, Compare, CompareOp, GetOptions, Txn, TxnOp, WatchOptions};
 use quoin_state::rng::Rng;
+use quoin_testkit::in_time;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
 use tokio::task::JoinSet;
 
 const LANES: usize = 12;
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The state of one writer, which puts consecutive numbers to its own key, one call at a time.
 #[derive(Debug, Default, Clone)]
@@ -34,8 +34,7 @@ fn key(lane: usize) -> String {
 
 async fn client(address: SocketAddr) -> Client {
     let connect = Client::connect([address.to_string()], None);
-    let connected = tokio::time::timeout(PATIENCE, connect).await;
-    connected.expect("it answers in time").expect("it serves")
+    in_time("a connection", connect).await.expect("it serves")
 }
 
 /// Writes until the server is gone; returns what was acknowledged.
@@ -114,8 +113,9 @@ async fn check(address: SocketAddr, lanes: &mut [Lane], journal: &mut Journal, n
     let mut stream = client.watch("crate/", Some(watch)).await.expect("a watch");
     let mut told = Journal::new();
     while told.keys().next_back().copied().unwrap_or_default() < revision && !journal.is_empty() {
-        let message = tokio::time::timeout(PATIENCE, stream.message()).await;
-        let message = message.expect("it is told in time").expect("it goes on");
+        let message = in_time("an event", stream.message())
+            .await
+            .expect("it goes on");
         for event in message.expect("it goes on").events() {
             let pair = event.kv().expect("a pair");
             let number: usize = pair.key_str().expect("text")[6..].parse().expect("a lane");
@@ -145,14 +145,17 @@ fn what_the_rust_client_was_acknowledged_survives_every_kill() {
     let mut rng = Rng::new(seed);
     let mut server = start();
     for _ in 0..rounds {
-        let pause = Duration::from_millis(20 + rng.below(400));
+        let mut rng = Rng::new(rng.below(u64::MAX));
         runtime.block_on(async {
             let mut writers = JoinSet::new();
             for (number, lane) in lanes.iter().cloned().enumerate() {
                 writers.spawn(write(address, number, lane));
             }
-            tokio::time::sleep(pause).await;
-            server.kill();
+            let killing = tokio::task::spawn_blocking(move || {
+                wait_for_writes(&server, &mut rng);
+                server.kill();
+            });
+            killing.await.expect("the writers write");
             while let Some(written) = writers.join_next().await {
                 let (number, lane, acknowledged) = written.expect("no writer fails");
                 lanes[number] = lane;

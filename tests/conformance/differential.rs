@@ -6,17 +6,17 @@
 //! `QUOIN_ALIKE_CALLS` sets the number of calls (default 3000), `QUOIN_ALIKE_SEED` the seed;
 //! `tools/test` chooses a random seed for long runs.
 
-use crate::clients::Etcd;
 use crate::programs::{ClientProcess, number, program};
 use crate::server::ports::free_address;
 use crate::server::{Server, from_env};
+use quoin_testkit::Etcd;
 
 /// The cost makes logins cheap, and no token expires during a run.
 const FLAGS: &str = "--bcrypt-cost=4 --auth-token-ttl=86400";
 
 /// Runs a command of the program; returns its last totals, and the number of calls that it was to make.
 fn compare(client: &str, command: &str) -> Option<(String, u64)> {
-    let (client, etcd_program) = (program(client)?, program("etcd")?);
+    let (client, etcd) = (program(client)?, Etcd::find()?);
     let calls = from_env("QUOIN_ALIKE_CALLS", 3000);
     let seed = from_env("QUOIN_ALIKE_SEED", 20_261_122);
     println!("QUOIN_ALIKE_SEED={seed} QUOIN_ALIKE_CALLS={calls}");
@@ -24,7 +24,7 @@ fn compare(client: &str, command: &str) -> Option<(String, u64)> {
     let dir = parent.path().join("quoin");
     let flags = format!("--listen-client-urls=http://{} {FLAGS}", free_address());
     let start = || Server::start_with(&dir, &flags.split(' ').collect::<Vec<_>>());
-    let mut etcd = Etcd::start_at(&etcd_program, free_address(), FLAGS);
+    let mut etcd = etcd.start_at(free_address(), &Vec::from_iter(FLAGS.split(' ')));
     let mut server = start();
     let (theirs, ours) = (etcd.address.to_string(), server.address.to_string());
     let mut worker = ClientProcess::start(&client, &[&theirs, command, &ours, &seed.to_string()]);
@@ -41,7 +41,7 @@ fn compare(client: &str, command: &str) -> Option<(String, u64)> {
                     server.terminate();
                 }
             }
-            etcd.restart(&etcd_program);
+            etcd.restart();
             server = start();
             worker.command("restarted");
         }

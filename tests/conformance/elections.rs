@@ -160,19 +160,19 @@ fn whoever_waits_longer_than_its_time_leaves_the_queue() {
             grant(&client, lease).await;
         }
         let timed = async |path: &str, message: &[u8]| {
-            let request = request(path).header("grpc-timeout", "1S");
+            let request = request(path).header("grpc-timeout", "300m");
             raw::ask(&client, request, framed(message)).await
         };
         let over = |answer: &raw::Response| {
             let deadline = (Some("4"), Some("context deadline exceeded"));
             assert_eq!(grpc_status(answer), deadline);
         };
-        expect_ok(&timed(LOCK, &named(b"l", 1)).await);
+        expect_ok(&ask(&client, LOCK, &named(b"l", 1)).await);
         let (third, _keep) = begin(&client, LOCK, &named(b"l", 3)).await;
         wait_for_keys(&client, "l", &["l/1", "l/3"]).await;
         over(&timed(LOCK, &named(b"l", 2)).await);
         wait_for_keys(&client, "l", &["l/1", "l/3"]).await;
-        expect_ok(&timed(CAMPAIGN, &campaign(1, b"v")).await);
+        expect_ok(&ask(&client, CAMPAIGN, &campaign(1, b"v")).await);
         over(&timed(CAMPAIGN, &campaign(4, b"v")).await);
         wait_for_keys(&client, "e", &["e/1"]).await;
         over(&timed(OBSERVE, &field(1, b"nobody")).await);

@@ -4,6 +4,7 @@ use super::{start, start_with};
 use crate::server::open_tcp;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quoin_testkit::wait_until;
 use sha2::Digest as _;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -511,7 +512,7 @@ fn a_call_through_the_gateway_is_over_when_its_time_is() {
     let put = r#"{"key":"Zm9v"}"#;
     for (timeout, status) in [
         ("", 200),
-        ("30S", 200),
+        ("120S", 200),
         ("123456789m", 200),
         ("1n", 504),
         ("-1S", 504),
@@ -529,18 +530,16 @@ fn a_call_through_the_gateway_is_over_when_its_time_is() {
         ask(server.address, "POST", "/v3/lease/grant", &body);
     }
     let lock = |lease| format!(r#"{{"name":"bA==","lease":{lease}}}"#);
-    assert_eq!(timed("30S", "/v3/lock/lock", &lock(1)).0, 200);
+    assert_eq!(timed("120S", "/v3/lock/lock", &lock(1)).0, 200);
     let began = Instant::now();
     let late = timed("200m", "/v3/lock/lock", &lock(2));
     assert_eq!(late, (504, over.to_owned()));
     assert!(began.elapsed() >= Duration::from_millis(200));
     let keys = r#"{"key":"bC8=","range_end":"bDA=","count_only":true}"#;
-    while !ask(server.address, "POST", "/v3/kv/range", keys)
-        .1
-        .contains(r#""count":"1""#)
-    {
-        std::thread::yield_now();
-    }
+    wait_until("the waiter leaves the queue", || {
+        let (_, found) = ask(server.address, "POST", "/v3/kv/range", keys);
+        found.contains(r#""count":"1""#)
+    });
     // A stream that has begun ends with an error line; a new one is refused.
     let error = format!("{{\"error\":{over}}}\n");
     let watch = r#"{"create_request":{"key":"Zm9v"}}"#;

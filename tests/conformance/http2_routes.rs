@@ -2,7 +2,7 @@
 //! and share their connection with gRPC.
 
 use super::raw::{
-    PUT, RANGE, ask, call, connect, connect_with, expect_ok, finished, get, open, put, run_for,
+    PUT, RANGE, ask, call, connect, connect_with, expect_ok, finished, get, open, put, run,
 };
 use super::{http1, start, start_with};
 use crate::server::ports::free_address;
@@ -13,16 +13,12 @@ use bytes::Bytes;
 use h2::client::{Builder, SendRequest};
 use h2::{Reason, RecvStream, SendStream};
 use http::{Request, request};
+use quoin_testkit::wait_until_async;
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 type Client = SendRequest<Bytes>;
-
-fn run(test: impl Future<Output = ()>) {
-    run_for(Duration::from_secs(300), test);
-}
 
 fn to(method: &str, path: &str) -> request::Builder {
     let request = Request::builder().method(method);
@@ -107,9 +103,7 @@ async fn wait_for_unsent(server: &Server, is_wanted: impl Fn(u64) -> bool) {
         let value = lines.find_map(|line| line.strip_prefix("quoin_unsent_bytes "));
         value.expect("a metric").parse().expect("a number")
     };
-    while !is_wanted(unsent()) {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_until_async("the unsent bytes", async || is_wanted(unsent())).await;
 }
 
 async fn assert_same_answers(address: SocketAddr) {

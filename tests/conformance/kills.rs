@@ -8,8 +8,15 @@ use crate::programs::{ClientProcess, go_clients, number};
 use crate::server::ports::free_address;
 use crate::server::{Server, flags_of_round, rounds_and_seed};
 use quoin_state::rng::Rng;
-use std::thread;
-use std::time::Duration;
+use quoin_testkit::{retry, wait_until};
+
+/// Waits until other clients have made a random number of writes, at least a hundred.
+pub fn wait_for_writes(server: &Server, rng: &mut Rng) {
+    let client = server.client();
+    let revision = || retry(|| client.get("none")).header.revision;
+    let enough = revision() + 100 + rng.below(400) as i64;
+    wait_until("the clients write", || revision() >= enough);
+}
 
 #[test]
 fn what_etcds_client_was_acknowledged_survives_every_kill() {
@@ -34,7 +41,7 @@ fn what_etcds_client_was_acknowledged_survives_every_kill() {
         let mut rng = Rng::new(seed);
         for round in 1..=rounds {
             journal.command("load");
-            thread::sleep(Duration::from_millis(20 + rng.below(500)));
+            wait_for_writes(&server, &mut rng);
             // Sometimes the server is asked to stop instead, and may answer the requests that it has
             // accepted.
             if round.is_multiple_of(5) {

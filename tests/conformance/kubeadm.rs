@@ -32,7 +32,7 @@ impl Node {
         let mut command = command(&files.path(self.name));
         command.current_dir(files.dir.path());
         command.args(MUTUAL.split(' ')).args(PEER_TLS.split(' '));
-        command.args(["--name", self.name]);
+        command.args(["--name", self.name, crate::PATIENT]);
         command.args(["--listen-client-urls", &self.client_url]);
         command.args(["--advertise-client-urls", &self.client_url]);
         command.args(["--listen-peer-urls", &self.peer_url]);

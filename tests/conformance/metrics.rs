@@ -5,10 +5,11 @@ use super::http1::{Stream, ask};
 use super::programs::program;
 use super::raw::{self, PUT, RANGE, call, connect, expect_ok, framed, get, put};
 use super::{start, start_with};
+use quoin_testkit::wait_for;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::process::Command;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 /// Labels and their values, sorted.
 type Labels = Vec<(String, String)>;
@@ -497,15 +498,9 @@ fn alarms_gates_and_the_delivery_of_events_are_told() {
 
 /// Scrapes until a metric is above 0. Counts of another thread appear with its next tick.
 fn scrape_with(address: SocketAddr, name: &str, labels: &[(&str, &str)]) -> Families {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    loop {
-        let families = scrape(address);
-        if value(&families, name, labels) > 0.0 {
-            return families;
-        }
-        assert!(Instant::now() < deadline, "{name} stays 0");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    wait_for(&format!("{name} is above 0"), || {
+        Some(scrape(address)).filter(|families| value(families, name, labels) > 0.0)
+    })
 }
 
 #[test]

@@ -5,23 +5,10 @@ use super::raw::{self, PUT, call, connect, expect_ok, grpc_status, put, request,
 use crate::pki::{Files, MUTUAL};
 use crate::programs::program;
 use crate::server::ports::free_address;
-use crate::server::{Server, command};
+use quoin_testkit::{Cluster, Process, wait_for};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command};
-use std::time::Duration;
-
-/// A process that ends with the test.
-struct Process(Child);
-
-/// Waits until `is_done` returns true.
-#[track_caller]
-fn wait_until(mut is_done: impl FnMut() -> bool) {
-    assert!((0..6000).any(|_| {
-        std::thread::sleep(Duration::from_millis(20));
-        is_done()
-    }));
-}
+use std::process::Command;
 
 /// HAProxy, which accepts both versions of HTTP without TLS, and presents the certificate of `root`.
 struct Proxy {
@@ -44,17 +31,9 @@ impl Proxy {
         files.write("haproxy.cfg", settings);
         let mut command = Command::new(program);
         command.current_dir(files.dir.path());
-        let child = command.args(["-db", "-f", "haproxy.cfg"]).spawn();
-        let _process = Process(child.expect("it starts"));
-        wait_until(|| TcpStream::connect(address).is_ok());
+        let _process = Process::start(command.args(["-db", "-f", "haproxy.cfg"]));
+        wait_for("HAProxy listens", || TcpStream::connect(address));
         Proxy { _process, address }
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -90,30 +69,16 @@ fn a_member_that_turns_grpc_away_still_serves_its_pages_over_http2() {
     let Some(haproxy) = program("haproxy") else {
         return;
     };
-    let (files, peers) = (Files::new(), [free_address(), free_address()]);
-    let member = |at: usize| {
-        let ([first, second], own) = (peers, peers[at]);
-        let flags = format!(
-            "{MUTUAL} --listen-client-urls=https://127.0.0.1:0 --name=m{at} \
-             --listen-peer-urls=http://{own} --initial-advertise-peer-urls=http://{own} \
-             --initial-cluster=m0=http://{first},m1=http://{second}"
-        );
-        let mut command = command(&files.path(&format!("m{at}")));
-        command.current_dir(files.dir.path());
-        command.args(flags.split_whitespace());
-        command
-    };
-    let start = |at| Server::start_as(&mut member(at));
-    std::thread::scope(|scope| {
-        let other = scope.spawn(|| start(1));
-        (start(0), other.join().expect("it serves"))
-    });
+    let (files, mut cluster) = (Files::new(), Cluster::direct(2).started());
+    (0..2).for_each(|at| cluster.kill(at));
     // Without the other member, it waits for a snapshot for ever.
-    std::fs::remove_file(files.path("m0/member/tree")).expect("it has one");
-    let (address, mut command) = (free_address(), member(0));
-    command.arg(format!("--listen-client-urls=https://{address}"));
-    let _server = Process(command.arg("--log-outputs=log").spawn().expect("it starts"));
-    wait_until(|| TcpStream::connect(address).is_ok());
+    std::fs::remove_file(cluster.data_dir(0).join("member/tree")).expect("it has one");
+    let (address, mut command) = (free_address(), cluster.command(0));
+    command
+        .current_dir(files.dir.path())
+        .args(MUTUAL.split(' '));
+    let server = Process::start(command.arg(format!("--listen-client-urls=https://{address}")));
+    wait_for("the member listens", || TcpStream::connect(address));
     let proxy = Proxy::start(&haproxy, &files, address, "alpn h2,http/1.1");
     for (path, status) in [("/livez", 200), ("/metrics", 200), ("/readyz", 503)] {
         let (got, text) = ask(proxy.address, "GET", path, "");
@@ -125,8 +90,7 @@ fn a_member_that_turns_grpc_away_still_serves_its_pages_over_http2() {
         let _ = stream.send_data(put(b"k", b"v").into(), true);
         let _ = response.await;
     });
-    let log = || std::fs::read_to_string(files.path("log")).unwrap_or_default();
-    wait_until(|| log().contains("this member is behind the others"));
+    server.wait_for_log("this member is behind the others");
 }
 
 /// With HTTP/2, a page that `--cors` allows can make a browser send a gRPC call.

@@ -102,6 +102,7 @@ fn a_compaction_in_the_middle_of_a_long_answer_leaves_it_whole() {
             }
             let compact = framed(&raw::number(1, revision as u64));
             expect_ok(&raw::call(&client, COMPACT, compact).await);
+            // A purge that ignored the reader would need time to do harm; a correct one has no event.
             tokio::time::sleep(std::time::Duration::from_millis(200)).await;
             let answer = read_to_end(response).await;
             expect_ok(&answer);

@@ -1,10 +1,9 @@
 //! Compares what a new etcd and a new quoin report about themselves: versions, the fields of
 //! responses, and the labels of metrics.
 
-use crate::clients::Etcd;
 use crate::http1::ask;
-use crate::programs::program;
 use crate::server::{open_tcp, read_all};
+use quoin_testkit::{Etcd, EtcdServer, free_address, wait_until};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -56,20 +55,12 @@ fn fields(address: SocketAddr, method: &str, path: &str, body: &str) -> BTreeSet
 }
 
 /// Starts etcd, and waits until it has decided the versions of its cluster and its storage.
-fn start_etcd() -> Option<Etcd> {
-    let etcd = Etcd::start(&program("etcd")?);
-    let has_versions = || {
-        ask(etcd.address, "GET", "/version", "")
-            .1
-            .matches("3.7.0")
-            .count()
-            == 2
-    };
-    let is_ready = (0..1200).any(|_| {
-        std::thread::sleep(std::time::Duration::from_millis(50));
-        has_versions()
+fn start_etcd() -> Option<EtcdServer> {
+    let etcd = Etcd::find()?.start_at(free_address(), &[]);
+    wait_until("etcd has its versions", || {
+        let (_, versions) = ask(etcd.address, "GET", "/version", "");
+        versions.matches("3.7.0").count() == 2
     });
-    assert!(is_ready, "etcd has no versions");
     Some(etcd)
 }
 

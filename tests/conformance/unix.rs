@@ -4,10 +4,10 @@ use crate::programs::program;
 use crate::raw::{self, PUT, RANGE, call, expect_ok, get, put, run};
 use crate::server::{Server, command, refused};
 use h2::client::Builder;
+use quoin_testkit::PATIENCE;
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::process::Command;
-use std::time::Duration;
 
 #[test]
 fn clients_may_come_through_a_unix_socket() {
@@ -20,8 +20,7 @@ fn clients_may_come_through_a_unix_socket() {
 
     let open = || {
         let stream = UnixStream::connect(&place).expect("it serves");
-        let limit = Some(Duration::from_secs(20));
-        stream.set_read_timeout(limit).expect("a socket");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
         stream
     };
     let assert_healthy = || {

@@ -1,12 +1,13 @@
 //! Changes users and roles while clients watch and wait, and logs in with the hashes of other programs.
 
-use super::deployment::{Deployment, credentials, prefix, wait_until};
+use super::deployment::{Deployment, credentials, prefix};
 use super::protocols::{INVALID_TOKEN, Protocol, key};
 use crate::clients::run_client;
 use crate::pki::{Files, MUTUAL};
 use crate::programs::go_clients;
 use quoin::api::AuthError;
 use quoin_etcd::Method;
+use quoin_testkit::wait_until;
 use serde_json::json;
 use std::process::Command;
 use std::thread;

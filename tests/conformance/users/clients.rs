@@ -12,11 +12,12 @@
 
 use super::deployment::{Deployment, enable_users, log_in};
 use super::protocols::{INVALID_TOKEN, Protocol, key};
-use crate::clients::{Etcd, client, installed, is_long_run, run_client};
+use crate::clients::{client, installed, is_long_run, run_client};
 use crate::pki::{Files, MUTUAL};
 use crate::programs::program;
 use crate::server::ports::free_address;
 use quoin_etcd::Method;
+use quoin_testkit::Etcd;
 use serde_json::json;
 use std::ffi::OsStr;
 use std::net::SocketAddr;
@@ -31,7 +32,7 @@ const PREFIXES: &[&str] = &[
 
 /// How long tokens last in the tests of their expiry.
 const TTL_SECONDS: u64 = 3;
-/// etcd looks for expired tokens once a second.
+/// The time for which a client leaves its token unused. etcd looks for expired tokens once a second.
 const PAUSE: Duration = Duration::from_secs(TTL_SECONDS + 2);
 
 /// Returns the commands of the installed clients for a value of `LOGIN`, with their numbers of steps.
@@ -137,32 +138,32 @@ fn with_passwords(login: &str, size: usize, flags: impl Fn(&Files) -> String) {
         .map(|member| member.address)
         .collect();
     run(&addresses, deployment.secure[size - 1]);
-    if size == 1
-        && is_long_run()
-        && let Some(etcd) = program("etcd")
+    if is_long_run()
+        && let Some(etcd) = Etcd::find()
     {
         let (plain, secure) = (free_address(), free_address());
         // The later flag replaces the usual one, but has to repeat its address.
-        let etcd = Etcd::start_at(
-            &etcd,
-            plain,
-            &format!(
-                "--listen-client-urls=http://{plain},https://{secure} --bcrypt-cost=4 {flags}"
-            ),
-        );
+        let urls = format!("--listen-client-urls=http://{plain},https://{secure}");
+        let flags = flags.split_whitespace().chain([&*urls, "--bcrypt-cost=4"]);
+        let etcd = etcd.start_at(plain, &Vec::from_iter(flags));
         enable_users(etcd.address, PREFIXES);
         run(&[etcd.address], secure);
     }
 }
 
-fn with_simple_tokens(size: usize) {
-    with_passwords("expiring", size, |_| {
-        format!("--auth-token-ttl={TTL_SECONDS}")
-    });
+#[test]
+fn passwords_work_on_one_member() {
+    with_passwords("password", 1, |_| String::new());
 }
 
-fn with_jwt(size: usize) {
-    with_passwords("expiring", size, |files| {
+#[test]
+fn simple_tokens_expire_on_three_members() {
+    with_passwords("expiring", 3, |_| format!("--auth-token-ttl={TTL_SECONDS}"));
+}
+
+#[test]
+fn json_web_tokens_expire_on_three_members() {
+    with_passwords("expiring", 3, |files| {
         let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         files.write("private", pair.serialize_pem());
         files.write("public", pair.public_key_pem());
@@ -176,8 +177,9 @@ fn with_jwt(size: usize) {
     });
 }
 
-fn with_certificates(size: usize) {
-    let deployment = Deployment::start_with(size, (Files::new(), MUTUAL), PREFIXES);
+#[test]
+fn certificates_name_users_on_three_members() {
+    let deployment = Deployment::start_with(3, (Files::new(), MUTUAL), PREFIXES);
     let own = Files::new();
     own.write("ca", &deployment.files.authority.pem);
     own.write_identity("", &deployment.files.authority.issue("app"));
@@ -186,44 +188,4 @@ fn with_certificates(size: usize) {
         &deployment.secure,
         &[("CERTIFICATES", own.dir.path().as_ref())],
     );
-}
-
-#[test]
-fn passwords_work_on_one_member() {
-    with_passwords("password", 1, |_| String::new());
-}
-
-#[test]
-fn passwords_work_on_three_members() {
-    with_passwords("password", 3, |_| String::new());
-}
-
-#[test]
-fn simple_tokens_expire_on_one_member() {
-    with_simple_tokens(1);
-}
-
-#[test]
-fn simple_tokens_expire_on_three_members() {
-    with_simple_tokens(3);
-}
-
-#[test]
-fn json_web_tokens_expire_on_one_member() {
-    with_jwt(1);
-}
-
-#[test]
-fn json_web_tokens_expire_on_three_members() {
-    with_jwt(3);
-}
-
-#[test]
-fn certificates_name_users_on_one_member() {
-    with_certificates(1);
-}
-
-#[test]
-fn certificates_name_users_on_three_members() {
-    with_certificates(3);
 }

@@ -3,14 +3,13 @@
 
 use super::protocols::{Caller, Protocol, key};
 use crate::pki::Files;
+use crate::server::Server;
 use crate::server::ports::free_address;
-use crate::server::{Server, command};
 use quoin::api::AuthError;
 use quoin_etcd::Method;
+use quoin_testkit::{Cluster, wait_until};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use std::thread;
-use std::time::{Duration, Instant};
 
 /// The members of a cluster. They serve clients without TLS at `Server::address`.
 pub struct Deployment {
@@ -28,31 +27,21 @@ impl Deployment {
 
     /// Like `start`, in the folder of `files`, with flags that are separated by spaces.
     pub fn start_with(size: usize, (files, flags): (Files, &str), prefixes: &[&str]) -> Deployment {
-        let addresses = || -> Vec<SocketAddr> { (0..size).map(|_| free_address()).collect() };
-        let (plain, secure, peers) = (addresses(), addresses(), addresses());
-        let all = (peers.iter().enumerate()).map(|(at, peer)| format!("m{at}=http://{peer}"));
-        let all = all.collect::<Vec<_>>().join(",");
-        let start = |at: usize| {
-            let mut urls = format!("http://{}", plain[at]);
-            if flags.contains("--cert-file") {
-                urls += &format!(",https://{}", secure[at]);
+        let secure: Vec<SocketAddr> = (0..size).map(|_| free_address()).collect();
+        let cluster = Cluster::direct(size).in_dir(files.dir.path());
+        let urls = cluster.addresses.iter().zip(&secure);
+        let urls = urls.map(|(plain, secure)| format!("http://{},https://{secure}", plain.clients));
+        let (urls, has_tls) = (Vec::from_iter(urls), flags.contains("--cert-file"));
+        let dir = files.dir.path().to_owned();
+        let cluster = cluster.with_commands(move |at, command| {
+            command.current_dir(&dir);
+            if has_tls {
+                command.args(["--listen-client-urls", &urls[at]]);
             }
-            let mut command = command(&files.path(&format!("m{at}")));
-            command.current_dir(files.dir.path());
-            command.args(["--name", &format!("m{at}"), "--listen-client-urls", &urls]);
-            for flag in ["--listen-peer-urls", "--initial-advertise-peer-urls"] {
-                command.args([flag, &format!("http://{}", peers[at])]);
-            }
-            command.args(["--initial-cluster", &all, "--bcrypt-cost=4"]);
-            command.args(flags.split_whitespace());
-            // No member serves before all run.
-            thread::spawn(move || Server::start_as(&mut command))
-        };
-        let starting: Vec<_> = (0..size).map(start).collect();
-        let members = starting
-            .into_iter()
-            .map(|member| member.join().expect("it serves"));
-        let members: Vec<Server> = members.collect();
+        });
+        let flags = flags.split_whitespace().chain(["--bcrypt-cost=4"]);
+        let mut cluster = cluster.with_flags(&Vec::from_iter(flags)).started();
+        let members: Vec<Server> = (0..size).map(|at| cluster.take(at)).collect();
         enable_users(members[0].address, prefixes);
         Deployment {
             members,
@@ -125,13 +114,4 @@ pub fn enable_users(address: SocketAddr, prefixes: &[&str]) {
         );
     }
     anyone.expect(Method::AuthEnable, json!({}));
-}
-
-#[track_caller]
-pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let since = Instant::now();
-    while !holds() {
-        assert!(since.elapsed() < Duration::from_secs(30), "never: {what}");
-        thread::sleep(Duration::from_millis(10));
-    }
 }

@@ -3,12 +3,11 @@
 
 use super::deployment::{Deployment, anonymous, credentials, enable_users, grant, log_in, prefix};
 use super::protocols::{Caller, DENIED, NO_USER, Protocol, key};
-use crate::clients::Etcd;
 use crate::pki::Files;
-use crate::programs::program;
 use crate::server::ports::free_address;
 use quoin::api::AuthError;
 use quoin_etcd::Method;
+use quoin_testkit::Etcd;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
@@ -49,8 +48,9 @@ pub fn on_both(flags: &str, test: impl Fn(&Side)) {
         address: deployment.members[0].address,
         is_quoin: true,
     });
-    if let Some(etcd) = program("etcd") {
-        let etcd = Etcd::start_at(&etcd, free_address(), &format!("--bcrypt-cost=4 {flags}"));
+    if let Some(etcd) = Etcd::find() {
+        let flags = flags.split_whitespace().chain(["--bcrypt-cost=4"]);
+        let etcd = etcd.start_at(free_address(), &Vec::from_iter(flags));
         enable_users(etcd.address, &["app/"]);
         test(&Side {
             address: etcd.address,

@@ -1,13 +1,14 @@
 //! Tests that the three members of a cluster agree about users, rights and tokens.
 
-use super::deployment::{Deployment, credentials, grant, log_in, prefix, wait_until};
+use super::deployment::{Deployment, credentials, grant, log_in, prefix};
 use super::protocols::{Caller, DENIED, INVALID_TOKEN, Protocol, key, protobuf};
-use crate::raw::{self, Response, connect, finished, framed, open, request, run_for};
+use crate::raw::{self, Response, connect, finished, framed, open, request, run};
 use bytes::Bytes;
 use h2::client::{ResponseFuture, SendRequest};
 use quoin::api::AuthError;
 use quoin_etcd::Method;
 use quoin_state::limits::{PASSWORDS_WAITING_PER_ADDRESS, PASSWORDS_WAITING_PER_USER};
+use quoin_testkit::wait_until;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::thread;
@@ -82,6 +83,7 @@ fn a_removed_right_is_gone_at_once_even_on_a_member_that_is_behind() {
                     });
                 }
             }
+            // The length of the pause only decides how many calls wait for the member.
             thread::sleep(Duration::from_millis(20));
             cluster.members[behind].resume();
         });
@@ -188,7 +190,7 @@ fn a_flood_of_logins_is_refused_beyond_its_budget_while_others_go_on() {
             json!({"name": name, "hashedPassword": hash}),
         );
     }
-    run_for(Duration::from_secs(60), async {
+    run(async {
         let (client, _) = connect(app.address).await;
         let mut logins = flood(&client, &["slow"]).await;
         raw::expect_ok(&finished(begin_login(&client, "idle").await).await);

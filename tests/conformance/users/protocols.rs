@@ -9,10 +9,10 @@ use bytes::Bytes;
 use quoin::wire::{self, Decoded, Features, FrameDecoder, Login, Reply};
 use quoin_etcd::Method;
 use quoin_etcd::json::schema::{GATEWAY_CALLS, GatewayCall};
+use quoin_testkit::in_time;
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
 
 pub const NO_USER: &str = "etcdserver: user name is empty";
 pub const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
@@ -269,8 +269,7 @@ impl GrpcCall {
 
     fn next(&mut self) -> Outcome {
         let receiving = receive(&mut self.head, &mut self.body, &mut self.unread);
-        let in_time = async { tokio::time::timeout(Duration::from_secs(30), receiving).await };
-        let message = self.runtime.block_on(in_time).expect("a response")?;
+        let message = self.runtime.block_on(in_time("a response", receiving))?;
         let Some(call) = gateway_call(self.method) else {
             return Ok(json!({}));
         };
