@@ -122,22 +122,9 @@ fn the_packages_of_etcds_client_work() {
 #[test]
 fn what_kube_apiserver_does_with_its_storage_works() {
     for conformance in go_clients() {
-        // The flags that kubeadm uses.
-        let flags = [
-            "--watch-progress-notify-interval=5s",
-            "--snapshot-count=10000",
-        ];
-        let server = start_with(&flags);
-        let address = server.address.to_string();
-        run_steps(Command::new(conformance).args([&address, "apiserver"]), 5);
-    }
-}
-
-#[test]
-fn etcds_client_works_with_mutual_tls() {
-    for conformance in go_clients() {
         let files = Files::new();
-        let server = files.start("--watch-progress-notify-interval=5s");
+        // These flags and mutual TLS are what kubeadm sets up.
+        let server = files.start("--watch-progress-notify-interval=5s --snapshot-count=10000");
         let mut command = Command::new(conformance);
         command.env("CERTIFICATES", files.dir.path());
         run_steps(command.args([&server.address.to_string(), "apiserver"]), 5);
