@@ -8,9 +8,11 @@ use crate::{PATIENT, container, start_with};
 
 /// Runs loads of the form "KIND CLIENTS CALLS BYTES"; the server must stay below `memory_kib`.
 fn run(server: &Server, memory_kib: u64, loads: &[&str]) {
-    for client in go_clients() {
+    for (at, client) in go_clients().enumerate() {
         let mut client = ClientProcess::start(&client, &[&server.address.to_string(), "load"]);
-        for load in loads {
+        // These kinds never use the native protocol, so one of the clients is enough for them.
+        let is_repeated = |load: &str| at > 0 && matches!(&load[..4], "json" | "gzip");
+        for load in loads.iter().filter(|load| !is_repeated(load)) {
             let (result, most_kib) = with_peak_memory(server, || client.command(load));
             println!("{load}: {} MiB, {}", most_kib >> 10, result.trim());
             assert_eq!(number(&result, "failed"), 0, "{load}: {result}");

@@ -140,8 +140,13 @@ impl Pace<'_> {
         }
     }
 
-    /// Repeats `act` for a phase, at least once.
-    fn repeat(self, length: Duration, mut act: impl FnMut() -> Result<()>) -> Result<()> {
+    /// Repeats a costly action for a phase, at least once. Each put is slow meanwhile, so a test waits
+    /// for fewer of them.
+    fn repeat(self, length: Duration, act: impl FnMut() -> Result<()>) -> Result<()> {
+        self.fill(if self.is_timed { length } else { length / 4 }, act)
+    }
+
+    fn fill(self, length: Duration, mut act: impl FnMut() -> Result<()>) -> Result<()> {
         let (began, goes_on) = (Instant::now(), self.begin(length));
         act()?;
         while goes_on() {
@@ -153,7 +158,7 @@ impl Pace<'_> {
 
     /// Lets the server work for a phase.
     pub fn pause(self, length: Duration) -> Result<()> {
-        self.repeat(length, || {
+        self.fill(length, || {
             thread::sleep(Duration::from_millis(5));
             Ok(())
         })

@@ -157,16 +157,17 @@ fn long_json(server: SocketAddr) -> Result<()> {
 
 pub const EMPTY_BLOCKS: Misbehaviour = Misbehaviour::new(
     "compressed empty blocks",
-    Repeat(|server| grpc::run(send_empty_blocks(server))),
+    Repeat(|server| grpc::run(send_empty_blocks(server, 300_000))),
 );
 
-async fn send_empty_blocks(server: SocketAddr) -> Result<()> {
+/// Sends eight compressed messages of this length, which all decompress to nothing.
+pub async fn send_empty_blocks(server: SocketAddr, bytes: usize) -> Result<()> {
     // Connections are spread over all workers, so each of them has something to decompress.
     let mut waiting = Vec::new();
     for _ in 0..8 {
         let client = grpc::connect(server).await?;
         let request = grpc::request(RANGE).header("grpc-encoding", "gzip");
-        let response = grpc::send(&client, request, empty_blocks(300_000)).await?;
+        let response = grpc::send(&client, request, empty_blocks(bytes)).await?;
         waiting.push((client, response));
     }
     for (_client, response) in waiting {

@@ -53,7 +53,8 @@ fn calls_with_long_names_that_never_end() {
 
 #[test]
 fn calls_without_a_message() {
-    calls::WITHOUT_A_MESSAGE.into_iter().for_each(beside);
+    // The first one, with watches, is a part of `watches::IDLE_WATCHES`.
+    beside_each(&calls::WITHOUT_A_MESSAGE[1..], |_| {});
 }
 
 #[test]

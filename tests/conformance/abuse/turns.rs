@@ -3,8 +3,8 @@
 //! other clients are served and memory stays bounded, and afterwards the server starts again.
 
 use super::neighbours::{assert_serves, beside, beside_each};
-use crate::misbehaving::grpc;
 use crate::misbehaving::requests::{self, KEYS, NEVER_WRITTEN, everything};
+use crate::misbehaving::{Action, Misbehaviour, grpc};
 use crate::raw::{DELETE, RANGE, framed, get, number};
 
 #[test]
@@ -35,5 +35,6 @@ fn others_are_served_beside_a_long_body_through_the_gateway() {
 
 #[test]
 fn others_are_served_beside_a_message_that_takes_long_to_decompress() {
-    beside(requests::EMPTY_BLOCKS);
+    let send = Action::Repeat(|server| grpc::run(requests::send_empty_blocks(server, 50_000)));
+    beside(Misbehaviour::new(requests::EMPTY_BLOCKS.name, send));
 }
