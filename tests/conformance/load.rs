@@ -4,10 +4,10 @@
 use crate::abuse::{take_turn, with_peak_memory};
 use crate::programs::{ClientProcess, go_clients, number};
 use crate::server::Server;
-use crate::{PATIENT, container, start_with};
+use crate::{PATIENT, container};
 
-/// Runs loads of the form "KIND CLIENTS CALLS BYTES"; the server must stay below `memory_kib`.
-fn run(server: &Server, memory_kib: u64, loads: &[&str]) {
+/// Runs loads of the form "KIND CLIENTS CALLS BYTES"; the server must stay within its container.
+fn run(server: &Server, loads: &[&str]) {
     for (at, client) in go_clients().enumerate() {
         let mut client = ClientProcess::start(&client, &[&server.address.to_string(), "load"]);
         // These kinds never use the native protocol, so one of the clients is enough for them.
@@ -16,17 +16,14 @@ fn run(server: &Server, memory_kib: u64, loads: &[&str]) {
             let (result, most_kib) = with_peak_memory(server, || client.command(load));
             println!("{load}: {} MiB, {}", most_kib >> 10, result.trim());
             assert_eq!(number(&result, "failed"), 0, "{load}: {result}");
-            assert!(most_kib < memory_kib, "{load}: {} MiB", most_kib >> 10);
+            assert!(
+                most_kib < container::MEMORY_KIB,
+                "{load}: {} MiB",
+                most_kib >> 10
+            );
         }
         client.end();
     }
-}
-
-#[test]
-fn many_large_puts_at_once_all_succeed() {
-    let _turn = take_turn();
-    let loads = ["put 1 400 1048576", "put 12 16 1048576"];
-    run(&start_with(&[PATIENT]), 1 << 20, &loads);
 }
 
 #[test]
@@ -37,11 +34,12 @@ fn a_small_container_serves_large_calls_of_every_kind_within_its_memory() {
     };
     let loads = [
         "put 1 1500 131072",
+        "put 1 120 1048576",
         "put 100 2 1048576",
         "json 1 120 1048576",
         "gzip 40 4 1048576",
         "get 60 8 1048576",
         "list 60 8 1048576",
     ];
-    run(&server, container::MEMORY_KIB, &loads);
+    run(&server, &loads);
 }
