@@ -482,7 +482,7 @@ fn check(seed: u64) -> Option<Totals> {
     if once.is_err() {
         eprintln!(
             "seed {seed} failed; run it alone with \
-             QUOIN_SIM_SEED={seed} cargo test --all-features --test sim cluster"
+             QUOIN_SIM_SEED={seed} cargo test -p quoin-sim cluster"
         );
     }
     once.ok()

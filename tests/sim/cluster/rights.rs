@@ -345,9 +345,7 @@ fn a_removed_right_is_gone_on_every_member() {
     let (mut seed, mut sums) = (first, [0; 7]);
     while seed < first + 8 || begun.elapsed() < budget() / 3 {
         let Ok((counts, terms, snapshots)) = std::panic::catch_unwind(|| run(seed)) else {
-            panic!(
-                "run it alone with QUOIN_SIM_SEED={seed} cargo test --all-features --test sim removed_right"
-            );
+            panic!("run it alone with QUOIN_SIM_SEED={seed} cargo test -p quoin-sim removed_right");
         };
         let Counts {
             permitted,
