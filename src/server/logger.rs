@@ -359,7 +359,8 @@ fn json_line(
 ) {
     let _ = write!(text, "{{\"level\":\"{}\",\"ts\":\"", level.name());
     write_time(text, now);
-    let caller = caller.strip_prefix("src/").unwrap_or(caller);
+    let in_crate = caller.strip_prefix("src/server/");
+    let caller = in_crate.or(caller.strip_prefix("src/")).unwrap_or(caller);
     let message = quoin_etcd::json::quoted(&what.to_string());
     let _ = write!(text, "\",\"caller\":\"{caller}\",\"msg\":{message}");
     if !fields.is_empty() {
@@ -518,7 +519,7 @@ mod tests {
     fn json_has_the_keys_of_zap() {
         let mut line = String::new();
         let what = format_args!("a \"b\"\nc");
-        let caller = "src/x.rs:7";
+        let caller = "src/server/x.rs:7";
         json_line(&mut line, Duration::ZERO, Level::Info, caller, what, &[]);
         let begin = r#"{"level":"info","ts":"1970-01-01T00:00:00.000000Z","caller":"x.rs:7","msg":"a \"b\"\nc""#;
         assert_eq!(line, format!("{begin}}}\n"));
