@@ -141,7 +141,9 @@ macro_rules! all_calls {
         let kept = $client.lease_keep_alive(lease.id)$($call)*.expect("an answer").body;
         assert_eq!((kept.id, kept.ttl), (lease.id, 400));
         // On a busy machine, the shortest lease may expire before it has its keys and is renewed.
+        let since = Instant::now();
         let (lease, before, renewed) = loop {
+            assert!(since.elapsed() < PATIENCE, "no lease was renewed");
             let lease = $client.lease_grant(0)$($call)*.expect("a grant").body;
             assert_eq!(lease.ttl, 2, "the least with the usual time-outs");
             let success = [b"on/a", b"on/b"].map(|key| RequestOp::Put(on(key, lease.id))).to_vec();

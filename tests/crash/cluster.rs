@@ -6,7 +6,8 @@ use crate::server::{command, refused};
 use crate::startup::assert_refused;
 use quoin::api::{RangeRequest, WatchCreate};
 use quoin::client::{BlockingClient, ClientOptions, WatchMessage};
-use quoin_testkit::{Cluster, PATIENCE, retry, wait_for, wait_until};
+use quoin_testkit::limits::within_fixed_limit;
+use quoin_testkit::{Cluster, PATIENCE, retry, wait_until};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -98,13 +99,14 @@ fn clients_leave_a_member_that_is_cut_off_from_the_others() {
 fn a_lease_is_kept_alive_while_the_member_of_its_client_is_cut_off() {
     let cluster = Cluster::start(3);
     cluster.put(0, "key", "value");
-    // A machine that stands still loses the lease, too. A client that stays loses it every time.
-    wait_for("the lease outlives its TTL", || {
+    // When the member gives up, about this much of the TTL is left to find another.
+    within_fixed_limit(Duration::from_secs(1), || {
         cluster.heal();
         let follower = cluster.follower();
         cluster.get(follower, "key");
         let client = crate::server::client(cluster.endpoints(follower));
-        let keeper = client.keep_lease(client.lease_grant(6)?.body.id)?;
+        let lease = client.lease_grant(6).expect("a grant").body.id;
+        let keeper = client.keep_lease(lease).expect("the lease exists");
         let since = Instant::now();
         cluster.isolate(follower);
         while since.elapsed() < Duration::from_secs(8) {
@@ -114,11 +116,9 @@ fn a_lease_is_kept_alive_while_the_member_of_its_client_is_cut_off() {
                 ..RangeRequest::new(b"key", b"")
             };
             client.range(read).expect("every member serves it");
-            if let Some(lost) = keeper.lost(Duration::from_millis(100)) {
-                return Err(format!("{lost:?}").into());
-            }
+            let lost = keeper.lost(Duration::from_millis(100));
+            assert!(lost.is_none(), "{lost:?}");
         }
-        Ok::<_, Box<dyn std::error::Error>>(())
     });
 }
 

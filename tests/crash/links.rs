@@ -4,10 +4,12 @@ use crate::chaos::QUICK_ELECTIONS;
 use crate::server::open_tcp;
 use crate::server::ports::free_address;
 use crate::skip::skip;
+use quoin_testkit::limits::within_fixed_limit;
 use quoin_testkit::namespaces::Namespaces;
 use quoin_testkit::{Cluster, wait_until};
 use std::io::{Read, Write};
 use std::net::SocketAddr;
+use std::time::Duration;
 
 /// Returns whether a server answers the beginning of a gRPC connection.
 fn accepts_grpc(server: SocketAddr) -> bool {
@@ -57,13 +59,14 @@ fn a_large_write_over_slow_links_causes_no_election() {
     if !cluster.limit_links("10mbit") {
         return skip("slow links need the queueing discipline tbf");
     }
-    // A machine that stands still may cause an election, too, but not in every attempt.
-    wait_until("a large write without an election", || {
+    let election_timeout = Duration::from_secs(1);
+    within_fixed_limit(election_timeout, || {
         let term = |at| cluster.status(at).expect("it runs").term;
         let leader = cluster.leader();
         let before = term(leader);
         // The leader sends to two members, so each link has 5 Mbit/s.
         let written = cluster.client(leader).put("key", vec![7; 1_400_000]);
-        written.is_ok() && (0..3).all(|at| term(at) == before)
+        written.expect("the write succeeds");
+        assert!((0..3).all(|at| term(at) == before), "there was an election");
     });
 }

@@ -30,7 +30,7 @@ release_checks() {
         skip Kubernetes "install micromamba, or set QUOIN_KUBERNETES to the folder of its programs"
     fi
     check "upgrades from the releases, their clients, and long misbehaviour" \
-        run_tests "releases conformance" --ignored --skip=record_a_release
+        run_tests "releases conformance" --ignored --test-threads=1 --skip=record_a_release
     check "the moves from etcd 3.5 and 3.6" tests/migration/run
     check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"
     check_if miri tools/lib/miri.sh tools/lib/miri.sh

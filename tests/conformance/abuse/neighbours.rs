@@ -58,6 +58,12 @@ fn calls_without_a_message() {
 }
 
 #[test]
+#[ignore = "takes 17,000 of the program's files, so it cannot run beside other tests"]
+fn more_connections_than_there_may_be() {
+    beside(calls::TOO_MANY_CONNECTIONS);
+}
+
+#[test]
 fn thousands_who_wait_for_one_lock_and_give_up() {
     beside(calls::LOCK_WAITERS);
 }

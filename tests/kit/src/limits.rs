@@ -11,31 +11,45 @@ use std::time::{Duration, Instant};
 /// About this many steps, each of which waits for a core or the disk, have to fit into a limit.
 const STEPS: u32 = 20;
 
-/// Runs a test with a short time limit, within which some of its steps must also fit.
-///
-/// A failure counts, unless another thread has found meanwhile that the machine stalled for too long
-/// for this limit. Then the test runs again with four times the limit, and that is reported.
+/// Runs a test with a short time limit, within which some of its steps must also fit. It runs again
+/// with four times the limit if it fails while the machine stalls.
 pub fn with_growing_limit(milliseconds: u64, test: impl Fn(Duration)) {
     let mut limit = Duration::from_millis(milliseconds);
-    loop {
-        let (running, ended) = channel();
-        let witness = thread::spawn(move || longest_stall(limit / STEPS, &ended));
-        let result = catch_unwind(AssertUnwindSafe(|| test(limit)));
-        drop(running);
-        let stall = witness.join().expect("the disk works");
-        match result {
-            Ok(()) => return,
-            Err(panic) if stall < limit / STEPS || 8 * limit >= PATIENCE => resume_unwind(panic),
-            Err(_) => limit *= 4,
+    while 8 * limit < PATIENCE {
+        if passes(limit, || test(limit)) {
+            return;
         }
-        // The harness hides what a passing test prints through the macros, but not this.
-        let test = thread::current()
-            .name()
-            .map(str::to_owned)
-            .unwrap_or_default();
-        let note = format!("the machine stalled for {stall:?}; {test} runs again with {limit:?}");
-        writeln!(io::stderr(), "{note}").expect("standard error is open");
+        limit *= 4;
     }
+    test(limit);
+}
+
+/// Runs a test whose steps must fit into a fixed time limit, such as an election timeout. It runs
+/// again, twice at most, if it fails while the machine stalls.
+pub fn within_fixed_limit(limit: Duration, test: impl Fn()) {
+    if !passes(limit, &test) && !passes(limit, &test) {
+        test();
+    }
+}
+
+/// Runs a test once. Its failure counts, unless another thread has measured meanwhile that the
+/// machine stalled for too long for this limit; then this reports the stall, and returns false.
+fn passes(limit: Duration, test: impl FnOnce()) -> bool {
+    let (running, ended) = channel();
+    let witness = thread::spawn(move || longest_stall(limit / STEPS, &ended));
+    let result = catch_unwind(AssertUnwindSafe(test));
+    drop(running);
+    let stall = witness.join().expect("the disk works");
+    match result {
+        Ok(()) => return true,
+        Err(panic) if stall < limit / STEPS => resume_unwind(panic),
+        Err(_) => {}
+    }
+    let current = thread::current();
+    let name = current.name().unwrap_or("a test");
+    // The harness hides what a passing test prints through the macros, but not this.
+    writeln!(io::stderr(), "repeated after a stall of {stall:?}: {name}").expect("standard error");
+    false
 }
 
 /// Pauses and syncs a file in turns until `ended` is closed; returns the longest delay of a round.
