@@ -9,7 +9,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 # A limit against hangs, not a bound on speed.
-PATIENCE = 120
+# A frame has room for a deadline of 65 seconds at most.
+PATIENCE = 60
 
 
 def program(name):
