@@ -40,6 +40,7 @@ check_if() {
 side_by_side() {
     # With the functions in a file, the programs of the checks do not inherit them.
     declare -f >"$results/functions"
+    # shellcheck disable=SC2016 # The shell of each line expands it.
     printf '. "$results/functions"; %s\0' "${@:2}" |
         xargs --null --max-args=1 --max-procs="$1" bash -euo pipefail -c ||
         echo "one of the checks could not be run" >>"$results/failures"

@@ -586,7 +586,7 @@ impl Replica {
         self.applier.machine.audit.as_mut()?.take()
     }
 
-    /// Returns pages to read into memory; [`ReplicaInput::PagesLoaded`] reports the end.
+    /// Returns pages to read into memory; `ReplicaInput::PagesLoaded` reports the end.
     pub fn begin_load(&mut self) -> Option<Vec<quoin_storage::page::PageRange>> {
         self.applier.pages.loading.begin_load()
     }

@@ -89,7 +89,7 @@ pub const STREAM_WINDOW_BYTES: u32 = MIB as u32;
 /// Flow-control window of a whole HTTP/2 connection.
 pub const CONNECTION_WINDOW_BYTES: u32 = 4 * MIB as u32;
 /// Memory, in bytes, that received small DATA frames of one HTTP/2 connection may take in addition
-/// to their data. If they take more, the connection is closed; see `data_frame_budget` of [`h2`].
+/// to their data. If they take more, the connection is closed; see `data_frame_budget` of `h2`.
 pub const SMALL_FRAMES_BUDGET: usize = 16 * MIB;
 /// Bytes that one HTTP/2 stream hands to the codec at a time.
 pub const STREAM_SEND_BYTES: usize = 256 * KIB;
