@@ -19,7 +19,14 @@ if login and not pki:
     # This client refuses to send a token without TLS.
     host, port = os.environ["TLS_ADDRESS"].rsplit(":", 1)
     tls, user = {"ca_cert": os.environ["TLS_AUTHORITY"]}, {"user": "app", "password": "app-password"}
-etcd = pyetcd.client(host=host, port=int(port), timeout=120, **tls, **user)
+for attempts_left in (2, 1, 0):
+    try:
+        etcd = pyetcd.client(host=host, port=int(port), timeout=120, **tls, **user)
+        break
+    except grpc.RpcError as error:
+        # The server gives a handshake five seconds, and a busy machine may stall this process for longer.
+        if not attempts_left or "Handshake read failed" not in error.details():
+            raise
 
 
 def open_channel(address, **options):
