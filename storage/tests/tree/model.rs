@@ -140,7 +140,10 @@ fn long_keys_and_large_values() {
 
 #[test]
 fn transactions_larger_than_memory_spill() {
-    for seed in 0..if cfg!(miri) { 1 } else { 6 } {
+    let histories = std::env::var("QUOIN_HISTORIES").map_or(36, |n| n.parse().expect("a number"));
+    // Two seeds cover short and long keys.
+    let seeds = u64::max(histories / 6, 2);
+    for seed in 0..if cfg!(miri) { 1 } else { seeds } {
         let shape = Shape {
             keys: 20_000,
             long_keys: seed % 2 == 0,
