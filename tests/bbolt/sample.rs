@@ -25,7 +25,8 @@ fn sample() -> EtcdFile {
 
 /// Checks a data directory as `quoinctl data check` does; returns its identity and its leases.
 fn check_directory(path: &Path) -> (Identity, Vec<(i64, i64, i64)>) {
-    let dir = DataDir::open(path).unwrap();
+    // A child that another test is starting may have inherited the lock, until it runs its program.
+    let dir = quoin_testkit::wait_for("the lock is free", || DataDir::open(path));
     let disk = dir.disk().unwrap();
     tree::check(&disk, TREE).unwrap();
     let shared = tree::open_read_only(&disk, TREE).unwrap();
