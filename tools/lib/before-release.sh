@@ -17,6 +17,7 @@ test_static_programs() {
 # release_checks PROGRAMS: the folder is the one into which cargo builds the release programs.
 release_checks() {
     local kubernetes
+    RUSTDOCFLAGS="-D warnings" check "documentation" cargo doc --workspace --all-features --no-deps --quiet
     check "the build of the release programs" build_release --bin quoinctl
     check "the quickstart's load, with the release programs" quickstart "$1"
     check_if "the dashboard with a million keys under load" tests/dashboard/run \

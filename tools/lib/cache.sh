@@ -6,7 +6,7 @@
 # used. It knows quoin's crates only by the times of their files, which mean nothing in another clone;
 # so these are not kept. Each clone gets a copy, and no two builds share a file.
 
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/quoin
+export cache=${XDG_CACHE_HOME:-$HOME/.cache}/quoin
 built=${CARGO_TARGET_DIR:-target}/debug
 
 cache_file() {
