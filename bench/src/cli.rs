@@ -11,6 +11,7 @@ use crate::floor::FloorArgs;
 use crate::kubernetes::KubernetesArgs;
 use crate::options::LoadArgs;
 use crate::storage::StorageArgs;
+use crate::sustained::SustainedArgs;
 use crate::watching::{RegistryArgs, WatchArgs};
 
 /// The commit that the program was built from. `QUOIN_GIT_SHA` names it for sources without git.
@@ -58,6 +59,8 @@ pub enum Command {
     Registry(RegistryArgs),
     /// Makes the calls of a kube-apiserver and its controllers, over gRPC; the store must be empty
     Kubernetes(KubernetesArgs),
+    /// Writes for minutes while it compacts the store, and reports the rate and the sizes over time
+    Sustained(SustainedArgs),
     /// Measures this machine's limits: synced write, loopback round trip
     Floor(FloorArgs),
     /// Measures the storage engine alone and LMDB; 'storage overwrite' measures its disk space

@@ -105,6 +105,11 @@ impl Dialer {
         Ok((dialer, addresses))
     }
 
+    /// Whether connections need neither TLS nor a login.
+    pub fn is_plain(&self) -> bool {
+        self.secure.is_empty() && self.user.is_none()
+    }
+
     /// Returns the server as a report names it.
     pub fn describe(&self, server: SocketAddr) -> String {
         let url = self.secure.get(&server).cloned();

@@ -9,6 +9,7 @@ mod dialer;
 mod driver;
 mod expiry;
 mod floor;
+mod gateway;
 mod grpc_messages;
 mod keys;
 mod kubernetes;
@@ -24,6 +25,8 @@ mod run;
 mod socket;
 mod spread;
 mod storage;
+mod stored_keys;
+mod sustained;
 mod values;
 mod watching;
 mod workload;
@@ -69,6 +72,10 @@ fn dispatch(command: Command) -> Result<bool, String> {
         Command::Kubernetes(args) => {
             let plan = kubernetes::KubernetesPlan::from_args(&args)?;
             report(&kubernetes::run(&plan)?, &plan.options)
+        }
+        Command::Sustained(args) => {
+            let plan = sustained::SustainedPlan::from_args(&args)?;
+            report(&sustained::run(&plan)?.0, &plan.writes)
         }
         Command::Floor(args) => floor::main(&args).map(|()| true),
         Command::Storage(args) => {

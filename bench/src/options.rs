@@ -54,6 +54,10 @@ pub enum Workload {
     /// Simulates a registry of services: instances renew their leases and change or withdraw their
     /// entries; clients list the instances of a service.
     Registry,
+    /// Puts a new key and deletes another one, in turn.
+    Churn,
+    /// Updates a key as kube-apiserver does.
+    Renew,
 }
 
 impl Workload {
@@ -67,6 +71,8 @@ impl Workload {
             Workload::Mixed { .. } => "mixed",
             Workload::KeepAlive => "keepalive",
             Workload::Registry => "registry",
+            Workload::Churn => "churn",
+            Workload::Renew => "renew",
         }
     }
 

@@ -7,6 +7,9 @@
 //!
 //! Times are in nanoseconds since the start of the run.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 /// The schedule of one worker.
 #[derive(Debug)]
 pub struct Pacer {
@@ -20,6 +23,8 @@ pub struct Pacer {
     warmup_end: u64,
     /// No request starts at or after this time.
     end: u64,
+    /// No request starts once this is true.
+    stop: Arc<AtomicBool>,
 }
 
 impl Pacer {
@@ -32,6 +37,15 @@ impl Pacer {
             remaining: total.unwrap_or(u64::MAX),
             warmup_end,
             end: end.unwrap_or(u64::MAX),
+            stop: Arc::default(),
+        }
+    }
+
+    /// Creates a closed loop that ends when `stop` becomes true.
+    pub fn until(stop: Arc<AtomicBool>) -> Pacer {
+        Pacer {
+            stop,
+            ..Pacer::new(None, 0, None, None)
         }
     }
 
@@ -54,7 +68,7 @@ impl Pacer {
             None => now,
             Some(interval) => (self.issued as f64 * interval) as u64,
         };
-        (due < self.end && self.remaining > 0).then_some(due)
+        (due < self.end && self.remaining > 0 && !self.stop.load(Ordering::Relaxed)).then_some(due)
     }
 
     /// Whether all requests have started or the time has ended.

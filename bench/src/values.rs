@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Longer durations are cut to this one, so that sums of durations fit into 64 bits of nanoseconds.
-const DURATION_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+pub const DURATION_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// Returns a parser of the integers from `min` to `max`.
 pub fn number<T: TryFrom<u64>>(min: u64, max: u64) -> impl Fn(&str) -> Result<T, String> + Clone {

@@ -2,6 +2,7 @@
 
 use crate::keys::{Distribution, KeyChooser, Rng, write_key};
 use crate::options::{Leases, Options, Workload};
+use crate::stored_keys::{Churn, ModRevisions};
 
 /// A phase of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,7 +16,7 @@ pub enum Phase {
 }
 
 /// A request, which the drivers encode in their protocols.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub enum Op<'a> {
     /// Writes a key.
     Put {
@@ -67,11 +68,31 @@ pub enum Op<'a> {
         /// The new value.
         value: &'a [u8],
     },
+    /// kube-apiserver's update.
+    Update(Update<'a>),
+}
+
+/// A transaction that writes a key if it has the expected mod revision, and otherwise reads it.
+#[derive(Debug, Clone, Copy)]
+pub struct Update<'a> {
+    pub key: &'a [u8],
+    /// The new value.
+    pub value: &'a [u8],
+    /// The expected mod revision.
+    pub revision: i64,
+    /// The table in which the driver records the new mod revision.
+    pub revisions: &'a ModRevisions,
+    /// The number of the key in that table.
+    pub number: u64,
 }
 
 /// Creates the requests of one worker in one phase.
 #[derive(Debug)]
 pub struct Generator {
+    /// The keys in the store; the caller must add them for [`Workload::Churn`].
+    pub churn: Churn,
+    /// The revisions in the store; the caller must set them for [`Workload::Renew`].
+    pub revisions: ModRevisions,
     chooser: KeyChooser,
     phase: Phase,
     workload: Workload,
@@ -134,6 +155,8 @@ impl Generator {
         key[..prefix.len()].copy_from_slice(prefix);
         end[..prefix.len()].copy_from_slice(prefix);
         Generator {
+            churn: Churn::default(),
+            revisions: ModRevisions::default(),
             chooser: KeyChooser::new(distribution, space, options.seed, worker as u64, workers),
             phase,
             workload: options.workload,
@@ -183,7 +206,38 @@ impl Generator {
                 id: self.lease(number),
             },
             Workload::Registry => self.registry(number, start),
+            Workload::Churn => match self
+                .churn
+                .next(number, self.key.len(), self.chooser.random())
+            {
+                (key, true) => Op::Put {
+                    key,
+                    value: self.value.next(&mut self.chooser, start),
+                    lease: 0,
+                },
+                (key, false) => Op::Delete { key },
+            },
+            Workload::Renew => self.update(number, start),
         }
+    }
+
+    fn update(&mut self, mut number: u64, start: u64) -> Op<'_> {
+        let mut revision = self.revisions.take(number);
+        // A key whose last update has no response yet misses its turn.
+        let mut skipped = 0;
+        while revision == 0 && skipped < self.keys {
+            number = self.chooser.next();
+            revision = self.revisions.take(number);
+            skipped += 1;
+        }
+        write_key(number, &mut self.key[self.prefix..]);
+        Op::Update(Update {
+            key: &self.key,
+            value: self.value.next(&mut self.chooser, start),
+            revision,
+            revisions: &self.revisions,
+            number,
+        })
     }
 
     fn registry(&mut self, instance: u64, start: u64) -> Op<'_> {

@@ -8,13 +8,13 @@
 //! counts. The rows about gRPC drive both sides with the same tool instead. With
 //! `--release`, another quoin is the peer of every row (`release`).
 
-mod background;
+pub mod background;
 pub mod chart;
-mod disk;
+pub mod disk;
 mod echo;
 mod engine;
 mod experiments;
-mod figure;
+pub mod figure;
 mod launch;
 mod load;
 mod page_cache;
@@ -26,9 +26,9 @@ mod release;
 mod result;
 mod rows;
 mod samples;
-mod servers;
+pub mod servers;
 mod setup;
-mod threads;
+pub mod threads;
 mod tools;
 
 use std::fs;

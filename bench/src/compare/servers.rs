@@ -2,8 +2,7 @@
 //! saved data.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,11 +16,15 @@ use super::figure::ThreadTimes;
 use super::launch::Launch;
 use super::load::DataSet;
 use super::page_cache::MappedFiles;
-use super::threads::Threads;
+use super::threads::{self, Threads};
 use super::tools::load_tool::ToolResult;
 use super::tools::ours;
 use crate::dialer::Dialer;
+use crate::gateway;
 use crate::options::{Options, Stop, Target};
+
+/// The longest wait for an HTTP response.
+const HTTP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The interval at which a server's memory is read.
 const MEMORY_INTERVAL: Duration = Duration::from_millis(5);
@@ -139,33 +142,12 @@ impl Server {
 
     /// Sends an HTTP request, given as "METHOD /path"; returns the body of the response.
     pub fn http_request(&self, request: &str, body: &str) -> Result<String, String> {
-        let exchange = || {
-            let mut stream = TcpStream::connect(self.address())?;
-            stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-            let length = body.len();
-            write!(
-                stream,
-                "{request} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
-                 Content-Length: {length}\r\n\r\n{body}"
-            )?;
-            let mut text = String::new();
-            stream.read_to_string(&mut text)?;
-            std::io::Result::Ok(text)
-        };
-        let text = exchange().map_err(|error| format!("{request}: {error}"))?;
-        match text.split_once("\r\n\r\n") {
-            Some((head, body)) if head.starts_with("HTTP/1.1 200 ") => Ok(body.to_string()),
-            _ => Err(format!(
-                "{request}: {}",
-                text.lines().next().unwrap_or("no response")
-            )),
-        }
+        gateway::request(self.address(), request, body, HTTP_TIMEOUT)
     }
 
     /// Makes a call of the JSON gateway; `method` is the path after "/v3/".
     pub fn call(&self, method: &str, request: &Value) -> Result<Value, String> {
-        let response = self.http_request(&format!("POST /v3/{method}"), &request.to_string())?;
-        serde_json::from_str(&response).map_err(|error| error.to_string())
+        gateway::call(self.address(), method, request, HTTP_TIMEOUT)
     }
 
     /// Returns the member's status.
@@ -201,9 +183,7 @@ impl Server {
 
     /// Returns the newest revision.
     pub fn revision(&self) -> Result<u64, String> {
-        let newest = self.read()?;
-        let revision = newest["header"]["revision"].as_str();
-        let revision = revision.and_then(|text| text.parse().ok());
+        let revision = gateway::integer(&self.read()?["header"]["revision"]);
         revision.ok_or_else(|| "the response to a read has no revision".to_owned())
     }
 
@@ -334,29 +314,15 @@ impl Server {
         )
     }
 
-    /// Runs a load; returns its result, and the processor time per request of each thread. In a
-    /// cluster, the names of the threads begin with "leader/", "follower 1/" and so on.
+    /// Runs a load; returns its result, and the processor time per request of each thread.
     pub fn time_threads(
         &self,
         load: impl FnOnce() -> Result<ToolResult, String>,
     ) -> Result<(ToolResult, ThreadTimes), String> {
-        let read = || -> Result<Vec<Threads>, String> {
-            let threads = |member: &Server| Threads::read(member.process());
-            self.members().map(threads).collect()
-        };
-        let before = read()?;
+        let processes: Vec<u32> = self.members().map(Server::process).collect();
+        let before = Threads::read_all(&processes)?;
         let found = load()?;
-        let mut times = ThreadTimes::new();
-        for (member, (after, before)) in read()?.iter().zip(&before).enumerate() {
-            let prefix = match member {
-                0 if self.followers.is_empty() => String::new(),
-                0 => "leader/".into(),
-                _ => format!("follower {member}/"),
-            };
-            for (name, time) in after.per_request_since(before, found.requests) {
-                times.insert(format!("{prefix}{name}"), time);
-            }
-        }
+        let times = threads::of_members(&before, &Threads::read_all(&processes)?, found.requests);
         Ok((found, times))
     }
 

@@ -31,6 +31,11 @@ impl Threads {
         }
     }
 
+    /// Reads the counters of several processes.
+    pub fn read_all(processes: &[u32]) -> Result<Vec<Threads>, String> {
+        processes.iter().copied().map(Threads::read).collect()
+    }
+
     /// Returns the time per request of each thread that has run since `before`. Threads with the
     /// same name are numbered, starting with the second.
     pub fn per_request_since(&self, before: &Threads, requests: u64) -> ThreadTimes {
@@ -50,6 +55,23 @@ impl Threads {
         }
         times
     }
+}
+
+/// Returns the time per request of the threads of a server and its followers. In a cluster, their
+/// names begin with "leader/", "follower 1/" and so on.
+pub fn of_members(before: &[Threads], after: &[Threads], requests: u64) -> ThreadTimes {
+    let mut times = ThreadTimes::new();
+    for (member, threads) in after.iter().enumerate() {
+        let prefix = match member {
+            0 if after.len() == 1 => String::new(),
+            0 => "leader/".into(),
+            _ => format!("follower {member}/"),
+        };
+        for (name, time) in threads.per_request_since(&before[member], requests) {
+            times.insert(format!("{prefix}{name}"), time);
+        }
+    }
+    times
 }
 
 /// Returns the nanoseconds that a thread has run; `task` is its directory below /proc.

@@ -23,6 +23,7 @@ use crate::dialer::Dialer;
 use crate::options::Options;
 use crate::pacer::Pacer;
 use crate::record::Failure;
+use crate::stored_keys::ModRevisions;
 use crate::workload::{Op, Phase};
 
 /// The longest time that a waiting loop sleeps.
@@ -345,7 +346,8 @@ enum Call {
     Get(Vec<u8>, GetOptions),
     /// A read that may find nothing.
     List(Vec<u8>, GetOptions),
-    Txn(Txn),
+    /// A transaction, and for an update, where its revision is recorded.
+    Txn(Txn, Option<(ModRevisions, u64)>),
 }
 
 impl Call {
@@ -382,6 +384,18 @@ impl Call {
                 Txn::new()
                     .when([Compare::version(key, CompareOp::Greater, -1)])
                     .and_then([TxnOp::put(key, value, None), TxnOp::get(key, None)]),
+                None,
+            ),
+            Op::Update(update) => Call::Txn(
+                Txn::new()
+                    .when([Compare::mod_revision(
+                        update.key,
+                        CompareOp::Equal,
+                        update.revision,
+                    )])
+                    .and_then([TxnOp::put(update.key, update.value, None)])
+                    .or_else([TxnOp::get(update.key, None)]),
+                Some((update.revisions.clone(), update.number)),
             ),
         }
     }
@@ -412,10 +426,13 @@ impl Call {
             Call::List(key, options) => {
                 kv.get(key, Some(options)).await.map_err(failure)?;
             }
-            Call::Txn(txn) => {
+            Call::Txn(txn, update) => {
                 let response = kv.txn(txn).await.map_err(failure)?;
                 if !response.succeeded() {
                     return Err("the condition did not hold".into());
+                }
+                if let Some(((revisions, number), header)) = update.zip(response.header()) {
+                    revisions.set(number, header.revision());
                 }
             }
         }

@@ -1,11 +1,12 @@
 //! The drivers: they send requests to a server and receive its responses.
 //!
-//! `stream` drives any byte protocol over plain sockets; `quoin` and `redis` are such protocols.
-//! `etcd` uses its client library.
+//! `stream` drives any byte protocol over plain sockets; `quoin`, `grpc` and `redis` are such
+//! protocols. `etcd` uses its client library.
 
 pub mod blocking;
 #[cfg(feature = "etcd")]
 pub mod etcd;
+mod grpc;
 mod quoin;
 mod redis;
 mod renewal;
@@ -40,6 +41,15 @@ pub fn connect(options: &Options, worker: usize) -> Result<Box<dyn Worker>, Stri
         #[cfg(not(feature = "etcd"))]
         Target::Etcd => Err(WITHOUT_GRPC.into()),
     }
+}
+
+/// Connects the only worker of a load that only writes, with the driver that takes the least time.
+pub fn connect_writer(options: &Options) -> Result<Box<dyn Worker>, String> {
+    if options.target == Target::Etcd && grpc::GrpcCodec::supports(options) {
+        let worker = stream::SocketWorker::<grpc::GrpcCodec>::connect(options, 0)?;
+        return Ok(Box::new(worker));
+    }
+    connect(options, 0)
 }
 
 /// Creates the recorder and the schedule of one worker for a phase.

@@ -14,7 +14,8 @@ use super::renewal::Renewal;
 use super::stream::{Codec, OnResponse};
 use crate::dialer::Dialer;
 use crate::login::{LOGIN_ID, log_in};
-use crate::workload::Op;
+use crate::stored_keys::ModRevisions;
+use crate::workload::{Op, Update};
 
 /// The state of one connection.
 #[derive(Debug)]
@@ -25,6 +26,8 @@ pub struct NativeCodec {
     may_be_empty: bool,
     /// `None` without a user.
     renewal: Option<Renewal>,
+    /// For each update in flight, by its id: where its revision is recorded.
+    updates: Vec<Option<(ModRevisions, u64)>>,
 }
 
 impl Default for NativeCodec {
@@ -34,11 +37,27 @@ impl Default for NativeCodec {
             in_flight_max: usize::MAX,
             may_be_empty: false,
             renewal: None,
+            updates: Vec::new(),
         }
     }
 }
 
 impl NativeCodec {
+    fn begin_update<'a>(&mut self, id: usize, update: Update<'a>) -> Request<'a> {
+        self.updates.resize(self.updates.len().max(id + 1), None);
+        self.updates[id] = Some((update.revisions.clone(), update.number));
+        Request::Txn(TxnRequest {
+            compare: vec![Compare {
+                key: update.key,
+                range_end: b"",
+                result: CompareResult::Equal,
+                target: CompareTarget::Mod(update.revision),
+            }],
+            success: vec![RequestOp::Put(PutRequest::new(update.key, update.value))],
+            failure: vec![RequestOp::Range(RangeRequest::new(update.key, b""))],
+        })
+    }
+
     fn encode_op(&mut self, id: u32, op: &Op<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let request = match *op {
             Op::Put { key, value, lease } => Request::Put(PutRequest {
@@ -81,6 +100,7 @@ impl NativeCodec {
                 ],
                 failure: Vec::new(),
             }),
+            Op::Update(update) => self.begin_update(id as usize, update),
         };
         // Id 0 stands for the whole connection.
         wire::encode_request(&request, u64::from(id) + 1, out)
@@ -119,11 +139,11 @@ impl Codec for NativeCodec {
         Ok(())
     }
 
-    fn has_refused(&self) -> bool {
+    fn has_pending(&self) -> bool {
         self.renewal.as_ref().is_some_and(Renewal::has_refused)
     }
 
-    fn repeat_refused(&mut self, out: &mut Vec<u8>) -> Result<(), String> {
+    fn send_pending(&mut self, out: &mut Vec<u8>) -> Result<(), String> {
         self.renewal
             .as_mut()
             .map_or(Ok(()), |renewal| renewal.repeat_refused(out))
@@ -165,7 +185,7 @@ impl Codec for NativeCodec {
                 Decoded::Unsupported { what, .. } => return Err(malformed(what)),
             };
             at += consumed;
-            let (_, reply) = wire::decode_reply(&frame).map_err(malformed)?;
+            let (header, reply) = wire::decode_reply(&frame).map_err(malformed)?;
             let outcome = match reply {
                 Reply::Refused(refusal) if frame.id == 0 => {
                     return Err(format!("closed by the server: {}", refusal.message));
@@ -193,7 +213,13 @@ impl Codec for NativeCodec {
             };
             // An id of more than 32 bits is invalid. It is replaced by the largest slot, which is
             // never used.
-            done(u32::try_from(frame.id - 1).unwrap_or(u32::MAX), outcome);
+            let id = u32::try_from(frame.id - 1).unwrap_or(u32::MAX);
+            if let Some((revisions, number)) =
+                self.updates.get_mut(id as usize).and_then(Option::take)
+            {
+                revisions.set(number, header.revision);
+            }
+            done(id, outcome);
         }
     }
 }

@@ -43,14 +43,15 @@ pub trait Codec: Default + Send {
         Ok(())
     }
 
-    /// Returns whether requests were refused for an old token, and wait to be sent again.
-    fn has_refused(&self) -> bool {
+    /// Returns whether responses have left something to send, such as requests that were refused for
+    /// an old token.
+    fn has_pending(&self) -> bool {
         false
     }
 
-    /// Appends a login and the refused requests to `out`, unless another connection is about to receive a
-    /// token.
-    fn repeat_refused(&mut self, _out: &mut Vec<u8>) -> Result<(), String> {
+    /// Appends what is pending to `out`, unless it waits for a token that another connection is about
+    /// to receive.
+    fn send_pending(&mut self, _out: &mut Vec<u8>) -> Result<(), String> {
         Ok(())
     }
 
@@ -226,8 +227,8 @@ struct PhaseRun<'s, C> {
     /// The connections that can send a request.
     ready: VecDeque<usize>,
     dirty: Vec<usize>,
-    /// The connections whose requests wait for a new token.
-    refused: BTreeSet<usize>,
+    /// The connections whose codecs have something to send.
+    pending: BTreeSet<usize>,
     in_flight: usize,
     alive: usize,
     /// When the last response arrived.
@@ -249,7 +250,7 @@ impl<C: Codec> Worker for SocketWorker<C> {
             task,
             ready: VecDeque::new(),
             dirty: Vec::new(),
-            refused: BTreeSet::new(),
+            pending: BTreeSet::new(),
             in_flight: 0,
             alive: self.connections.iter().filter(|one| !one.lost).count(),
             last_response: now,
@@ -315,18 +316,16 @@ impl<C: Codec> PhaseRun<'_, C> {
         timed_out
     }
 
-    /// Queues the requests again that were refused for an old token. Their latency includes the login.
-    fn repeat_refused(&mut self) -> Result<(), String> {
-        for number in std::mem::take(&mut self.refused) {
+    /// Queues what the codecs have to send. The latency of a repeated request includes the login.
+    fn send_pending(&mut self) -> Result<(), String> {
+        for number in std::mem::take(&mut self.pending) {
             let connection = &mut self.connections[number];
             if connection.lost {
                 continue;
             }
-            connection
-                .codec
-                .repeat_refused(&mut connection.socket.out)?;
-            if connection.codec.has_refused() {
-                self.refused.insert(number);
+            connection.codec.send_pending(&mut connection.socket.out)?;
+            if connection.codec.has_pending() {
+                self.pending.insert(number);
             } else if !std::mem::replace(&mut connection.dirty, true) {
                 self.dirty.push(number);
             }
@@ -336,7 +335,7 @@ impl<C: Codec> PhaseRun<'_, C> {
 
     /// Creates all requests that may be sent now, and writes once to each connection.
     fn send(&mut self, now: u64) -> Result<(), String> {
-        self.repeat_refused()?;
+        self.send_pending()?;
         let open = self.task.options.rate.is_some();
         while let Some(&number) = self.ready.front() {
             let connection = &mut self.connections[number];
@@ -396,8 +395,8 @@ impl<C: Codec> PhaseRun<'_, C> {
                     recorder.record(start, now, outcome);
                 })
             });
-        if connection.codec.has_refused() {
-            self.refused.insert(number);
+        if connection.codec.has_pending() {
+            self.pending.insert(number);
         }
         if answered > 0 {
             self.in_flight -= answered;

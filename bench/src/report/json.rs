@@ -52,6 +52,7 @@ pub fn render(outcome: &Outcome) -> Value {
         "errors": errors,
         "unsent": outcome.unsent,
         "intervals": intervals,
+        "periods": outcome.periods,
         "kinds": kinds(outcome),
     })
 }

@@ -51,6 +51,8 @@ pub struct Outcome {
     pub intervals: Vec<Interval>,
     /// The same figures for each kind of call, if the load has several.
     pub kinds: Vec<KindOutcome>,
+    /// The figures of each period of a sustained load.
+    pub periods: Vec<serde_json::Value>,
 }
 
 /// The result of one kind of call.
@@ -127,6 +129,7 @@ impl Outcome {
             unsent: totals.unsent.len(),
             intervals: totals.intervals(measured_ns),
             kinds: Vec::new(),
+            periods: Vec::new(),
         }
     }
 
@@ -297,6 +300,7 @@ mod tests {
                 .collect(),
             errors: vec![("timed out".into(), 3), ("key \"a\" <not> found".into(), 1)],
             unsent: 12,
+            periods: Vec::new(),
             intervals: (0..50)
                 .map(|i| Interval {
                     at: f64::from(i) / 10.0,

@@ -52,10 +52,15 @@ async fn begin(client: &mut Client, plan: &WatchPlan, first: u64) -> Result<Watc
     let describe = |error: etcd_client::Error| format!("a watch cannot be opened: {error}");
     let watch_args = |watch: u64| {
         let (key, end) = layout.key_range(watch);
-        let options = (!end.is_empty()).then(|| WatchOptions::new().with_range(end));
-        (key, options)
+        let mut options = WatchOptions::new().with_range(end);
+        if layout.previous_values {
+            options = options.with_prev_key();
+        }
+        (key, Some(options))
     };
     let (key, options) = watch_args(first);
+    // As in etcd's Go client, a response may have any size.
+    let mut client = client.watch_client().max_decoding_message_size(usize::MAX);
     let mut stream = client.watch(key, options).await.map_err(describe)?;
     expect_created(&mut stream, 0).await?;
     // The number of watches requested at once. The library's queue holds a hundred requests.
@@ -153,6 +158,8 @@ impl Shared {
                 version: kv.version(),
                 revision: kv.mod_revision(),
             };
+            self.event_checker
+                .check_previous(now, event.prev_kv().is_some());
             let value = (event.event_type() == EventType::Put).then_some(kv.value());
             match self.event_checker.read(kv.key(), key_version, value) {
                 Ok(observed) => {

@@ -38,6 +38,8 @@ pub struct Layout {
     /// Whether a watch of one key requests that key alone, instead of a range that contains only
     /// it.
     pub single_key: bool,
+    /// Whether the watches request the previous values.
+    pub previous_values: bool,
 }
 
 impl Layout {
@@ -114,6 +116,22 @@ impl EventChecker {
             due: None,
             deleted: (0, 0),
             last_event: 0,
+        }
+    }
+
+    /// Sets the versions that the keys of the only watch have before its first event.
+    pub fn starting_from(self, key_versions: Vec<KeyVersion>) -> EventChecker {
+        assert_eq!(key_versions.len(), self.key_versions.len());
+        EventChecker {
+            key_versions,
+            ..self
+        }
+    }
+
+    /// Records a failure if an event lacks the previous value that its watch has requested.
+    pub fn check_previous(&mut self, now: u64, has_previous: bool) {
+        if self.layout.previous_values && !has_previous {
+            self.wrong(now, "an event lacks its previous value".into());
         }
     }
 
@@ -269,6 +287,7 @@ mod tests {
             keys,
             keys_per_watch,
             single_key: false,
+            previous_values: false,
         }
     }
 

@@ -11,7 +11,7 @@ mod etcd;
 mod event_checker;
 mod native;
 mod options;
-mod store;
+pub mod store;
 mod watcher;
 
 use std::sync::Arc;

@@ -139,6 +139,8 @@ impl ReplyHandler for EventRecorder<'_> {
                 version: event.kv.version,
                 revision: event.kv.mod_revision,
             };
+            self.event_checker
+                .check_previous(now, event.prev_kv.is_some());
             let value = (event.kind == EventKind::Put).then_some(event.kv.value);
             match self.event_checker.read(event.kv.key, key_version, value) {
                 Ok(observed) => self.observed.push(observed),
@@ -171,6 +173,7 @@ impl Connection {
             let create = WatchCreate {
                 key: &key,
                 range_end: &range_end,
+                prev_kv: layout.previous_values,
                 ..WatchCreate::default()
             };
             wire::encode_watch(&WatchRequest::Create(create), STREAM, &mut socket.out)

@@ -43,6 +43,7 @@ impl WatchPlan {
             keys: self.writes.keys,
             keys_per_watch: self.writes.range_keys,
             single_key: self.single_key,
+            previous_values: self.writes.workload == Workload::Renew,
         }
     }
 

@@ -1,7 +1,7 @@
-//! Reads the versions of keys, and the leases, from the store.
+//! Reads the versions of keys, and the leases, from the store, and compacts it.
 
 use quoin_client::BlockingClient;
-use quoin_protocol::api::{RangeRequest, Request, Response, SortOrder, SortTarget};
+use quoin_protocol::api::{CompactRequest, RangeRequest, Request, Response, SortOrder, SortTarget};
 
 use super::event_checker::{KeyVersion, Layout};
 use crate::options::{Options, Target};
@@ -17,22 +17,31 @@ pub fn key_versions(options: &Options, layout: &Layout) -> Result<Vec<KeyVersion
     let mut key_versions = vec![KeyVersion::default(); layout.keys as usize];
     let mut end = layout.key(layout.keys - 1);
     end.push(0);
-    let mut from = layout.key(0);
+    for_each_key(options, layout.key(0), &end, |key, key_version| {
+        *key_versions.get_mut(layout.number(key)? as usize)? = key_version;
+        Some(())
+    })?;
+    Ok(key_versions)
+}
+
+/// Passes the keys of a range to `visit`, which returns `None` for a key that is not one of the load.
+pub fn for_each_key(
+    options: &Options,
+    mut from: Vec<u8>,
+    end: &[u8],
+    mut visit: impl FnMut(&[u8], KeyVersion) -> Option<()>,
+) -> Result<(), String> {
     let mut store = connect(options)?;
     loop {
-        let (page, more) = store.page(&from, &end)?;
-        let Some((last, _)) = page.last() else { break };
-        from = [last, &[0][..]].concat();
+        let (page, more) = store.page(&from, end)?;
         for (key, key_version) in &page {
-            let number = layout.number(key).filter(|number| *number < layout.keys);
-            let number = number.ok_or("the store has a key that this run did not write")?;
-            key_versions[number as usize] = *key_version;
+            visit(key, *key_version).ok_or("the store has a key that this run did not write")?;
         }
-        if !more {
-            break;
+        match page.last() {
+            Some((last, _)) if more => from = [last, &[0][..]].concat(),
+            _ => return Ok(()),
         }
     }
-    Ok(key_versions)
 }
 
 /// Returns the ids of all leases.
@@ -40,17 +49,26 @@ pub fn leases(options: &Options) -> Result<Vec<i64>, String> {
     connect(options)?.leases()
 }
 
-fn connect(options: &Options) -> Result<Box<dyn Store>, String> {
+/// Connects to the first endpoint of a load.
+pub fn connect(options: &Options) -> Result<Box<dyn Store>, String> {
     match options.target {
         Target::Quoin => Ok(Box::new(options.dialer.client(options.endpoints[0]))),
         #[cfg(feature = "etcd")]
         Target::Etcd => Ok(Box::new(Etcd::open(options)?)),
-        _ => Err("--target: this server has neither versions nor leases".into()),
+        #[cfg(not(feature = "etcd"))]
+        Target::Etcd => Err(crate::driver::WITHOUT_GRPC.into()),
+        Target::Redis => Err("--target: this server has neither versions nor leases".into()),
     }
 }
 
 /// A connection to the store.
-trait Store {
+pub trait Store {
+    /// Returns the newest revision.
+    fn revision(&mut self) -> Result<i64, String>;
+
+    /// Compacts up to a revision, without waiting for the purge.
+    fn compact(&mut self, revision: i64) -> Result<(), String>;
+
     /// Returns the first keys of a range in ascending order, and whether there are more.
     fn page(&mut self, from: &[u8], end: &[u8]) -> Result<(Vec<KeyEntry>, bool), String>;
 
@@ -59,6 +77,19 @@ trait Store {
 }
 
 impl Store for BlockingClient {
+    fn revision(&mut self) -> Result<i64, String> {
+        let response = self.range(RangeRequest::new(b"0", b""));
+        Ok(response.map_err(|error| error.to_string())?.header.revision)
+    }
+
+    fn compact(&mut self, revision: i64) -> Result<(), String> {
+        let response = self.request(&Request::Compact(CompactRequest {
+            revision,
+            physical: false,
+        }));
+        response.map(drop).map_err(|error| error.to_string())
+    }
+
     fn page(&mut self, from: &[u8], end: &[u8]) -> Result<(Vec<KeyEntry>, bool), String> {
         let request = RangeRequest {
             key: from,
@@ -106,6 +137,20 @@ impl Etcd {
 
 #[cfg(feature = "etcd")]
 impl Store for Etcd {
+    fn revision(&mut self) -> Result<i64, String> {
+        let response = self.runtime.block_on(self.client.get("0", None));
+        let response = response.map_err(|error| error.to_string())?;
+        Ok(response
+            .header()
+            .ok_or("a response has no header")?
+            .revision())
+    }
+
+    fn compact(&mut self, revision: i64) -> Result<(), String> {
+        let response = self.runtime.block_on(self.client.compact(revision, None));
+        response.map(drop).map_err(|error| error.to_string())
+    }
+
     fn page(&mut self, from: &[u8], end: &[u8]) -> Result<(Vec<KeyEntry>, bool), String> {
         let options = etcd_client::GetOptions::new()
             .with_range(end)

@@ -145,6 +145,7 @@ impl StalledWatches {
             keys,
             keys_per_watch: keys,
             single_key: false,
+            previous_values: false,
         };
         let mut connections = Vec::with_capacity(count);
         for number in 0..count {
