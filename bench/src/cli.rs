@@ -67,7 +67,7 @@ pub enum Command {
     Storage(StorageArgs),
     /// Compares quoin with other servers; tools/compare builds them and runs this command
     #[command(hide = true)]
-    Compare(CompareArgs),
+    Compare(Box<CompareArgs>),
     /// Prints the results of tools/compare as a chart in SVG
     #[command(hide = true)]
     Chart(ChartArgs),

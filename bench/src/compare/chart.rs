@@ -253,6 +253,8 @@ mod tests {
             note: String::new(),
             threads: Default::default(),
             memory: 0,
+            sufficient: None,
+            periods: Default::default(),
         };
         format!("{}\n", row.to_json())
     }

@@ -39,6 +39,16 @@ pub enum Figure {
     ProcessorTime,
     /// The processor time per request of the server's busiest thread, in microseconds.
     BusiestThread,
+    /// The processor time per request of the replica's thread, in microseconds.
+    ReplicaThread,
+    /// The requests per second in the slowest period of a sustained load.
+    SlowestRate,
+    /// The bytes written to the device for each write.
+    BytesPerWrite,
+    /// The allocated size of the store's file, divided by the retained data.
+    FileRatio,
+    /// The largest size of that file in the last quarter of a run, divided by that before.
+    FileGrowth,
 }
 
 /// The figures of one measurement.
@@ -57,17 +67,22 @@ impl Figure {
 
     /// Whether a smaller value is the better one.
     pub fn less_is_better(self) -> bool {
-        !matches!(self, Figure::Rate | Figure::GetRate | Figure::ByteRate)
+        !matches!(
+            self,
+            Figure::Rate | Figure::GetRate | Figure::SlowestRate | Figure::ByteRate
+        )
     }
 
     /// Returns the name of the unit in the JSON output.
     pub fn unit(self) -> &'static str {
         match self {
-            Figure::Rate | Figure::GetRate => "per_second",
+            Figure::Rate | Figure::GetRate | Figure::SlowestRate => "per_second",
             Figure::ByteRate => "bytes_per_second",
-            Figure::DeviceBytes => "bytes_per_byte",
+            Figure::DeviceBytes | Figure::FileRatio | Figure::FileGrowth => "bytes_per_byte",
             Figure::Seconds => "s",
-            Figure::Memory | Figure::MemoryEach | Figure::DiskSpace => "bytes",
+            Figure::Memory | Figure::MemoryEach | Figure::DiskSpace | Figure::BytesPerWrite => {
+                "bytes"
+            }
             _ => "us",
         }
     }
@@ -75,14 +90,18 @@ impl Figure {
     /// Formats a value with its unit.
     pub fn text(self, value: f64) -> String {
         match self {
-            Figure::Rate | Figure::GetRate => format!("{}/s", format_count(value)),
+            Figure::Rate | Figure::GetRate | Figure::SlowestRate => {
+                format!("{}/s", format_count(value))
+            }
             Figure::ByteRate => format!("{} MB/s", digits(value / 1e6)),
-            Figure::DeviceBytes => format!("{} B/B", digits(value)),
+            Figure::DeviceBytes | Figure::FileRatio | Figure::FileGrowth => {
+                format!("{} B/B", digits(value))
+            }
             Figure::Seconds => format!("{} s", digits(value)),
             Figure::Memory | Figure::DiskSpace => {
                 format!("{} MiB", digits(value / f64::from(1 << 20)))
             }
-            Figure::MemoryEach => format!("{} B", digits(value)),
+            Figure::MemoryEach | Figure::BytesPerWrite => format!("{} B", digits(value)),
             _ => time((value * 1000.0) as u64),
         }
     }
@@ -100,6 +119,8 @@ pub struct Sample {
     pub disk_writes: Option<(f64, f64)>,
     /// The processor time of the threads of all members.
     pub threads: ThreadTimes,
+    /// The figures of each period of a sustained load.
+    pub periods: Vec<serde_json::Value>,
     /// Why acknowledged writes may not have been durable, if that is in doubt.
     pub doubt: Option<&'static str>,
 }

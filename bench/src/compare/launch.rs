@@ -31,7 +31,7 @@ pub struct Launch {
     program: PathBuf,
     mode: Mode,
     /// The ports that the members of its cluster use among themselves.
-    peer_ports: Vec<u16>,
+    pub peer_ports: Vec<u16>,
     /// Its position in `peer_ports`.
     member: usize,
 }

@@ -28,6 +28,7 @@ mod rows;
 mod samples;
 pub mod servers;
 mod setup;
+mod sustained;
 pub mod threads;
 mod tools;
 
@@ -49,10 +50,10 @@ pub use rows::bar_of;
 /// The flags of `compare`.
 #[derive(Debug, clap::Args)]
 pub struct CompareArgs {
-    /// Rounds
+    /// Rounds; the sustained rows always have one
     #[arg(long, value_name = "N", default_value = "5", value_parser = number::<usize>(1, 1000))]
     rounds: usize,
-    /// Time per measurement
+    /// Time per measurement, except in the sustained rows
     #[arg(long, value_name = "N", default_value = "5", value_parser = number::<u64>(1, 3600))]
     seconds: u64,
     /// Rows or experiments, by name, separated by commas; an unknown name lists all [default: the
@@ -63,8 +64,8 @@ pub struct CompareArgs {
     /// accepts a commit, and builds it
     #[arg(long, value_name = "PROGRAM")]
     release: Option<PathBuf>,
-    /// Release 0.2.0 of quoin, the peer of the rows 'cold-get', 'cpu' and 'range'; tools/compare
-    /// builds it
+    /// Release 0.3.0 of quoin, the peer of the rows 'baseline', 'sustained', 'cold-get', 'cpu' and
+    /// 'range'; tools/compare builds it
     #[arg(long, value_name = "PROGRAM")]
     baseline: Option<PathBuf>,
     /// Measures this quoin [default: the one in --programs, or beside this program]
@@ -93,6 +94,8 @@ pub struct CompareArgs {
     /// Exits with 1 if a row fails or misses its bar
     #[arg(long)]
     bars: bool,
+    #[command(flatten)]
+    sustained: sustained::SustainedFlags,
 }
 
 /// With fewer rounds, the result is not conclusive.
@@ -100,13 +103,6 @@ const MIN_ROUNDS: usize = 5;
 
 /// Runs the comparison; returns false if `--bars` is given and a row fails or misses its bar.
 pub fn main(args: &CompareArgs) -> Result<bool, String> {
-    let rounds = args.rounds;
-    if args.bars && rounds < MIN_ROUNDS {
-        return Err(format!(
-            "--rounds {rounds}: --bars needs at least {MIN_ROUNDS} rounds, because bars are held \
-             against the median"
-        ));
-    }
     let names: Option<Vec<&str>> = args.rows.as_deref().map(|list| items(list).collect());
     if names.as_ref().is_some_and(Vec::is_empty) {
         return Err("--rows: the list is empty".into());
@@ -115,13 +111,22 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
         None => rows::select(names.as_deref())?,
         Some(_) => release::select(names.as_deref())?,
     };
+    let mut in_rounds = rows.clone();
+    in_rounds.retain(|row| row.scenario().is_none());
+    let rounds = args.rounds;
+    if args.bars && rounds < MIN_ROUNDS && !in_rounds.is_empty() {
+        return Err(format!(
+            "--rounds {rounds}: --bars needs at least {MIN_ROUNDS} rounds, because bars are held \
+             against the median"
+        ));
+    }
     let mut setup = setup(args)?;
     let needs_release = |row: &&Row| row.sides().any(|side| side == Side::Release);
     if let Some(row) = rows.iter().find(needs_release) {
         let program = args.release.as_ref().or(args.baseline.as_ref());
         setup = setup.with_release(program.ok_or_else(|| {
             let name = row.name;
-            format!("the row {name} compares with release 0.2.0; name its program with --baseline")
+            format!("the row {name} compares with release 0.3.0; name its program with --baseline")
         })?)?;
     } else if let Some(program) = &args.baseline {
         setup = setup.with_release(program)?;
@@ -143,7 +148,8 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
             "syncs"
         }
     };
-    let samples = engine::measure(&setup, &rows);
+    let mut samples = sustained::measure(&setup, &args.sustained, &rows)?;
+    samples.extend(engine::measure(&setup, &in_rounds));
     let results: Vec<ResultRow> = rows
         .iter()
         .map(|row| ResultRow::new(row, &samples))

@@ -1,6 +1,6 @@
 //! Compares the samples, and prints the result.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
@@ -34,6 +34,10 @@ pub struct ResultRow {
     pub threads: ThreadTimes,
     /// The largest anonymous memory of a quoin server in bytes; 0 if none ran.
     pub memory: u64,
+    /// The figure up to which quoin reaches the bar whatever the ratio is.
+    pub sufficient: Option<f64>,
+    /// The periods of a sustained load, by the name of the side.
+    pub periods: BTreeMap<&'static str, Vec<Value>>,
 }
 
 impl ResultRow {
@@ -44,7 +48,7 @@ impl ResultRow {
         let figure = |sample: &Sample| sample.figures.get(&row.figure).copied();
         let ours = of(Side::Quoin).iter();
         let rounds = match row.peer {
-            Peer::Side(side) => std::iter::zip(ours, of(side))
+            Peer::Side(side) | Peer::SideOrLimit(_, side, _) => std::iter::zip(ours, of(side))
                 .filter_map(|(ours, theirs)| figure(ours).zip(figure(theirs)))
                 .collect(),
             Peer::Undisturbed(_) => ours
@@ -78,6 +82,15 @@ impl ResultRow {
             note: note(row, samples),
             threads: median_times(of(Side::Quoin)),
             memory,
+            sufficient: match row.peer {
+                Peer::SideOrLimit(.., limit) => Some(limit),
+                _ => None,
+            },
+            periods: row
+                .sides()
+                .filter_map(|side| Some((side.name(), of(side).first()?.periods.clone())))
+                .filter(|(_, periods)| !periods.is_empty())
+                .collect(),
         }
     }
 
@@ -99,10 +112,14 @@ impl ResultRow {
 
     /// Whether the row is valid and reaches its bar, if it has one.
     pub fn meets_bar(&self) -> bool {
+        let ours = spread(self.rounds.iter().map(|round| round.0));
+        let suffices = ours
+            .zip(self.sufficient)
+            .is_some_and(|(ours, limit)| ours.median <= limit);
         match (self.bar, self.ratio()) {
             _ if self.invalid.is_some() => false,
             (None, _) => true,
-            (Some(bar), Some(ratio)) => ratio.median >= bar,
+            (Some(bar), Some(ratio)) => ratio.median >= bar || suffices,
             (Some(_), None) => false,
         }
     }
@@ -128,6 +145,7 @@ impl ResultRow {
             "note": self.note,
             "thread_us_per_request": self.threads,
             "rss_anon_bytes": self.memory,
+            "periods": self.periods,
         })
     }
 }
@@ -195,10 +213,10 @@ pub fn table(rows: &[ResultRow]) -> String {
     let mut text = String::new();
     let _ = writeln!(
         text,
-        "{:<22} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}",
+        "{:<26} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}",
         "row", "peer", "ours", "theirs", "ratio", "spread", "bar"
     );
-    for row in rows {
+    for (at, row) in rows.iter().enumerate() {
         let middle = |side: fn(&(f64, f64)) -> f64| {
             let value = spread(row.rounds.iter().map(side));
             value.map_or("-".to_string(), |value| row.figure.text(value.median))
@@ -221,7 +239,7 @@ pub fn table(rows: &[ResultRow]) -> String {
             (None, Some(_)) => "MISSED".to_string(),
         };
         let line = format!(
-            "{:<22} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}  {verdict}",
+            "{:<26} {:<16} {:>12} {:>12} {:>8} {:>17} {:>6}  {verdict}",
             row.name,
             row.peer,
             middle(|round| round.0),
@@ -231,7 +249,10 @@ pub fn table(rows: &[ResultRow]) -> String {
             bar
         );
         let _ = writeln!(text, "{}", line.trim_end());
-        if !row.note.is_empty() {
+        // The many rows of a sustained load share their note.
+        let repeats =
+            !row.periods.is_empty() && rows.get(at + 1).is_some_and(|next| next.note == row.note);
+        if !row.note.is_empty() && !repeats {
             let _ = writeln!(text, "    {}", row.note);
         }
     }
@@ -254,6 +275,8 @@ mod tests {
             note: String::new(),
             threads: ThreadTimes::new(),
             memory: 0,
+            sufficient: None,
+            periods: BTreeMap::new(),
         }
     }
 
@@ -285,6 +308,11 @@ mod tests {
         let p99 = row(Figure::P99, Some(3.0), &[(100.0, 300.0), (100.0, 290.0)]);
         assert_eq!(p99.ratio().unwrap().median, 2.95);
         assert!(!p99.meets_bar());
+        let with = |sufficient| ResultRow {
+            sufficient,
+            ..p99.clone()
+        };
+        assert!(with(Some(100.0)).meets_bar() && !with(Some(99.0)).meets_bar());
     }
 
     #[test]

@@ -13,11 +13,12 @@ use super::experiments::{
     listing::LISTING_UNARY, live_move::LIVE_MOVE, neighbour, new_member::NEW_MEMBER,
     new_member::NEW_MEMBER_LARGE, one_client, processor, ranges, restart::RESTART,
     scraped::SCRAPED, stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE,
-    storage::STORAGE_LARGE, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, tracing, undo,
-    users,
+    storage::STORAGE_LARGE, sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT,
+    tracing, undo, users,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
+use super::sustained::scenario::Scenario;
 
 /// A row: a figure of quoin, and what it is compared with.
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +49,8 @@ pub enum Peer {
     Undisturbed(&'static str),
     /// A fixed limit.
     Limit(&'static str, f64),
+    /// The same figure of another side; a figure up to the limit reaches the bar, too.
+    SideOrLimit(&'static str, Side, f64),
 }
 
 impl Measurement {
@@ -65,7 +68,7 @@ impl Peer {
     pub fn name(self) -> &'static str {
         match self {
             Peer::Side(side) => side.name(),
-            Peer::Undisturbed(name) | Peer::Limit(name, _) => name,
+            Peer::Undisturbed(name) | Peer::Limit(name, _) | Peer::SideOrLimit(name, ..) => name,
         }
     }
 }
@@ -74,10 +77,18 @@ impl Row {
     /// Returns the sides that must be measured: quoin, and perhaps another one.
     pub fn sides(&self) -> impl Iterator<Item = Side> {
         let peer = match self.peer {
-            Peer::Side(side) => Some(side),
+            Peer::Side(side) | Peer::SideOrLimit(_, side, _) => Some(side),
             _ => None,
         };
         [Side::Quoin].into_iter().chain(peer)
+    }
+
+    /// Returns its sustained load, if it has one.
+    pub fn scenario(&self) -> Option<Scenario> {
+        match self.measurement {
+            Measurement::Experiment(experiment) => experiment.scenario(),
+            Measurement::Load(_) => None,
+        }
     }
 
     /// Returns the most anonymous memory that the server may need, in bytes.
@@ -96,6 +107,7 @@ impl Row {
 
     fn is_named(&self, name: &str) -> bool {
         let group = match self.measurement {
+            Measurement::Load(_) if self.name.starts_with("baseline-") => "baseline",
             // The names of a load's rows differ only in these endings.
             Measurement::Load(_) => self.name.trim_end_matches("-p99").trim_end_matches("-max"),
             Measurement::Experiment(experiment) => experiment.group,
@@ -184,7 +196,8 @@ pub const MEMORY_LIMIT: u64 = 300_000_000;
 const ROWS: &[Row] = {
     use Call::{FanOut, Get, KeepAlive, Put};
     use Figure::{ByteRate, DeviceBytes, DiskSpace, GetRate, Max, Memory, MemoryEach};
-    use Figure::{BusiestThread, ProcessorTime};
+    use Figure::{BusiestThread, ProcessorTime, ReplicaThread};
+    use Figure::{BytesPerWrite, FileGrowth, FileRatio, SlowestRate};
     use Figure::{P50, P99, P999, P99Of, Rate, Seconds, SyncP99};
     use Measurement::Experiment as run;
     use Peer::{Limit, Undisturbed};
@@ -202,6 +215,13 @@ const ROWS: &[Row] = {
     const WRITTEN: Peer = Limit("limit 2.3 B/B", 2.3);
     const FIRST: Peer = Undisturbed("first 5 minutes");
     const USUAL: Peer = Undisturbed("usual p99");
+    const TAIL: Peer = Peer::SideOrLimit("release or 30 ms", Side::Release, 30_000.0);
+    const WEAR: Peer = Limit("limit 2000 B", 2000.0);
+    const FILE: Peer = Limit("limit 2.5 B/B", 2.5);
+    // The retained data varies with the rate, and the file with it.
+    const GROWTH: Peer = Limit("limit 1.05 B/B", 1.05);
+    const START: Peer = Limit("limit 2 s", 2.0);
+    const GOAL: Peer = Limit("goal 100 000/s", 1e5);
     const LIST: Figure = neighbour::LIST_P99;
     const MIB: f64 = (1 << 20) as f64;
     &[
@@ -267,7 +287,7 @@ const ROWS: &[Row] = {
         row("cluster-get-follower",   cluster(load(Get, 64, 1), true),            Rate, ETCD, Some(2.0)),
         row("cluster-benchmark-put",  cluster(by(Benchmark, Put, 100, 10), false), Rate, ETCD, Some(1.8)),
 
-        row("restart",            run(RESTART),          Seconds,    Limit("limit 2 s", 2.0),           Some(1.0)),
+        row("restart",            run(RESTART),          Seconds,    START,                             Some(1.0)),
         row("restart-rss",        run(RESTART),          Memory,     ETCD,                              Some(4.0)),
         // During a checkpoint, the latency of puts may triple, and that of syncs may grow tenfold.
         row("checkpoint-p99",     run(CHECKPOINT),       P99,        Undisturbed("between"),            Some(1.0 / 3.0)),
@@ -331,10 +351,67 @@ const ROWS: &[Row] = {
         row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, OVER_GRPC, Some(3.0)),
         row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, ETCD,      Some(5.0)),
 
+        // Minutes of writes with compactions. The rows of an experiment come from the same run.
+        row("sustained-100k",             run(sustained::SMALL),      Rate,          BASELINE, Some(1.4)),
+        row("sustained-100k-p99",         run(sustained::SMALL),      P99,           TAIL,     Some(3.0)),
+        row("sustained-100k-bytes",       run(sustained::SMALL),      BytesPerWrite, WEAR,     Some(1.0)),
+        row("sustained-100k-file",        run(sustained::SMALL),      FileRatio,     FILE,     Some(1.0)),
+        row("sustained-100k-growth",      run(sustained::SMALL),      FileGrowth,    GROWTH,   Some(1.0)),
+        row("sustained-100k-restart",     run(sustained::SMALL),      Seconds,       START,    Some(1.0)),
+
+        row("sustained-3m",               run(sustained::MEDIUM),     Rate,          BASELINE, Some(2.5)),
+        row("sustained-3m",               run(sustained::MEDIUM),     Rate,          ETCD,     Some(10.0)),
+        row("sustained-3m-p99",           run(sustained::MEDIUM),     P99,           TAIL,     Some(3.0)),
+        row("sustained-3m-bytes",         run(sustained::MEDIUM),     BytesPerWrite, WEAR,     Some(1.0)),
+        row("sustained-3m-file",          run(sustained::MEDIUM),     FileRatio,     FILE,     Some(1.0)),
+        row("sustained-3m-growth",        run(sustained::MEDIUM),     FileGrowth,    GROWTH,   Some(1.0)),
+        row("sustained-3m-restart",       run(sustained::MEDIUM),     Seconds,       START,    Some(1.0)),
+
+        row("sustained-cluster",          run(sustained::CLUSTER),    Rate,          BASELINE, Some(2.0)),
+        row("sustained-cluster-p99",      run(sustained::CLUSTER),    P99,           TAIL,     Some(3.0)),
+        row("sustained-cluster-file",     run(sustained::CLUSTER),    FileRatio,     FILE,     Some(1.0)),
+        row("sustained-cluster-growth",   run(sustained::CLUSTER),    FileGrowth,    GROWTH,   Some(1.0)),
+
+        row("sustained-10m",              run(sustained::LARGE),      Rate,          BASELINE, Some(3.0)),
+        row("sustained-10m-p99",          run(sustained::LARGE),      P99,           TAIL,     Some(3.0)),
+        row("sustained-10m-bytes",        run(sustained::LARGE),      BytesPerWrite, WEAR,     Some(1.0)),
+        row("sustained-10m-file",         run(sustained::LARGE),      FileRatio,     FILE,     Some(1.0)),
+        row("sustained-10m-growth",       run(sustained::LARGE),      FileGrowth,    GROWTH,   Some(1.0)),
+        row("sustained-10m-restart",      run(sustained::LARGE),      Seconds,       START,    Some(1.0)),
+
+        row("sustained-churn",            run(sustained::CHURN),      Rate,          BASELINE, Some(2.0)),
+        row("sustained-churn-p99",        run(sustained::CHURN),      P99,           TAIL,     Some(3.0)),
+        row("sustained-churn-bytes",      run(sustained::CHURN),      BytesPerWrite, WEAR,     Some(1.0)),
+        row("sustained-churn-file",       run(sustained::CHURN),      FileRatio,     FILE,     Some(1.0)),
+        row("sustained-churn-growth",     run(sustained::CHURN),      FileGrowth,    GROWTH,   Some(1.0)),
+        row("sustained-churn-restart",    run(sustained::CHURN),      Seconds,       START,    Some(1.0)),
+
+        row("million-nodes",              run(sustained::NODES),      Rate,          BASELINE, Some(0.95)),
+        row("million-nodes",              run(sustained::NODES),      Rate,          ETCD,     Some(10.0)),
+        row("million-nodes-slowest",      run(sustained::NODES),      SlowestRate,   GOAL,     None),
+        row("million-nodes-p99",          run(sustained::NODES),      P99,           TAIL,     Some(3.0)),
+        row("million-nodes-bytes",        run(sustained::NODES),      BytesPerWrite, WEAR,     Some(1.0)),
+        row("million-nodes-file",         run(sustained::NODES),      FileRatio,     FILE,     Some(1.0)),
+        row("million-nodes-growth",       run(sustained::NODES),      FileGrowth,    GROWTH,   Some(1.0)),
+
+        row("million-nodes-grpc",         run(sustained::NODES_GRPC), Rate,          ETCD,     Some(4.0)),
+        row("million-nodes-grpc-slowest", run(sustained::NODES_GRPC), SlowestRate,   GOAL,     None),
+        row("million-nodes-grpc-p99",     run(sustained::NODES_GRPC), P99,           TAIL,     Some(3.0)),
+        row("million-nodes-grpc-bytes",   run(sustained::NODES_GRPC), BytesPerWrite, WEAR,     Some(1.0)),
+        row("million-nodes-grpc-file",    run(sustained::NODES_GRPC), FileRatio,     FILE,     Some(1.0)),
+        row("million-nodes-grpc-growth",  run(sustained::NODES_GRPC), FileGrowth,    GROWTH,   Some(1.0)),
+
+        row("put-cpu-10m",                run(sustained::THREADS),    ReplicaThread, BASELINE, Some(7.0)),
+        // This row fails unless all members have the same hash.
+        row("sustained-kills",            run(sustained::KILLS),      Rate,          GOAL,     None),
+
+        row("baseline-put-50x32",     load(Put, 50, 32),        Rate,    BASELINE,                Some(0.95)),
+        row("baseline-put-1x1",       load(Put, 1, 1),          Rate,    BASELINE,                Some(1.1)),
+        row("baseline-get-50x32",     load(Get, 50, 32),        Rate,    BASELINE,                Some(1.15)),
+        row("baseline-watch",         WATCH,                    P50,     BASELINE,                Some(0.95)),
+
         // Processor time per request. The busiest thread limits the puts on a machine of any size.
-        row("put-cpu",                run(processor::PUT),      BusiestThread, BASELINE,          Some(1.0 / 0.5)),
-        row("put-cpu-10m",            run(processor::PUT_LARGE), BusiestThread, BASELINE,         Some(1.0 / 0.75)),
-        row("put-cpu-new",            run(processor::PUT_NEW),  BusiestThread, BASELINE,          Some(1.0 / 0.75)),
+        row("put-cpu",                run(processor::PUT),      BusiestThread, BASELINE,          Some(0.95)),
         row("h2load-cpu",             run(processor::GRPC_PUT), ProcessorTime, BASELINE,          None),
         row("get-cpu",                run(processor::GET),      ProcessorTime, ON_EPOLL,          Some(1.0)),
         row("get-cpu",                run(processor::GET),      ProcessorTime, ECHO,              Some(1.0 / 1.4)),
@@ -343,8 +420,9 @@ const ROWS: &[Row] = {
         row("poll-get",               run(one_client::POLLED_GET), P50,  Undisturbed("blocking echo"), Some(1.0)),
         row("lone-get",               run(one_client::GET),     P50,     Undisturbed("blocking echo"), None),
         row("lone-put",               run(one_client::PUT),     P999,    Undisturbed("floor"),    Some(0.5)),
-        row("range-values",           run(ranges::VALUES),      Rate,    BASELINE,                Some(0.9)),
-        row("range-keys",             run(ranges::KEYS),        Rate,    BASELINE,                Some(0.9)),
+        row("range-values",           run(ranges::VALUES),      Rate,    BASELINE,                Some(0.95)),
+        row("range-keys",             run(ranges::KEYS),        Rate,    BASELINE,                Some(0.95)),
+        row("range-get",              run(ranges::GETS),        Rate,    BASELINE,                Some(0.95)),
 
         // A neighbour's gets of one key, while others read keys that are not in memory. The row of
         // the cluster fails if there is an election, or if a lease expires.
@@ -410,11 +488,11 @@ pub fn bar_of(name: &str) -> f64 {
 }
 
 /// Returns the rows with those names, or of the measurements with those names. Without names,
-/// returns the rows of short loads.
+/// returns the rows of short loads that need no earlier release.
 pub fn select(names: Option<&[&str]>) -> Result<Vec<Row>, String> {
     let Some(names) = names else {
         let is_short = |row: &&Row| match row.measurement {
-            Measurement::Load(load) => load.is_short(),
+            Measurement::Load(load) => load.is_short() && !row.is_named("baseline"),
             Measurement::Experiment(_) => false,
         };
         return Ok(ROWS.iter().filter(is_short).copied().collect());
@@ -455,13 +533,14 @@ mod tests {
         assert_eq!(count(&["new-member"]), 2);
         assert_eq!(count(&["neighbour"]), 14);
         assert_eq!((count(&["archive"]), count(&["undo-million"])), (5, 2));
-        assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 6));
+        assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 5));
+        assert_eq!((count(&["sustained-3m"]), count(&["baseline"])), (7, 4));
         assert_eq!((count(&["go"]), count(&["python"])), (2 * 5, 2 * 2));
         assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
         let short = select(None).unwrap();
         let named = |name| short.iter().any(|row| row.name == name);
         assert!(named("put-50x32") && !named("put-1k") && !named("steady-p99"));
-        assert!(!named("restart"));
+        assert!(!named("restart") && !named("baseline-put-1x1"));
         let unknown = select(Some(&["put-50x33"])).unwrap_err();
         assert!(unknown.contains("put-50x32, put-64x1"));
     }

@@ -40,6 +40,13 @@ impl Samples {
         }
     }
 
+    /// Adds the samples of other measurements.
+    pub fn extend(&mut self, other: Samples) {
+        self.taken.extend(other.taken);
+        self.failures.extend(other.failures);
+        self.memory.extend(other.memory);
+    }
+
     /// Records the anonymous memory that a quoin server had during a measurement.
     pub fn record_memory(&mut self, measurement: &str, bytes: u64) {
         let largest = self.memory.entry(measurement.to_string()).or_default();

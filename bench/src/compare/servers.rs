@@ -8,6 +8,7 @@ use std::process::{Child, Command};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use super::background::while_running;
@@ -80,7 +81,7 @@ impl Server {
     pub fn kill_and_resume(&mut self) -> Result<Duration, String> {
         self.kill();
         let begin = Instant::now();
-        self.child = start_process(&self.launch)?;
+        self.resume()?;
         self.wait_until_ready()?;
         Ok(begin.elapsed())
     }
@@ -88,10 +89,32 @@ impl Server {
     /// Starts this member again after it was killed; returns the leader of its cluster once all
     /// members serve.
     pub fn rejoin(mut self) -> Result<Server, String> {
-        self.child = start_process(&self.launch)?;
+        self.resume()?;
         let mut members = std::mem::take(&mut self.followers);
         members.push(self);
         Server::join(members)
+    }
+
+    /// Starts this member again after it was killed, without waiting until it serves.
+    pub fn resume(&mut self) -> Result<(), String> {
+        self.child = start_process(&self.launch)?;
+        Ok(())
+    }
+
+    /// Shuts all members down once they have applied every write, so that the next start has
+    /// nothing to recover.
+    pub fn stop(mut self) -> Result<(), String> {
+        self.members()
+            .try_for_each(|member| member.read().map(drop))?;
+        let followers = self.followers.iter_mut().map(|it| &mut it.child);
+        for child in followers.chain([&mut self.child]) {
+            let sent = kill_process(Pid::from_child(child), Signal::TERM);
+            let ended = sent
+                .map_err(std::io::Error::from)
+                .and_then(|()| child.wait());
+            ended.map_err(|error| format!("cannot stop a server: {error}"))?;
+        }
+        Ok(())
     }
 
     /// Sends requests until a write succeeds.
@@ -364,21 +387,8 @@ impl SavedData {
     }
 
     fn copy(&self) -> Result<(), String> {
-        let folder = &self.launch.folder;
-        remove(folder)?;
-        // Copies holes as holes, and written zeros as zeros. If the zeros in quoin's log became
-        // holes, later writes to the log would have to allocate blocks.
-        let copied = Command::new("cp")
-            .args(["-a", "--sparse=auto"])
-            .args([&self.template, folder])
-            .status();
-        if !copied.is_ok_and(|status| status.success()) {
-            return Err(format!("cp could not copy {}", self.template.display()));
-        }
-        // Neither writes nor frees cached data while the server is measured.
-        let _ = Command::new("sync").arg("-f").arg(folder).status();
-        disk::drop_from_cache(&self.template)?;
-        disk::drop_from_cache(folder)
+        copy_folder(&self.template, &self.launch.folder)?;
+        disk::drop_from_cache(&self.launch.folder)
     }
 }
 
@@ -389,6 +399,23 @@ impl Drop for SavedData {
             let _ = fs::remove_dir_all(folder);
         }
     }
+}
+
+/// Replaces `folder` with a copy of `template`.
+pub fn copy_folder(template: &Path, folder: &Path) -> Result<(), String> {
+    remove(folder)?;
+    // Copies holes as holes, and written zeros as zeros. If the zeros in quoin's log became
+    // holes, later writes to the log would have to allocate blocks.
+    let copied = Command::new("cp")
+        .args(["-a", "--sparse=auto"])
+        .args([template, folder])
+        .status();
+    if !copied.is_ok_and(|status| status.success()) {
+        return Err(format!("cp could not copy {}", template.display()));
+    }
+    // Neither writes nor frees cached data while the server is measured.
+    let _ = Command::new("sync").arg("-f").arg(folder).status();
+    disk::drop_from_cache(template)
 }
 
 /// Starts the process of a server. The memory of quoin is sampled until the process ends.

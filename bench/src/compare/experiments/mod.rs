@@ -28,6 +28,7 @@ pub mod restart;
 pub mod scraped;
 pub mod stalled_watches;
 pub mod storage;
+pub mod sustained;
 pub mod tls;
 pub mod tracing;
 pub mod undo;
@@ -36,6 +37,7 @@ pub mod users;
 use super::figure::Sample;
 use super::load::Side;
 use super::setup::Setup;
+use super::sustained::scenario::Scenario;
 use crate::options::Target;
 
 #[derive(Debug, Clone, Copy)]
@@ -55,6 +57,7 @@ enum Method {
     Alone(fn(&Setup) -> Result<Sample, String>),
     OnServers(OnServer),
     Prepared(Prepare),
+    Sustained(Scenario),
 }
 
 /// Measures one round on a server of its own.
@@ -95,6 +98,19 @@ impl Experiment {
         Experiment::new(name, Method::Prepared(prepare))
     }
 
+    /// Returns an experiment with a sustained load, which has one round.
+    pub const fn sustained(name: &'static str, scenario: Scenario) -> Experiment {
+        Experiment::new(name, Method::Sustained(scenario))
+    }
+
+    /// Returns its sustained load, if it has one.
+    pub fn scenario(&self) -> Option<Scenario> {
+        match self.method {
+            Method::Sustained(scenario) => Some(scenario),
+            _ => None,
+        }
+    }
+
     /// Lets the name `group` select the experiment, together with others.
     pub const fn in_group(self, group: &'static str) -> Experiment {
         Experiment { group, ..self }
@@ -130,6 +146,7 @@ impl Experiment {
                 Ok(Box::new(move || round(setup, target)))
             }
             Method::Prepared(prepare) => prepare(setup, side),
+            Method::Sustained(_) => Err("a sustained load has no rounds".into()),
         }
     }
 }

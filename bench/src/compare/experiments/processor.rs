@@ -5,26 +5,15 @@ use super::{Experiment, Round};
 use crate::compare::echo;
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
-use crate::compare::load::{Call, DataSet, Load, Side, Tool};
+use crate::compare::load::{Call, Load, Side, Tool};
 use crate::compare::setup::Setup;
 use crate::compare::threads::{self, Threads};
-use crate::compare::tools::{self, ours};
-use crate::options::{Options, Stop, Target};
+use crate::compare::tools;
+use crate::options::Target;
 
 /// Native puts on a server whose front and replica have a thread each, as on a large machine.
 pub const PUT: Experiment =
     Experiment::alone("put-cpu", |setup| puts(setup, Tool::Any)).in_group("cpu");
-
-/// Such puts that overwrite keys among ten million.
-pub const PUT_LARGE: Experiment = Experiment::prepared("put-cpu-10m", |setup, _| {
-    prepare_spread(setup, 10_000_000, 10_000_000)
-})
-.in_group("cpu");
-
-/// Such puts of new keys in random order.
-pub const PUT_NEW: Experiment =
-    Experiment::prepared("put-cpu-new", |setup, _| prepare_spread(setup, 1, 1 << 40))
-        .in_group("cpu");
 
 /// The time per second of a server without clients.
 pub const IDLE: Experiment = Experiment::prepared("idle-cpu", prepare_idle);
@@ -39,33 +28,6 @@ pub const GET: Experiment = Experiment::prepared("get-cpu", prepare_gets).in_gro
 fn puts(setup: &Setup, tool: Tool) -> Result<Sample, String> {
     let load = Load::new(Call::Put, tool, 50, 32);
     measure(setup, &["--fronts", "1"], load)
-}
-
-/// Writes `stored` keys; each round then puts others, chosen among `keys`.
-fn prepare_spread(setup: &Setup, stored: u64, keys: u64) -> Result<Round<'_>, String> {
-    const PUTS: u64 = 600_000;
-    let data = DataSet::new(stored, DataSet::SMALL.value_size);
-    let server = setup.start_with(Target::Quoin, Mode::Flags(&["--fronts", "1"]), data)?;
-    server.settle()?;
-    let mut puts = Options {
-        keys,
-        stop: Stop::Total(PUTS),
-        ..server.puts(data, 50, 32)
-    };
-    Ok(Box::new(move || {
-        puts.seed += 1;
-        let (found, times) = server.time_threads(|| ours::run(&puts))?;
-        // A running checkpoint ends before the other side is measured.
-        std::thread::sleep(std::time::Duration::from_secs(2));
-        let load = format!("{PUTS} puts 50x32 among {keys} keys, with --fronts 1");
-        let sample = Sample::of(load)
-            .with_all(found.figures)
-            .with_all(threads::figures(&times));
-        Ok(Sample {
-            threads: times,
-            ..sample
-        })
-    }))
 }
 
 fn prepare_idle(setup: &Setup, side: Side) -> Result<Round<'_>, String> {

@@ -1,4 +1,4 @@
-//! Ranges over keys that are being overwritten, so that many leaves have changes in their buffers.
+//! Reads of keys that are being overwritten, so that many changes wait in front of the key tree.
 
 use super::{Experiment, Round};
 use crate::compare::background::while_running;
@@ -10,14 +10,23 @@ use crate::compare::tools::ours;
 use crate::options::{Options, Stop, Target, Workload};
 
 /// Ranges with their values.
-pub const VALUES: Experiment =
-    Experiment::prepared("range-values", |setup, _| prepare(setup, false)).in_group("range");
+pub const VALUES: Experiment = Experiment::prepared("range-values", |setup, _| {
+    prepare(setup, Workload::Range, false)
+})
+.in_group("range");
 
 /// Ranges of keys alone.
-pub const KEYS: Experiment =
-    Experiment::prepared("range-keys", |setup, _| prepare(setup, true)).in_group("range");
+pub const KEYS: Experiment = Experiment::prepared("range-keys", |setup, _| {
+    prepare(setup, Workload::Range, true)
+})
+.in_group("range");
 
-fn prepare(setup: &Setup, keys_only: bool) -> Result<Round<'_>, String> {
+/// Gets of single keys.
+pub const GETS: Experiment =
+    Experiment::prepared("range-get", |setup, _| prepare(setup, Workload::Get, false))
+        .in_group("range");
+
+fn prepare(setup: &Setup, workload: Workload, keys_only: bool) -> Result<Round<'_>, String> {
     let server = setup.start_with(Target::Quoin, Mode::Usual, DataSet::SMALL)?;
     server.settle()?;
     Ok(Box::new(move || {
@@ -30,13 +39,20 @@ fn prepare(setup: &Setup, keys_only: bool) -> Result<Round<'_>, String> {
             in_flight: 64,
             ..base.clone()
         };
+        let (name, connections, in_flight) = match workload {
+            Workload::Get => ("gets", 50, 32),
+            _ => ("ranges of 100 keys", 4, 4),
+        };
         let ranges = Options {
-            workload: Workload::Range,
+            workload,
+            connections,
+            in_flight,
             range_keys: 100,
             keys_only,
             ..base
         };
         let (found, _) = while_running(|_| ours::run(&puts), || ours::run(&ranges))?;
-        Ok(Sample::of("ranges of 100 keys 4x4, beside 10 000 puts/s").with_all(found.figures))
+        let load = format!("{name} {connections}x{in_flight}, beside 10 000 puts/s");
+        Ok(Sample::of(load).with_all(found.figures))
     }))
 }

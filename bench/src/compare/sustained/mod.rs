@@ -1,0 +1,169 @@
+//! Runs the sustained rows. Unlike the rows of `engine`, they have one round, and share their
+//! stores between rows and sides.
+
+mod kills;
+pub mod scenario;
+mod stores;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::figure::{Figure, Sample};
+use super::launch::Mode;
+use super::load::{DataSet, Side};
+use super::rows::Row;
+use super::samples::Samples;
+use super::setup::Setup;
+use crate::options::{Options, Target};
+use crate::report::{Outcome, micros};
+use crate::sustained::{Period, SustainedPlan, Writes};
+use crate::values::{fraction, number, positive_duration};
+use scenario::{Scenario, Variant};
+use stores::Stores;
+
+/// The flags of the sustained rows.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Rows 'sustained-*', 'million-nodes*' and 'put-cpu-10m'")]
+pub struct SustainedFlags {
+    /// Least time of each side, except in 'sustained-kills'; 'put-cpu-10m' takes a third of it
+    #[arg(long, value_name = "N", default_value = "120", value_parser = number::<u64>(1, 86_400))]
+    sustained_seconds: u64,
+    /// quoin's side continues until there were N puts for each key, except in those two rows
+    #[arg(long, value_name = "N", default_value = "3", value_parser = fraction(0.0, 1e6))]
+    overwrites: f64,
+    /// Seconds between compactions, and between the lines of the report
+    #[arg(long, value_name = "N", default_value = "10", value_parser = number::<u64>(1, 3600))]
+    period: u64,
+    /// Keys [default: those of each row]
+    #[arg(long, value_name = "N", value_parser = number::<u64>(10_000, 1 << 32))]
+    sustained_keys: Option<u64>,
+    /// Time of the row 'sustained-kills'
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = positive_duration)]
+    kills_duration: Duration,
+    /// Keeps the filled stores in this directory, and uses those that it has
+    #[arg(long, value_name = "PATH")]
+    stores: Option<PathBuf>,
+}
+
+/// Measures the sustained ones among the rows.
+pub fn measure(setup: &Setup, flags: &SustainedFlags, rows: &[Row]) -> Result<Samples, String> {
+    let stores = Stores::new(setup, flags.stores.as_deref())?;
+    let (mut samples, mut done) = (Samples::default(), BTreeSet::new());
+    for row in rows {
+        let Some(scenario) = row.scenario() else {
+            continue;
+        };
+        let name = row.measurement.name();
+        for side in row.sides() {
+            if !done.insert((name.clone(), side)) || samples.failure(Side::Quoin, &name).is_some() {
+                continue;
+            }
+            eprintln!("{name}: {}", side.name());
+            let sample = measure_side(setup.of(side).0, flags, &stores, scenario, side);
+            // After a failure, the data and the logs stay until the next measurement.
+            if sample.is_ok() {
+                setup.clean();
+            }
+            samples.record(0, side, &name, sample);
+            samples.record_memory(&name, setup.peak_memory.swap(0, Ordering::Relaxed));
+        }
+    }
+    Ok(samples)
+}
+
+fn measure_side(
+    setup: &Setup,
+    flags: &SustainedFlags,
+    stores: &Stores<'_>,
+    scenario: Scenario,
+    side: Side,
+) -> Result<Sample, String> {
+    let Scenario {
+        writes,
+        keys,
+        variant,
+    } = scenario;
+    let target = side.target().ok_or("this side has no server")?;
+    let (members, mode) = match variant {
+        Variant::Single | Variant::Grpc => (1, Mode::Usual),
+        Variant::Threads => (1, Mode::Flags(&["--fronts", "1"])),
+        Variant::Cluster | Variant::Kills => (3, Mode::Usual),
+    };
+    let data = DataSet {
+        members,
+        ..DataSet::new(flags.sustained_keys.unwrap_or(keys), writes.value_size())
+    };
+    let mut server = stores.start(setup, target, mode, data)?;
+    let (load, period) = (server.puts(data, 50, 32), Duration::from_secs(flags.period));
+    let mut plan = SustainedPlan {
+        writes: writes.options(Options {
+            quiet: false,
+            ..load.clone()
+        }),
+        duration: Duration::from_secs(flags.sustained_seconds),
+        overwrites: if side == Side::Quoin {
+            flags.overwrites
+        } else {
+            0.0
+        },
+        compact_every: Some(period),
+        period,
+        watch: writes == Writes::Renew,
+        data_dir: Some(server.folder().join("data")),
+        processes: server.members().map(|member| member.process()).collect(),
+    };
+    match variant {
+        Variant::Single | Variant::Cluster => {}
+        Variant::Grpc => plan.writes.target = Target::Etcd,
+        Variant::Threads => {
+            plan.duration /= 3;
+            (plan.overwrites, plan.compact_every) = (0.0, None);
+        }
+        Variant::Kills => return kills::run(server, load, period, flags.kills_duration),
+    }
+    let (outcome, periods) = crate::sustained::run(&plan)?;
+    if let Some((failure, _)) = outcome.errors.first() {
+        return Err(format!("{} events were wrong: {failure}", outcome.failed()));
+    }
+    // The check of a watch gives the server time to rest, so a restart would show too little.
+    let restarts = target == Target::Quoin && variant == Variant::Single && !plan.watch;
+    let restart = restarts.then(|| server.kill_and_resume()).transpose()?;
+    let restart = restart.map(|took| (Figure::Seconds, took.as_secs_f64()));
+    Ok(sample(outcome, &periods).with_all(restart))
+}
+
+fn sample(outcome: Outcome, periods: &[Period]) -> Sample {
+    let half = Period::second_half(periods);
+    let threads = half.threads_per_write();
+    let figures = [
+        (Figure::Rate, Some(half.rate())),
+        (Figure::SlowestRate, Some(Period::slowest(periods))),
+        (Figure::P99, Some(micros(half.p99()))),
+        (Figure::BytesPerWrite, half.bytes_per_write()),
+        (
+            Figure::FileRatio,
+            half.file.map(|file| file as f64 / half.retained as f64),
+        ),
+        (Figure::FileGrowth, Period::growth(periods)),
+        (Figure::ProcessorTime, Some(threads.values().sum())),
+        (Figure::ReplicaThread, threads.get("quoin-replica").copied()),
+    ];
+    let mut load = format!("{} keys for {} s", outcome.setting("keys"), half.until);
+    for (name, value) in &outcome.extra_figures {
+        if ["threads", "event p99"].contains(name) {
+            load += &format!("; {name}: {value}");
+        }
+    }
+    let sample = Sample {
+        threads,
+        periods: outcome.periods,
+        ..Sample::of(load)
+    };
+    sample.with_all(
+        figures
+            .into_iter()
+            .filter_map(|(figure, value)| Some((figure, value?))),
+    )
+}

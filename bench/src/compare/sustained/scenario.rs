@@ -1,0 +1,27 @@
+//! What the sustained rows measure.
+
+use crate::sustained::Writes;
+
+/// A sustained load with 50 x 32 requests in flight, and its servers.
+#[derive(Debug, Clone, Copy)]
+pub struct Scenario {
+    pub writes: Writes,
+    /// The number of keys in the store.
+    pub keys: u64,
+    pub variant: Variant,
+}
+
+/// The servers of a scenario, and how they are driven.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Variant {
+    /// One server, in its own protocol.
+    Single,
+    /// One server, over gRPC.
+    Grpc,
+    /// One server with the threads of a large machine, for a third of the time, without compactions.
+    Threads,
+    /// The leader of three members.
+    Cluster,
+    /// Three members that are killed at random.
+    Kills,
+}
