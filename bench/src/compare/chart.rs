@@ -1,5 +1,7 @@
-//! Draws the JSON of a comparison as SVG: one bar for each row, on a logarithmic axis of ratios.
+//! Draws the JSON of a comparison as SVG: one bar for each row, on a logarithmic axis of ratios, or
+//! the rates of sustained rows over time.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::PathBuf;
@@ -8,6 +10,8 @@ use serde_json::Value;
 
 use super::figure::Figure;
 use super::load::Side;
+use crate::report::chart::linear_ticks;
+use crate::report::format_count;
 use crate::values::items;
 
 /// The flags of `chart`.
@@ -20,12 +24,17 @@ pub struct ChartArgs {
     /// or Redis]
     #[arg(long, value_name = "LIST")]
     rows: Option<String>,
+    /// Draws the rate of each side over time, with a panel for each sustained row in --rows
+    #[arg(long, requires = "rows")]
+    over_time: bool,
 }
 
 const WIDTH: f64 = 880.0;
 /// The space above the first row, and the height of a row.
 const TOP: f64 = 84.0;
 const ROW: f64 = 24.0;
+/// The height of a panel with rates over time.
+const PANEL: f64 = 240.0;
 /// The ends of the axis.
 const AXIS: (f64, f64) = (290.0, 620.0);
 /// The right edges of the columns with quoin's figure and the peer's.
@@ -55,7 +64,11 @@ struct Bar {
     figure: Figure,
     /// `None` if the row failed.
     measured: Option<Measured>,
+    rates: Rates,
 }
+
+/// The end and the rate of each period of a sustained load, by the name of the side.
+type Rates = BTreeMap<String, Vec<(f64, f64)>>;
 
 #[derive(Debug)]
 struct Measured {
@@ -74,7 +87,11 @@ pub fn main(args: &ChartArgs) -> Result<(), String> {
         let read = text.and_then(|text| read(&text, &mut bars));
         read.map_err(|why| format!("{}: {why}", file.display()))?;
     }
-    print!("{}", render(&select(&bars, args.rows.as_deref())?));
+    let chosen = select(&bars, args.rows.as_deref())?;
+    match args.over_time {
+        true => print!("{}", render_over_time(&chosen)?),
+        false => print!("{}", render(&chosen)),
+    }
     Ok(())
 }
 
@@ -105,7 +122,16 @@ fn parse(line: &str) -> Option<Bar> {
             range: (ratio("ratio_min")?, ratio("ratio_max")?),
         })
     };
+    let mut rates = Rates::new();
+    for (side, periods) in row["periods"].as_object().into_iter().flatten() {
+        let points = periods
+            .as_array()?
+            .iter()
+            .map(|it| it["until"].as_f64().zip(it["rate"].as_f64()));
+        rates.insert(side.clone(), points.collect::<Option<_>>()?);
+    }
     Some(Bar {
+        rates,
         row: row["row"].as_str()?.into(),
         peer: row["peer"].as_str()?.into(),
         figure: Figure::with_unit(row["unit"].as_str()?)?,
@@ -164,16 +190,85 @@ impl Axis {
     }
 }
 
-fn render(bars: &[&Bar]) -> String {
-    let bottom = TOP + ROW * bars.len() as f64;
-    let (axis, height) = (Axis::of(bars), bottom + 12.0);
+/// Returns the beginning of a chart.
+fn begin(title: &str, height: f64) -> String {
     let mut svg = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{WIDTH}\" height=\"{height}\" \
-         viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n<title>{TITLE}</title>\n\
+         viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">\n<title>{title}</title>\n\
          <style>\n{STYLE}\n</style>\n\
          <rect class=\"back\" width=\"100%\" height=\"100%\" rx=\"6\"/>\n"
     );
-    text(&mut svg, "title", 16.0, 26.0, TITLE);
+    text(&mut svg, "title", 16.0, 26.0, title);
+    svg
+}
+
+fn render_over_time(bars: &[&Bar]) -> Result<String, String> {
+    let rows: Vec<&[&Bar]> = bars.chunk_by(|a, b| a.row == b.row).collect();
+    let top = |panel: usize| 40.0 + PANEL * panel as f64;
+    let mut svg = begin("Writes per second over time", top(rows.len()));
+    for (panel, bars) in rows.iter().enumerate() {
+        let name = &bars[0].row;
+        let rates: Rates = bars.iter().flat_map(|bar| bar.rates.clone()).collect();
+        if rates.is_empty() {
+            return Err(format!("--rows {name}: this row has no rates over time"));
+        }
+        text(&mut svg, "ratio", 16.0, top(panel) + 16.0, name);
+        draw_rates(&mut svg, &rates, top(panel));
+    }
+    Ok(svg + "</svg>\n")
+}
+
+/// Draws a panel in which each period is a horizontal step.
+fn draw_rates(svg: &mut String, rates: &Rates, top: f64) {
+    let (left, right, bottom) = (80.0, WIDTH - 32.0, top + PANEL - 36.0);
+    let points = || rates.values().flatten();
+    let end = points().map(|it| it.0).fold(1.0, f64::max);
+    let marks = linear_ticks(points().map(|it| it.1).fold(1.0, f64::max));
+    let x = |seconds: f64| (left + seconds / end * (right - left)).round();
+    let y = |rate: f64| (bottom - rate / marks[marks.len() - 1] * (PANEL - 72.0)).round();
+    for &rate in &marks {
+        line(svg, "grid", left, y(rate), right, y(rate));
+        text(
+            svg,
+            "dim end",
+            left - 8.0,
+            y(rate) + 4.5,
+            &format_count(rate),
+        );
+    }
+    for seconds in linear_ticks(end).into_iter().filter(|it| *it <= end) {
+        text(
+            svg,
+            "dim middle",
+            x(seconds),
+            bottom + 20.0,
+            &format!("{} s", seconds as f32),
+        );
+    }
+    let sides = [
+        (Side::Quoin, "#218bff"),
+        (Side::Release, "#8c959f"),
+        (Side::Etcd, "#e16f24"),
+    ];
+    for (at, (side, color)) in sides.into_iter().enumerate() {
+        let Some(points) = rates.get(side.name()).filter(|it| !it.is_empty()) else {
+            continue;
+        };
+        let legend = right - 280.0 + 100.0 * at as f64;
+        text(svg, "name", legend + 26.0, top + 16.0, side.name());
+        let mut path = format!("M{legend} {}h20M{left} {}", top + 12.0, y(points[0].1));
+        path.extend(points.iter().map(|it| format!("V{}H{}", y(it.1), x(it.0))));
+        let _ = writeln!(
+            svg,
+            r#"<path fill="none" stroke="{color}" stroke-width="2" d="{path}"/>"#
+        );
+    }
+}
+
+fn render(bars: &[&Bar]) -> String {
+    let bottom = TOP + ROW * bars.len() as f64;
+    let (axis, height) = (Axis::of(bars), bottom + 12.0);
+    let mut svg = begin(TITLE, height);
     let legend =
         "A bar is the median of the rounds, a thin line their range. The axis is logarithmic.";
     text(&mut svg, "dim", 16.0, 46.0, legend);
