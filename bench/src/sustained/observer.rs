@@ -15,7 +15,7 @@ use crate::gateway;
 use crate::options::Workload;
 
 /// The bytes that quoin's quota counts for a revision besides its key and value.
-const REVISION_BYTES: u64 = 64;
+const REVISION_BYTES: u64 = 128;
 
 /// The counters at the end of the last period.
 pub struct Observer<'a> {
