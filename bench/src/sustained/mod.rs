@@ -40,7 +40,7 @@ pub fn fill(load: &Options) -> Result<(), String> {
 }
 
 /// Runs a load; returns the outcome of the whole run, and its periods, of which there is at least one.
-/// A failed request ends the run with an error; wrong events are part of the outcome.
+/// A failed request ends the run with an error; failures of the watch are part of the outcome.
 pub fn run(plan: &SustainedPlan) -> Result<(Outcome, Vec<Period>), String> {
     let writes = &plan.writes;
     crate::os::raise_open_file_limit();
@@ -68,11 +68,13 @@ pub fn run(plan: &SustainedPlan) -> Result<(Outcome, Vec<Period>), String> {
     let origin = Instant::now();
     let until = StopCondition::new(origin, nanos(writes.timeout));
     let mut written = None;
-    watching::check_while(watcher.as_mut(), checker, &until, || {
+    let checked = watching::check_while(watcher.as_mut(), checker, &until, || {
         written = Some(write(plan, worker, generator, origin)?);
         store::key_versions(writes, &watch.layout())
-    })?;
-    let (mut outcome, periods) = written.expect("the writes have succeeded");
+    });
+    let failure = checked.err();
+    let (mut outcome, periods) = written.ok_or_else(|| failure.clone().unwrap_or_default())?;
+    outcome.errors.extend(failure.map(|why| (why, 1)));
     let events = events.totals();
     let errors = events.errors.iter();
     outcome

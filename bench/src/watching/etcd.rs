@@ -143,6 +143,9 @@ impl Shared {
     }
 
     fn take(&mut self, first: u64, response: &WatchResponse) -> Result<(), String> {
+        if response.compact_revision() > 0 {
+            return Err("a watch fell behind a compaction".into());
+        }
         if response.created() || response.canceled() {
             return Err(format!(
                 "the server cancelled a watch or sent an unknown response: {response:?}"

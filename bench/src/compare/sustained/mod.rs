@@ -124,14 +124,16 @@ fn measure_side(
         Variant::Kills => return kills::run(server, load, period, flags.kills_duration),
     }
     let (outcome, periods) = crate::sustained::run(&plan)?;
-    if let Some((failure, _)) = outcome.errors.first() {
-        return Err(format!("{} events were wrong: {failure}", outcome.failed()));
-    }
+    // A peer that loses its watch has less work, so the comparison does not favour quoin.
+    let doubt = (side == Side::Quoin && outcome.failed() > 0).then_some("the watch failed");
     // The check of a watch gives the server time to rest, so a restart would show too little.
     let restarts = target == Target::Quoin && variant == Variant::Single && !plan.watch;
     let restart = restarts.then(|| server.kill_and_resume()).transpose()?;
     let restart = restart.map(|took| (Figure::Seconds, took.as_secs_f64()));
-    Ok(sample(outcome, &periods).with_all(restart))
+    Ok(Sample {
+        doubt,
+        ..sample(outcome, &periods).with_all(restart)
+    })
 }
 
 fn sample(outcome: Outcome, periods: &[Period]) -> Sample {
@@ -156,6 +158,7 @@ fn sample(outcome: Outcome, periods: &[Period]) -> Sample {
             load += &format!("; {name}: {value}");
         }
     }
+    load.extend(outcome.errors.iter().map(|(why, _)| format!("; {why}")));
     let sample = Sample {
         threads,
         periods: outcome.periods,
