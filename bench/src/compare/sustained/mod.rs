@@ -116,7 +116,8 @@ fn measure_side(
     };
     match variant {
         Variant::Single | Variant::Cluster => {}
-        Variant::Grpc => plan.writes.target = Target::Etcd,
+        // With more in flight, a single watch over gRPC gets too small a share of a saturated worker.
+        Variant::Grpc => (plan.writes.target, plan.writes.in_flight) = (Target::Etcd, 8),
         Variant::Threads => {
             plan.duration /= 3;
             (plan.overwrites, plan.compact_every) = (0.0, None);
