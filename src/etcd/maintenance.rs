@@ -37,7 +37,7 @@ pub fn respond(
         Method::HealthCheck => return member::encode_health(message, out),
         Method::MemberList => encode_members(header, None, context.members, out),
         Method::Status => member::encode_status(header, context.status, context.alarms, out),
-        // The server reclaims space while it runs, so there is nothing to do.
+        // The server reclaims space while it runs, so the caller need not wait.
         Method::Defragment => put_response(out, None, |_| {}),
         // The call only asks whether its user may take profiles.
         Method::ProfileAccess => put_response(out, Some(header), |_| {}),

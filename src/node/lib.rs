@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod consensus;
 pub mod fatal;
 pub mod front;
+pub mod jobs;
 pub mod lease;
 pub mod loading;
 pub mod log_driver;

@@ -91,6 +91,12 @@ pub enum ReplicaInput {
     Tick,
     /// The load of pages that was begun last has ended; `false` if a page could not be read.
     PagesLoaded(bool),
+    /// A [`ReplicaOutput::Job`] has ended.
+    JobEnded(Box<crate::jobs::JobResult>),
+    /// The file system of the tree has this many free bytes.
+    FreeSpace(u64),
+    /// An operator asks for the space of compacted history.
+    Defragment,
     /// Whether a front has watches: if so, it receives [`FrontInput::Published`].
     WatchState {
         /// The front.
@@ -339,6 +345,8 @@ pub enum ReplicaOutput {
     },
     /// Write this checkpoint, then report [`ReplicaInput::Checkpointed`].
     Checkpoint(Box<quoin_storage::tree::CheckpointJob>),
+    /// Run this job on another thread, then report [`ReplicaInput::JobEnded`].
+    Job(crate::jobs::Job),
     /// Deliver a message to a front.
     Front(FrontId, FrontInput),
     /// Send a message to another member. It may be lost, but messages must stay in order.

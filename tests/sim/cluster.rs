@@ -108,7 +108,7 @@ struct Cluster {
     changes: Option<(Operator, Transfers)>,
     /// The loads of pages for which entries have waited; pages are evicted only in some runs.
     loads: u64,
-    /// The turns after which a checkpoint still waited for buffers of the key tree.
+    /// The turns after which changes waited, although a pass of the merge had ended.
     merges: u64,
     trace: u64,
 }
@@ -223,7 +223,7 @@ impl Cluster {
         self.loads += outputs.loads;
         if let Some(node) = &member.node {
             let store = node.replica.state_machine().store();
-            self.merges += u64::from(store.is_merging() && store.buffered_leaves() > 0);
+            self.merges += u64::from(store.merge_passes() > 0 && store.has_merge_work());
         }
         // Like `PeerSenders`, drops messages for which the queue to another member has no space.
         let mut sent = BTreeMap::<u64, usize>::new();

@@ -113,7 +113,7 @@ impl Harness {
 
     /// Processes everything that can happen without time passing.
     pub fn settle(&mut self) {
-        for _ in 0..1000 {
+        for _ in 0..100_000 {
             if self.disk_full {
                 self.disk.set_capacity(self.disk.used_bytes());
             }

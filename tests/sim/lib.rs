@@ -18,6 +18,8 @@ mod commits;
 
 mod damage;
 
+mod deferred;
+
 mod full_disk;
 
 mod journal;

@@ -5,13 +5,14 @@ use quoin_node::cluster::force;
 use quoin_node::cluster::install::{MemberFiles, install};
 use quoin_node::consensus::RecoveredLog;
 use quoin_node::consensus::confchange::Membership;
+use quoin_node::jobs::{Job, JobResult, JobRunner};
 use quoin_node::log_driver::{LogDriver, LogHost, LogTask};
 use quoin_node::messages::{ClusterId, LogEntry, ReplicaInput, ReplicaOutput};
 use quoin_node::replica::{CheckpointConfig, NextTurn, Replica, ReplicaConfig};
 use quoin_state::apply::{BatchLimits, StateMachine};
 use quoin_state::command::MemberRun;
-use quoin_storage::disk::Disk;
-use quoin_storage::disk::sim::SimDisk;
+use quoin_storage::disk::sim::{Rng, SimDisk};
+use quoin_storage::disk::{Disk, PageFile};
 use quoin_storage::log::{LogError, LogOptions, LogWriter, SpareJob};
 use quoin_storage::mvcc::Horizon;
 use quoin_storage::page::PageRange;
@@ -55,6 +56,13 @@ pub struct Node {
     spare: Option<SpareJob>,
     /// The running checkpoint. The replica and the log continue to work between its writes.
     checkpoint: Option<Box<CheckpointJob>>,
+    /// Jobs that have not begun, and results that the replica has not received.
+    jobs: Vec<Job>,
+    results: Vec<JobResult>,
+    runner: JobRunner,
+    /// Whether no job runs, as on a core that is overloaded.
+    pub are_jobs_stalled: bool,
+    rng: Rng,
     /// The index, term and checksum of each entry that the last turn handed to the log.
     logged: Vec<(u64, u64, u32)>,
     /// Number of entries that were in the log but not in the tree at start.
@@ -87,6 +95,7 @@ pub struct Settings {
     /// Whether the node compares its data with that of the others after its start.
     pub checks_at_start: bool,
     pub priority: i32,
+    pub quota_bytes: Option<u64>,
     pub tree: tree::TreeOptions,
 }
 
@@ -108,12 +117,22 @@ pub fn config(settings: &Settings) -> ReplicaConfig {
     config.in_flight_bytes = settings.in_flight_bytes;
     config.core.max_uncommitted_bytes = settings.uncommitted_bytes;
     config.commands_per_turn = settings.per_turn;
-    config.purge_per_turn = 3;
+    config.slice_changes = 1;
+    // In every other run, a few writes make the node busy, so that its purge and its merge wait.
+    if (settings.run.boot + settings.run.member) % 2 == 1 {
+        (config.busy_changes, config.cheap_purge_bytes) = (5, 0);
+    }
+    config.look_up_commands_min = 1;
+    config.quota_bytes = settings.quota_bytes;
     config.tick_ns = 100 * MS;
     config.corruption_check_ns = 1_000 * MS;
     config.corruption_check_at_start = settings.checks_at_start;
     config.hashed_per_turn = 100;
     config
+}
+
+fn load(file: &dyn PageFile, pages: &[PageRange]) -> bool {
+    (pages.iter()).all(|range| file.load(range.start.offset(), range.bytes()))
 }
 
 impl Node {
@@ -161,7 +180,16 @@ impl Node {
             .map_err(|e| stopped(&e))?;
         let reader = shared.reader().expect("a reader's slot is free");
         replica.probe_with(shared.reader().expect("a reader's slot is free"));
+        let file = shared.page_file();
         Ok(Node {
+            jobs: Vec::new(),
+            are_jobs_stalled: false,
+            results: Vec::new(),
+            rng: Rng::new(seed),
+            runner: JobRunner::new(
+                shared.reader().expect("a reader's slot is free"),
+                move |pages| load(&*file, pages),
+            ),
             replica,
             next: NextTurn {
                 now: true,
@@ -227,17 +255,35 @@ impl Node {
                     assert!(self.checkpoint.is_none(), "one checkpoint at a time");
                     self.checkpoint = Some(job);
                 }
+                ReplicaOutput::Job(job) => self.jobs.push(job),
                 ReplicaOutput::Fatal(fatal) => return Err(Stopped(fatal.to_string())),
                 other => rest.push(other),
             }
         }
+        if !self.are_jobs_stalled {
+            self.run_jobs(now_ns);
+        }
         Ok(rest)
+    }
+
+    fn has_jobs(&self) -> bool {
+        !self.jobs.is_empty() || !self.results.is_empty()
+    }
+
+    /// Lets some jobs run and some results arrive, so that they overtake each other and the entries.
+    fn run_jobs(&mut self, now_ns: u64) {
+        let begun = self.jobs.extract_if(.., |_| self.rng.happens(70));
+        self.results
+            .extend(begun.map(|job| self.runner.run(job, now_ns)));
+        self.next.now |= self.has_jobs();
+        let arrived = self.results.extract_if(.., |_| self.rng.happens(60));
+        self.inbox
+            .extend(arrived.map(Box::new).map(ReplicaInput::JobEnded));
     }
 
     /// Reads pages into memory, as the thread that loads them does.
     pub fn load(&self, pages: &[PageRange]) -> bool {
-        let file = self.shared.page_file();
-        (pages.iter()).all(|range| file.load(range.start.offset(), range.bytes()))
+        load(&*self.shared.page_file(), pages)
     }
 
     /// Loads the pages that the replica waits for; returns whether there were any.
@@ -314,5 +360,6 @@ impl Node {
             || !self.log_queue.is_empty()
             || self.log.has_unsynced()
             || self.checkpoint.is_some()
+            || self.has_jobs() && !self.are_jobs_stalled
     }
 }

@@ -33,10 +33,12 @@ pub fn settings(boot: u64) -> Settings {
         steps_per_turn: APPLY_STEPS_PER_TURN,
         checks_at_start: false,
         priority: 0,
+        quota_bytes: None,
         tree: TreeOptions {
             address_space_bytes: 1 << 30,
             unflushed_bytes_max: 64 << 20,
             reserve_file_bytes: 0,
+            waiting_bytes: 64 << 10,
             ..TreeOptions::default()
         },
     }
@@ -135,10 +137,9 @@ fn fronts_learn_of_term_and_local_reads_and_hear_nothing_twice() {
 #[test]
 fn the_first_writes_of_a_backlog_are_answered_before_the_rest_is_applied() {
     let disk = SimDisk::new(1);
-    let settings = Settings {
-        in_flight_bytes: usize::MAX,
-        ..settings(1)
-    };
+    let mut settings = settings(1);
+    // With this much memory, no turn waits for the merge.
+    (settings.in_flight_bytes, settings.tree.waiting_bytes) = (usize::MAX, 16 << 20);
     let mut node = start(&disk, &settings);
     settle(&mut node, 0);
     for sequence in 1..=16 {
@@ -166,7 +167,10 @@ fn new_writes_go_to_the_log_before_committed_ones_are_applied() {
     }
     let revision = node.replica.state_machine().meta().revision;
     node.replica.begin_turn(0, &mut out);
-    assert!(matches!(out[..], [ReplicaOutput::Append(_)]));
+    assert!(matches!(
+        out[..],
+        [ReplicaOutput::Job(_), ReplicaOutput::Append(_)]
+    ));
     assert_eq!(node.replica.state_machine().meta().revision, revision);
     node.replica.end_turn(0, &mut out);
     assert_eq!(replies(out).len(), 3);

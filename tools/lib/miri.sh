@@ -17,7 +17,7 @@ storage/src/page/cast.rs
 storage/src/tree/memory/file_pages.rs
 storage/src/tree/memory/frame_owner.rs
 storage/src/tree/memory/frames.rs
-storage/src/tree/memory/leaf_buffer.rs
+storage/src/tree/memory/nodes.rs
 storage/src/tree/memory/page_table.rs
 storage/src/tree/memory/pinned_pages.rs
 storage/src/tree/memory/readers.rs
@@ -58,4 +58,4 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target/miri}
 cargo +nightly miri test --quiet -p quoin-storage --features sim \
     --lib --test tree -- \
     disk::aligned the_simulated_disk_keeps_its_promises page:: \
-    readers_on_threads_see_whole_states short_keys buffers::
+    readers_on_threads_see_whole_states short_keys waiting::

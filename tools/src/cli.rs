@@ -126,7 +126,7 @@ pub enum ServerCommand {
     /// Lists and disarms alarms
     #[command(subcommand)]
     Alarm(AlarmCommand),
-    /// Accepted for scripts; quoin returns free space to the file system by itself
+    /// Begin to remove the compacted history that a busy server has left for later
     Defrag(DefragArgs),
     /// Shows whether clients must authenticate, and changes it
     #[command(subcommand)]

@@ -2,10 +2,10 @@
 
 use super::store::{BoxError, Store, VALUE_LEN, key, value};
 use quoin_storage::disk::RealDisk;
-use quoin_storage::mvcc::{Horizon, Meta, View, WriteTxn, compact_step, warm_keys};
+use quoin_storage::mvcc::{Horizon, Meta, View, WriteTxn, compact_step};
 use quoin_storage::tree::{
     self, CheckpointDone, CheckpointJob, Reader, TreeError, TreeHandle, TreeId, TreeOptions,
-    WARM_KEYS, Writer,
+    TreeWrite, WARM_KEYS, Writer,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -79,6 +79,7 @@ impl Engine {
             "tree",
             TreeOptions {
                 unflushed_bytes_max: 3 * checkpoint_bytes,
+                waiting_bytes: checkpoint_bytes,
                 ..TreeOptions::default()
             },
         )?;
@@ -105,7 +106,7 @@ impl Engine {
         for ahead in keys.chunks(WARM_KEYS) {
             let names: Vec<_> = ahead.iter().map(|&n| key(n)).collect();
             let keys: Vec<&[u8]> = names.iter().map(|name| &name[..]).collect();
-            warm_keys(&txn, &keys);
+            txn.prepare(&keys);
             for (&n, key) in ahead.iter().zip(&keys) {
                 let mut command = WriteTxn::begin(&mut txn, &mut self.meta);
                 command.put(key, &value(n, stamp), 0)?;
@@ -118,6 +119,10 @@ impl Engine {
         self.logged += keys.len() as u64 * PUT_BYTES;
         self.meta.applied_index += 1;
         txn.commit(&self.meta.encode());
+        let mut debt = (self.writer.merge_rate() * keys.len() as f64) as usize;
+        while debt > 0 && self.writer.has_merge_work() {
+            debt -= self.writer.merge_now(debt)?;
+        }
         self.checkpoint()
     }
 

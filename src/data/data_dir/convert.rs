@@ -184,12 +184,7 @@ impl NewStore {
     pub fn purge(&mut self) -> Result<(), RestoreError> {
         let (tree, mut purger) = (&mut self.contents.tree, Purger::default());
         while purger.is_pending(&tree.meta) {
-            tree.edit(
-                |txn, meta| match purger.gather(&*txn, meta, PURGE_EVENTS)? {
-                    true => purger.remove(txn, meta, PURGE_EVENTS),
-                    false => Ok(0),
-                },
-            )?;
+            tree.edit(|txn, meta| purger.step(txn, meta, PURGE_EVENTS))?;
         }
         Ok(())
     }

@@ -49,9 +49,7 @@ pub fn record(store: &dyn Disk, log: &dyn Disk, identity: &Identity) -> Result<b
 
 /// Returns the index of the last entry that the tree file contains.
 fn applied_index(store: &dyn Disk) -> Result<u64, StartError> {
-    let shared = tree::open_read_only(store, TREE)?;
-    let reader = shared.reader().expect("the first reader");
-    let meta = Meta::decode(reader.pin().user_data()).map_err(Failure::from)?;
+    let meta = Meta::decode(&tree::read_user_data(store, TREE)?).map_err(Failure::from)?;
     Ok(meta.applied_index)
 }
 

@@ -280,7 +280,7 @@ impl Router {
     }
 
     pub(super) fn list_members(
-        &self,
+        &mut self,
         client: &mut Client<'_>,
         stream: u64,
         turn: &TurnContext<'_>,
@@ -518,6 +518,9 @@ impl Router {
         }
         if let Some(to) = self.leader_transfers.take_request() {
             return Some(ReplicaInput::TransferLeader { to });
+        }
+        if std::mem::take(&mut self.member.wants_defragment) {
+            return Some(ReplicaInput::Defragment);
         }
         if let Some(on) = self.reads.streams.snapshot_holds.take_purge_hold() {
             return Some(ReplicaInput::HoldPurge { front, on });

@@ -4,9 +4,9 @@
 //! pages.
 
 use quoin_protocol::api::{CompareTarget, RangeRequest, Request, RequestOp, TxnRequest};
-use quoin_state::apply::{CompactionHash, Entry, RangeReader, RangeWalk, RemainingKeys};
+use quoin_state::apply::{Entry, RangeReader, RangeWalk, RemainingKeys};
 use quoin_state::limits;
-use quoin_storage::mvcc::{PurgeReads, Revision, View, lease};
+use quoin_storage::mvcc::{Revision, View, lease};
 use quoin_storage::tree::Probe;
 
 type ProbeView<'v, 's> = View<'v, Probe<'s>>;
@@ -148,16 +148,6 @@ fn keys_of_lease(view: &ProbeView<'_, '_>, id: i64, after: &[u8]) {
         leased.len() < DELETED_KEYS && bytes <= DELETED_BYTES
     });
     lease::probe_detach(view.tree(), &leased);
-}
-
-/// Looks up the next slice of the purge, which has at most this many events.
-pub fn purge(view: &ProbeView<'_, '_>, reads: &PurgeReads, events: usize) {
-    match CompactionHash::load(view.tree()) {
-        Ok(Some(mut hash)) if !hash.is_complete(view.horizon().compacted) => {
-            let _ = hash.advance(view, events, |_| {});
-        }
-        _ => reads.probe(view.tree()),
-    }
 }
 
 fn range(view: &ProbeView<'_, '_>, request: &RangeRequest<'_>) {

@@ -38,8 +38,16 @@ pub struct ReplicaConfig {
     pub in_flight_bytes: usize,
     /// Commands applied in one turn; the last entry may exceed the limit.
     pub commands_per_turn: usize,
-    /// Events that compaction removes in one turn.
-    pub purge_per_turn: usize,
+    /// See [`limits::SLICE_CHANGES`].
+    pub slice_changes: usize,
+    /// See [`limits::BUSY_CHANGES`].
+    pub busy_changes: u64,
+    /// A purge that changes at most this many bytes of leaves never waits.
+    pub cheap_purge_bytes: u64,
+    /// The quota, near which no purge waits.
+    pub quota_bytes: Option<u64>,
+    /// The keys of an entry are looked up ahead if it has this many commands.
+    pub look_up_commands_min: u32,
     /// Unanswered read-index requests, and unanswered lease requests to the leader, are repeated
     /// after this time.
     pub read_retry_ns: u64,
@@ -112,7 +120,11 @@ impl ReplicaConfig {
             tick_ns: limits::HEARTBEAT_MS_DEFAULT * MS,
             in_flight_bytes: limits::COMMAND_BYTES_IN_FLIGHT,
             commands_per_turn: 4096,
-            purge_per_turn: limits::PURGE_EVENTS_PER_TURN,
+            slice_changes: limits::SLICE_CHANGES,
+            busy_changes: limits::BUSY_CHANGES,
+            cheap_purge_bytes: limits::PURGE_BYTES_PER_CHECKPOINT,
+            quota_bytes: None,
+            look_up_commands_min: limits::LOOK_UP_COMMANDS_MIN,
             read_retry_ns: 500 * MS,
             checkpoint: CheckpointConfig::default(),
             auto_compaction: AutoCompaction::Off,

@@ -42,6 +42,8 @@ pub struct ReplicaCounts {
     pub corruption_checks: u64,
     /// Bytes of unflushed pages of the store.
     pub unflushed_bytes: u64,
+    /// The memory of the changes that wait in front of the key tree.
+    pub waiting_bytes: u64,
     /// Whether the disk has no space for more data.
     pub disk_full: bool,
     /// Whether writes cannot be applied, or cannot enter the log, before a checkpoint ends.

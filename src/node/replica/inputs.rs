@@ -5,8 +5,10 @@ use super::reads::barriers::read_ready;
 use crate::consensus::PeerError;
 use crate::fatal::Fatal;
 use crate::messages::{
-    FrontInput, LogRetention, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput,
+    FrontId, FrontInput, LogRetention, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput,
 };
+use crate::propose::waiters::WaiterId;
+use quoin_etcd::cluster::MemberRequest;
 
 impl Replica {
     /// Accepts one input. Most of the work is done in the next turn.
@@ -30,12 +32,7 @@ impl Replica {
             }
             ReplicaInput::LocalReadsEnded { front } => self.local_reads.confirmed(front),
             ReplicaInput::ChangeMembers { waiter, request } => {
-                let deadline_ns = now_ns + self.config.request_limit_ns();
-                let added = self.members.own_calls.add(waiter, request, deadline_ns);
-                if let (Some((front, waiter)), Err(refusal)) = (waiter, added) {
-                    let refused = FrontInput::MembersChanged(waiter, Err(refusal));
-                    out.push(ReplicaOutput::Front(front, refused));
-                }
+                self.accept_change(waiter, request, now_ns, out)
             }
             ReplicaInput::SendingSnapshot(stage) => {
                 self.applier.readers.count_transfer(stage, now_ns)
@@ -67,16 +64,34 @@ impl Replica {
                 self.applier.readers.set_watch_state(front, on, seen);
             }
             ReplicaInput::HoldPurge { front, on } => {
-                self.applier.readers.hold_purge(front, on, now_ns, out);
+                self.applier.hold_purge(front, on, now_ns, out);
             }
             ReplicaInput::Reading { front, oldest } => self.applier.readers.reads(front, oldest),
             ReplicaInput::ResponsesReceived { front, bytes } => {
                 self.applier.responses.received(front, bytes);
             }
+            ReplicaInput::JobEnded(result) => self.applier.job_ended(*result),
+            ReplicaInput::FreeSpace(bytes) => self.applier.purge.free_bytes = bytes,
+            ReplicaInput::Defragment => self.applier.purge.hurry(self.applier.meta().compacted),
             ReplicaInput::Tick => {}
             ReplicaInput::PagesLoaded(is_read) => self.applier.pages.end_load(is_read, now_ns),
             ReplicaInput::Abandon => self.drain.abandon(now_ns),
             ReplicaInput::Drain => self.drain.begin(now_ns),
+        }
+    }
+
+    fn accept_change(
+        &mut self,
+        waiter: Option<(FrontId, WaiterId)>,
+        request: MemberRequest,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) {
+        let deadline_ns = now_ns + self.config.request_limit_ns();
+        let added = self.members.own_calls.add(waiter, request, deadline_ns);
+        if let (Some((front, waiter)), Err(refusal)) = (waiter, added) {
+            let refused = FrontInput::MembersChanged(waiter, Err(refusal));
+            out.push(ReplicaOutput::Front(front, refused));
         }
     }
 

@@ -202,14 +202,15 @@ impl Replica {
     ) -> Result<(), Fatal> {
         // Apply what is committed: `apply::execute` runs each command.
         self.proposals.times.committed(self.raft.commit_index());
+        self.applier.is_stopping = self.drain.has_begun();
         self.queue_committed(now_ns);
         self.applier.set_alone(self.raft.is_alone());
         if self.applier.apply(now_ns)? {
             self.raft.applied(self.applier.meta().applied_index);
         }
-        let (may_purge, log_full) = (!self.drain.has_begun(), self.disks.is_log_full());
+        let log_full = self.disks.is_log_full();
         self.applier
-            .purge(may_purge, log_full, &self.raft, now_ns)?;
+            .run_background(log_full, &self.raft, now_ns, out)?;
         let is_reserve_needed = self.leader_tasks.expiry_check.needs_reserve(now_ns);
         self.proposals
             .return_reserve(is_reserve_needed, &self.raft, &mut self.applier);
@@ -345,6 +346,8 @@ impl Replica {
         self.raft.collect_ready(output);
         for append in output.appends.drain(..) {
             self.proposals.times.appended(&append, self.config.run);
+            self.applier
+                .look_ahead(&append.entries, self.config.look_up_commands_min, out);
             out.push(ReplicaOutput::Append(append));
         }
         let read = self.raft.take_log_read();
@@ -542,13 +545,10 @@ impl Replica {
 
     fn next_turn(&self, now_ns: u64) -> NextTurn {
         let log_full = self.disks.is_log_full();
-        let purge_ns = match self.drain.has_begun() {
-            true => u64::MAX,
-            false => self.applier.next_purge_ns(log_full, &self.raft),
-        };
+        let background_ns = self.applier.next_background_ns(log_full, now_ns);
         let is_last = self.is_last_checkpoint();
         let tick_ns = self.ticker.next_ns();
-        let mut at_ns = (tick_ns.min(purge_ns)).min(self.applier.next_checkpoint_ns(is_last));
+        let mut at_ns = (tick_ns.min(background_ns)).min(self.applier.next_checkpoint_ns(is_last));
         if self.may_propose() && !self.applier.needs_last_space(&self.raft) {
             at_ns = at_ns.min(self.leader_tasks.next_ns());
         }
@@ -556,13 +556,12 @@ impl Replica {
         at_ns = at_ns.min(self.corruption_check.next_ns(applied));
         let checks_space = self.leader_tasks.expiry_check.is_counting(now_ns)
             || (self.proposals).can_be_checked(log_full, &self.raft, &self.applier);
-        let has_work = self.applicable() > 0
+        let has_work = self.applicable() > 0 && !self.applier.is_behind()
             || !self.applier.entries.is_empty()
-            || purge_ns <= now_ns
+            || background_ns <= now_ns
             || checks_space && !self.applier.estimate_waits();
         NextTurn {
             now: has_work && !self.applier.must_wait() && !self.applier.waits_for_pages()
-                || self.applier.is_merging()
                 || self.local_reads.can_propose(&self.raft),
             at_ns: at_ns.max(now_ns),
             notice_ns: self.commit_notice.due_ns(),
@@ -619,6 +618,7 @@ impl Replica {
             failed_reads: self.reads.failed,
             corruption_checks: self.corruption_check.passes(),
             unflushed_bytes: machine.store().unflushed_bytes(),
+            waiting_bytes: machine.store().waiting_bytes(),
             disk_full: self.disks.is_full(&self.applier),
             waits_for_checkpoint: self.applier.must_wait()
                 || self.proposals.need_checkpoint(&self.raft),

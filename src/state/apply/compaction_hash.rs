@@ -7,12 +7,10 @@
 //! all members have the same.
 
 use super::failure::Failure;
-use super::history_hash::hashed_change;
 use super::progress::CommandStatus;
-use quoin_etcd::hash::Hasher;
 use quoin_protocol::api::{CompactRequest, Response};
 use quoin_storage::mvcc::state::{self, StateKind};
-use quoin_storage::mvcc::{self, Error, Event, Horizon, Meta, Revision, View};
+use quoin_storage::mvcc::{self, Error, Event, Meta, Revision, View};
 use quoin_storage::tree::{TreeId, TreeRead, TreeWrite};
 
 /// Bytes of keys and values hashed in one step.
@@ -66,28 +64,13 @@ impl CompactionHash {
         record.map(CompactionHash::decode).transpose()
     }
 
-    fn store<T: TreeWrite>(&self, tree: &mut T) -> Result<(), Error> {
+    pub(super) fn store<T: TreeWrite>(&self, tree: &mut T) -> Result<(), Error> {
         state::put(tree, StateKind::COMPACTION_HASH, b"", &self.encode())
     }
 
     /// Returns whether all changes up to the compacted revision are hashed.
     pub fn is_complete(&self, compacted: i64) -> bool {
         self.next.main > compacted
-    }
-
-    /// Hashes up to `events_max` more changes, and stores the result.
-    pub fn step<T: TreeWrite>(
-        mut self,
-        tree: &mut T,
-        horizon: Horizon,
-        events_max: usize,
-    ) -> Result<(), Error> {
-        let (mut hasher, mut bytes) = (Hasher::resume(self.crc), self.bytes);
-        self.advance(&View::new(&*tree, horizon), events_max, |event| {
-            bytes += hasher.add(&hashed_change(event));
-        })?;
-        (self.crc, self.bytes) = (hasher.hash(), bytes);
-        self.store(tree)
     }
 
     /// Passes the changes of the next step to `visit`, and moves past them.

@@ -23,9 +23,11 @@ mod history_hash;
 mod intervals;
 mod lease;
 mod lease_reader;
+mod look_ahead;
 mod member;
 mod outcome;
 mod progress;
+mod purge;
 mod put;
 mod range;
 pub mod replicated_limits;
@@ -53,9 +55,11 @@ pub use failure::Failure;
 pub use history_hash::{HistoryHash, hashed_change};
 pub use lease::LeaseChange;
 pub use lease_reader::LeaseReader;
+pub use look_ahead::changed_keys;
 pub use member::{RosterChange, member_record, roster_record, version_floor};
 pub use outcome::{Outcome, OutcomeKind};
 pub use progress::{CommandProgress, RemainingKeys};
+pub use purge::{Purge, PurgeWork};
 pub use range::{PairSize, RangeReader, RangeWalk, StopReason, key_only, range};
 pub use restore::{
     RestoreError, RestorePurpose, check_state, check_store, finish_restore, restore_batch,

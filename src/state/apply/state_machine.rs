@@ -3,15 +3,16 @@
 use super::access;
 use super::audit;
 use super::command::{Action, Command};
-use super::compaction_hash::CompactionHash;
 use super::counts::Counts;
 use super::damage::{CommandId, Damage, or_if_damaged};
 use super::execute::execute;
 use super::failure::Failure;
 use super::lease::{LeaseChange, append_changes, append_failures};
+use super::look_ahead::prefetch;
 use super::member::{self, RosterChange};
 use super::outcome::{Outcome, OutcomeKind};
 use super::progress::{CommandProgress, RemainingKeys};
+use super::purge::{Purge, PurgeWork};
 use super::space_estimate::{LargeChange, SpaceEstimate};
 use super::store::{Store, StoreTxn};
 use super::users::change_users;
@@ -19,13 +20,9 @@ use crate::audit::ChangeRecorder;
 use crate::auth::RightsCache;
 use quoin_protocol::api::{Error, GrantedLease, Request};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
-use quoin_storage::mvcc::{self, Meta, PurgeReads, Purger};
-use quoin_storage::page::{self, CACHE_LINE};
-use quoin_storage::tree::{TreeRead, WARM_KEYS};
-
-/// Number of cache lines that are prefetched of a put's value. The processor itself fetches the
-/// rest of a longer value in time.
-const VALUE_LINES: usize = 8;
+use quoin_storage::mvcc::{self, Meta};
+use quoin_storage::tree::{FoundKeys, WARM_KEYS};
+use std::collections::BTreeMap;
 
 /// One committed log entry.
 #[derive(Debug, Clone)]
@@ -104,7 +101,10 @@ pub struct StateMachine<S, W> {
     limits: BatchLimits,
     /// A suspended transaction.
     open: Option<OpenTxn<W>>,
-    purger: Purger,
+    /// `None` while another thread reads a slice.
+    purge: Option<Box<Purge>>,
+    /// What was looked up for the next entries, by their index.
+    found: BTreeMap<u64, FoundKeys>,
     /// Physical compactions whose replies wait for the purge.
     purging: Vec<(W, Outcome)>,
     /// Changes of leases since they were last taken.
@@ -193,13 +193,14 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         let user_data = store.user_data().to_vec();
         let txn = store.begin();
         let meta = Meta::open(&txn, &user_data)?;
-        let purger = Purger::open(&txn)?;
+        let purge = Some(Purge::open(&txn)?);
         drop(txn);
         Ok(StateMachine {
             store,
             meta,
             limits,
-            purger,
+            purge,
+            found: BTreeMap::new(),
             open: None,
             purging: Vec::new(),
             lease_changes: Vec::new(),
@@ -234,7 +235,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
     /// Applies entries, which must follow the ones applied before without a gap. Entries that were
     /// already applied are skipped and have no outcomes. When a transaction of the tree is
     /// published, the outcomes of its commands are pushed in order. The outcome of a physical
-    /// compaction comes later, from [`StateMachine::continue_purge`].
+    /// compaction comes later, from [`StateMachine::commit_purge`].
     ///
     /// Returns whether all entries are applied. If not, a command takes more than one turn or has met
     /// [`Damage`], or this turn has done enough work. Repeat the call then, with the same entries or
@@ -287,6 +288,13 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
                     return Ok(false);
                 }
             }
+        }
+    }
+
+    /// Keeps look-ups for the entry with this index; see [`StoreTxn::offer`].
+    pub fn offer(&mut self, index: u64, found: FoundKeys) {
+        if index > self.meta.applied_index {
+            self.found.insert(index, found);
         }
     }
 
@@ -352,9 +360,16 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             assert_eq!(entry.index, open.command().index, "the log has a gap");
             let term = open.meta.applied_term;
             assert!(entry.term >= term, "the terms of the log fall");
+            while let Some(found) = self
+                .found
+                .first_entry()
+                .filter(|found| *found.key() <= entry.index)
+            {
+                txn.offer(found.remove());
+            }
             while let Some(command) = entry.commands.get(open.commands) {
                 if open.commands.is_multiple_of(WARM_KEYS) {
-                    prefetch(&txn, &entry.commands[open.commands..]);
+                    prefetch(&mut txn, &entry.commands[open.commands..]);
                 }
                 if self.damage.has_failed(open.command()) {
                     open.fail(command);
@@ -454,71 +469,96 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         into.append(&mut self.lease_changes);
     }
 
-    /// Returns whether [`StateMachine::continue_purge`] has work to do.
+    /// Returns whether compactions have left anything to purge.
     pub fn has_purge_work(&self) -> bool {
-        self.purger.is_pending(&self.meta)
+        self.purge()
+            .is_none_or(|purge| purge.purger.is_pending(&self.meta))
     }
 
-    /// Returns what [`StateMachine::continue_purge`] reads next, once the history is hashed.
-    pub fn purge_reads(&mut self, events: usize) -> PurgeReads {
-        self.purger.next_reads(&self.meta, events)
+    /// Returns whether a physical compaction waits for the purge.
+    pub fn is_purge_awaited(&self) -> bool {
+        !self.purging.is_empty()
     }
 
-    /// Purges history that compactions have made unreadable: hashes, reads or removes at most
-    /// `events` events, in a transaction of its own. Call this between batches while
-    /// [`StateMachine::has_purge_work`]. Returns the number of removed revisions. When nothing is
-    /// left to purge, pushes the outcomes of physical compactions.
+    /// Returns the purge, unless it was taken.
+    pub fn purge(&self) -> Option<&Purge> {
+        self.purge.as_deref()
+    }
+
+    /// Takes the purge, for [`Purge::read`] and then [`StateMachine::commit_purge`].
+    pub fn take_purge(&mut self) -> Box<Purge> {
+        self.purge.take().expect("one slice is read at a time")
+    }
+
+    /// Commits what the purge has read, in a transaction of its own, and begins the next batch if that is
+    /// possible and `is_due`. Returns the number of removed revisions. When nothing is left to purge, pushes
+    /// the outcomes of physical compactions.
     ///
-    /// If this fails, nothing has changed, and it may be repeated later. After damage, the physical
+    /// If this fails, nothing has changed, and the purge may go on later. After damage, the physical
     /// compactions fail, too.
+    pub fn commit_purge(
+        &mut self,
+        mut purge: Box<Purge>,
+        is_due: impl FnOnce(&Purge, &Meta) -> bool,
+        outcomes: &mut Vec<(W, Outcome)>,
+    ) -> Result<u64, Failure> {
+        let purged = self.write_purge(&mut purge, is_due).map_err(Failure::from);
+        if purged.as_ref().is_err_and(Failure::is_damage) {
+            let (revision, error) = (self.meta.revision, Error::Corrupt);
+            let failed = |(waiter, _)| (waiter, OutcomeKind::Failed(error).at(revision));
+            outcomes.extend(self.purging.drain(..).map(failed));
+        }
+        if purged.is_ok() && !purge.purger.is_pending(&self.meta) {
+            outcomes.append(&mut self.purging);
+        }
+        self.purge = Some(purge);
+        purged
+    }
+
+    fn write_purge(
+        &mut self,
+        purge: &mut Purge,
+        is_due: impl FnOnce(&Purge, &Meta) -> bool,
+    ) -> Result<u64, mvcc::Error> {
+        let (mut meta, restarted) = (self.meta.clone(), purge.restarted());
+        let mut txn = self.begin();
+        txn.offer(std::mem::take(&mut purge.found));
+        let written = purge
+            .write(&mut txn, &mut meta, is_due)
+            .and_then(|removed| {
+                removed.map_or(Ok(()), |_| txn.commit(&meta.encode()))?;
+                Ok(removed.unwrap_or(0))
+            });
+        // Each member purges at its own pace, so a purge must leave the replicated position alone.
+        let position = |meta: &Meta| (meta.applied_index, meta.revision, meta.compacted);
+        assert_eq!(
+            position(&self.meta),
+            position(&meta),
+            "a purge has moved the store"
+        );
+        match written {
+            Ok(_) => self.meta = meta,
+            Err(_) => *purge = restarted,
+        }
+        written
+    }
+
+    /// Reads and commits a slice of the purge on this thread; see [`StateMachine::commit_purge`].
     pub fn continue_purge(
         &mut self,
         events: usize,
         outcomes: &mut Vec<(W, Outcome)>,
     ) -> Result<u64, Failure> {
-        if !self.has_purge_work() {
-            return Ok(0);
-        }
-        let before = self.meta.clone();
-        let purged = self.purge(events).map_err(Failure::from);
-        if purged.as_ref().is_err_and(Failure::is_damage) {
-            let (revision, error) = (before.revision, Error::Corrupt);
-            let failed = |(waiter, _)| (waiter, OutcomeKind::Failed(error).at(revision));
-            outcomes.extend(self.purging.drain(..).map(failed));
-        }
-        // Each member purges at its own pace, so a purge must leave the replicated position alone.
-        let position = |meta: &Meta| (meta.applied_index, meta.revision, meta.compacted);
-        assert_eq!(
-            position(&self.meta),
-            position(&before),
-            "a purge has moved the store"
+        let (mut purge, user_data) = (self.take_purge(), self.meta.encode());
+        purge.read(
+            &self.begin(),
+            &user_data,
+            PurgeWork {
+                read: events,
+                removed: events,
+            },
         );
-        if purged.is_err() {
-            self.meta = before;
-            self.purger = Purger::open(&self.store.begin())?;
-        } else if !self.has_purge_work() {
-            outcomes.append(&mut self.purging);
-        }
-        purged
-    }
-
-    fn purge(&mut self, events: usize) -> Result<u64, mvcc::Error> {
-        assert!(self.open.is_none(), "a command is being applied");
-        let mut txn = self.store.begin();
-        let hash = CompactionHash::load(&txn)?;
-        if let Some(hash) = hash.filter(|hash| !hash.is_complete(self.meta.compacted)) {
-            hash.step(&mut txn, self.meta.horizon(), events)?;
-            txn.commit(&self.meta.encode())?;
-            return Ok(0);
-        }
-        // The removal begins in a step of its own, because only then is it known what it reads.
-        let had_batch = self.purger.has_batch();
-        if !self.purger.gather(&txn, &self.meta, events)? || !had_batch {
-            return Ok(0);
-        }
-        let removed = self.purger.remove(&mut txn, &mut self.meta, events)?;
-        txn.commit(&self.meta.encode())?;
-        Ok(removed)
+        self.commit_purge(purge, |_, _| true, outcomes)
     }
 }
 
@@ -555,34 +595,6 @@ fn run_command<W>(
         audit::record(recorder, tree, meta, command, outcome.as_ref())?;
     }
     Ok(outcome)
-}
-
-/// Prefetches into the processor's cache the memory that the next commands access first. Skips
-/// commands whose first key is not known yet.
-fn prefetch<W>(tree: &impl TreeRead, commands: &[Command<'_, W>]) {
-    let mut keys: [&[u8]; WARM_KEYS] = [b""; WARM_KEYS];
-    let mut found = 0;
-    let next = commands.iter().take(WARM_KEYS);
-    for request in next.filter_map(|command| command.action.request()) {
-        keys[found] = match request {
-            Request::Put(put) => {
-                let lines = put.value.chunks(CACHE_LINE).take(VALUE_LINES);
-                lines.for_each(|line| page::prefetch(line.as_ptr()));
-                put.key
-            }
-            Request::DeleteRange(delete) => delete.key,
-            Request::Txn(txn) => match &txn.compare[..] {
-                [first, ..] => first.key,
-                [] => continue,
-            },
-            _ => continue,
-        };
-        found += 1;
-    }
-    // Prefetching gains nothing for a single key.
-    if found > 1 {
-        mvcc::warm_keys(tree, &keys[..found]);
-    }
 }
 
 /// Returns whether the other commands of these entries can be applied without this one.

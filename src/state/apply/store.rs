@@ -1,6 +1,6 @@
 //! The interface of the applier to the writer of a tree file; tests use a model instead.
 
-use quoin_storage::tree::{TreeError, TreeWrite, Txn, Writer};
+use quoin_storage::tree::{FoundKeys, TreeError, TreeWrite, Txn, Writer};
 
 /// The only writer of a tree.
 pub trait Store {
@@ -26,6 +26,9 @@ pub trait Store {
 
 /// A transaction of a [`Store`].
 pub trait StoreTxn: TreeWrite + Sized {
+    /// See [`Txn::offer`].
+    fn offer(&mut self, _found: FoundKeys) {}
+
     /// Leaves the transaction open: the next [`Store::begin`] continues it. Until then, none of its
     /// changes are visible.
     fn suspend(self);
@@ -63,6 +66,10 @@ impl Store for Writer {
 }
 
 impl StoreTxn for Txn<'_> {
+    fn offer(&mut self, found: FoundKeys) {
+        Txn::offer(self, found);
+    }
+
     fn suspend(self) {
         Txn::suspend(self);
     }

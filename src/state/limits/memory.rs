@@ -9,7 +9,7 @@ use super::connections::{
 };
 use super::requests::FRONTS_MAX;
 use super::shared::SharedBudget;
-use super::storage::{UNFLUSHED_BYTES_CHECKPOINT, UNFLUSHED_BYTES_PAUSE};
+use super::storage::{UNFLUSHED_BYTES_CHECKPOINT, UNFLUSHED_BYTES_PAUSE, WAITING_BYTES};
 
 /// The memory that a front with the largest budgets takes when they are all used.
 pub const FRONT_MEMORY_BYTES: u64 = 3 << 30;
@@ -33,6 +33,8 @@ pub struct MemoryPlan {
     pub unflushed_bytes_checkpoint: u64,
     /// See [`UNFLUSHED_BYTES_PAUSE`].
     pub unflushed_bytes_pause: u64,
+    /// See [`WAITING_BYTES`].
+    pub waiting_bytes: u64,
     /// Whether even the smallest budgets are too large for the memory.
     pub is_too_small: bool,
 }
@@ -56,6 +58,7 @@ impl MemoryPlan {
             front,
             unflushed_bytes_checkpoint: pause * UNFLUSHED_BYTES_CHECKPOINT / UNFLUSHED_BYTES_PAUSE,
             unflushed_bytes_pause: pause,
+            waiting_bytes: WAITING_BYTES * replica_bytes / REPLICA_MEMORY_BYTES,
             is_too_small: parts < PARTS_MIN,
         }
     }

@@ -10,10 +10,8 @@ pub const UNFLUSHED_BYTES_CHECKPOINT: u64 = 32 * MIB as u64;
 pub const UNFLUSHED_BYTES_PAUSE: u64 = 112 * MIB as u64;
 /// Bytes of unflushed pages above which a transaction writes its own pages to the file.
 pub const UNFLUSHED_BYTES_MAX: u64 = 192 * MIB as u64;
-/// Leaves whose buffered values one turn merges before a checkpoint; each takes a few microseconds.
-pub const MERGED_LEAVES_PER_TURN: u64 = 256;
 /// Bytes of pages that the purge of compacted history may change between the starts of two
-/// checkpoints. Up to twice this amount is in memory at a time.
+/// checkpoints, unless writes require more. A purge that changes no more than this never waits.
 pub const PURGE_BYTES_PER_CHECKPOINT: u64 = 24 * MIB as u64;
 /// Minimum time between a checkpoint and the next one made for the purge. Together with
 /// [`PURGE_BYTES_PER_CHECKPOINT`] this sets the purge's write rate.
@@ -25,15 +23,40 @@ pub const FREED_SPACE_KEPT_MS: u64 = 600_000;
 pub const FREED_SPACE_BYTES_MAX: u64 = 1 << 30;
 /// That space is returned to the file system if nothing is written for this long.
 pub const FREED_SPACE_IDLE_MS: u64 = 3_000;
-/// The time between two slices of the purge while clients write.
-pub const PURGE_SLICE_US: u64 = 500;
-/// While clients write, a slice of the purge hashes, reads or removes this many events, plus three
-/// for each revision written since the last slice.
-pub const PURGE_SLICE_EVENTS: usize = 192;
-/// Clients that have written nothing for this time count as idle: the purge runs at full speed.
-pub const PURGE_IDLE_MS: u64 = 100;
-/// After a long turn, the purge makes up for at most this many intervals of [`PURGE_SLICE_US`].
-pub const PURGE_SLICES_LATE: u64 = 4;
+/// The memory for changes that wait in front of the key tree.
+pub const WAITING_BYTES: u64 = 56 * MIB as u64;
+/// With this many changes of keys in a second, a server is busy. With fewer, a leaf for each costs little.
+pub const BUSY_CHANGES: u64 = 1_000;
+/// It counts as busy for this long afterwards.
+pub const BUSY_MS: u64 = 2_000;
+/// After this time without a write, the merge and the purge run at full speed.
+pub const WRITES_IDLE_MS: u64 = 100;
+/// A server that is not busy lets new changes wait this long.
+pub const MERGE_REST_MS: u64 = 1_000;
+/// The changes or events in the smallest slice of the merge or of the purge: the unit of the next three.
+pub const SLICE_CHANGES: usize = 256;
+/// A debt that begins a slice at once.
+pub const SLICE_UNITS_DUE: usize = 4;
+/// The largest slice.
+pub const SLICE_UNITS_MAX: usize = 8;
+/// Above this debt, writes wait for the next slice.
+pub const DEBT_UNITS_MAX: usize = 128;
+/// In the debt of the purge, long values count as one event for this many bytes.
+pub const DEBT_EVENT_BYTES: usize = 2_048;
+/// The time between two slices without a debt, while clients write.
+pub const SLICE_PAUSE_US: u64 = 1_000;
+/// The same for the purge of a busy server, unless it hurries.
+pub const BUSY_SLICE_PAUSE_US: u64 = 8_000;
+/// A snapshot waits at most this long for a purge that was deferred.
+pub const SNAPSHOT_PURGE_WAIT_MS: u64 = 3_000;
+/// The most entries whose keys are looked up ahead at a time.
+pub const LOOK_UPS: usize = 64;
+/// The most keys that are looked up for one entry.
+pub const LOOK_UP_KEYS: usize = 1_024;
+/// For an entry with fewer commands, waking another thread costs more than the look-ups.
+pub const LOOK_UP_COMMANDS_MIN: u32 = 8;
+/// The most jobs at a time: the look-ups, the merge, the trimming of its journal, and the purge.
+pub const JOBS: usize = LOOK_UPS + 3;
 /// Reserved disk space, so that checkpoints still work when the disk is full.
 pub const TREE_RESERVE_BYTES: u64 = 192 * MIB as u64;
 /// The part of [`TREE_RESERVE_BYTES`] that deletes leave for compaction; see [`PURGE_PAGES_MAX`].
@@ -44,8 +67,6 @@ pub const RESERVE_KEPT: u64 = 64 * MIB as u64;
 /// with which it merges. The removal of an event may also move the long values of its two
 /// neighbours, of four pages each.
 pub const PURGE_PAGES_MAX: u64 = 3 * (6 + 7 + 5) + 2 * 4;
-/// Events that the purge hashes, reads or removes in one transaction.
-pub const PURGE_EVENTS_PER_TURN: usize = 256;
 /// The most bytes by which the tree grows for each byte of a command: a key of 513 bytes takes a
 /// page of 4 KiB of its own, besides its event.
 pub const GROWTH_MAX: u64 = 9;
@@ -54,8 +75,8 @@ pub const GROWTH_MAX: u64 = 9;
 pub const WARM_UP_BYTES_PER_SECOND: u64 = 256 * MIB as u64;
 /// Duration of one pass of the scrub thread, which reads the whole tree to find damage.
 pub const SCRUB_PASS_MS: u64 = 24 * 3_600_000;
-/// The pause after which a purge that has met damage is tried again.
-pub const DAMAGED_PURGE_RETRY_MS: u64 = 5_000;
+/// The pause after which a merge or a purge that has met damage is tried again.
+pub const DAMAGED_SLICE_RETRY_MS: u64 = 5_000;
 /// The cost of a write against the quota in addition to its bytes, as in etcd.
 pub const QUOTA_COST_PER_WRITE: u64 = 256;
 /// The quota if `--quota-backend-bytes` is 0, which is the flag's default; see
@@ -72,9 +93,8 @@ pub const ALARM_RETRY_MS: u64 = 1_000;
 // replica's core, while a checkpoint is running.
 const _: () = assert!(UNFLUSHED_BYTES_PAUSE + 16 * TURN_BYTES as u64 <= UNFLUSHED_BYTES_MAX);
 const _: () = assert!(UNFLUSHED_BYTES_CHECKPOINT < UNFLUSHED_BYTES_PAUSE);
-// The purge may begin when only this part of the reserve is left, so one turn of the purge must fit
-// in it.
-const _: () = assert!(PURGE_EVENTS_PER_TURN as u64 * PURGE_PAGES_MAX * 4096 <= RESERVE_KEPT);
+// The purge may begin when only this part of the reserve is left, so its smallest slice must fit in it.
+const _: () = assert!(SLICE_CHANGES as u64 * PURGE_PAGES_MAX * 4096 <= RESERVE_KEPT);
 const _: () = assert!(2 * RESERVE_KEPT < TREE_RESERVE_BYTES);
 // Leases with at most `LEASE_KEYS_PER_GROUP` keys expire without a check for disk space. That leaves
 // most of `RESERVE_KEPT` for compaction, even if it creates four pages for each key.

@@ -136,6 +136,8 @@ pub trait PageFile: Send + Sync {
     fn truncate(&self, len: u64) -> Result<(), DiskError>;
     /// Returns the total size of the blocks that the file occupies, in bytes.
     fn allocated_bytes(&self) -> Result<u64, DiskError>;
+    /// See [`Disk::free_bytes`].
+    fn free_bytes(&self) -> Result<u64, DiskError>;
 }
 
 /// A file whose blocks are kept for other files; its bytes have no meaning.

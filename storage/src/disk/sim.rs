@@ -369,6 +369,10 @@ impl SimPageFile {
 }
 
 impl PageFile for SimPageFile {
+    fn free_bytes(&self) -> Result<u64, DiskError> {
+        self.disk.free_bytes()
+    }
+
     fn is_cached(&self, offset: u64, len: u64) -> bool {
         let mut blocks = (offset..offset + len).step_by(super::BLOCK_SIZE);
         let state = self.disk.state();

@@ -13,31 +13,28 @@
 //! Then it removes these events in revision order. Keys are overwritten in no particular order, so
 //! consecutive changes supersede events in pages throughout the tree. In revision order each page
 //! is changed only once per batch, and a page that loses all its events is freed without being
-//! written.
+//! written. The larger a batch, the more of each page is dead, so a caller may let it grow over many
+//! compactions, until it [pays](Purger::pays). The next batch is gathered while one is removed.
 //!
 //! Every step can be repeated safely. While a batch is being removed, its beginning is recorded in
 //! the tree, so after a restart the purge starts that batch again.
 
-use super::find::{entry, scan_events};
+use super::dead::DeadEvents;
+use super::find::{entry_for_update, scan_events};
 use super::record::EventView;
 use super::state::{self, StateKind};
 use super::write::event_bytes;
-use super::{Error, Meta, Revision};
-use crate::tree::{Probe, TreeId, TreeRead, TreeWrite};
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use super::{Error, Event, Meta, Revision};
+use crate::tree::{EditPlan, Probe, TreeId, TreeRead, TreeWrite, WARM_KEYS};
 
-/// Number of events removed in one batch; each takes 16 bytes of memory.
-const BATCH: usize = 1 << 20;
 /// A call of [`Purger::gather`] returns once it has read this many bytes of keys and values, of which
-/// the writer makes checked copies.
+/// the reader makes checked copies.
 const GATHERED_BYTES_MAX: usize = 4 << 20;
-/// A call of [`Purger::remove`] returns once it has changed this many pages. Changing a page takes
-/// some 20 us; removing another event from the same page takes less than 1 us.
-const CHANGED_PAGES_MAX: u64 = 32;
-/// The maximum number of deletes that a call of [`Purger::remove`] removes: each may also change a
-/// page of the key tree.
-const DELETES_MAX: usize = CHANGED_PAGES_MAX as usize;
+/// At most one in this many events that a caller asks to remove is a delete, because each may also change
+/// a page of the key tree.
+const EVENTS_PER_DELETE: usize = 4;
+/// The most events of one removal.
+const REMOVED_MAX: usize = 2048;
 
 /// Makes `revision` the oldest readable one.
 pub fn compact(meta: &mut Meta, revision: i64) -> Result<(), Error> {
@@ -58,69 +55,70 @@ pub fn compact(meta: &mut Meta, revision: i64) -> Result<(), Error> {
     Ok(())
 }
 
-/// An event to remove, ordered by its position in history.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct SupersededEvent {
-    main: i64,
-    sub: u32,
-    /// The bytes that the event adds to [`Meta::live_bytes`]. 0 means that the event is a delete:
-    /// its size is computed when it is removed, together with the key's entry if no event followed.
-    bytes: u32,
-}
-
-impl SupersededEvent {
-    fn revision(self) -> Revision {
-        Revision {
-            main: self.main,
-            sub: self.sub,
-        }
-    }
-}
-
-/// What a step of a [`Purger`] is about to read.
+/// A batch that is being removed.
 #[derive(Debug)]
-pub struct PurgeReads {
-    /// The first event that it gathers.
-    gathered: Option<Revision>,
-    compacted: i64,
-    events: usize,
-    removed: Vec<SupersededEvent>,
+struct Batch {
+    dead: DeadEvents,
+    /// The position after the last event that was read for it.
+    end: Revision,
+    /// The last event that is removed.
+    last: Revision,
+    next: Option<Removal>,
 }
 
-impl PurgeReads {
-    /// Makes the look-ups of the step.
-    pub fn probe(&self, tree: &Probe<'_>) {
-        let _ = Purger::open(tree);
-        if let Some(from) = self.gathered {
-            let _ = Purger::default().gather_from(tree, from, self.compacted, self.events);
+/// The removal of the next events of a batch.
+#[derive(Debug, Default)]
+struct Removal {
+    plan: EditPlan,
+    last: Revision,
+    /// How many of the events exist, and what they add to [`Meta::live_bytes`].
+    events: u64,
+    bytes: u64,
+    /// The deletes among them, with their keys.
+    deletes: Vec<(Revision, Vec<u8>)>,
+}
+
+impl Removal {
+    fn count(
+        &mut self,
+        tree: &impl TreeRead,
+        dead: &DeadEvents,
+        at: Revision,
+        record: Option<&[u8]>,
+    ) -> Result<(), Error> {
+        self.events += 1;
+        if let Some(bytes) = dead.size(at) {
+            self.bytes += bytes;
+            return Ok(());
         }
-        let positions = self.removed.iter().map(|dead| dead.revision().to_key());
-        let positions: Vec<_> = positions.collect();
-        let positions: Vec<&[u8]> = positions.iter().map(|key| &key[..]).collect();
-        tree.removal(TreeId::Revision, &positions);
-        let deletes = self.removed.iter().filter(|dead| dead.bytes == 0);
-        let key_of = |dead: &SupersededEvent| {
-            let event = tree.get(TreeId::Revision, &dead.revision().to_key());
-            Some(EventView::decode(dead.revision(), event.ok()??).ok()?.key)
+        let record = match record {
+            Some(record) => record,
+            None => tree
+                .get(TreeId::Revision, &at.to_key())?
+                .unwrap_or_default(),
         };
-        let mut keys: Vec<&[u8]> = deletes.take(DELETES_MAX).filter_map(key_of).collect();
-        keys.sort_unstable();
-        tree.removal(TreeId::Key, &keys);
+        let event = EventView::decode(at, record)?;
+        self.bytes += event_bytes(event.key.len(), event.value.len());
+        if event.fields.tombstone {
+            self.deletes.push((at, event.key.to_vec()));
+        }
+        Ok(())
     }
 }
 
 /// Removes the events that compactions have made unreadable.
 ///
-/// [`Purger::gather`] and [`Purger::remove`] are called in turn, with a limit on the work of each
-/// call. After an error, and after a restart, [`Purger::open`] resumes from the tree.
+/// [`Purger::gather`] and [`Purger::plan_removal`] only read, and can run on any thread.
+/// [`Purger::begin_batch`] and [`Purger::remove`] change `meta`, which must be committed with the tree. If
+/// any call or that commit fails, restore both to their previous state, and resume with [`Purger::open`],
+/// as after a restart.
 #[derive(Debug, Default)]
 pub struct Purger {
-    dead: BinaryHeap<Reverse<SupersededEvent>>,
-    /// While a batch is gathered: the next event to read, and the compacted revision at the last
-    /// call.
+    /// The next batch.
+    dead: DeadEvents,
+    /// Once that has begun: the next event to read, and the compacted revision at the last call.
     gathered: Option<(Revision, i64)>,
-    /// While a batch is removed: the position after the last event that was read for it.
-    removing: Option<Revision>,
+    removing: Option<Batch>,
     /// The position recorded in the tree. After a restart the purge reads events again from here:
     /// events that they superseded may still exist, although `Meta::purge` is already further.
     resume: Option<Revision>,
@@ -136,18 +134,47 @@ impl Purger {
         })
     }
 
+    /// Returns what [`Purger::open`] would return now, without reading a tree that may be damaged.
+    #[must_use]
+    pub fn restarted(&self) -> Purger {
+        Purger {
+            resume: self.resume,
+            ..Purger::default()
+        }
+    }
+
     /// Returns whether anything is left to purge.
     pub fn is_pending(&self, meta: &Meta) -> bool {
         self.resume.is_some() || meta.purge_pending()
     }
 
+    /// Returns whether all is removed that was superseded before a revision.
+    pub fn has_purged(&self, meta: &Meta, revision: i64) -> bool {
+        self.resume.map_or(meta.purge, |at| at.min(meta.purge)).main >= revision
+    }
+
+    /// Returns whether a batch is being removed.
+    pub fn is_removing(&self) -> bool {
+        self.removing.is_some()
+    }
+
+    /// Returns about how much of [`Meta::live_bytes`] is known to be dead.
+    pub fn dead_bytes(&self) -> u64 {
+        self.dead.bytes + self.removing.as_ref().map_or(0, |batch| batch.dead.bytes)
+    }
+
+    /// Returns the first event that is read for the next batch.
     fn start(&self, meta: &Meta) -> Revision {
-        let start = self.resume.map_or(meta.purge, |at| at.min(meta.purge));
-        start.max(Revision::first(1))
+        let start = self
+            .removing
+            .as_ref()
+            .map(|batch| batch.end)
+            .or(self.resume);
+        (start.map_or(meta.purge, |at| at.min(meta.purge))).max(Revision::first(1))
     }
 
     /// Returns the event with which [`Purger::gather`] continues.
-    fn next_gathered(&self, meta: &Meta) -> Revision {
+    pub fn next_gathered(&self, meta: &Meta) -> Revision {
         match self.gathered {
             Some((next, compacted)) if compacted == meta.compacted => next,
             // There was another compaction since the last call, so deletes at the previous
@@ -157,159 +184,151 @@ impl Purger {
         }
     }
 
-    /// Returns whether the last call of [`Purger::gather`] has completed a batch that is not removed
-    /// yet.
-    pub fn has_batch(&self) -> bool {
-        let is_at_end = |(next, compacted): (Revision, i64)| next.main > compacted;
-        self.removing.is_some() || self.dead.len() >= BATCH || self.gathered.is_some_and(is_at_end)
-    }
-
-    /// Returns what the next step with this many events reads.
-    pub fn next_reads(&mut self, meta: &Meta, events: usize) -> PurgeReads {
-        let count = if self.has_batch() { events } else { 0 };
-        // A heap shows its order only to those who take from it.
-        let removed: Vec<_> = (0..count).map_while(|_| Some(self.dead.pop()?.0)).collect();
-        self.dead.extend(removed.iter().copied().map(Reverse));
-        PurgeReads {
-            gathered: (self.removing.is_none()).then(|| self.next_gathered(meta)),
-            compacted: meta.compacted,
-            events,
-            removed,
+    /// Returns whether [`Purger::gather`] has anything to do.
+    pub fn can_gather(&self, meta: &Meta) -> bool {
+        match self.gathered.is_none() && self.removing.is_none() {
+            true => self.is_pending(meta),
+            false => self.next_gathered(meta).main <= meta.compacted && !self.dead.is_full(),
         }
     }
 
-    /// Reads up to `events` events to find what they superseded. Returns whether the batch is
-    /// complete: then call [`Purger::remove`] next, with the same `meta`.
+    /// Returns the compacted revision for which the next batch is complete, if it is.
+    pub fn gathered_for(&self) -> Option<i64> {
+        let (next, compacted) = self.gathered?;
+        (next.main > compacted || self.dead.is_full()).then_some(compacted)
+    }
+
+    /// Returns whether the next batch has nothing to gain from further compactions: it frees two fifths of
+    /// the store or half of its leaves, or these have at most `cheap_bytes`.
+    pub fn pays(&self, meta: &Meta, cheap_bytes: u64) -> bool {
+        let DeadEvents {
+            bytes, leaf_bytes, ..
+        } = self.dead;
+        bytes >= meta.live_bytes / 5 * 2
+            || leaf_bytes <= cheap_bytes.max(2 * bytes)
+            || self.dead.is_full()
+    }
+
+    /// Looks at the pages that are needed to gather and to remove these numbers of events.
+    pub fn probe(&self, tree: &Probe<'_>, meta: &Meta, gathered: usize, removed: usize) {
+        if let Some(batch) = &self.removing {
+            let events = batch.dead.after(batch.last, removed.min(REMOVED_MAX));
+            with_keys(&events, |keys| tree.removal(TreeId::Revision, keys));
+        }
+        if self.can_gather(meta) {
+            let _ = read_events(tree, self.next_gathered(meta), meta, gathered, |_, _| {});
+        }
+        let _ = Purger::open(tree);
+    }
+
+    /// Returns the keys whose entries the planned removal may remove.
+    pub fn deleted_keys(&self) -> Vec<&[u8]> {
+        let next = self.removing.iter().flat_map(|batch| &batch.next);
+        next.flat_map(|next| &next.deletes)
+            .map(|(_, key)| &key[..])
+            .collect()
+    }
+
+    /// Reads up to `events` events to find what they superseded, and passes each to `visit`.
     pub fn gather(
         &mut self,
         tree: &impl TreeRead,
         meta: &Meta,
         events: usize,
-    ) -> Result<bool, Error> {
-        if self.removing.is_some() {
-            return Ok(true);
+        mut visit: impl FnMut(&Event<'_>),
+    ) -> Result<(), Error> {
+        if !self.can_gather(meta) {
+            return Ok(());
         }
-        let from = self.next_gathered(meta);
-        let next = self.gather_from(tree, from, meta.compacted, events)?;
+        let next = read_events(tree, self.next_gathered(meta), meta, events, |at, event| {
+            let bytes = |value_len| event_bytes(event.key.len(), value_len);
+            if !event.fields.prev.is_none() {
+                self.dead.add_superseded(
+                    event.fields.prev,
+                    bytes(event.fields.prev_value_len as usize),
+                );
+            }
+            if event.fields.tombstone && at.main < meta.compacted {
+                self.dead.add(at, bytes(0));
+            }
+            visit(&Event::of(at, event));
+        })?;
         self.gathered = Some((next, meta.compacted));
-        Ok(self.has_batch())
-    }
-
-    /// Reads the next events of the batch; returns where to continue.
-    fn gather_from(
-        &mut self,
-        tree: &impl TreeRead,
-        from: Revision,
-        compacted: i64,
-        events: usize,
-    ) -> Result<Revision, Error> {
-        let beyond = Revision::first(compacted + 1);
-        let (mut seen, mut read, mut next) = (0, 0, beyond);
-        scan_events(tree, from, beyond, |at, event| {
-            if seen >= events.max(1) || read >= GATHERED_BYTES_MAX {
-                next = at;
-                return Ok(false);
-            }
-            seen += 1;
-            read += event.key.len() + event.value.len();
-            let prev = event.fields.prev;
-            if !prev.is_none() {
-                let value_len = event.fields.prev_value_len as usize;
-                let bytes = event_bytes(event.key.len(), value_len);
-                self.add(prev, bytes)?;
-            }
-            if event.fields.tombstone && at.main < compacted {
-                self.add(at, 0)?;
-            }
-            Ok(true)
-        })?;
-        Ok(next)
-    }
-
-    fn add(&mut self, at: Revision, bytes: u64) -> Result<(), Error> {
-        let bytes = bytes.try_into().map_err(|_| {
-            Error::corrupt(TreeId::Revision, &at.to_key(), "an event of over 4 GiB")
-        })?;
-        self.dead.push(Reverse(SupersededEvent {
-            main: at.main,
-            sub: at.sub,
-            bytes,
-        }));
         Ok(())
     }
 
-    /// Removes up to `events` events of the batch that [`Purger::gather`] has completed, or fewer
-    /// if that changes many pages. Returns the number removed.
-    ///
-    /// Changes `meta`, which must be committed with `tree`. If this call or the commit fails,
-    /// restore both to their previous state and replace this purger with a new one from
-    /// [`Purger::open`].
-    pub fn remove<T: TreeWrite>(
-        &mut self,
-        tree: &mut T,
-        meta: &mut Meta,
-        events: usize,
-    ) -> Result<u64, Error> {
-        let mut begins_at = None;
-        if let Some((next, compacted)) = self.gathered.take() {
-            assert_eq!(compacted, meta.compacted, "of another compaction");
-            begins_at = Some(self.start(meta));
-            meta.purge = meta.purge.max(next);
-            self.removing = Some(next);
-        }
-        let next = self.removing.expect("a batch is complete");
-        let removed = self.remove_next(tree, meta, events)?;
-        if self.dead.is_empty() {
-            // Frees the memory of a large batch.
-            self.dead = BinaryHeap::new();
-            self.removing = None;
-            self.record(tree, (next < meta.purge).then_some(next))?;
-        } else if begins_at.is_some() {
-            self.record(tree, begins_at)?;
-        }
-        Ok(removed)
+    /// Begins to remove what is gathered. Readers can no longer reach it afterwards.
+    pub fn begin_batch(&mut self, tree: &mut impl TreeWrite, meta: &mut Meta) -> Result<(), Error> {
+        assert!(self.removing.is_none(), "one batch is removed at a time");
+        let (start, end) = (self.start(meta), self.next_gathered(meta));
+        meta.purge = meta.purge.max(end);
+        self.gathered = None;
+        self.removing = Some(Batch {
+            dead: std::mem::take(&mut self.dead),
+            end,
+            last: Revision::NONE,
+            next: None,
+        });
+        self.record(tree, Some(start))
     }
 
-    /// Removes the next `events` events of the batch, or fewer if that changes many pages; returns
-    /// how many of them still existed.
-    fn remove_next<T: TreeWrite>(
+    /// Plans the removal of up to `events` events of the batch, if one has begun; fewer if that changes
+    /// many pages. Returns their number.
+    pub fn plan_removal(&mut self, tree: &impl TreeRead, events: usize) -> Result<usize, Error> {
+        let Some(batch) = &mut self.removing else {
+            return Ok(0);
+        };
+        let count = events.clamp(1, REMOVED_MAX);
+        let events = batch.dead.after(batch.last, count);
+        let (mut next, mut counted) = (Removal::default(), Ok(()));
+        next.plan = with_keys(&events, |keys| {
+            tree.plan_removal(TreeId::Revision, keys, &mut |index, record| {
+                counted = next.count(tree, &batch.dead, events[index], record);
+                counted.is_ok() && next.deletes.len() * EVENTS_PER_DELETE < count
+            })
+        })?;
+        counted?;
+        next.last = *events[..next.plan.planned()].last().unwrap_or(&batch.last);
+        Ok(batch.next.insert(next).plan.planned())
+    }
+
+    /// Carries out the planned removal, if there is one. Returns the number of removed events.
+    pub fn remove(&mut self, tree: &mut impl TreeWrite, meta: &mut Meta) -> Result<u64, Error> {
+        let Some((next, batch)) = self
+            .removing
+            .as_mut()
+            .and_then(|batch| Some((batch.next.take()?, batch)))
+        else {
+            return Ok(0);
+        };
+        tree.remove_planned(TreeId::Revision, &next.plan)?;
+        remove_deleted_keys(tree, &next.deletes)?;
+        subtract_live_bytes(meta, next.bytes)?;
+        batch.last = next.last;
+        batch.dead.bytes = batch.dead.bytes.saturating_sub(next.bytes);
+        if let Some(done) = self
+            .removing
+            .take_if(|batch| batch.dead.after(batch.last, 1).is_empty())
+        {
+            self.record(tree, (done.end < meta.purge).then_some(done.end))?;
+        }
+        Ok(next.events)
+    }
+
+    /// Gathers and removes up to `events` events on this thread, and lets no batch wait. Returns the number
+    /// of removed events.
+    pub fn step(
         &mut self,
-        tree: &mut T,
+        tree: &mut impl TreeWrite,
         meta: &mut Meta,
         events: usize,
     ) -> Result<u64, Error> {
-        let (mut next, mut sizes) = (Vec::new(), Vec::new());
-        let mut deletes = 0;
-        while next.len() < events
-            && deletes < DELETES_MAX
-            && let Some(Reverse(dead)) = self.dead.pop()
-        {
-            // A delete that was followed by a put is in the batch twice: as a delete, and as the
-            // event before the put.
-            if (next.last())
-                .is_some_and(|last: &SupersededEvent| last.revision() == dead.revision())
-            {
-                continue;
-            }
-            next.push(dead);
-            sizes.push(match dead.bytes {
-                0 => {
-                    deletes += 1;
-                    remove_deleted_key(tree, dead.revision())?
-                }
-                bytes => u64::from(bytes),
-            });
+        self.gather(tree, meta, events, |_| {})?;
+        if !self.is_removing() && self.gathered_for().is_some() {
+            self.begin_batch(tree, meta)?;
         }
-        let keys: Vec<_> = next.iter().map(|dead| dead.revision().to_key()).collect();
-        let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
-        let (mut removed, mut bytes) = (0, 0);
-        let done = tree.remove_first(TreeId::Revision, &keys, CHANGED_PAGES_MAX, &mut |at| {
-            removed += 1;
-            bytes += sizes[at];
-        })?;
-        self.dead.extend(next.into_iter().skip(done).map(Reverse));
-        subtract_live_bytes(meta, bytes)?;
-        Ok(removed)
+        self.plan_removal(tree, events)?;
+        self.remove(tree, meta)
     }
 
     /// Records in the tree where to resume.
@@ -328,19 +347,49 @@ impl Purger {
     }
 }
 
-/// Removes the entry of the key that was deleted at the revision `at`, if no event followed.
-/// Returns the bytes that the delete adds to [`Meta::live_bytes`]; 0 if the delete no longer
-/// exists.
-fn remove_deleted_key<T: TreeWrite>(tree: &mut T, at: Revision) -> Result<u64, Error> {
-    let Some(event) = tree.get(TreeId::Revision, &at.to_key())? else {
-        return Ok(0);
-    };
-    let key = EventView::decode(at, event)?.key.to_vec();
-    let entry = entry(tree, &key)?;
-    if entry.is_some_and(|entry| entry.fields.latest == at) {
-        tree.remove(TreeId::Key, &key)?;
+/// Visits up to `events` events from a position on, as far as they are compacted; returns where to continue.
+fn read_events(
+    tree: &impl TreeRead,
+    from: Revision,
+    meta: &Meta,
+    events: usize,
+    mut visit: impl FnMut(Revision, &EventView<'_>),
+) -> Result<Revision, Error> {
+    let beyond = Revision::first(meta.compacted + 1);
+    let (mut seen, mut read, mut next) = (0, 0, beyond);
+    scan_events(tree, from, beyond, |at, event| {
+        if seen >= events.max(1) || read >= GATHERED_BYTES_MAX {
+            next = at;
+            return Ok(false);
+        }
+        seen += 1;
+        read += event.key.len() + event.value.len();
+        visit(at, &event);
+        Ok(true)
+    })?;
+    Ok(next)
+}
+
+/// Calls `read` with the keys that events have in the revision tree.
+fn with_keys<R>(events: &[Revision], read: impl FnOnce(&[&[u8]]) -> R) -> R {
+    let keys: Vec<_> = events.iter().map(|at| at.to_key()).collect();
+    read(&keys.iter().map(|key| &key[..]).collect::<Vec<_>>())
+}
+
+/// Removes the entry of each key that was deleted at the given revision, if no event followed.
+fn remove_deleted_keys(
+    tree: &mut impl TreeWrite,
+    deletes: &[(Revision, Vec<u8>)],
+) -> Result<(), Error> {
+    for deletes in deletes.chunks(WARM_KEYS) {
+        tree.prepare(&deletes.iter().map(|(_, key)| &key[..]).collect::<Vec<_>>());
+        for (at, key) in deletes {
+            if entry_for_update(tree, key)?.is_some_and(|entry| entry.fields.latest == *at) {
+                tree.remove(TreeId::Key, key)?;
+            }
+        }
     }
-    Ok(event_bytes(key.len(), 0))
+    Ok(())
 }
 
 /// Purges what the next `events` events (at least one) have superseded, in one transaction. Returns
@@ -352,10 +401,11 @@ pub fn compact_step<T: TreeWrite>(
 ) -> Result<bool, Error> {
     let mut purger = Purger::default();
     if meta.purge_pending() {
-        purger.gather(tree, meta, events)?;
-        purger.remove(tree, meta, usize::MAX)?;
-        while purger.removing.is_some() {
-            purger.remove(tree, meta, usize::MAX)?;
+        purger.gather(tree, meta, events, |_| {})?;
+        purger.begin_batch(tree, meta)?;
+        while purger.is_removing() {
+            purger.plan_removal(tree, REMOVED_MAX)?;
+            purger.remove(tree, meta)?;
         }
     }
     Ok(!meta.purge_pending())

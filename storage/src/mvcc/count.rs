@@ -151,13 +151,16 @@ impl KeyCounter {
             tree,
             TreeId::Key,
             rest,
-            ScanMode::default(),
+            ScanMode::WITH_REMOVED,
             |key, entry| {
                 if steps >= steps_max.min(*left) {
                     beyond = Some(key.to_vec());
                     return Ok(false);
                 }
                 steps += 1;
+                if entry.is_empty() {
+                    return Ok(true);
+                }
                 let entry = LatestView::decode(key, entry)?;
                 let live = if entry.fields.latest.main <= revision {
                     !entry.fields.tombstone

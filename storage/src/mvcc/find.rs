@@ -61,12 +61,6 @@ pub(super) fn entry<'a, T: TreeRead + ?Sized>(
     }
 }
 
-/// Prefetches into the processor's cache the memory that a change of these keys reads first; see
-/// [`TreeRead::warm`].
-pub fn warm_keys<T: TreeRead>(tree: &T, keys: &[&[u8]]) {
-    tree.warm(TreeId::Key, keys);
-}
-
 /// Like [`entry`], for a caller that is about to change the entry.
 pub(super) fn entry_for_update<'a, T: TreeWrite>(
     tree: &'a mut T,

@@ -18,6 +18,7 @@
 mod check;
 mod compact;
 mod count;
+mod dead;
 mod error;
 mod event;
 mod find;
@@ -36,11 +37,10 @@ mod varint;
 mod write;
 
 pub use check::check;
-pub use compact::{PurgeReads, Purger, compact, compact_step};
+pub use compact::{Purger, compact, compact_step};
 pub use count::KeyCounter;
 pub use error::Error;
 pub use event::{Event, KeyMetadata, KeyValue};
-pub use find::warm_keys;
 pub use meta::{CONF_STATE_MAX, EXTRA_MAX, Horizon, Meta, users_summary};
 pub use read::{ScanItem, View};
 pub use revision::{REVISION_MAX, Revision};

@@ -203,6 +203,7 @@ impl<'a, T: TreeRead> View<'a, T> {
             reverse,
             // All keys that exist at the newest revision are counted.
             only_counted: revision == self.horizon.revision,
+            with_removed: true,
         };
         let (mut first, mut rest) = (true, None);
         let each = |key: &'a [u8], entry: &'a [u8]| -> Result<bool, Error> {
@@ -234,7 +235,7 @@ impl<'a, T: TreeRead> View<'a, T> {
     ) {
         let mode = ScanMode {
             reverse,
-            only_counted: false,
+            ..ScanMode::WITH_REMOVED
         };
         let each = |key, entry| Ok(goes_on(self.item_at(key, entry, revision).is_ok()));
         let _ = try_scan(self.tree, TreeId::Key, interval, mode, each);
@@ -249,6 +250,9 @@ impl<'a, T: TreeRead> View<'a, T> {
         entry: &'a [u8],
         revision: i64,
     ) -> Result<Option<ScanItem<'a>>, Error> {
+        if entry.is_empty() {
+            return Ok(None);
+        }
         let entry = LatestView::decode(key, entry)?;
         if entry.fields.latest.main > revision {
             let event = event_at(self.tree, key, &entry, revision, &mut 0)?;
@@ -343,7 +347,7 @@ impl<'a, T: TreeRead> View<'a, T> {
     /// Returns the change at one position in history; `None` if there is none, or if it was purged.
     pub fn event(&self, at: Revision) -> Result<Option<Event<'a>>, Error> {
         let key = at.to_key();
-        let Some(event) = self.tree.get(TreeId::Revision, &key)? else {
+        let Some(event) = self.tree.get_near(TreeId::Revision, &key)? else {
             return Ok(None);
         };
         Ok(Some(Event::of(at, &EventView::decode(at, event)?)))

@@ -40,7 +40,7 @@ pub fn interval_delete_bytes<T: TreeRead>(
         tree,
         TreeId::Key,
         rest,
-        ScanMode::default(),
+        ScanMode::WITH_REMOVED,
         |key, value| {
             if *steps == 0 {
                 next = Some(key.to_vec());
@@ -49,6 +49,9 @@ pub fn interval_delete_bytes<T: TreeRead>(
             *steps -= 1;
             // Includes deleted keys, because a change of a leaf copies all its entries.
             bytes += leaf_bytes(key.len(), value.len() + ENTRY_GROWTH);
+            if value.is_empty() {
+                return Ok(true);
+            }
             let latest = LatestView::decode(key, value)?.fields;
             if !latest.tombstone {
                 bytes += event_bytes(key);
@@ -102,11 +105,16 @@ fn copied_bytes<T: TreeRead>(
     }
     let mut bytes = 0;
     let between = Interval::new(last, key);
-    tree.scan(TreeId::Key, between, &mut |name, value| {
-        *steps = steps.saturating_sub(1);
-        bytes += leaf_bytes(name.len(), value.len() + ENTRY_GROWTH);
-        bytes < LEAF_COPY_BYTES
-    })?;
+    tree.scan_with(
+        TreeId::Key,
+        between,
+        ScanMode::WITH_REMOVED,
+        &mut |name, value| {
+            *steps = steps.saturating_sub(1);
+            bytes += leaf_bytes(name.len(), value.len() + ENTRY_GROWTH);
+            bytes < LEAF_COPY_BYTES
+        },
+    )?;
     Ok(bytes.min(LEAF_COPY_BYTES))
 }
 
@@ -142,7 +150,8 @@ fn first_live_key<'a, T: TreeRead>(
     Ok(first)
 }
 
-/// Returns the bytes that the event of a key's delete takes in pages.
+/// Returns the bytes that the event of a key's delete takes in pages. Events fill their leaves,
+/// so half of this is left for a record in the journal.
 fn event_bytes(key: &[u8]) -> u64 {
     entry_bytes(KEY_LEN, EVENT_HEAD_MAX + key.len())
 }

@@ -4,48 +4,85 @@
 //! wait for memory, and most of the remaining cost is mispredicted jumps. This binary search
 //! compares eight bytes of each key as a number, and chooses the next half without a jump.
 
-use super::cast::prefetch;
-use super::format::KEY_RUN;
+use super::cast::{as_bytes, prefetch};
+use super::format::{KEY_RUN, PAGE_SIZE};
 use super::layout::{Page, u16_at};
 use super::pointer::Run;
 use super::search::word;
 use std::cmp::Ordering;
 use std::hint::select_unpredictable;
 
+/// One search of [`bisect_together`]: the result is among `len` cells from `low` on.
+#[derive(Clone, Copy)]
+struct Search<'a, 'k> {
+    page: &'a Page,
+    key: &'k [u8],
+    low: usize,
+    len: usize,
+    /// The bytes that all keys share, and the word of `key` after them.
+    skipped: usize,
+    wanted: u64,
+}
+
 /// Finds in each page the last cell whose key is not above the page's key in `keys`, or else its first
-/// cell. The searches advance in turns, so that they wait for memory together. The results are only
-/// hints, because long keys are not read.
-#[inline(always)]
-pub fn bisect_together<const N: usize>(pages: &[&Page], keys: &[&[u8]]) -> [usize; N] {
-    let (mut low, mut len, mut skipped, mut wanted) = ([0; N], [0; N], [0; N], [0; N]);
-    for (page, len) in pages.iter().zip(&mut len) {
-        *len = page.count();
-        for cell in [usize::from(!page.is_leaf()), *len / 2, *len - 1] {
-            prefetch(page.cell_to_end(cell).as_ptr());
+/// cell. The searches advance in turns, so that they wait for memory together. `load` reads a run of a page.
+#[inline]
+pub fn bisect_together<'a, const N: usize, E>(
+    pages: &[&'a Page],
+    keys: &[&[u8]],
+    load: impl Fn(&Page, Run) -> Result<&'a [u8], E>,
+) -> Result<[usize; N], E> {
+    let Some(&page) = pages.first() else {
+        return Ok([0; N]);
+    };
+    let mut all = [Search {
+        page,
+        key: &[],
+        low: 0,
+        len: 0,
+        skipped: 0,
+        wanted: 0,
+    }; N];
+    let (searches, mut longest) = (&mut all[..pages.len()], 0);
+    for page in pages {
+        for cell in [
+            usize::from(!page.is_leaf()),
+            page.count() / 2,
+            page.count().saturating_sub(1),
+        ] {
+            page.prefetch_key(cell, 0);
         }
     }
-    for (at, (page, key)) in pages.iter().zip(keys).enumerate() {
-        if len[at] > 1 {
-            skipped[at] = page.shared_prefix_len(usize::from(!page.is_leaf()), key);
-            wanted[at] = word(key, skipped[at]);
-        }
+    for ((search, &page), &key) in searches.iter_mut().zip(pages).zip(keys) {
+        let skipped = page.shared_prefix_len(usize::from(!page.is_leaf()), key);
+        *search = Search {
+            page,
+            key,
+            low: 0,
+            len: page.count(),
+            skipped,
+            wanted: word(key, skipped),
+        };
+        longest = page.count().max(longest);
     }
-    while len.iter().any(|len| *len > 1) {
-        for (at, (page, key)) in pages.iter().zip(keys).enumerate() {
-            let middle = low[at] + len[at] / 2;
-            let found = page.key_word(middle, skipped[at]).unwrap_or(0);
-            let mut is_above = found > wanted[at];
-            if key.len() >= skipped[at] + 8 && found == wanted[at] {
-                is_above = page.stored_key(middle) > *key;
+    for _ in 0..longest.next_power_of_two().trailing_zeros() {
+        for search in &mut *searches {
+            let (page, middle) = (search.page, search.low + search.len / 2);
+            let is_above = match page.key_word(middle, search.skipped) {
+                Some(found) if found != search.wanted => found > search.wanted,
+                _ => page
+                    .compare(middle, search.key, &|run| load(page, run))?
+                    .is_gt(),
+            };
+            search.low = select_unpredictable(is_above, search.low, middle);
+            search.len -= search.len / 2;
+            // The few pages of the higher levels are usually in the cache.
+            if page.level() <= 1 {
+                page.prefetch_key(search.low + search.len / 2, search.skipped);
             }
-            low[at] = select_unpredictable(is_above, low[at], middle);
-            len[at] -= len[at] / 2;
-            let next = page.cell_to_end(low[at] + len[at] / 2).as_ptr();
-            prefetch(next);
-            prefetch(next.wrapping_add(page.cell_header() + skipped[at] + 7));
         }
     }
-    low
+    Ok(all.map(|search| search.low))
 }
 
 impl Page {
@@ -107,7 +144,10 @@ impl Page {
     /// first or the last of their keys is stored in a run.
     #[inline(always)]
     fn shared_prefix_len(&self, first: usize, key: &[u8]) -> usize {
-        let ends = (self.key_to_end(first), self.key_to_end(self.count() - 1));
+        let ends = (
+            self.key_to_end(first),
+            self.key_to_end(self.count().saturating_sub(1)),
+        );
         let (Some((lowest, lowest_len)), Some((highest, highest_len))) = ends else {
             return 0;
         };
@@ -124,13 +164,26 @@ impl Page {
         len_max
     }
 
+    /// Prefetches what [`Page::key_word`] reads.
+    #[inline(always)]
+    fn prefetch_key(&self, index: usize, at: usize) {
+        let cell = std::ptr::from_ref(self)
+            .cast::<u8>()
+            .wrapping_add(self.slot(index));
+        prefetch(cell);
+        prefetch(cell.wrapping_add(self.cell_header() + at + 7));
+    }
+
     /// Returns [`word`] of a cell's key, unless the key is stored in a run.
     #[inline(always)]
     fn key_word(&self, index: usize, at: usize) -> Option<u64> {
-        let (bytes, len) = self.key_to_end(index)?;
-        // Reads beyond the key and clears those bytes, because a test of its length is a jump.
+        // Offsets are clamped, and bytes beyond the key are cleared, because each test would be a jump.
+        let (bytes, cell) = (as_bytes(self), self.slot(index).min(PAGE_SIZE - 3));
+        let (start, len) = (cell + self.cell_header() + at, u16_at(bytes, cell + 1));
+        let inside = start.min(PAGE_SIZE - 8);
+        let found = word(bytes, inside).unbounded_shl(8 * (start - inside) as u32);
         let beyond = u64::MAX.unbounded_shr(8 * len.saturating_sub(at) as u32);
-        Some(word(bytes, at) & !beyond)
+        (bytes[cell] & KEY_RUN == 0).then_some(found & !beyond)
     }
 
     /// Returns the bytes from a cell's key to the end of the page, and the length of the key,
@@ -138,7 +191,7 @@ impl Page {
     #[inline(always)]
     fn key_to_end(&self, index: usize) -> Option<(&[u8], usize)> {
         let cell = self.cell_to_end(index);
-        let (head, bytes) = cell.split_at(self.cell_header());
+        let (head, bytes) = cell.split_at_checked(self.cell_header())?;
         (head[0] & KEY_RUN == 0).then(|| (bytes, u16_at(head, 1)))
     }
 }

@@ -2,8 +2,8 @@
 
 use super::cast::{as_bytes, page_mut, page_ref};
 use super::format::{
-    BRANCH, BRANCH_CELL_HEADER, KEY_RUN, LEAF, LEAF_CELL_HEADER, PAGE_BODY, PAGE_HEADER, PAGE_SIZE,
-    PageBytes, RUN_BYTES,
+    BRANCH, BRANCH_CELL_HEADER, KEY_RUN, LEAF, PAGE_BODY, PAGE_HEADER, PAGE_SIZE, PageBytes,
+    RUN_BYTES,
 };
 use super::id::PageId;
 use super::layout::Page;
@@ -107,27 +107,6 @@ impl Page {
         self.dead = 0.into();
     }
 
-    /// Makes this page a copy of a leaf, in which cells have the values that `new_value` returns for
-    /// their indexes. These must fit, and replace no long values.
-    pub fn copy_leaf<'v>(&mut self, leaf: &'v Page, new_value: impl Fn(usize) -> Option<&'v [u8]>) {
-        self.init(leaf.id(), leaf.txn(), 0);
-        let mut heap = PAGE_SIZE;
-        for index in 0..leaf.count() {
-            let head = LEAF_CELL_HEADER + leaf.stored_key(index).len();
-            let (head, old_value) = leaf.cell(index).split_at(head);
-            let value = new_value(index).unwrap_or(old_value);
-            heap -= head.len() + value.len();
-            let cell = &mut self.body[heap - PAGE_HEADER..];
-            cell[..head.len()].copy_from_slice(head);
-            cell[3..LEAF_CELL_HEADER].copy_from_slice(&(value.len() as u16).to_le_bytes());
-            cell[head.len()..][..value.len()].copy_from_slice(value);
-            self.set_slot(index, heap);
-        }
-        assert!(PAGE_HEADER + 2 * leaf.count() <= heap, "the values fit");
-        self.count = leaf.count;
-        self.heap = (heap as u16).into();
-    }
-
     /// Replaces the pointer to the long value of a leaf's cell.
     pub fn set_value_run(&mut self, index: usize, run: Run) {
         debug_assert!(self.value_run(index).is_some());
@@ -140,6 +119,18 @@ impl Page {
         debug_assert!(!self.is_leaf());
         let start = self.slot(index) - PAGE_HEADER + 3;
         self.body[start..start + BRANCH_CELL_HEADER - 3].copy_from_slice(&child.encode());
+    }
+
+    /// Changes the number of counted entries below a child.
+    #[inline]
+    pub fn add_counted(&mut self, index: usize, delta: i64) {
+        let end = self.slot(index) - PAGE_HEADER + BRANCH_CELL_HEADER;
+        let counted = self.body[..end]
+            .last_chunk_mut()
+            .expect("a cell of a branch");
+        *counted = u64::from_le_bytes(*counted)
+            .wrapping_add_signed(delta)
+            .to_le_bytes();
     }
 
     /// Sets the checksum of a child that is being committed.

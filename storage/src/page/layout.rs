@@ -43,7 +43,7 @@ const _: () = assert!(align_of::<Page>() == 1);
 /// Any 4096 bytes are a valid value of this type; [`super::verify`] checks whether they are a
 /// well-formed page. A page in the map may be damaged after that check, so the methods that readers
 /// use never panic: what lies outside the page reads as empty, or as 0.
-#[derive(Portable, CheckBytes)]
+#[derive(Clone, Copy, Portable, CheckBytes)]
 #[bytecheck(crate = rkyv::bytecheck)]
 #[repr(C)]
 pub struct Page {
@@ -131,7 +131,7 @@ impl Page {
 
     #[inline(always)]
     pub(super) fn slot(&self, index: usize) -> usize {
-        u16_at(&self.body, 2 * index)
+        u16_at(&self.body, (2 * index).min(PAGE_BODY - 2))
     }
 
     /// Returns the cell's bytes from its header to the end of the page.
@@ -211,6 +211,11 @@ impl Page {
     /// Returns the whole cell.
     pub fn cell(&self, index: usize) -> &[u8] {
         &self.cell_to_end(index)[..self.cell_size(index)]
+    }
+
+    /// Returns whether no key or value is stored in a run.
+    pub fn has_only_short_entries(&self) -> bool {
+        (0..self.count()).all(|index| self.flags(index) & !COUNTED == 0)
     }
 
     /// Returns the number of counted entries below this page.

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   0  [u8; 8]  magic        "quointr\x01"
-//!   8  u32      version      of the format, 2
+//!   8  u32      version      of the format: 3 with a journal, else 2
 //!  12  u32      page size    4096
 //!  16  u64      generation   number of the checkpoint
 //!  24  u64      txn          the transaction whose state this is
@@ -14,7 +14,14 @@
 //! 120  bitmap of pages in use: u64 first page, u32 CRC32, u32 bytes
 //! 136  u32      user length  bytes of user data
 //! 140  [u8; 1024] user data  opaque; zeros after its length
-//! 1164 zeros
+//! 1164 the journal's root, as above. In version 2, all from here on is zeros
+//! 1188 u64      start        the journal's first entry that is needed
+//! 1196 u64      pass start   its first entry since the merge's pass began
+//! 1204 u64      end          its next entry
+//! 1212 u8       pass         of the merge
+//! 1213 u8, [u8; 255]         length and bytes of the first key that the pass has not reached
+//! 1469 u16, [u8; 1000]       length and bytes of the journal's tail
+//! 2471 zeros
 //! 4092 u32      CRC32 of bytes 0 to 4092
 //! ```
 
@@ -23,20 +30,28 @@ use super::id::PageId;
 use super::pointer::{PagePointer, Run};
 use rkyv::Portable;
 use rkyv::bytecheck::CheckBytes;
-use rkyv::primitive::{ArchivedU32, ArchivedU64};
+use rkyv::primitive::{ArchivedU16, ArchivedU32, ArchivedU64};
 use rkyv::rancor::Failure;
 use std::fmt;
 
 /// Version of the tree file's format. In files of version 1, which can still be read, every long
 /// value begins a page.
-pub const TREE_FORMAT_VERSION: u32 = 2;
+pub const TREE_FORMAT_VERSION: u32 = 3;
+/// The version of a state without a journal, which older releases can read.
+const VERSION_WITHOUT_JOURNAL: u32 = 2;
+/// Maximum length of [`JournalHead::tail`]. Four entries of this length fill a leaf.
+pub const JOURNAL_TAIL_MAX: usize = 1000;
 /// Maximum length of [`MetaPage::user_data`].
 pub const USER_DATA_MAX: usize = 1024;
 
 const MAGIC: [u8; 8] = *b"quointr\x01";
-const TREES: usize = 3;
+const TREES: usize = 4;
+/// The journal is the last tree.
+const JOURNAL: usize = TREES - 1;
+const JOURNAL_AT: usize = 140 + USER_DATA_MAX;
+const NEXT_KEY_MAX: usize = u8::MAX as usize;
 const CRC_AT: usize = PAGE_SIZE - 4;
-const FILL: usize = PAGE_SIZE - 140 - USER_DATA_MAX - 4;
+const FILL: usize = CRC_AT - JOURNAL_AT - size_of::<JournalLayout>();
 
 /// The root of one tree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -47,6 +62,67 @@ pub struct Root {
     pub level: u8,
     /// Counted entries in the tree.
     pub counted: u64,
+}
+
+impl Root {
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        let (id, crc) = self.page.map_or((0, 0), PagePointer::to_stored);
+        let committed = self.page.is_none_or(|page| !page.is_uncommitted());
+        assert!(committed, "a root without its checksum");
+        bytes.extend_from_slice(&id.to_le_bytes());
+        bytes.extend_from_slice(&crc.to_le_bytes());
+        bytes.extend_from_slice(&u32::from(self.level).to_le_bytes());
+        bytes.extend_from_slice(&self.counted.to_le_bytes());
+    }
+}
+
+/// The state of the journal of waiting changes, and of their merge. Entries have consecutive numbers.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct JournalHead {
+    /// The first entry that may have a record which is not merged.
+    pub start: u64,
+    /// The first entry since the current pass began.
+    pub pass_start: u64,
+    /// The next entry.
+    pub end: u64,
+    /// The lowest bits of the number of the current pass.
+    pub pass: u8,
+    /// The first key that the pass has not reached.
+    pub next_key: Vec<u8>,
+    /// The records after the last entry.
+    pub tail: Vec<u8>,
+}
+
+impl JournalHead {
+    fn decode(layout: &JournalLayout) -> Option<JournalHead> {
+        let [start, pass_start, end] = layout.entries.map(|number| number.to_native());
+        let head = JournalHead {
+            start,
+            pass_start,
+            end,
+            pass: layout.pass,
+            next_key: layout.next_key[..layout.next_key_len.into()].to_vec(),
+            tail: layout
+                .tail
+                .get(..layout.tail_len.to_native().into())?
+                .to_vec(),
+        };
+        [start, pass_start, end, u64::MAX / 2]
+            .is_sorted()
+            .then_some(head)
+    }
+
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        assert!(self.next_key.len() <= NEXT_KEY_MAX && self.tail.len() <= JOURNAL_TAIL_MAX);
+        for number in [self.start, self.pass_start, self.end] {
+            bytes.extend_from_slice(&number.to_le_bytes());
+        }
+        bytes.extend_from_slice(&[self.pass, self.next_key.len() as u8]);
+        bytes.extend_from_slice(&self.next_key);
+        bytes.resize(bytes.len() + NEXT_KEY_MAX - self.next_key.len(), 0);
+        bytes.extend_from_slice(&(self.tail.len() as u16).to_le_bytes());
+        bytes.extend_from_slice(&self.tail);
+    }
 }
 
 /// The contents of a meta page.
@@ -66,6 +142,8 @@ pub struct MetaPage {
     pub bitmap: Run,
     /// Bytes that the tree stores for its caller with each commit.
     pub user_data: Vec<u8>,
+    /// Is stored only if the journal has an entry or a tail.
+    pub journal: JournalHead,
 }
 
 /// Why a meta page cannot be used.
@@ -102,6 +180,19 @@ struct RootLayout {
 #[derive(Portable, CheckBytes)]
 #[bytecheck(crate = rkyv::bytecheck)]
 #[repr(C)]
+struct JournalLayout {
+    root: RootLayout,
+    entries: [ArchivedU64; 3],
+    pass: u8,
+    next_key_len: u8,
+    next_key: [u8; NEXT_KEY_MAX],
+    tail_len: ArchivedU16,
+    tail: [u8; JOURNAL_TAIL_MAX],
+}
+
+#[derive(Portable, CheckBytes)]
+#[bytecheck(crate = rkyv::bytecheck)]
+#[repr(C)]
 struct MetaLayout {
     magic: [u8; 8],
     version: ArchivedU32,
@@ -110,10 +201,11 @@ struct MetaLayout {
     txn: ArchivedU64,
     end: ArchivedU64,
     live: ArchivedU64,
-    roots: [RootLayout; TREES],
+    roots: [RootLayout; JOURNAL],
     bitmap: [u8; RUN_BYTES],
     user_len: ArchivedU32,
     user_data: [u8; USER_DATA_MAX],
+    journal: JournalLayout,
     fill: [u8; FILL],
     crc: ArchivedU32,
 }
@@ -142,7 +234,10 @@ impl MetaPage {
             return Err(MetaPageError::Damaged);
         }
         let mut roots = [Root::default(); TREES];
-        for (root, layout) in roots.iter_mut().zip(&layout.roots) {
+        for (root, layout) in roots
+            .iter_mut()
+            .zip(layout.roots.iter().chain([&layout.journal.root]))
+        {
             let level = u8::try_from(layout.level.to_native()).unwrap_or(u8::MAX);
             let page = match layout.id.to_native() {
                 0 => None,
@@ -165,6 +260,7 @@ impl MetaPage {
             roots,
             bitmap,
             user_data: layout.user_data[..user_len].to_vec(),
+            journal: JournalHead::decode(&layout.journal).ok_or(MetaPageError::Damaged)?,
         })
     }
 
@@ -175,25 +271,29 @@ impl MetaPage {
             "{} user bytes",
             self.user_data.len()
         );
+        let has_journal = self.roots[JOURNAL].page.is_some() || !self.journal.tail.is_empty();
+        let version = match has_journal {
+            true => TREE_FORMAT_VERSION,
+            false => VERSION_WITHOUT_JOURNAL,
+        };
         let mut bytes = Vec::with_capacity(PAGE_SIZE);
         bytes.extend_from_slice(&MAGIC);
-        bytes.extend_from_slice(&TREE_FORMAT_VERSION.to_le_bytes());
+        bytes.extend_from_slice(&version.to_le_bytes());
         bytes.extend_from_slice(&(PAGE_SIZE as u32).to_le_bytes());
         for field in [self.generation, self.txn, self.end.number(), self.live] {
             bytes.extend_from_slice(&field.to_le_bytes());
         }
-        for root in &self.roots {
-            let (id, crc) = root.page.map_or((0, 0), PagePointer::to_stored);
-            let committed = root.page.is_none_or(|page| !page.is_uncommitted());
-            assert!(committed, "a root without its checksum");
-            bytes.extend_from_slice(&id.to_le_bytes());
-            bytes.extend_from_slice(&crc.to_le_bytes());
-            bytes.extend_from_slice(&u32::from(root.level).to_le_bytes());
-            bytes.extend_from_slice(&root.counted.to_le_bytes());
+        for root in &self.roots[..JOURNAL] {
+            root.encode(&mut bytes);
         }
         bytes.extend_from_slice(&self.bitmap.encode());
         bytes.extend_from_slice(&(self.user_data.len() as u32).to_le_bytes());
         bytes.extend_from_slice(&self.user_data);
+        if has_journal {
+            bytes.resize(JOURNAL_AT, 0);
+            self.roots[JOURNAL].encode(&mut bytes);
+            self.journal.encode(&mut bytes);
+        }
         bytes.resize(CRC_AT, 0);
         let crc = crc32fast::hash(&bytes);
         bytes.extend_from_slice(&crc.to_le_bytes());

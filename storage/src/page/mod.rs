@@ -30,9 +30,13 @@ pub use format::{
 };
 pub use id::{PageId, PageRange};
 pub use layout::Page;
-pub use meta::{MetaPage, MetaPageError, Root, TREE_FORMAT_VERSION, USER_DATA_MAX};
+pub use meta::{
+    JOURNAL_TAIL_MAX, JournalHead, MetaPage, MetaPageError, Root, TREE_FORMAT_VERSION,
+    USER_DATA_MAX,
+};
 pub use pointer::{Child, PagePointer, Run};
 pub use search::{CACHE_LINE, KeyBounds, RoughBounds};
+pub(crate) use search::{compare_keys, prefix_len, word};
 pub use verify::{fuzz_page, verify};
 
 #[cfg(test)]

@@ -27,6 +27,8 @@ const LARGE_CELL_BYTES: usize = 128;
 const PREFETCH_BYTES_MAX: usize = 512;
 /// Number of cache lines that contain the header and the slots of a page with short keys.
 const SLOT_LINES: usize = 4;
+/// Longer keys are compared by `memcmp`.
+const SHORT_KEY_BYTES: usize = 32;
 /// Size of a cache line in bytes.
 pub const CACHE_LINE: usize = 64;
 
@@ -98,7 +100,7 @@ impl Scale {
 
 /// Returns the length of the common prefix of two keys.
 #[inline(always)]
-fn prefix_len(a: &[u8], b: &[u8]) -> usize {
+pub(crate) fn prefix_len(a: &[u8], b: &[u8]) -> usize {
     let mut at = 0;
     while let (Some(a), Some(b)) = (a.get(at..at + 8), b.get(at..at + 8)) {
         let a = u64::from_le_bytes(a.try_into().expect("eight bytes"));
@@ -117,7 +119,7 @@ fn prefix_len(a: &[u8], b: &[u8]) -> usize {
 
 /// Returns up to eight bytes from `at` on as a number. Such numbers sort like the bytes.
 #[inline(always)]
-pub(super) fn word(key: &[u8], at: usize) -> u64 {
+pub(crate) fn word(key: &[u8], at: usize) -> u64 {
     if let Some(bytes) = key.get(at..at + 8) {
         return u64::from_be_bytes(bytes.try_into().expect("eight bytes"));
     }
@@ -133,10 +135,24 @@ pub(super) fn word(key: &[u8], at: usize) -> u64 {
     read.checked_shl(64 - 8 * rest.len() as u32).unwrap_or(0)
 }
 
-/// Compares two keys. If they differ early, as revisions do, this saves a call of `memcmp`.
+/// Compares two keys. Most are so short that a call of `memcmp` would cost more than this loop.
 #[inline(always)]
-fn compare_keys(a: &[u8], b: &[u8]) -> Ordering {
-    word(a, 0).cmp(&word(b, 0)).then_with(|| a.cmp(b))
+pub(crate) fn compare_keys(a: &[u8], b: &[u8]) -> Ordering {
+    let len = a.len().min(b.len());
+    if !(8..=SHORT_KEY_BYTES).contains(&len) {
+        return a.cmp(b);
+    }
+    let words = |at| (word(&a[..len], at), word(&b[..len], at));
+    for at in [0, 8, 16] {
+        if at + 8 < len
+            && let (a, b) = words(at)
+            && a != b
+        {
+            return a.cmp(&b);
+        }
+    }
+    let (last_a, last_b) = words(len - 8);
+    last_a.cmp(&last_b).then(a.len().cmp(&b.len()))
 }
 
 impl Page {
@@ -201,6 +217,12 @@ impl Page {
         }
     }
 
+    /// Returns whether a search moves among many cells.
+    #[inline(always)]
+    pub fn has_small_cells(&self) -> bool {
+        self.used() < LARGE_CELL_BYTES * self.count()
+    }
+
     /// Prefetches the cells at which a search for `key` would begin.
     #[inline(always)]
     pub fn prefetch_guess(&self, key: &[u8], key_bounds: KeyBounds<'_>) {
@@ -223,7 +245,7 @@ impl Page {
         let count = self.count();
         let cell = self.cell_to_end(index);
         prefetch(cell.as_ptr());
-        if self.used() < LARGE_CELL_BYTES * count {
+        if self.has_small_cells() {
             for step in 1..=PREFETCH_NEIGHBOURS {
                 if let Some(before) = index.checked_sub(step) {
                     prefetch(self.cell_to_end(before).as_ptr());
@@ -271,7 +293,7 @@ impl Page {
                 };
                 let found = word(stored, scale.prefix_len);
                 let order = match found.cmp(&wanted) {
-                    Ordering::Equal => stored.cmp(key),
+                    Ordering::Equal => compare_keys(stored, key),
                     other => other,
                 };
                 match order {

@@ -160,6 +160,7 @@ fn sample_meta() -> MetaPage {
             },
             Root::default(),
             Root::default(),
+            Root::default(),
         ],
         bitmap: Run {
             id: PageId::new(4),
@@ -168,6 +169,7 @@ fn sample_meta() -> MetaPage {
             len: 1,
         },
         user_data: b"user".to_vec(),
+        journal: JournalHead::default(),
     }
 }
 
@@ -204,6 +206,34 @@ fn golden_meta() {
 }
 
 #[test]
+fn golden_meta_with_a_journal() {
+    let mut meta = sample_meta();
+    meta.roots[3] = meta.roots[0];
+    meta.journal = JournalHead {
+        start: 5,
+        pass_start: 6,
+        end: 7,
+        pass: 8,
+        next_key: b"key".to_vec(),
+        tail: b"tail".to_vec(),
+    };
+    let bytes = meta.encode();
+    assert_eq!(bytes[8..12], [3, 0, 0, 0]);
+    assert_eq!(bytes[12..1164], sample_meta().encode()[12..1164]);
+    let journal = [
+        "020000000000000004030201010000000900000000000000",
+        "050000000000000006000000000000000700000000000000",
+        "08",
+        "036b6579",
+        &"00".repeat(252),
+        "04007461696c",
+        &"00".repeat(2617),
+    ];
+    assert_eq!(hex(&bytes[1164..4092]), journal.concat());
+    assert_eq!(MetaPage::decode(&bytes), Ok(meta));
+}
+
+#[test]
 fn damaged_metas_are_told_apart() {
     let good = sample_meta().encode();
     for at in (0..PAGE_SIZE).step_by(if cfg!(miri) { 411 } else { 1 }) {
@@ -217,14 +247,14 @@ fn damaged_metas_are_told_apart() {
             "byte {at}: {fault}"
         );
     }
-    for version in 0..4 {
+    for version in 0..5 {
         let mut other = *good;
         other[8] = version;
         let crc = crc32fast::hash(&other[..4092]);
         other[4092..].copy_from_slice(&crc.to_le_bytes());
         let decoded = MetaPage::decode(&other);
         match version {
-            1 | 2 => assert_eq!(decoded, Ok(sample_meta())),
+            1..=3 => assert_eq!(decoded, Ok(sample_meta())),
             _ => assert_eq!(decoded, Err(MetaPageError::Version(version.into()))),
         }
     }

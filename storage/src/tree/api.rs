@@ -1,6 +1,7 @@
 //! The interface that the MVCC engine needs from a tree. The mmapped B+tree implements it, and so
 //! does the in-memory model that tests compare it with.
 
+use super::plan::{Change, ChangeList, EditPlan};
 use crate::page::PageId;
 use std::fmt;
 
@@ -14,10 +15,12 @@ pub enum TreeId {
     Revision = 1,
     /// Leases, members, alarms and other small state.
     State = 2,
+    /// The records of changes that wait in front of the key tree. Only the tree itself uses it.
+    Journal = 3,
 }
 
 /// Number of trees in a file.
-pub const TREES: usize = 3;
+pub const TREES: usize = 4;
 
 /// A range of keys: from `start` (inclusive) to `end` (exclusive; `None` means no upper bound).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,13 +58,22 @@ pub struct ScanMode {
     /// Whether the caller needs only the entries marked `counted`. The scan may skip others: the
     /// real tree skips every page that has no counted entry, and with it all pages below.
     pub only_counted: bool,
+    /// Whether a key whose removal waits is visited, with an empty value: it still takes time and space.
+    pub with_removed: bool,
 }
 
 impl ScanMode {
+    /// Visits all entries in ascending order, and the waiting removals.
+    pub const WITH_REMOVED: ScanMode = ScanMode {
+        reverse: false,
+        only_counted: false,
+        with_removed: true,
+    };
     /// Visits all entries in descending order.
     pub const DESCENDING: ScanMode = ScanMode {
         reverse: true,
         only_counted: false,
+        with_removed: false,
     };
 }
 
@@ -97,7 +109,31 @@ pub trait TreeRead {
     /// other. The look-ups that follow are fastest in the order of `keys`. Only the first
     /// [`WARM_KEYS`] keys are used.
     fn warm(&self, _tree: TreeId, _keys: &[&[u8]]) {}
+    /// Plans the removal of the first of these ascending keys, as many as change a bounded number of pages.
+    /// Not for the key tree. Until [`TreeWrite::remove_planned`], the tree may only grow at its end.
+    fn plan_removal(
+        &self,
+        tree: TreeId,
+        keys: &[&[u8]],
+        removed: Removed<'_>,
+    ) -> Result<EditPlan, TreeError> {
+        let mut changes = ChangeList::default();
+        for (at, key) in keys.iter().enumerate() {
+            changes.push(Change::removal(key));
+            if self
+                .get(tree, key)?
+                .is_some_and(|value| !removed(at, Some(value)))
+            {
+                break;
+            }
+        }
+        Ok(changes.into())
+    }
 }
+
+/// Is called for each planned removal whose key exists, with its index, and with its value unless that is
+/// long. Returns whether the plan may have further removals.
+pub type Removed<'f> = &'f mut dyn FnMut(usize, Option<&[u8]>) -> bool;
 
 /// Number of keys that [`TreeRead::warm`] handles at a time: about as many cache lines as the
 /// processor fetches from memory in parallel.
@@ -105,6 +141,9 @@ pub const WARM_KEYS: usize = 16;
 
 /// Changes inside one transaction; reads in the transaction see them at once.
 pub trait TreeWrite: TreeRead {
+    /// Like [`TreeRead::warm`], for keys of the key tree that are about to change.
+    fn prepare(&mut self, _keys: &[&[u8]]) {}
+
     /// Like [`TreeRead::get`], for a caller that is about to change the entry: the change then does
     /// not search for the path again.
     fn get_for_update(&mut self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
@@ -122,24 +161,9 @@ pub trait TreeWrite: TreeRead {
     ) -> Result<(), TreeError>;
     /// Removes a key; returns whether it existed.
     fn remove(&mut self, tree: TreeId, key: &[u8]) -> Result<bool, TreeError>;
-    /// Removes keys, which must ascend; calls `removed` with the index of each that existed. Keys
-    /// that are neighbours in the tree are removed together, and a leaf that loses all its entries
-    /// is freed without being changed first. Stops as soon as it has changed `pages_max` pages or
-    /// more. Returns the number of keys that it has processed.
-    fn remove_first(
-        &mut self,
-        tree: TreeId,
-        keys: &[&[u8]],
-        pages_max: u64,
-        removed: &mut dyn FnMut(usize),
-    ) -> Result<usize, TreeError> {
-        let done = keys.len().min(pages_max.max(1) as usize);
-        for (at, key) in keys[..done].iter().enumerate() {
-            if self.remove(tree, key)? {
-                removed(at);
-            }
-        }
-        Ok(done)
+    /// Carries out the result of [`TreeRead::plan_removal`].
+    fn remove_planned(&mut self, tree: TreeId, plan: &EditPlan) -> Result<(), TreeError> {
+        (0..plan.planned()).try_for_each(|at| self.remove(tree, plan.changes.get(at).key).map(drop))
     }
 }
 

@@ -1,13 +1,14 @@
 //! The checker for a whole tree file.
 
-use super::api::{TREES, TreeError, TreeId};
-use super::open::{DurableState, TreeHandle, open_shared};
+use super::api::{Interval, TREES, TreeError, TreeId};
+use super::memory::Frames;
+use super::open::{DurableState, OpenedFile, TreeHandle, load, open_shared};
 use super::page_source::{PageSource, child_page, key_of, root_page};
 use super::space::PageSet;
 use super::writer::Writer;
 use crate::disk::{Disk, PageFile};
 use crate::page::{
-    COUNTED, PAGE_HEADER, Page, PageId, PagePointer, PageRange, Root, Run, as_bytes,
+    COUNTED, PAGE_HEADER, PAGE_SIZE, Page, PageId, PagePointer, PageRange, Root, Run, as_bytes,
 };
 use std::sync::Arc;
 
@@ -26,6 +27,8 @@ pub struct CheckReport {
     pub leaves: [u64; TREES],
     /// Bytes in use in these leaf pages.
     pub leaf_bytes: [u64; TREES],
+    /// Changes that wait in front of the key tree. The other numbers do not include them.
+    pub waiting: u64,
     /// Branch pages of all trees.
     pub branches: u64,
     /// Pages of long keys and values.
@@ -49,7 +52,7 @@ pub fn check(disk: &dyn Disk, name: &str) -> Result<CheckReport, TreeError> {
     let file = open_existing(disk, name)?;
     // The page cache may hold good bytes of pages that are damaged on the device.
     file.evict(0, file.len()?);
-    let (shared, loaded) = open_shared(file)?;
+    let OpenedFile { shared, loaded, .. } = open_shared(file)?;
     let reader = shared.reader().expect("the first reader");
     // The walk checks each page itself, and keeps nothing.
     let snapshot = reader.pin_in_place(0);
@@ -59,12 +62,24 @@ pub fn check(disk: &dyn Disk, name: &str) -> Result<CheckReport, TreeError> {
     }
     let mut report = check_state(pages, &loaded.newest)?;
     report.both_metas = loaded.both_valid;
+    report.waiting = snapshot
+        .tree(TreeId::Key)
+        .map
+        .changes(Interval::ALL, false)
+        .count() as u64;
     Ok(report)
 }
 
 /// Opens the tree file `name` to read its newest durable state; changes nothing.
 pub fn open_read_only(disk: &dyn Disk, name: &str) -> Result<TreeHandle, TreeError> {
-    Ok(open_shared(open_existing(disk, name)?)?.0)
+    Ok(open_shared(open_existing(disk, name)?)?.shared)
+}
+
+/// Returns the user data of the newest durable state of the tree file `name`, without reading its journal.
+pub fn read_user_data(disk: &dyn Disk, name: &str) -> Result<Vec<u8>, TreeError> {
+    let file = open_existing(disk, name)?;
+    let end = PageId::new(file.len()? / PAGE_SIZE as u64);
+    Ok(load(&Frames::new(file, end))?.newest.meta.user_data)
 }
 
 /// Opens the file `name`, which must exist, for reading.

@@ -1,6 +1,6 @@
 //! The mmapped copy-on-write B+tree.
 //!
-//! One file holds three ordered maps that change together in one transaction. A commit publishes
+//! One file holds four ordered maps that change together in one transaction. A commit publishes
 //! the new state in memory, at once for all cores; a checkpoint makes a published state durable.
 //! After a crash, the server replays from the log what was committed after the newest checkpoint.
 //!
@@ -15,6 +15,7 @@ mod checkpoint;
 mod edit;
 mod entry_size;
 mod inspect;
+mod leaf_fill;
 #[expect(unsafe_code, reason = "pages that threads share")]
 mod memory;
 #[cfg(any(test, feature = "sim"))]
@@ -22,6 +23,8 @@ pub mod model;
 mod open;
 mod options;
 mod page_source;
+mod plan;
+mod planner;
 mod prefetch;
 mod probe;
 mod read;
@@ -29,17 +32,23 @@ mod scrub;
 mod space;
 mod txn;
 mod version;
+mod waiting;
 mod writer;
 
-pub use api::{Interval, ScanMode, TREES, TreeError, TreeId, TreeRead, TreeWrite, WARM_KEYS};
-pub use check::{CheckReport, check, open_read_only};
+pub use api::{
+    Interval, Removed, ScanMode, TREES, TreeError, TreeId, TreeRead, TreeWrite, WARM_KEYS,
+};
+pub use check::{CheckReport, check, open_read_only, read_user_data};
 pub use checkpoint::{CheckpointDone, CheckpointJob, CheckpointStep};
 pub use entry_size::{entry_bytes, leaf_bytes};
 pub use inspect::{CellDump, Inspector, PageDump};
 pub use memory::{READERS_MAX, Reader, Snapshot};
 pub use open::{TreeHandle, open};
 pub use options::TreeOptions;
+pub use plan::EditPlan;
 pub use probe::{Probe, SeenPages};
 pub use scrub::{Scrub, ScrubReport};
 pub use txn::Txn;
+pub use waiting::finder::{Finder, FoundKeys};
+pub use waiting::merge::{MergePlan, TrimPlan};
 pub use writer::{TreeStats, Writer};

@@ -8,9 +8,10 @@ use super::memory::{
 use super::options::TreeOptions;
 use super::space::{PageAllocator, PageSet, ReserveFile};
 use super::version::Version;
+use super::waiting::changes::WaitingChanges;
 use super::writer::{DurableMeta, Writer};
 use crate::disk::{Disk, PageFile};
-use crate::page::{MetaPage, MetaPageError, PAGE_SIZE, PageId, Root, Run};
+use crate::page::{JournalHead, MetaPage, MetaPageError, PAGE_SIZE, PageId, Root, Run};
 use std::sync::Arc;
 
 /// If the disk is not full, only runs of at least this many free pages are returned to the file
@@ -158,6 +159,7 @@ fn create(disk: &dyn Disk, name: &str) -> Result<(), TreeError> {
         roots: [Root::default(); TREES],
         bitmap: Run::default(),
         user_data: Vec::new(),
+        journal: JournalHead::default(),
     };
     for id in PageId::META {
         file.write(id.offset(), &meta.encode()[..])?;
@@ -169,21 +171,29 @@ fn create(disk: &dyn Disk, name: &str) -> Result<(), TreeError> {
     Ok(())
 }
 
-/// Returns a handle for reading a file's newest durable state, and the states that its meta pages
-/// name.
-pub(super) fn open_shared(
-    file: Arc<dyn PageFile>,
-) -> Result<(TreeHandle, LoadedStates), TreeError> {
+/// A file whose newest durable state can be read.
+pub(super) struct OpenedFile {
+    pub shared: TreeHandle,
+    pub loaded: LoadedStates,
+    waiting: WaitingChanges,
+}
+
+pub(super) fn open_shared(file: Arc<dyn PageFile>) -> Result<OpenedFile, TreeError> {
     let end = PageId::new(file.len()? / PAGE_SIZE as u64);
     let frames = Arc::new(Frames::new(file, end));
     let loaded = load(&frames)?;
+    let waiting = WaitingChanges::recover(&frames, &loaded.newest.meta)?;
     let readers = Arc::new(ReaderTable::new(PublishedRoot {
         version: Version(1),
-        txn: loaded.newest.meta.txn,
         roots: loaded.newest.meta.roots,
+        waiting: waiting.committed().clone(),
         user_data: loaded.newest.meta.user_data.clone(),
     }));
-    Ok((TreeHandle { frames, readers }, loaded))
+    Ok(OpenedFile {
+        shared: TreeHandle { frames, readers },
+        loaded,
+        waiting,
+    })
 }
 
 /// Returns the blocks of free pages to the file system if they may take much space. The file does
@@ -262,7 +272,11 @@ pub fn open(
     let file = disk.open_pages(name, options.address_space_bytes)?;
     // Makes durable what an earlier process left in the page cache, before relying on it.
     file.sync()?;
-    let (shared, loaded) = open_shared(Arc::clone(&file))?;
+    let OpenedFile {
+        shared,
+        loaded,
+        waiting,
+    } = open_shared(Arc::clone(&file))?;
     let (newest, older) = (loaded.newest, loaded.older.as_ref());
     let last = newest.live.last();
     let last = last.max(older.and_then(|older| older.live.last()));
@@ -303,6 +317,7 @@ pub fn open(
     let publisher = Publisher::new(Arc::clone(&shared.readers));
     let writer = Writer::new(
         TreeEditor::new(owner, allocator),
+        waiting,
         publisher,
         durable,
         newest.meta,

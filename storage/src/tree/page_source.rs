@@ -29,9 +29,7 @@ pub(super) trait PageSource {
     fn page(&self, link: impl Into<Link>, level: u8) -> Result<&Page, TreeError>;
     /// Returns the bytes of a long key or value; `holder` is the page with the pointer to it.
     fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError>;
-    /// Returns the newest transaction whose buffered values are visible.
-    fn txn(&self) -> u64;
-    /// Returns the memory of the pages.
+    /// Returns the memory of the pages, for prefetching.
     fn frames(&self) -> &Frames;
 }
 
@@ -55,10 +53,6 @@ pub(super) fn value_of<'a>(
     page: &'a Page,
     index: usize,
 ) -> Result<&'a [u8], TreeError> {
-    let buffer = source.frames().buffer_of(page);
-    if let Some(value) = buffer.and_then(|buffer| buffer.value(index, source.txn())) {
-        return Ok(value);
-    }
     match page.value_run(index) {
         None => Ok(page.stored_value(index)),
         Some(run) => source.run(page, run),

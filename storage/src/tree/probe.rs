@@ -7,8 +7,10 @@
 use super::api::{Interval, ScanMode, TreeError, TreeId, TreeRead};
 use super::edit::{MOVED_LEN_MAX, PACK_LEAVES};
 use super::memory::{Frames, PinnedPages, Snapshot};
-use super::page_source::{Link, PageSource, child_page, root_page};
+use super::page_source::{Link, PageSource, child_page, key_of, root_page};
 use super::read;
+use super::waiting::read::TreeView;
+use super::waiting::state::WaitingState;
 use crate::page::{KeyBounds, Page, PageId, PageRange, Run};
 use std::cell::{Cell, RefCell};
 
@@ -16,7 +18,7 @@ use std::cell::{Cell, RefCell};
 /// History is usually read to its end, but few keys of an interval may be needed.
 const fn pages_ahead(tree: TreeId) -> u64 {
     match tree {
-        TreeId::Revision => 256,
+        TreeId::Revision | TreeId::Journal => 256,
         TreeId::Key | TreeId::State => 32,
     }
 }
@@ -83,6 +85,19 @@ impl<'s> Probe<'s> {
         }
     }
 
+    pub(super) fn waiting(&self) -> &WaitingState {
+        self.snapshot.waiting()
+    }
+
+    pub(super) fn tree(&self, tree: TreeId) -> TreeView<'_, Probe<'s>> {
+        let TreeView { root, map, .. } = self.snapshot.tree(tree);
+        TreeView {
+            source: self,
+            root,
+            map,
+        }
+    }
+
     /// Returns how many more pages the probe may look at.
     pub fn visits_left(&self) -> u64 {
         self.visits_left.get()
@@ -121,6 +136,9 @@ impl<'s> Probe<'s> {
         let (load, bounds) = (|run| self.run(page, run), KeyBounds::default());
         let around = |at: usize, reach| at.saturating_sub(reach)..page.count().min(at + reach + 1);
         if page.is_leaf() {
+            if page.has_only_short_entries() {
+                return;
+            }
             let cells = (keys.iter()).filter_map(|key| page.find(key, bounds, &load).ok()?.ok());
             cells
                 .flat_map(|cell| around(cell, 1))
@@ -132,9 +150,17 @@ impl<'s> Probe<'s> {
         }
         let slot_of = |key: &[u8]| page.find_child(key, bounds, &load).unwrap_or(0);
         let reach = if page.level() == 1 { PACK_LEAVES } else { 1 };
-        let mut unseen = 0;
-        for keys in keys.chunk_by(|left, right| slot_of(left) == slot_of(right)) {
-            let slot = slot_of(keys[0]);
+        let (mut unseen, mut rest) = (0, keys);
+        while let [first, others @ ..] = rest
+            && self.visits_left() > 0
+        {
+            let slot = slot_of(first);
+            let end = (slot + 1 < page.count())
+                .then(|| key_of(self, page, slot + 1).ok())
+                .flatten();
+            let keys;
+            (keys, rest) =
+                rest.split_at(1 + others.partition_point(|key| end.is_none_or(|end| *key < end)));
             let neighbours = around(slot, reach);
             for at in neighbours.start.max(unseen)..neighbours.end {
                 let _ = self.check(PageRange::new(page.child(at).page.id, 1));
@@ -188,11 +214,6 @@ impl PageSource for Probe<'_> {
         self.pages.page(link, level)
     }
 
-    #[inline(always)]
-    fn txn(&self) -> u64 {
-        self.pages.txn()
-    }
-
     fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError> {
         self.check(run.pages())?;
         self.pages.run(holder, run)
@@ -205,7 +226,10 @@ impl PageSource for Probe<'_> {
 
 impl TreeRead for Probe<'_> {
     fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
-        read::get(self, &self.snapshot.roots()[tree as usize], key)
+        // A waiting change needs no page, but a sample must end all the same.
+        let tree = self.tree(tree);
+        self.spend(tree.map.top().map_or(0, |top| top.level.into()));
+        tree.get(key)
     }
 
     fn scan_with<'v>(
@@ -215,9 +239,8 @@ impl TreeRead for Probe<'_> {
         mode: ScanMode,
         visit: &mut dyn FnMut(&'v [u8], &'v [u8]) -> bool,
     ) -> Result<(), TreeError> {
-        let root = &self.snapshot.roots()[tree as usize];
         let mut rest = interval;
-        let scanned = read::scan(self, root, interval, mode, &mut |key, value| {
+        let scanned = self.tree(tree).scan(interval, mode, &mut |key, value| {
             match mode.reverse {
                 true => rest.end = Some(key),
                 false => rest.start = key,
@@ -231,6 +254,6 @@ impl TreeRead for Probe<'_> {
     }
 
     fn count(&self, tree: TreeId, interval: Interval<'_>) -> Result<u64, TreeError> {
-        read::count(self, &self.snapshot.roots()[tree as usize], interval)
+        self.tree(tree).count(interval)
     }
 }

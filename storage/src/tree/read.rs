@@ -13,7 +13,7 @@ pub(super) fn descend<'a>(
     source: &'a impl PageSource,
     root: &Root,
     key: &[u8],
-    mut visit: impl FnMut(&Page, usize),
+    mut visit: impl FnMut(&'a Page, usize),
 ) -> Result<Option<(&'a Page, KeyBounds<'a>, Link)>, TreeError> {
     let Some(mut link) = root.page.map(Link::from) else {
         return Ok(None);
@@ -108,7 +108,7 @@ impl<'k> From<Interval<'k>> for ScanBounds<'k> {
     }
 }
 
-type Visit<'f, 'v> = &'f mut dyn FnMut(&'v [u8], &'v [u8]) -> bool;
+pub(super) type Visit<'f, 'v> = &'f mut dyn FnMut(&'v [u8], &'v [u8]) -> bool;
 
 /// Returns the cells of a page that the bounds touch, as `first..last`.
 fn cells_in_range(
@@ -141,7 +141,7 @@ pub(super) fn scan<'v>(
     root: &Root,
     interval: Interval<'_>,
     mode: ScanMode,
-    visit: Visit<'_, 'v>,
+    visit: &mut (impl FnMut(&'v [u8], &'v [u8]) -> bool + ?Sized),
 ) -> Result<(), TreeError> {
     let bounds = ScanBounds::from(interval);
     if bounds.is_empty() {
@@ -160,7 +160,7 @@ fn scan_page<'v>(
     page: &'v Page,
     bounds: ScanBounds<'_>,
     mode: ScanMode,
-    visit: Visit<'_, 'v>,
+    visit: &mut (impl FnMut(&'v [u8], &'v [u8]) -> bool + ?Sized),
 ) -> Result<bool, TreeError> {
     let (first, last) = cells_in_range(source, page, bounds)?;
     for step in 0..last.saturating_sub(first) {

@@ -1,10 +1,14 @@
 //! The open transaction.
 
-use super::api::{Interval, ScanMode, TreeError, TreeId, TreeRead, TreeWrite};
+use super::api::{Interval, Removed, ScanMode, TreeError, TreeId, TreeRead, TreeWrite};
 use super::memory::FrameOwner;
-use super::read;
+use super::plan::{Change, EditPlan};
+use super::planner::plan_removal;
+use super::waiting::finder::FoundKeys;
+use super::waiting::read::TreeView;
 use super::writer::Writer;
-use crate::page::{PAGE_SIZE, Root};
+use crate::page::PAGE_SIZE;
+use std::ops::Range;
 
 /// Pages that must be available before an insert begins: for the copies and splits of one path, the
 /// separators that they make, and the next checkpoint's bitmap.
@@ -18,7 +22,8 @@ pub struct Txn<'w> {
     writer: &'w mut Writer,
     use_reserve: bool,
     keep: bool,
-    may_buffer: bool,
+    /// Whether changes of keys may wait. Where space is short, each takes its pages at once.
+    may_wait: bool,
     /// The maximum number of pages that the transaction may allocate.
     pages_max: u64,
 }
@@ -29,7 +34,7 @@ impl Writer {
         self.open_txn();
         self.editor.owner.trim_copies();
         Txn {
-            may_buffer: self.may_buffer(),
+            may_wait: !self.full() && self.extra_reserve() == 0,
             writer: self,
             use_reserve: false,
             keep: false,
@@ -48,7 +53,7 @@ impl Txn<'_> {
     /// Limits the transaction: once its changes have made `new_bytes` bytes of new pages, further
     /// changes fail with [`TreeError::NoSpace`].
     pub fn limit(&mut self, new_bytes: u64) {
-        self.may_buffer = false;
+        self.may_wait = false;
         self.pages_max = new_bytes / PAGE_SIZE as u64;
     }
 
@@ -68,15 +73,90 @@ impl Txn<'_> {
     }
 
     /// Leaves the transaction open; the next [`Writer::begin`] continues it. Until then nothing of
-    /// it is visible, and checkpoints may finish and, unless [`Writer::is_checkpoint_blocked`], begin.
+    /// it is visible, and checkpoints may begin and finish.
     pub fn suspend(mut self) {
         self.keep = true;
     }
 
-    /// Returns the pages and the root of a tree, as the transaction sees it.
-    fn tree(&self, tree: TreeId) -> (&FrameOwner, &Root) {
-        let editor = &self.writer.editor;
-        (&editor.owner, editor.root(tree))
+    /// Offers look-ups for the next changes. They change no result: what is out of date is ignored.
+    pub fn offer(&mut self, found: FoundKeys) {
+        self.writer.waiting.offered = found;
+    }
+
+    /// Returns a tree as the transaction sees it.
+    pub(super) fn tree(&self, tree: TreeId) -> TreeView<'_, FrameOwner> {
+        let (editor, mut map) = (&self.writer.editor, self.writer.waiting.map());
+        map.root.take_if(|_| tree != TreeId::Key);
+        TreeView {
+            source: &editor.owner,
+            root: editor.root(tree),
+            map,
+        }
+    }
+
+    /// Returns whether a change with a key and a value of `len` bytes waits.
+    #[inline]
+    fn waits(&self, tree: TreeId, len: usize) -> bool {
+        let Writer {
+            waiting, options, ..
+        } = &*self.writer;
+        tree == TreeId::Key && self.may_wait && waiting.has_room(len, options.waiting_bytes)
+    }
+
+    /// Changes the pages of a tree, without regard to waiting changes.
+    pub(super) fn edit(&mut self, tree: TreeId, plan: &EditPlan) -> Result<(), TreeError> {
+        // The rewrites come first, because the other changes may move entries between leaves.
+        let mut installed = Vec::new();
+        for rewrite in &plan.rewrites {
+            self.check_space(2 * rewrite.new.len() as u64)?;
+            let key = plan.changes.get(rewrite.changes.start).key;
+            if self.writer.editor.install(tree, key, rewrite)? {
+                installed.push(rewrite);
+            }
+        }
+        let mut next = 0;
+        for rewrite in installed {
+            self.edit_each(tree, plan, next..rewrite.changes.start)?;
+            self.check_space(0)?;
+            self.writer.editor.pack_after(tree, rewrite)?;
+            next = rewrite.changes.end;
+        }
+        self.edit_each(tree, plan, next..plan.planned())
+    }
+
+    fn edit_each(
+        &mut self,
+        tree: TreeId,
+        plan: &EditPlan,
+        indexes: Range<usize>,
+    ) -> Result<(), TreeError> {
+        let mut removed = Vec::new();
+        for Change {
+            key,
+            value,
+            counted,
+        } in indexes.map(|at| plan.changes.get(at))
+        {
+            self.check_space(0)?;
+            match value {
+                Some(value) => self.writer.editor.insert(tree, key, &[value], counted)?,
+                None => removed.push(key),
+            }
+        }
+        let mut rest = &removed[..];
+        while !rest.is_empty() {
+            self.check_space(0)?;
+            rest = &rest[self.writer.editor.remove_first(tree, rest)?.max(1)..];
+        }
+        Ok(())
+    }
+
+    /// Records that the merge has reached a key; `None` means the end of its pass.
+    pub(super) fn merged_until(&mut self, end: Option<&[u8]>) -> Result<(), TreeError> {
+        self.check_space(0)?;
+        self.writer
+            .waiting
+            .merged_until(&mut self.writer.editor, end)
     }
 
     fn check_space(&mut self, pages: u64) -> Result<(), TreeError> {
@@ -90,7 +170,7 @@ impl Txn<'_> {
         } = &mut *self.writer;
         editor.owner.trim_copies();
         let over = editor.taken_pages() + pages > self.pages_max;
-        if over || editor.allocator.available() < PAGES_LEFT_MIN + pages + editor.merge_pages() {
+        if over || editor.allocator.available() < PAGES_LEFT_MIN + pages {
             return Err(TreeError::NoSpace);
         }
         let reserve_file = use_reserve.then_some(reserve_file);
@@ -102,14 +182,17 @@ impl Drop for Txn<'_> {
     fn drop(&mut self) {
         if !self.keep {
             self.writer.editor.abort();
+            self.writer.waiting.abort();
         }
     }
 }
 
 impl TreeRead for Txn<'_> {
     fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
-        let (owner, root) = self.tree(tree);
-        read::get(owner, root, key)
+        match tree {
+            TreeId::Key => self.writer.waiting.get(&self.writer.editor, key),
+            _ => self.tree(tree).get(key),
+        }
     }
 
     fn scan_with<'v>(
@@ -119,21 +202,32 @@ impl TreeRead for Txn<'_> {
         mode: ScanMode,
         visit: &mut dyn FnMut(&'v [u8], &'v [u8]) -> bool,
     ) -> Result<(), TreeError> {
-        let (owner, root) = self.tree(tree);
-        read::scan(owner, root, interval, mode, visit)
+        self.tree(tree).scan(interval, mode, visit)
     }
 
     fn count(&self, tree: TreeId, interval: Interval<'_>) -> Result<u64, TreeError> {
-        let (owner, root) = self.tree(tree);
-        read::count(owner, root, interval)
+        self.tree(tree).count(interval)
     }
 
-    fn warm(&self, tree: TreeId, keys: &[&[u8]]) {
-        self.writer.editor.warm(tree, keys);
+    fn plan_removal(
+        &self,
+        tree: TreeId,
+        keys: &[&[u8]],
+        removed: Removed<'_>,
+    ) -> Result<EditPlan, TreeError> {
+        let TreeView { source, root, .. } = self.tree(tree);
+        plan_removal(source, tree, root, keys, removed)
     }
 }
 
 impl TreeWrite for Txn<'_> {
+    fn prepare(&mut self, keys: &[&[u8]]) {
+        if self.waits(TreeId::Key, 0) {
+            self.writer.editor.owner.trim_copies();
+            self.writer.waiting.prepare(&self.writer.editor, keys);
+        }
+    }
+
     fn insert(
         &mut self,
         tree: TreeId,
@@ -148,38 +242,62 @@ impl TreeWrite for Txn<'_> {
         // Separators take space, too: each may need as many pages as the longest key that it
         // separates.
         self.check_space(((len + 3 * key.len()) / PAGE_SIZE) as u64)?;
-        if let (TreeId::Key, true, [value]) = (tree, self.may_buffer, value)
-            && self.writer.editor.try_buffer(key, value, counted)?
-        {
-            return Ok(());
+        let waits = self.waits(tree, key.len() + len);
+        let Writer {
+            editor, waiting, ..
+        } = &mut *self.writer;
+        if let (true, &[value]) = (waits, value) {
+            let value = Some(value);
+            return waiting.add(
+                editor,
+                Change {
+                    key,
+                    value,
+                    counted,
+                },
+            );
         }
-        self.writer.editor.insert(tree, key, value, counted)
+        editor.insert(tree, key, value, counted)?;
+        match tree {
+            TreeId::Key => waiting.bypassed(editor, key),
+            _ => Ok(()),
+        }
     }
 
     fn get_for_update(&mut self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
-        self.writer.editor.get_for_update(tree, key)
+        let waits = self.waits(tree, key.len());
+        let Writer {
+            editor, waiting, ..
+        } = &mut *self.writer;
+        if waits || tree == TreeId::Key && waiting.contains(key) {
+            editor.owner.trim_copies();
+            return waiting.get_for_update(editor, key);
+        }
+        editor.get_for_update(tree, key)
     }
 
     fn remove(&mut self, tree: TreeId, key: &[u8]) -> Result<bool, TreeError> {
         self.check_space(0)?;
-        self.writer.editor.remove(tree, key)
+        if tree != TreeId::Key {
+            return self.writer.editor.remove(tree, key);
+        }
+        if self.get_for_update(tree, key)?.is_none() {
+            return Ok(false);
+        }
+        let waits = self.waits(tree, key.len());
+        let Writer {
+            editor, waiting, ..
+        } = &mut *self.writer;
+        if waits {
+            waiting.add(editor, Change::removal(key))?;
+        } else {
+            editor.remove(tree, key)?;
+            waiting.bypassed(editor, key)?;
+        }
+        Ok(true)
     }
 
-    fn remove_first(
-        &mut self,
-        tree: TreeId,
-        keys: &[&[u8]],
-        pages_max: u64,
-        removed: &mut dyn FnMut(usize),
-    ) -> Result<usize, TreeError> {
-        let end = self.writer.editor.taken_pages().saturating_add(pages_max);
-        let mut at = 0;
-        while at < keys.len() && (at == 0 || self.writer.editor.taken_pages() < end) {
-            self.check_space(0)?;
-            let count = self.writer.editor.remove_first(tree, &keys[at..])?;
-            (at..at + count).for_each(&mut *removed);
-            at += count.max(1);
-        }
-        Ok(at)
+    fn remove_planned(&mut self, tree: TreeId, plan: &EditPlan) -> Result<(), TreeError> {
+        self.edit(tree, plan)
     }
 }

@@ -7,6 +7,7 @@ use super::memory::{PublishedRoot, Publisher};
 use super::options::TreeOptions;
 use super::space::{PageSet, ReserveFile};
 use super::version::Version;
+use super::waiting::changes::WaitingChanges;
 use crate::disk::PageFile;
 use crate::page::{MetaPage, PAGE_SIZE, PageRange, Root, Run, USER_DATA_MAX};
 use std::sync::Arc;
@@ -71,6 +72,9 @@ pub struct TreeStats {
 /// The one writer of a tree file.
 pub struct Writer {
     pub(super) editor: TreeEditor,
+    pub(super) waiting: WaitingChanges,
+    /// See [`Writer::key_changes`].
+    pub(super) key_changes: u64,
     pub(super) options: TreeOptions,
     publisher: Publisher,
     /// The newest published version.
@@ -92,8 +96,6 @@ pub struct Writer {
     /// Whether the newest commit is not published yet. Readers still reach the pages that it has
     /// replaced, so nothing is reclaimed meanwhile.
     pub(super) is_withholding: bool,
-    /// See [`Writer::is_merging`].
-    is_merging: bool,
     pub(super) reserve_file: ReserveFile,
     /// Whether the reserve was incomplete after the last checkpoint.
     reserve_incomplete: bool,
@@ -109,6 +111,7 @@ pub struct Writer {
 impl Writer {
     pub(super) fn new(
         editor: TreeEditor,
+        waiting: WaitingChanges,
         publisher: Publisher,
         durable: DurableMeta,
         meta: MetaPage,
@@ -119,6 +122,8 @@ impl Writer {
         let extra_reserve = reserve_file.extra();
         let mut writer = Writer {
             editor,
+            waiting,
+            key_changes: 0,
             options,
             publisher,
             version: Version(1),
@@ -133,7 +138,6 @@ impl Writer {
             checkpoint_writes: Arc::default(),
             changed: false,
             is_withholding: false,
-            is_merging: false,
             reserve_file,
             reserve_incomplete: false,
             held_before: 0,
@@ -150,6 +154,7 @@ impl Writer {
         if !self.editor.is_open() {
             self.txn += 1;
             self.editor.begin(self.txn, self.roots);
+            self.waiting.begin(self.txn);
         }
     }
 
@@ -231,12 +236,6 @@ impl Writer {
         }
     }
 
-    /// Returns whether the file is so far from its size limit that merges need no planning.
-    fn has_spare_addresses(&self) -> bool {
-        let limit = self.editor.owner.frames().table().end().number();
-        self.editor.allocator.available() > limit / 2 + self.editor.merge_pages()
-    }
-
     /// Returns the bytes in reserve: what the spare file holds, and free pages that have blocks.
     fn reserve(&self) -> u64 {
         self.reserve_file.held() + self.editor.allocator.free_backed_pages() * PAGE_SIZE as u64
@@ -265,8 +264,7 @@ impl Writer {
         }
         let running = self.running.as_ref();
         let under_way = running.map_or(0, |running| running.unbacked.load(Ordering::Acquire));
-        let unbacked =
-            self.editor.allocator.unflushed_unbacked() + under_way + self.buffered_leaves();
+        let unbacked = self.editor.allocator.unflushed_unbacked() + under_way;
         let needed = (unbacked + self.next_bitmap_pages()) * PAGE_SIZE as u64;
         // Extra space that is no longer wanted is used by the next checkpoint or returned after it.
         let unwanted = self.extra_reserve_held().saturating_sub(self.extra_reserve);
@@ -334,10 +332,8 @@ impl Writer {
             "{} user bytes",
             user_data.len()
         );
-        if self.is_withholding || !self.has_spare_addresses() {
-            self.editor.merge_buffers(u64::MAX);
-        }
         self.roots = self.editor.commit();
+        self.key_changes += self.waiting.commit(self.txn, Version(self.version.0 + 1));
         self.user_data.clear();
         self.user_data.extend_from_slice(user_data);
         self.committed = self.txn;
@@ -356,7 +352,7 @@ impl Writer {
         self.version.0 += 1;
         self.publisher.publish(PublishedRoot {
             version: self.version,
-            txn: self.committed,
+            waiting: self.waiting.committed().clone(),
             roots: self.roots,
             user_data: self.user_data.clone(),
         });
@@ -367,6 +363,7 @@ impl Writer {
     /// millions, and the caller has other work to do.
     fn reclaim(&mut self, more: usize) {
         let oldest = self.publisher.oldest_pinned();
+        self.waiting.reclaim(oldest);
         let TreeEditor {
             owner, allocator, ..
         } = &mut self.editor;
@@ -387,57 +384,13 @@ impl Writer {
         owner.release_retired(oldest);
     }
 
-    /// Returns the number of leaves with buffered values.
-    pub fn buffered_leaves(&self) -> u64 {
-        self.editor.buffered_leaves()
-    }
-
-    /// Returns whether [`Writer::prepare_checkpoint`] has begun, and its checkpoint has not.
-    pub fn is_merging(&self) -> bool {
-        self.is_merging
-    }
-
-    /// Returns whether no checkpoint can begin until a suspended transaction ends, because a merge
-    /// needs a transaction of its own.
-    pub fn is_checkpoint_blocked(&self) -> bool {
-        self.editor.is_open() && self.buffered_leaves() > 0
-    }
-
-    /// Does a slice of the work that [`Writer::checkpoint`] would do at once: merges the buffers of
-    /// at most `leaves_max` leaves. Returns whether none is left. From the first call until that
-    /// checkpoint, nothing more is buffered.
-    pub fn prepare_checkpoint(&mut self, leaves_max: u64) -> bool {
-        self.is_merging = true;
-        let before = self.buffered_leaves();
-        if before > 0 && !self.editor.is_open() {
-            let user_data = self.user_data().to_vec();
-            self.open_txn();
-            self.editor.merge_buffers(leaves_max);
-            self.commit(&user_data);
-            let left = self.buffered_leaves();
-            assert!(
-                left <= before.saturating_sub(leaves_max),
-                "{left} buffers were not found"
-            );
-        }
-        self.buffered_leaves() == 0
-    }
-
-    /// Returns whether overwrites may be buffered. Where space is short, every change takes its
-    /// pages at once.
-    pub(super) fn may_buffer(&self) -> bool {
-        !self.is_merging && !self.full() && self.extra_reserve() == 0 && self.has_spare_addresses()
-    }
-
     /// Begins a checkpoint of the newest committed state. Returns `None` if nothing was committed
-    /// since the last one, if one is running, or if [`Writer::is_checkpoint_blocked`]. The job runs on
-    /// another thread, and its result is passed to [`Writer::finish_checkpoint`].
+    /// since the last one, or if one is running. The job runs on another thread, and its result is
+    /// passed to [`Writer::finish_checkpoint`].
     pub fn checkpoint(&mut self) -> Option<CheckpointJob> {
-        if self.running.is_some() || !self.changed || !self.prepare_checkpoint(u64::MAX) {
+        if self.running.is_some() || !self.changed {
             return None;
         }
-        self.is_merging = false;
-        self.editor.buffering.checkpointed_txn = self.committed;
         self.editor.owner.end_runs();
         let allocator = &mut self.editor.allocator;
         if let Some(pages) = self.bitmap.take() {
@@ -460,6 +413,7 @@ impl Writer {
             roots: self.roots,
             bitmap,
             user_data: self.user_data.clone(),
+            journal: self.waiting.committed_journal().clone(),
         };
         let allocate = self.editor.allocator.unbacked(&all);
         let more = allocate.iter().copied().map(PageRange::len).sum();

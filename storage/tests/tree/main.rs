@@ -1,6 +1,5 @@
 //! Tests the tree on the simulated disk. `tests/tree_memory.rs` measures its memory on a real one.
 
-mod buffers;
 mod changing_bytes;
 mod crash;
 mod damage;
@@ -10,3 +9,4 @@ mod prop;
 mod scrub;
 mod space;
 mod support;
+mod waiting;

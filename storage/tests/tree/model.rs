@@ -15,7 +15,11 @@ struct History {
 fn run(seed: u64, history: &History) {
     let mut rng = seeded(seed);
     let disk = SimDisk::new(seed);
-    let (mut writer, mut shared) = open_at(&disk, history.options.clone()).expect("a new file");
+    let options = TreeOptions {
+        waiting_bytes: [256 << 10, 8 << 10, 0][seed as usize % 3],
+        ..history.options.clone()
+    };
+    let (mut writer, mut shared) = open_at(&disk, options.clone()).expect("a new file");
     let mut committed = Model::default();
     let mut durable = committed.clone();
     let mut readers: Vec<_> = (0..3).map(|_| shared.reader().expect("a slot")).collect();
@@ -34,6 +38,7 @@ fn run(seed: u64, history: &History) {
                     }
                 }
                 1 | 2 => finish(&mut writer, &mut in_flight, &mut durable),
+                3 => drop(writer.merge_now(rng.below(200) as usize).expect("a merge")),
                 _ => {}
             }
         }
@@ -49,7 +54,7 @@ fn run(seed: u64, history: &History) {
             finish(&mut writer, &mut in_flight, &mut durable);
             drop((writer, shared, readers));
             check(&disk, NAME).expect("a sound file");
-            (writer, shared) = open_at(&disk, history.options.clone()).expect("a sound file");
+            (writer, shared) = open_at(&disk, options.clone()).expect("a sound file");
             readers = (0..3).map(|_| shared.reader().expect("a slot")).collect();
             committed = durable.clone();
             assert_eq!(writer.user_data(), committed.user_data);

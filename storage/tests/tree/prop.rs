@@ -80,55 +80,48 @@ fn run(ops: &[Op]) {
     let mut durable = Model::default();
     let mut committed = Model::default();
     let mut model = Model::default();
-    let tree = TreeId::Key;
+    let tree = TreeId::State;
     for (number, op) in ops.iter().enumerate() {
         let mut txn = writer.begin();
         match op {
             Op::Insert { key, len, counted } => {
                 let value: Vec<u8> = (0..*len).map(|i| (i + number) as u8).collect();
                 txn.insert(tree, key, &[&value], *counted).expect("room");
-                model.maps[0].insert(key.clone(), (value, *counted));
+                model.maps[2].insert(key.clone(), (value, *counted));
             }
             Op::Append { len } => {
                 let key = [&[9], &(number as u32).to_be_bytes()[..]].concat();
                 txn.insert(tree, &key, &[&vec![7; *len]], true)
                     .expect("room");
-                model.maps[0].insert(key, (vec![7; *len], true));
+                model.maps[2].insert(key, (vec![7; *len], true));
             }
             Op::Look { key } => {
-                txn.warm(tree, &[key, &[1, 2], &[9, 9]]);
                 assert_eq!(
                     txn.get_for_update(tree, key).expect("sound"),
-                    model.maps[0].get(key).map(|(value, _)| &value[..])
+                    model.maps[2].get(key).map(|(value, _)| &value[..])
                 );
             }
             Op::Remove { key } => {
                 let had = txn.remove(tree, key).expect("sound");
-                assert_eq!(had, model.maps[0].remove(key).is_some());
+                assert_eq!(had, model.maps[2].remove(key).is_some());
             }
             Op::RemoveRange { start, most } => {
-                let inside = model.maps[0].range(start.clone()..).take(*most);
+                let inside = model.maps[2].range(start.clone()..).take(*most);
                 let mut keys: Vec<Vec<u8>> = inside.map(|(key, _)| key.clone()).collect();
                 // Leave some entries between the removed ones, and add a key without an entry.
                 keys.retain(|key| key.len() % 5 != 4);
                 keys.extend(keys.last().map(|last| [last, &[0; 3][..]].concat()));
                 let refs: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
-                let (mut removed, mut expected) = (Vec::new(), Vec::new());
-                let mut done = 0;
-                while done < refs.len() {
-                    let mut note = |at| removed.push(done + at);
-                    let more = txn.remove_first(tree, &refs[done..], 2, &mut note);
-                    done += more.expect("sound");
-                }
+                let (removed, mut expected) = (remove_all(&mut txn, tree, &refs), Vec::new());
                 for (at, key) in keys.iter().enumerate() {
-                    expected.extend(model.maps[0].remove(key).map(|_| at));
+                    expected.extend(model.maps[2].remove(key).map(|_| at));
                 }
                 assert_eq!(removed, expected);
             }
             Op::Read { start, end } => {
                 assert_eq!(
                     txn.get(tree, start).expect("sound"),
-                    model.maps[0].get(start).map(|(value, _)| &value[..])
+                    model.maps[2].get(start).map(|(value, _)| &value[..])
                 );
                 if start <= end {
                     let end = Some(&end[..]);

@@ -83,7 +83,7 @@ fn a_pass_reads_every_page_once() {
         );
         assert!(damage.is_empty(), "{damage:?}");
         // Long values count towards the length of a step.
-        assert!(step < 1000 || steps == 3, "{steps}");
+        assert!(step < 1000 || steps == 4, "{steps}");
         assert!(step > 1 || steps as u64 > report.leaves[0] / 2, "{steps}");
     }
 }

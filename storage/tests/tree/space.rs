@@ -1,6 +1,6 @@
 //! Tests how full the pages are, and how large the file gets.
 
-use crate::support::{NAME, Rng, open_at, options, seeded};
+use crate::support::{NAME, Rng, open_at, options, remove_all, seeded};
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::mvcc::{EVENT_COST, Meta, WriteTxn, compact, compact_step};
 use quoin_storage::page::PageId;
@@ -124,8 +124,7 @@ fn long_values_share_pages_and_waste_no_more_after_removals_than_without_sharing
         for keys in gone.chunks(200) {
             let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
             let mut txn = writer.begin();
-            let done = txn.remove_first(TreeId::Revision, &keys, u64::MAX, &mut |_| ());
-            assert_eq!(done.expect("sound"), keys.len());
+            remove_all(&mut txn, TreeId::Revision, &keys);
             txn.commit(b"");
         }
         let left = density(&writer);
@@ -174,9 +173,11 @@ fn leaves_that_are_removed_whole_are_not_copied() {
     writer.checkpoint_now().expect("no fault");
     let before = writer.unflushed_bytes();
     let gone: Vec<&[u8]> = keys[500..9_500].iter().map(|key| &key[..]).collect();
-    let (mut txn, mut removed) = (writer.begin(), 0);
-    let done = txn.remove_first(TreeId::Revision, &gone, u64::MAX, &mut |_| removed += 1);
-    assert_eq!((done.expect("sound"), removed), (gone.len(), gone.len()));
+    let mut txn = writer.begin();
+    assert_eq!(
+        remove_all(&mut txn, TreeId::Revision, &gone).len(),
+        gone.len()
+    );
     txn.commit(b"");
     // The changed pages are the root, and the branches and a few leaves at both ends of the removed
     // keys.

@@ -78,6 +78,7 @@ pub fn options() -> TreeOptions {
         unflushed_bytes_max: 4 << 20,
         reserve_file_bytes: 64 << 10,
         extent_bytes: 16 << 10,
+        waiting_bytes: 0,
     }
 }
 
@@ -130,13 +131,16 @@ pub fn step(
     let value = shape.value(rng);
     let counted = rng.happens(70);
     let half = value.len() / 2;
-    txn.insert(tree, &key, &[&value[..half], &value[half..]], counted)?;
+    // Only a value in one part can wait.
+    match value.len() % 8 {
+        0 => txn.insert(tree, &key, &[&value[..half], &value[half..]], counted)?,
+        _ => txn.insert(tree, &key, &[&value], counted)?,
+    }
     map.insert(key, (value, counted));
     Ok(())
 }
 
-/// Overwrites a few keys as the MVCC engine does, with values of a similar length. These are buffered
-/// where that is possible.
+/// Overwrites a few keys as the MVCC engine does, with values of a similar length.
 pub fn overwrite(
     txn: &mut Txn<'_>,
     map: &mut Map,
@@ -145,10 +149,7 @@ pub fn overwrite(
 ) -> Result<(), TreeError> {
     let existing = (0..4).filter_map(|_| map.range(shape.key(rng)..).next());
     let keys: Vec<Vec<u8>> = existing.map(|(key, _)| key.clone()).collect();
-    txn.warm(
-        TreeId::Key,
-        &keys.iter().map(|key| &key[..]).collect::<Vec<_>>(),
-    );
+    txn.prepare(&keys.iter().map(|key| &key[..]).collect::<Vec<_>>());
     for key in &keys {
         let (value, counted) = map.get_mut(key).expect("it exists");
         assert_eq!(txn.get_for_update(TreeId::Key, key)?, Some(&value[..]));
@@ -158,6 +159,21 @@ pub fn overwrite(
         *value = new;
     }
     Ok(())
+}
+
+/// Removes ascending keys as the purge does; returns the indexes of those that existed.
+pub fn remove_all(txn: &mut Txn<'_>, tree: TreeId, keys: &[&[u8]]) -> Vec<usize> {
+    let (mut removed, mut done) = (Vec::new(), 0);
+    while done < keys.len() {
+        let plan = txn.plan_removal(tree, &keys[done..], &mut |at, _| {
+            removed.push(done + at);
+            true
+        });
+        let plan = plan.expect("sound");
+        txn.remove_planned(tree, &plan).expect("sound");
+        done += plan.planned();
+    }
+    removed
 }
 
 type Entry<'m> = (&'m [u8], &'m (Vec<u8>, bool));
@@ -205,6 +221,30 @@ pub fn compare_interval(
     })?;
     let most = got.len().min(50);
     assert!(back.iter().eq(got.iter().rev().take(most)));
+    for reverse in [false, true] {
+        let (mode, mut counted) = (
+            ScanMode {
+                reverse,
+                only_counted: true,
+                with_removed: false,
+            },
+            expect.iter().filter(|(_, entry)| entry.1),
+        );
+        read.scan_with(tree, interval, mode, &mut |key, value| {
+            let entry = &model.maps[tree as usize][key];
+            assert_eq!(value, entry.0);
+            if entry.1 {
+                let next = if reverse {
+                    counted.next_back()
+                } else {
+                    counted.next()
+                };
+                assert_eq!(next.map(|next| next.0), Some(key));
+            }
+            true
+        })?;
+        assert_eq!(counted.next(), None);
+    }
     let counted = expect.iter().filter(|(_, entry)| entry.1).count() as u64;
     assert_eq!(read.count(tree, interval)?, counted);
     Ok(())

@@ -120,9 +120,8 @@ fn the_check_of_the_space_for_a_delete_waits_for_its_pages() {
 }
 
 #[test]
-fn each_stage_of_the_purge_waits_for_its_pages() {
-    // A slice hashes, gathers or removes three events: 1600, 1600 and 800 slices.
-    for (slices, removes) in [(100, false), (1700, false), (3300, true)] {
+fn each_stage_of_the_purge_waits_alone_for_a_hung_disk() {
+    for removes in [false, true] {
         let (mut cluster, leader) = healthy(1);
         cluster.clients.pause();
         (0..2).for_each(|_| put_many(&mut cluster, leader, 10, 0));
@@ -131,7 +130,7 @@ fn each_stage_of_the_purge_waits_for_its_pages() {
         let (revision, physical) = (cluster.members[leader].revision(), false);
         cluster.members[leader].write(&Request::Compact(CompactRequest { revision, physical }));
         wait_for(&mut cluster, "the stage begins", |cluster| {
-            counts(cluster).slices > slices
+            counts(cluster).slices > 100 && (counts(cluster).removed > 0) == removes
         });
         lose_pages(&mut cluster.members[leader]);
         pass_time(&mut cluster, 2 * super::SECOND);

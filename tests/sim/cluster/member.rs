@@ -511,10 +511,12 @@ impl Member {
             } else {
                 0
             },
+            quota_bytes: None,
             tree: TreeOptions {
                 address_space_bytes: 256 << 20,
                 unflushed_bytes_max: 4 << 20,
                 reserve_file_bytes: self.reserve_bytes,
+                waiting_bytes: 8 << 10 << self.place,
                 ..TreeOptions::default()
             },
         }
@@ -660,6 +662,7 @@ impl Member {
             }
         }
         outputs.entries = node.take_logged();
+        node.are_jobs_stalled = self.has_hung_tree;
         if rng.one_in(self.disk_in) {
             node.log_step(1 + rng.below(6) as usize)?;
             if !self.has_hung_tree {

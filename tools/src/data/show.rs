@@ -11,7 +11,7 @@ use quoin_storage::page::{MetaPage, PAGE_SIZE, PageId};
 use quoin_storage::tree::{CheckReport, Inspector};
 use std::io::Write;
 
-const TREES: [&str; 3] = ["key tree", "revision tree", "state tree"];
+const TREES: [&str; 4] = ["key tree", "revision tree", "state tree", "journal"];
 
 pub fn identity(identity: &Identity, out: &mut dyn Write) -> Result<(), CommandError> {
     writeln!(out, "cluster id    {:016x}", identity.cluster_id)?;
@@ -44,6 +44,13 @@ pub fn tree_report(report: &CheckReport, out: &mut dyn Write) -> Result<(), Comm
             report.levels[at],
             report.leaves[at],
             100 * report.leaf_bytes[at] / (report.leaves[at] * PAGE_SIZE as u64).max(1)
+        )?;
+    }
+    if report.waiting > 0 {
+        writeln!(
+            out,
+            "     {} changes wait in front of the key tree",
+            report.waiting
         )?;
     }
     if !report.both_metas {

@@ -39,6 +39,8 @@ pub struct MemberState {
     pub total_bytes: u64,
     /// The newest log entry known to be committed, as last reported.
     pub commit_index: u64,
+    /// Whether the replica has yet to learn of a call of `Defragment`.
+    pub wants_defragment: bool,
     /// The members, as of the last call of [`MemberState::review`].
     roster: Roster,
 }
@@ -58,6 +60,7 @@ impl MemberState {
             leader_found_ns: 0,
             total_bytes: 0,
             commit_index: 0,
+            wants_defragment: false,
         }
     }
 
@@ -243,13 +246,14 @@ impl MemberState {
 
     /// Answers a call that does not concern the keys.
     pub fn answer(
-        &self,
+        &mut self,
         client: &mut Client<'_>,
         stream: u64,
         method: Method,
         message: &[u8],
         reader: &Reader,
     ) {
+        self.wants_defragment |= method == Method::Defragment;
         let metrics = self.metrics(reader);
         let header = client.shared.header_at(metrics.revision);
         let read = match method {

@@ -1,7 +1,6 @@
 //! Decides when the next checkpoint begins.
 
 use crate::replica::config::CheckpointConfig;
-use quoin_state::limits;
 use quoin_storage::tree::Writer;
 
 /// The schedule of checkpoints.
@@ -17,8 +16,6 @@ pub struct CheckpointSchedule {
     bytes: u64,
     /// Whether a write waits for the space that a checkpoint frees.
     requested: bool,
-    /// Whether a long command has delayed the checkpoint that is due. No further one may do so.
-    pub was_blocked: bool,
 }
 
 impl CheckpointSchedule {
@@ -30,7 +27,6 @@ impl CheckpointSchedule {
             entries: 0,
             bytes: 0,
             requested: false,
-            was_blocked: false,
         }
     }
 
@@ -86,12 +82,6 @@ impl CheckpointSchedule {
         (self.began_ns.saturating_add(after_ns)).max(self.not_before_ns)
     }
 
-    /// Returns how many leaves a turn merges: fewer where checkpoints are small.
-    pub fn merged_leaves(&self) -> u64 {
-        let share = limits::UNFLUSHED_BYTES_CHECKPOINT / limits::MERGED_LEAVES_PER_TURN;
-        (self.config.unflushed_bytes / share).clamp(1, limits::MERGED_LEAVES_PER_TURN)
-    }
-
     /// Returns when the last checkpoint began.
     pub fn began_ns(&self) -> u64 {
         self.began_ns
@@ -102,7 +92,6 @@ impl CheckpointSchedule {
         self.began_ns = now_ns;
         (self.entries, self.bytes) = (0, 0);
         self.requested = false;
-        self.was_blocked = false;
     }
 
     /// Records that the checkpoint found no space.
@@ -123,14 +112,10 @@ impl CheckpointSchedule {
     /// Returns whether the applier should wait for a checkpoint. It waits for the running one if
     /// there are too many unflushed pages, or for the next one if the reserve might be too small
     /// for more unflushed pages. Writes then wait until that checkpoint has ended.
-    /// It also waits while the buffers are merged for a checkpoint that a long command has delayed.
     pub fn must_pause_applier(&self, store: &Writer) -> bool {
-        let can_begin = store.changed() && !store.is_checkpoint_blocked();
-        let behind = (store.is_checkpointing() || store.is_merging() && can_begin)
+        let behind = store.is_checkpointing()
             && store.unflushed_bytes() >= self.config.unflushed_bytes_pause;
-        behind
-            || (self.was_blocked && can_begin)
-            || (self.is_reserve_low(store) && (can_begin || store.is_checkpointing()))
+        behind || (self.is_reserve_low(store) && (store.changed() || store.is_checkpointing()))
     }
 
     /// Returns whether less of the reserve is left than compaction needs.

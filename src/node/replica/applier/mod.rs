@@ -1,23 +1,29 @@
 //! The applier: it executes committed entries on the store, removes compacted history, makes the
 //! store durable, and collects the responses for the fronts.
 
+mod activity;
+mod background;
 mod checkpoint_schedule;
 mod entry_queue;
 mod expected_growth;
 mod front_readers;
+mod merge_throttle;
 mod page_waits;
 mod purge_throttle;
 mod reply_target;
 mod responses;
+mod slices;
 mod trial;
 
 pub use self::purge_throttle::PurgeCounts;
 pub use self::reply_target::TreeStateMachine;
 
+use self::activity::Activity;
 use self::checkpoint_schedule::CheckpointSchedule;
 use self::entry_queue::EntryQueue;
 use self::expected_growth::ExpectedGrowth;
 use self::front_readers::FrontReaders;
+use self::merge_throttle::MergeThrottle;
 use self::page_waits::{PageWaits, Work};
 use self::purge_throttle::PurgeThrottle;
 use self::reply_target::ReplyTarget;
@@ -36,7 +42,7 @@ use quoin_state::command::Batch;
 use quoin_state::limits;
 use quoin_storage::mvcc::{Meta, View};
 use quoin_storage::tree::{CheckpointDone, Probe};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// The applier; see the module.
 pub struct Applier {
@@ -46,6 +52,16 @@ pub struct Applier {
     outcomes: Vec<(ReplyTarget, Outcome)>,
     pub responses: Responses,
     pub purge: PurgeThrottle,
+    merge: MergeThrottle,
+    activity: Activity,
+    /// The number of look-ups that have not ended.
+    look_ups: usize,
+    /// The number of other jobs that have ended.
+    pub ended_slices: u64,
+    /// Fronts whose snapshots wait for the purge, each until a time.
+    postponed_holds: BTreeMap<u16, u64>,
+    /// Whether the member is about to stop, so that the merge and the purge rest.
+    pub is_stopping: bool,
     /// The fronts' readers, for which purges wait.
     pub readers: FrontReaders,
     pub checkpoints: CheckpointSchedule,
@@ -75,6 +91,12 @@ impl Applier {
             outcomes: Vec::new(),
             responses: Responses::new(config.fronts),
             purge: PurgeThrottle::new(config),
+            merge: MergeThrottle::new(config, now_ns),
+            activity: Activity::new(config),
+            look_ups: 0,
+            ended_slices: 0,
+            postponed_holds: BTreeMap::new(),
+            is_stopping: false,
             readers: FrontReaders::new(config.fronts),
             checkpoints: CheckpointSchedule::new(config.checkpoint, now_ns),
             recovered_index: log.last_index,
@@ -93,7 +115,7 @@ impl Applier {
     /// Returns how many of these entries can be queued now: none before the previous ones are
     /// applied. `in_parts` says whether a backlog may be spread over several turns.
     pub fn accepts(&self, committed: &VecDeque<Committed>, in_parts: bool) -> usize {
-        match self.entries.is_empty() && !self.must_wait() {
+        match self.entries.is_empty() && !self.must_wait() && !self.is_behind() {
             true => self.entries.turn_len(committed, in_parts),
             false => 0,
         }
@@ -133,14 +155,19 @@ impl Applier {
         if !self.machine.is_paused() {
             self.responses.begin_turn();
         }
+        let changes_before = self.machine.store().key_changes();
         self.machine
             .apply(&entries, &mut self.responses, &mut self.outcomes)
             .map_err(Fatal::Store)?;
+        let changes = self.machine.store().key_changes() - changes_before;
+        self.activity.applied(changes, now_ns);
         let applied = self.machine.meta().applied_index;
         let done = entries.partition_point(|entry| entry.index <= applied);
         let bytes = entries[..done].iter().map(|entry| entry.bytes as u64);
-        let (bytes, compacted) = (bytes.sum(), self.machine.meta().compacted);
+        let (bytes, compacted) = (bytes.sum::<u64>(), self.machine.meta().compacted);
         self.checkpoints.applied(done as u64, bytes);
+        self.purge
+            .applied((changes as usize).max(bytes as usize / limits::DEBT_EVENT_BYTES));
         self.growth.applied(bytes, compacted, now_ns);
         self.entries.remove(done);
         Ok(true)
@@ -194,54 +221,6 @@ impl Applier {
             self.checkpoints.request();
         }
         self.readers.notify_fronts(&horizon, now_ns, out);
-    }
-
-    // ---- compacted history
-
-    /// Removes some compacted history, if that `is_allowed` and due, and no reader needs it.
-    /// `log_full` says that the log waits for a truncation.
-    pub fn purge(
-        &mut self,
-        is_allowed: bool,
-        log_full: bool,
-        raft: &RaftCore,
-        now_ns: u64,
-    ) -> Result<(), Fatal> {
-        let (horizon, pending) = (self.meta().horizon(), self.machine.has_purge_work());
-        let readers_ns = self.readers.purge_at(&horizon, pending, now_ns);
-        self.purge.wait_for_readers(readers_ns);
-        if !is_allowed || self.machine.is_paused() || self.must_wait() {
-            return Ok(());
-        }
-        if self.lags(raft) {
-            self.purge.writes_in_flight(now_ns);
-        }
-        while self.next_purge_ns(log_full, raft) <= now_ns {
-            let (machine, events) = (&mut self.machine, self.purge.events);
-            let probe = |view: &View<'_, Probe<'_>>| {
-                probes::purge(view, &machine.purge_reads(events), events);
-            };
-            if self.pages.must_wait(Work::Purge, now_ns, probe) {
-                break;
-            }
-            self.purge.run(&mut self.machine, now_ns)?;
-            if !self.purge.is_paced(log_full || self.is_full()) {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns when the purge may continue; `u64::MAX` if it has nothing to do, or must wait for
-    /// something else.
-    pub fn next_purge_ns(&self, log_full: bool, raft: &RaftCore) -> u64 {
-        // On a full disk, entries in the log rely on the space that was free when they were
-        // admitted, so the purge must not use any before they are applied.
-        let waits = self.needs_last_space(raft) || self.pages.waits(Work::Purge);
-        match self.machine.has_purge_work() && !waits {
-            true => (self.purge.next_ns(log_full || self.is_full())).unwrap_or(u64::MAX),
-            false => u64::MAX,
-        }
     }
 
     // ---- disk space
@@ -340,7 +319,6 @@ impl Applier {
             || relief
             || is_due_unchanged
             || store.is_withholding()
-            || store.is_merging()
             || now_ns >= self.purge_checkpoint_ns()
             || self.checkpoints.due(now_ns, store);
         if !is_due || !self.checkpoints.is_allowed(now_ns) {
@@ -348,16 +326,6 @@ impl Applier {
         }
         if !store.changed() {
             self.recommit();
-        }
-        // A server that stops has no clients to give way to.
-        let leaves_max = if is_last {
-            u64::MAX
-        } else {
-            self.checkpoints.merged_leaves()
-        };
-        if !self.machine.store_mut().prepare_checkpoint(leaves_max) {
-            self.checkpoints.was_blocked |= self.machine.store().is_checkpoint_blocked();
-            return;
         }
         // On a full disk, the log and the reserve need the freed space. With a physical compaction,
         // an operator asks for it.
@@ -373,19 +341,13 @@ impl Applier {
         }
     }
 
-    /// Returns whether the next turn continues to prepare a checkpoint.
-    pub fn is_merging(&self) -> bool {
-        let store = self.machine.store();
-        store.is_merging() && !store.is_checkpoint_blocked()
-    }
-
     /// Returns when a checkpoint should be made although nothing has changed; `u64::MAX` if there is
-    /// no need. Checkpoints return free pages to the file system, and notice that a full disk has
-    /// space again.
+    /// no need. Checkpoints return free pages to the file system, notice that a full disk has
+    /// space again, and release the replies to physical compactions, also to those that have failed.
     fn next_unchanged_ns(&self) -> u64 {
         let store = self.machine.store();
         let interval_ns = limits::PURGE_CHECKPOINT_MS * 1_000_000;
-        if store.has_surplus() {
+        if store.has_surplus() || self.purge.has_ended_physical() {
             self.checkpoints.began_ns().saturating_add(interval_ns)
         } else if store.full() {
             self.checkpoints.due_at(false)
@@ -456,7 +418,7 @@ impl Applier {
     /// [`Applier::checkpoint`].
     pub fn next_checkpoint_ns(&self, is_last: bool) -> u64 {
         let store = self.machine.store();
-        if store.is_checkpointing() || store.is_checkpoint_blocked() {
+        if store.is_checkpointing() {
             return u64::MAX;
         }
         let due_ns = match store.changed() {

@@ -11,7 +11,6 @@ pub enum Work {
     Entries,
     /// Estimating the space for a large change.
     Estimate,
-    Purge,
 }
 
 /// What each kind of work waits for.
@@ -20,7 +19,7 @@ pub struct PageWaits {
     /// Reads the store for probes; without it nothing is probed.
     pub reader: Option<Reader>,
     pub loading: Loading,
-    waits: [PageWait; 3],
+    waits: [PageWait; 2],
 }
 
 impl PageWaits {

@@ -1,42 +1,48 @@
-//! Limits the rate at which compacted history is removed.
+//! Decides when compacted history is removed, and how fast.
 //!
-//! Removing old revisions changes pages throughout the tree. The purge shares the memory for
-//! changed pages with the clients' writes, and the disk with the log, so it has a budget of its
-//! own, in bytes of changed pages. When the budget is used up, the purge waits for the next
-//! checkpoint. That checkpoint is started for the purge if necessary, but not sooner than
-//! [`limits::PURGE_CHECKPOINT_MS`] after the last one.
+//! A busy server *defers* a batch until it pays, unless somebody needs the space. Each write adds to the
+//! purge's debt, so the purge keeps up with any load.
 //!
-//! While clients write, the purge keeps a steady pace: one slice for each
-//! [`limits::PURGE_SLICE_US`]. Without this pace it would use a whole core while writes wait for
-//! the log. Each step of a write would then wait for a slice, and other threads and programs would
-//! wait for the core.
+//! Beyond that debt, the purge gives way: it shares the memory for changed pages with the clients' writes,
+//! and the disk with the log, so it has a budget of its own, in bytes of changed pages. When the budget is
+//! used up, the purge waits for the next checkpoint. That checkpoint is started for the purge if necessary,
+//! but not sooner than [`limits::PURGE_CHECKPOINT_MS`] after the last one.
 
+use super::activity::Activity;
 use super::reply_target::{ReplyTarget, TreeStateMachine};
-use crate::fatal::Fatal;
+use super::slices::Slices;
+use crate::jobs::Job;
 use crate::replica::config::ReplicaConfig;
-use quoin_state::apply::{Failure, Outcome};
+use quoin_state::apply::{Failure, Outcome, Purge, PurgeWork};
 use quoin_state::limits;
+use quoin_storage::mvcc::Meta;
 
-/// Runs the purge within its budget; see the module. Times are in nanoseconds.
-#[derive(Debug, Default)]
+/// What the purge's pace depends on.
+pub struct PurgeContext {
+    pub activity: Activity,
+    /// Whether writes wait for the space that the purge frees.
+    pub lacks_space: bool,
+    pub now_ns: u64,
+}
+
+/// Runs the purge; see the module. Times are in nanoseconds.
+#[derive(Debug)]
 pub struct PurgeThrottle {
-    /// The maximum number of events that one slice removes.
-    pub events: usize,
-    /// The time to wait after a slice that found no space.
-    retry_after_ns: u64,
+    pub slices: Slices<Box<Purge>>,
+    debt: PurgeWork,
+    /// See [`ReplicaConfig::cheap_purge_bytes`].
+    cheap_bytes: u64,
+    quota_bytes: u64,
+    /// The free space of the file system.
+    pub free_bytes: u64,
+    /// The newest compaction whose purge was deferred, and the newest whose purge somebody waits for, until
+    /// these are complete.
+    deferred: Option<i64>,
+    hurried: Option<i64>,
     /// Bytes of pages that the purge has changed since the last checkpoint began.
     changed_bytes: u64,
-    /// If the purge found no space, or damage, it does not retry before this time.
-    retry_ns: u64,
-    /// The purge waits until this time for readers; see
-    /// [`super::front_readers::FrontReaders::purge_at`].
-    readers_ns: u64,
-    /// When the next slice is due while clients write.
-    paced_ns: u64,
-    /// Clients count as writing until this time; each write postpones it.
-    writes_ns: u64,
-    /// The newest revision when the last slice began.
-    revision: i64,
+    /// The purge waits until this time, as for readers.
+    allowed_ns: u64,
     /// Replies to physical compactions whose purge is complete. They are sent after the next
     /// checkpoint, which makes the space reusable.
     complete: Vec<(ReplyTarget, Outcome)>,
@@ -52,6 +58,8 @@ pub struct PurgeCounts {
     pub removed: u64,
     /// Bytes of pages that the purge changed and that a checkpoint has to write.
     pub changed_bytes: u64,
+    /// The part of the store's size that is known to be dead, and not removed yet.
+    pub dead_bytes: u64,
     /// Slices that have run.
     pub slices: u64,
     /// How often a slice has left nothing to purge.
@@ -61,9 +69,18 @@ pub struct PurgeCounts {
 impl PurgeThrottle {
     pub fn new(config: &ReplicaConfig) -> PurgeThrottle {
         PurgeThrottle {
-            events: config.purge_per_turn,
-            retry_after_ns: config.checkpoint.retry_ns,
-            ..PurgeThrottle::default()
+            slices: Slices::new(config),
+            debt: PurgeWork::default(),
+            cheap_bytes: config.cheap_purge_bytes,
+            quota_bytes: config.quota_bytes.unwrap_or(u64::MAX),
+            free_bytes: u64::MAX,
+            deferred: None,
+            hurried: None,
+            changed_bytes: 0,
+            allowed_ns: 0,
+            complete: Vec::new(),
+            awaiting_checkpoint: Vec::new(),
+            counts: PurgeCounts::default(),
         }
     }
 
@@ -71,77 +88,176 @@ impl PurgeThrottle {
         self.counts
     }
 
-    /// Sets the time until which readers need the history that is to be removed.
-    pub fn wait_for_readers(&mut self, until_ns: u64) {
-        self.readers_ns = until_ns;
+    /// Lets the purge wait until a time. Writes never wait for a purge that must wait itself.
+    pub fn wait_until(&mut self, until_ns: u64, now_ns: u64) {
+        self.allowed_ns = until_ns;
+        if now_ns < until_ns.max(self.slices.retry_ns) {
+            self.debt = PurgeWork::default();
+        }
+    }
+
+    /// Records changes of keys. Each leaves one event to read and at most one to remove; the debt is higher,
+    /// so that the purge catches up after a pause.
+    pub fn applied(&mut self, changes: usize) {
+        self.debt.read += 2 * changes;
+        self.debt.removed += match self.hurried {
+            Some(_) => 4 * changes,
+            None => changes + changes.div_ceil(2),
+        };
+    }
+
+    fn debt(&self) -> usize {
+        self.debt.read.max(self.debt.removed)
+    }
+
+    /// Returns whether writes have to wait for the purge.
+    pub fn is_behind(&self) -> bool {
+        self.slices.is_behind(self.debt())
+    }
+
+    /// Returns whether the store has dead events that a purge without waits might have removed.
+    pub fn has_deferred(&self) -> bool {
+        self.deferred.is_some()
+    }
+
+    /// Defers nothing until the purge of this compaction is complete.
+    pub fn hurry(&mut self, compacted: i64) {
+        self.hurried = Some(compacted);
     }
 
     fn is_budget_used(&self) -> bool {
         self.changed_bytes >= limits::PURGE_BYTES_PER_CHECKPOINT
     }
 
-    /// Records that clients' writes are in flight.
-    pub fn writes_in_flight(&mut self, now_ns: u64) {
-        self.writes_ns = now_ns + limits::PURGE_IDLE_MS * 1_000_000;
+    /// Returns whether the server is busy, and nobody needs the space soon.
+    fn has_time(&self, machine: &TreeStateMachine, context: &PurgeContext) -> bool {
+        let has_space = machine.meta().live_bytes < self.free_bytes.min(self.quota_bytes / 2);
+        let is_awaited =
+            context.lacks_space || self.hurried.is_some() || machine.is_purge_awaited();
+        context.activity.is_busy(context.now_ns) && has_space && !is_awaited
     }
 
-    /// Returns whether the purge keeps the steady pace: clients write, and the purge is not
-    /// `urgent`. It is urgent if writes wait for the space that it frees.
-    pub fn is_paced(&self, urgent: bool) -> bool {
-        !urgent && self.paced_ns < self.writes_ns
+    /// Returns the test whether a complete batch begins now.
+    fn is_due(
+        &self,
+        machine: &TreeStateMachine,
+        context: &PurgeContext,
+    ) -> impl Fn(&Purge, &Meta) -> bool + use<> {
+        let (has_time, cheap_bytes) = (self.has_time(machine, context), self.cheap_bytes);
+        move |purge, meta| !has_time || purge.purger().pays(meta, cheap_bytes)
     }
 
-    /// Returns when the next slice may run; `None` if a checkpoint has to begin first.
-    /// `urgent` as in [`PurgeThrottle::is_paced`].
-    pub fn next_ns(&self, urgent: bool) -> Option<u64> {
-        let paced_ns = match self.is_paced(urgent) {
-            true => self.paced_ns,
-            false => 0,
+    /// Returns whether there is work that is not deferred.
+    pub fn is_pending(&self, machine: &TreeStateMachine, context: &PurgeContext) -> bool {
+        let meta = machine.meta();
+        machine.purge().is_none_or(|purge| {
+            purge.can_read(meta)
+                || purge.purger().is_removing()
+                || purge.can_begin_batch(meta) && self.is_due(machine, context)(purge, meta)
+        })
+    }
+
+    /// Returns when [`PurgeThrottle::run`] has something to do.
+    pub fn next_ns(&self, machine: &TreeStateMachine, context: &PurgeContext) -> u64 {
+        if !self.is_pending(machine, context) {
+            let is_deferred = machine.has_purge_work();
+            return if is_deferred {
+                context.activity.busy_until_ns
+            } else {
+                u64::MAX
+            };
+        }
+        let pause_us = match self.has_time(machine, context) {
+            true => limits::BUSY_SLICE_PAUSE_US,
+            false if context.lacks_space => 0,
+            false => limits::SLICE_PAUSE_US,
         };
-        let allowed_ns = self.retry_ns.max(self.readers_ns).max(paced_ns);
-        (!self.is_budget_used()).then_some(allowed_ns)
+        let due_ns = match self.is_budget_used() {
+            true => u64::MAX,
+            false => context
+                .activity
+                .next_slice_ns(self.slices.began_ns, pause_us),
+        };
+        self.slices
+            .next_ns(self.debt(), due_ns)
+            .max(self.allowed_ns)
     }
 
-    /// Records that a slice begins, and returns how many events it may process. While clients
-    /// write, the number is [`limits::PURGE_SLICE_EVENTS`], plus three for each revision written
-    /// since the last slice. It is three because each event is processed three times: it is hashed,
-    /// read and removed. So the purge keeps up with the writes.
-    fn slice_begins(&mut self, revision: i64, now_ns: u64) -> usize {
-        let written = revision - std::mem::replace(&mut self.revision, revision);
-        let interval_ns = limits::PURGE_SLICE_US * 1000;
-        // After a long turn, a limited number of the missed slices follow at once.
-        let earliest_ns = now_ns.saturating_sub(limits::PURGE_SLICES_LATE * interval_ns);
-        self.paced_ns = self.paced_ns.clamp(earliest_ns, now_ns) + interval_ns;
-        let wanted = (written.unsigned_abs() as usize).saturating_mul(3);
-        match self.is_paced(false) {
-            true => (self.events).min(wanted.saturating_add(limits::PURGE_SLICE_EVENTS)),
-            false => self.events,
+    /// Commits the slice that is read, and returns the job for the next one if that is due.
+    pub fn run(
+        &mut self,
+        machine: &mut TreeStateMachine,
+        context: &PurgeContext,
+    ) -> Result<Option<Job>, Failure> {
+        let now_ns = context.now_ns;
+        if now_ns >= self.allowed_ns
+            && let Some(purge) = self.slices.take_result()
+        {
+            self.commit(machine, purge, context)?;
         }
+        self.review(machine, context);
+        if self.next_ns(machine, context) > now_ns {
+            return Ok(None);
+        }
+        self.slices.begin(now_ns);
+        let size = |debt| match context.activity.has_writes(now_ns) {
+            // Only the smallest slice is certain to fit into the reserve.
+            _ if context.lacks_space => self.slices.size(0),
+            true => self.slices.size(debt),
+            false => self.slices.size(usize::MAX),
+        };
+        let work = PurgeWork {
+            read: size(self.debt.read),
+            removed: size(self.debt.removed),
+        };
+        Ok(Some(Job::Purge(machine.take_purge(), work)))
     }
 
-    /// Removes the next slice. Call this when [`PurgeThrottle::next_ns`] allows it.
-    pub fn run(&mut self, machine: &mut TreeStateMachine, now_ns: u64) -> Result<(), Fatal> {
-        let events = self.slice_begins(machine.meta().revision, now_ns);
-        let before = machine.store().unflushed_bytes();
-        match machine.continue_purge(events, &mut self.complete) {
-            Ok(removed) => {
-                let changed_bytes = machine.store().unflushed_bytes().saturating_sub(before);
-                self.changed_bytes += changed_bytes;
-                self.counts.changed_bytes += changed_bytes;
-                self.counts.removed += removed;
-                self.counts.slices += 1;
-                self.counts.completed += u64::from(!machine.has_purge_work());
-                Ok(())
-            }
-            Err(Failure::Refused(_)) => {
-                self.retry_ns = now_ns.saturating_add(self.retry_after_ns);
-                Ok(())
-            }
-            Err(failure) => {
-                self.retry_ns = now_ns.saturating_add(limits::DAMAGED_PURGE_RETRY_MS * 1_000_000);
-                machine.damage.survive(failure).map_err(Fatal::Store)
-            }
+    fn commit(
+        &mut self,
+        machine: &mut TreeStateMachine,
+        purge: Box<Purge>,
+        context: &PurgeContext,
+    ) -> Result<(), Failure> {
+        let (before, done) = (machine.store().unflushed_bytes(), purge.done());
+        let removed =
+            match machine.commit_purge(purge, self.is_due(machine, context), &mut self.complete) {
+                Ok(removed) => removed,
+                Err(failure) => {
+                    return self
+                        .slices
+                        .failed(failure, &mut machine.damage, context.now_ns);
+                }
+            };
+        self.debt.read = self.debt.read.saturating_sub(done.read);
+        self.debt.removed = self.debt.removed.saturating_sub(done.removed);
+        let changed_bytes = machine.store().unflushed_bytes().saturating_sub(before);
+        self.changed_bytes += changed_bytes;
+        self.counts.changed_bytes += changed_bytes;
+        self.counts.removed += removed;
+        self.counts.slices += 1;
+        self.counts.completed += u64::from(!self.is_pending(machine, context));
+        Ok(())
+    }
+
+    /// Between two slices, forgets the debts and the waits that have no work left.
+    fn review(&mut self, machine: &TreeStateMachine, context: &PurgeContext) {
+        let (Some(purge), meta) = (machine.purge(), machine.meta()) else {
+            return;
+        };
+        if !purge.can_read(meta) {
+            self.debt.read = 0;
         }
+        if !purge.purger().is_removing() {
+            self.debt.removed = 0;
+        }
+        for wait in [&mut self.deferred, &mut self.hurried] {
+            wait.take_if(|compacted| purge.purger().has_purged(meta, *compacted));
+        }
+        if machine.has_purge_work() && !self.is_pending(machine, context) {
+            self.deferred = Some(meta.compacted);
+        }
+        self.counts.dead_bytes = purge.purger().dead_bytes();
     }
 
     /// Returns when a checkpoint is due for the purge, if it needs one; the last one began at
@@ -177,69 +293,37 @@ mod tests {
     use super::*;
     use crate::messages::OutcomeKind;
 
+    fn throttle() -> PurgeThrottle {
+        let run = quoin_state::command::MemberRun { member: 1, boot: 1 };
+        PurgeThrottle::new(&ReplicaConfig::single_member(
+            crate::messages::ClusterId(1),
+            run,
+            1,
+        ))
+    }
+
     fn reply() -> (ReplyTarget, Outcome) {
         let outcome = OutcomeKind::Failed(quoin_protocol::api::Error::Stopped).at(1);
         (ReplyTarget::of(0), outcome)
     }
 
     #[test]
-    fn a_used_share_waits_for_a_checkpoint_and_asks_for_one() {
+    fn a_used_share_asks_for_a_checkpoint() {
         let mut purge_throttle = PurgeThrottle {
             changed_bytes: limits::PURGE_BYTES_PER_CHECKPOINT - 1,
-            ..PurgeThrottle::default()
+            ..throttle()
         };
-        assert_eq!(purge_throttle.next_ns(false), Some(0));
         assert_eq!(purge_throttle.checkpoint_ns(5), None);
         purge_throttle.changed_bytes += 1;
-        assert_eq!(purge_throttle.next_ns(false), None);
         let interval_ns = limits::PURGE_CHECKPOINT_MS * 1_000_000;
         assert_eq!(purge_throttle.checkpoint_ns(5), Some(5 + interval_ns));
         purge_throttle.checkpoint_begins();
-        assert_eq!(purge_throttle.next_ns(false), Some(0));
         assert_eq!(purge_throttle.checkpoint_ns(5), None);
-    }
-
-    #[test]
-    fn the_purge_keeps_a_pace_while_clients_write() {
-        let interval_ns = limits::PURGE_SLICE_US * 1000;
-        let mut purge_throttle = PurgeThrottle {
-            events: 1000,
-            ..PurgeThrottle::default()
-        };
-        // However many slices ran while no client wrote, the next one is due soon after clients
-        // write again.
-        let mut now_ns = 1000 * interval_ns;
-        for _ in 0..1_000 {
-            assert_eq!(purge_throttle.slice_begins(7, now_ns), 1000);
-        }
-        assert_eq!(purge_throttle.next_ns(false), Some(0));
-        purge_throttle.writes_in_flight(now_ns);
-        assert_eq!(purge_throttle.next_ns(false), Some(now_ns + interval_ns));
-        assert_eq!(purge_throttle.next_ns(true), Some(0));
-        // Only a purge that keeps its pace may run several slices in a turn.
-        assert!(purge_throttle.is_paced(false) && !purge_throttle.is_paced(true));
-        // After a long turn some slices follow at once. They remove more than was written.
-        now_ns += 50 * interval_ns;
-        let mut slices = 0;
-        while purge_throttle
-            .next_ns(false)
-            .is_some_and(|at_ns| now_ns >= at_ns)
-        {
-            let written = if slices == 0 { 20 } else { 0 };
-            let events = purge_throttle.slice_begins(27, now_ns);
-            assert_eq!(events, limits::PURGE_SLICE_EVENTS + 3 * written);
-            slices += 1;
-        }
-        assert_eq!(slices, limits::PURGE_SLICES_LATE + 1);
-        // When clients have stopped writing, the purge goes on at full speed.
-        now_ns += limits::PURGE_IDLE_MS * 1_000_000;
-        purge_throttle.slice_begins(27, now_ns);
-        assert_eq!(purge_throttle.next_ns(false), Some(0));
     }
 
     #[test]
     fn a_physical_compaction_is_answered_after_a_checkpoint_that_began_after_its_purge() {
-        let mut purge_throttle = PurgeThrottle::default();
+        let mut purge_throttle = throttle();
         let mut outcomes = Vec::new();
         purge_throttle.checkpoint_begins();
         purge_throttle.complete.push(reply());

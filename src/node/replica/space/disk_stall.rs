@@ -11,7 +11,7 @@ pub enum Progress {
     /// The number of writes that checkpoints have made, if writes wait for a checkpoint. Entries that
     /// are applied in the meantime do not show that the disk works.
     CheckpointWrites(u64),
-    /// The number of loads of pages, if writes wait for one.
+    /// The number of loads of pages and of slices that jobs have read, if writes wait for one.
     Loads(u64),
 }
 

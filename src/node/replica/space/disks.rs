@@ -60,17 +60,18 @@ impl Disks {
         // On a full disk, writes of checkpoints are no progress: the checkpoints fail, and are
         // repeated.
         let needs_checkpoint = (applier.must_wait() || has_writes) && !self.is_full(applier);
-        // A checkpoint that waits for a long command says nothing about the disk.
-        let store = machine.store();
-        let needs_checkpoint =
-            needs_checkpoint && (store.is_checkpointing() || !store.is_checkpoint_blocked());
-        let needs_pages = applier.waits_for_pages() || applier.estimate_waits();
+        let needs_pages = applier.waits_for_pages()
+            || applier.estimate_waits()
+            || has_entries && applier.is_behind();
         let (is_waiting, progress) = match needs_checkpoint {
             true => (
                 has_entries || has_writes,
-                Progress::CheckpointWrites(store.checkpoint_writes()),
+                Progress::CheckpointWrites(machine.store().checkpoint_writes()),
             ),
-            false if needs_pages => (true, Progress::Loads(applier.pages.loading.ended())),
+            false if needs_pages => (
+                true,
+                Progress::Loads(applier.pages.loading.ended() + applier.ended_slices),
+            ),
             // A command that takes several turns is progress, too.
             false => (
                 has_entries && !machine.is_paused(),

@@ -99,6 +99,7 @@ pub fn replica(
     settings.core.tail_bytes = plan.front.scale_late(settings.core.tail_bytes);
     settings.log_bytes_kept = config.catch_up_log_bytes;
     settings.tick_ns = config.heartbeat_ms * 1_000_000;
+    settings.quota_bytes = config.quota_bytes;
     settings.auto_compaction = config.auto_compaction;
     settings.corruption_check_ns = config.corruption_check_ns;
     settings.corruption_check_at_start = config.corruption_check_at_start;

@@ -43,6 +43,7 @@ fn tree_options() -> TreeOptions {
         unflushed_bytes_max: memory::plan(1).unflushed_bytes_pause
             + (limits::UNFLUSHED_BYTES_MAX - limits::UNFLUSHED_BYTES_PAUSE),
         reserve_file_bytes: limits::TREE_RESERVE_BYTES,
+        waiting_bytes: memory::plan(1).waiting_bytes,
         ..TreeOptions::default()
     }
 }

@@ -15,6 +15,7 @@ use crate::runtime::peers::{self, PeerSenders};
 use crate::runtime::startup::Node;
 use crate::runtime::threads::audit_threads::AuditThreads;
 use crate::runtime::threads::checkpoint_thread::CheckpointThread;
+use crate::runtime::threads::job_threads::JobThreads;
 use crate::runtime::threads::load_thread::LoadThread;
 use crate::runtime::threads::log_jobs_thread::LogJobsThread;
 use crate::runtime::threads::log_thread::{LogGate, LogThread};
@@ -87,6 +88,7 @@ pub fn start(
         senders: &senders,
         placement,
         metrics: &metrics,
+        clock,
     };
     start_exporter(&metrics, placement, clock)?;
     let log_gate = starter.start_log(node.log, receivers.log)?;
@@ -205,6 +207,7 @@ struct Starter<'s> {
     senders: &'s ThreadSenders,
     placement: &'s Placement,
     metrics: &'s Arc<Metrics>,
+    clock: Clock,
 }
 
 impl Starter<'_> {
@@ -226,7 +229,10 @@ impl Starter<'_> {
             (is_needed.then(|| thread.start(&self.placement.background_cores))).transpose()
         };
         let passwords = || password_thread::start(worker.clone(), &self.placement.background_cores);
+        let jobs =
+            || JobThreads::start(self.placement, self.tree, worker, self.metrics, self.clock);
         Ok(Helpers {
+            jobs: has_replica.then(jobs).transpose()?,
             passwords: has_front.then(passwords).transpose()?,
             front: start(has_front, |ok| {
                 WorkerInput::Front(FrontInput::PagesLoaded(ok))

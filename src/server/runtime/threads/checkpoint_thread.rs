@@ -88,6 +88,12 @@ impl CheckpointThread {
                          (quoin explain 'The disk is full')"
                     );
                 }
+                // If this is lost, the next checkpoint measures again.
+                if let Ok(bytes) = self.tree.page_file().free_bytes() {
+                    let _ = self
+                        .replica
+                        .try_send(WorkerInput::Replica(ReplicaInput::FreeSpace(bytes)));
+                }
                 let input = ReplicaInput::Checkpointed(Box::new(done));
                 self.replica.send(WorkerInput::Replica(input));
             }

@@ -34,7 +34,7 @@ impl LoadThread {
         loop {
             loads.wait_take(&mut taken, None);
             for pages in taken.drain(..) {
-                let mut ended = (self.ended)(self.load(&pages));
+                let mut ended = (self.ended)(load(&*self.file, &pages, &self.metrics));
                 while let Err(Full(refused)) = self.worker.try_send(ended) {
                     ended = refused;
                     thread::sleep(Duration::from_millis(1));
@@ -42,14 +42,14 @@ impl LoadThread {
             }
         }
     }
+}
 
-    /// Asks the device for all pages, and then waits for each. Returns whether all could be read.
-    fn load(&self, pages: &[PageRange]) -> bool {
-        for range in pages {
-            self.file.will_need(range.start.offset(), range.bytes());
-        }
-        let count = pages.iter().map(|range| range.len()).sum();
-        (self.metrics.loaded_pages).fetch_add(count, std::sync::atomic::Ordering::Relaxed);
-        (pages.iter()).all(|range| self.file.load(range.start.offset(), range.bytes()))
+/// Asks the device for all pages, and then waits for each. Returns whether all could be read.
+pub fn load(file: &dyn PageFile, pages: &[PageRange], metrics: &Metrics) -> bool {
+    for range in pages {
+        file.will_need(range.start.offset(), range.bytes());
     }
+    let count = pages.iter().map(|range| range.len()).sum();
+    (metrics.loaded_pages).fetch_add(count, std::sync::atomic::Ordering::Relaxed);
+    (pages.iter()).all(|range| file.load(range.start.offset(), range.bytes()))
 }

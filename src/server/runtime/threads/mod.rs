@@ -7,6 +7,7 @@ pub mod audit_threads;
 pub mod checkpoint_thread;
 mod core_share;
 mod group_commit;
+pub mod job_threads;
 pub mod load_thread;
 pub mod log_jobs_thread;
 pub mod log_thread;

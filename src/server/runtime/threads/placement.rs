@@ -10,6 +10,8 @@ use std::time::Duration;
 
 /// How many servers can claim the same core.
 const CLAIMS_PER_CORE: usize = 16;
+/// One for the purge, one for the merge and two for look-ups keep up with the replica.
+const JOB_CORES_MAX: usize = 4;
 
 /// Moves the first of `cores` that no other server has claimed to the front, so that servers on one
 /// machine begin with different cores. If all are claimed, chooses one with few claims.
@@ -59,6 +61,8 @@ pub struct Placement {
     /// The cores for the threads that write checkpoints, prepare the log's segments, and check the
     /// tree file.
     pub background_cores: Vec<usize>,
+    /// The cores that only run the replica's jobs.
+    pub job_cores: Vec<usize>,
 }
 
 impl Placement {
@@ -77,7 +81,8 @@ impl Placement {
     /// With one or two cores, a single worker has both the front and the replica, because waking
     /// another core would cost more than a second worker saves. The second core is for the
     /// checkpoints and the kernel. With three cores, one has the replica and two have fronts. With
-    /// four or more, the last core is left to the other threads.
+    /// four or more, the last core is left to the other threads. Of eight or more, a quarter run the
+    /// replica's jobs, but at most [`JOB_CORES_MAX`].
     ///
     /// The log thread joins those other threads if there are four or more cores. Otherwise it shares
     /// the replica's core, where neither has to wake an idle core for the other
@@ -87,10 +92,14 @@ impl Placement {
     /// replica. If there are more fronts than cores, several fronts share a core.
     pub fn new(cores: &[usize], fronts: Option<u16>) -> Placement {
         assert!(!cores.is_empty(), "a process runs on some core");
+        let jobs = match cores.len() {
+            ..8 => 0,
+            count => (count / 4).min(JOB_CORES_MAX),
+        };
         let fronts = fronts.unwrap_or(match cores.len() {
             1 | 2 => 0,
             3 => 2,
-            count => u16::try_from(count - 2).unwrap_or(limits::FRONTS_MAX),
+            count => u16::try_from(count - 2 - jobs).unwrap_or(limits::FRONTS_MAX),
         });
         let fronts = fronts.min(limits::FRONTS_MAX);
         let replica = WorkerPlacement {
@@ -110,6 +119,8 @@ impl Placement {
             Some(last) if cores.len() >= 4 => *last,
             _ => cores[0],
         };
+        let spare = background_cores.len().saturating_sub(1);
+        let job_cores = background_cores.drain(..jobs.min(spare)).collect();
         if background_cores.is_empty() {
             background_cores = cores.to_vec();
         }
@@ -119,6 +130,7 @@ impl Placement {
             polls: false,
             log_core,
             background_cores,
+            job_cores,
         }
     }
 
@@ -134,6 +146,7 @@ impl Placement {
         Placement {
             is_pinned: false,
             background_cores: cores.to_vec(),
+            job_cores: Vec::new(),
             ..placement
         }
     }
@@ -196,6 +209,18 @@ impl Placement {
         self.workers.iter().enumerate().map(settings).collect()
     }
 
+    /// Returns the cores of each thread for the replica's jobs: the purge, the merge, and then the look-ups.
+    /// Beside a single worker, they share one thread.
+    pub fn job_threads(&self) -> Vec<Vec<usize>> {
+        match self.job_cores[..] {
+            _ if self.workers.len() == 1 => vec![self.cores_without_raft()],
+            [] => vec![self.cores_without_raft(); 3],
+            [only] => vec![vec![only]; 3],
+            [first, second] => vec![vec![first], vec![first], vec![second]],
+            _ => self.job_cores.iter().map(|core| vec![*core]).collect(),
+        }
+    }
+
     /// The number of fronts.
     pub fn fronts(&self) -> usize {
         let workers = self.workers.iter();
@@ -239,6 +264,15 @@ mod tests {
     }
 
     #[test]
+    fn jobs_share_a_thread_on_a_small_machine_and_have_cores_on_a_large_one() {
+        let threads = |count| Placement::new(&Vec::from_iter(0..count), None).job_threads();
+        assert_eq!(threads(2), [[1]]);
+        assert_eq!(threads(4), [[3]; 3]);
+        assert_eq!(threads(8), [[5], [5], [6]]);
+        assert_eq!(threads(32), [[27], [28], [29], [30]]);
+    }
+
+    #[test]
     fn the_log_thread_polls_only_on_a_core_of_its_own() {
         let polling = |count, fronts| {
             let mut placement = Placement::new(&[0, 1, 2, 3, 4][..count], fronts);
@@ -259,7 +293,7 @@ mod tests {
     #[test]
     fn a_quota_gives_the_workers_of_a_smaller_machine_and_pins_none() {
         let cores: Vec<usize> = (0..64).collect();
-        for (quota, workers) in [(1, 1), (2, 1), (3, 3), (8, 7)] {
+        for (quota, workers) in [(1, 1), (2, 1), (3, 3), (8, 5)] {
             let executors = Placement::sharing(&cores, quota, None).executors();
             assert_eq!(executors.len(), workers, "{quota}");
             assert!(executors.iter().all(|executor| executor.core.is_none()));

@@ -8,6 +8,7 @@
 
 use super::audit_threads::AuditThreads;
 use super::core_share::CoreShare;
+use super::job_threads::JobThreads;
 use super::senders::ThreadSenders;
 use super::ticks::{Tick, Ticks};
 use crate::logger;
@@ -46,8 +47,8 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
-// Each front has a slot for a reader, and so have the replica, the scrub thread, the thread that follows the
-// members, and each snapshot for another member.
+// Each front has a slot for a reader, and so have the replica, its jobs, the scrub thread, the thread that
+// follows the members, and each snapshot for another member.
 const _: () = assert!(READERS_MAX >= 2 * limits::FRONTS_MAX as usize);
 
 /// The parts from which a worker is created, on its own thread.
@@ -74,6 +75,7 @@ pub struct WorkerParts {
 /// The queues of the threads that help the parts of a worker.
 pub struct Helpers {
     pub passwords: Option<Sender<PasswordJob>>,
+    pub jobs: Option<JobThreads>,
     /// These two load pages.
     pub front: Option<Sender<Vec<PageRange>>>,
     pub replica: Option<Sender<Vec<PageRange>>>,
@@ -400,6 +402,9 @@ impl Worker {
                 }
                 ReplicaOutput::ReadLog { first } => self.senders.log.send(LogTask::Read(first)),
                 ReplicaOutput::Checkpoint(job) => self.senders.checkpoint.send(job),
+                ReplicaOutput::Job(job) => (self.helpers.jobs.as_ref())
+                    .expect("the replica's worker has them")
+                    .send(job),
                 ReplicaOutput::Front(id, input) => self.send_to_front(id, input, now_ns),
                 ReplicaOutput::Peer(message) => self.senders.peers.send(message),
                 ReplicaOutput::Ready => self.senders.events.send(LifecycleEvent::Ready),

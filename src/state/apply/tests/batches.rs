@@ -245,7 +245,7 @@ fn a_physical_compaction_is_answered_when_the_purge_is_done() {
     }
     assert_eq!(
         slices,
-        3 + 3 + 2,
+        3 + 2,
         "five events are hashed and read, and four removed, two at a time"
     );
     let done = OutcomeKind::Done(Box::new(Response::Compact)).at(6);

@@ -255,6 +255,12 @@ impl PageFile for RealPageFile {
             .map_err(|e| self.error("truncate", Some(len), e))
     }
 
+    fn free_bytes(&self) -> Result<u64, DiskError> {
+        self.file_system()
+            .free_bytes(&self.file)
+            .map_err(|e| self.error("statvfs", None, e))
+    }
+
     fn allocated_bytes(&self) -> Result<u64, DiskError> {
         allocated_bytes(&self.file).map_err(|e| self.error("stat", None, e))
     }

@@ -16,10 +16,7 @@ fn run(steps: &[Step]) {
             Step::Txn(ops) => transact(tree, meta, model, ops),
             Step::Compact(part) => compact_both(meta, model, *part),
             Step::Purge(events) => {
-                let events = *events as usize;
-                if purger.is_pending(meta) && purger.gather(tree, meta, events).unwrap() {
-                    purger.remove(tree, meta, events).unwrap();
-                }
+                purger.step(tree, meta, *events as usize).unwrap();
                 // However far the purge has progressed, what is left can be restored.
                 let (copy, copied, _) = restored(&written(tree, meta)).unwrap();
                 crate::mvcc::check(&copy, &copied).unwrap();
@@ -42,9 +39,7 @@ fn run(steps: &[Step]) {
     let (tree, meta, model) = &mut working;
     check(tree, meta, model);
     while purger.is_pending(meta) {
-        if purger.gather(tree, meta, 3).unwrap() {
-            purger.remove(tree, meta, 3).unwrap();
-        }
+        purger.step(tree, meta, 3).unwrap();
         check(tree, meta, model);
     }
     check(tree, meta, model);

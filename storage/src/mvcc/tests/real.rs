@@ -19,6 +19,7 @@ fn options() -> TreeOptions {
         address_space_bytes: 64 << 20,
         unflushed_bytes_max: 1 << 20,
         reserve_file_bytes: 1 << 20,
+        waiting_bytes: 16 << 10,
         ..TreeOptions::default()
     }
 }
@@ -124,16 +125,9 @@ fn apply<T: TreeWrite>(
 /// Resumes the purge. If `events` is odd, interrupts it after that many events.
 fn purge<T: TreeWrite>(tree: &mut T, meta: &mut Meta, events: usize) -> Result<(), Error> {
     let mut purger = Purger::open(tree)?;
-    if !purger.is_pending(meta) {
-        return Ok(());
-    }
-    while !purger.gather(tree, meta, events)? {}
-    purger.remove(tree, meta, events)?;
-    while events.is_multiple_of(2) && purger.is_pending(meta) {
-        if purger.gather(tree, meta, events)? {
-            purger.remove(tree, meta, events)?;
-        }
-    }
+    while purger.is_pending(meta)
+        && (purger.step(tree, meta, events)? == 0 || events.is_multiple_of(2))
+    {}
     Ok(())
 }
 

@@ -49,7 +49,6 @@ impl TreeEditor {
     pub fn close(&mut self, version: Version, generation: u64) -> usize {
         let retired = self.freed.len();
         for &pages in &self.freed {
-            self.buffering.leaves.remove(pages.start);
             self.allocator.retire(pages, version, generation);
         }
         self.clear();
@@ -58,7 +57,6 @@ impl TreeEditor {
 
     /// Ends the transaction and discards its changes.
     pub fn abort(&mut self) {
-        self.owner.undo_buffered();
         if !self.taken.is_empty() {
             self.owner.end_runs();
         }
@@ -81,7 +79,6 @@ impl TreeEditor {
         self.taken_pages = 0;
         self.reuse.iter_mut().for_each(Vec::clear);
         self.freed.clear();
-        self.buffering.found.get_mut().clear();
     }
 }
 

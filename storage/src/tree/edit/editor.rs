@@ -6,9 +6,7 @@ use crate::page::{CellBuf, Child, PageId, PagePointer, PageRange, Root};
 use crate::tree::api::{TREES, TreeError, TreeId};
 use crate::tree::memory::FrameOwner;
 use crate::tree::page_source::{PageSource, value_of};
-use crate::tree::prefetch::NextLeaves;
-use crate::tree::space::{PageAllocator, PageSet, PageUse};
-use std::cell::{Cell, RefCell};
+use crate::tree::space::{PageAllocator, PageUse};
 
 /// Changes the trees for the open transaction.
 ///
@@ -38,29 +36,9 @@ pub struct TreeEditor {
     pub(super) separator: Vec<u8>,
     /// For each tree, where its last look-up ended.
     pub(super) lookup: [LookupPosition; TREES],
-    /// The leaves that the next changes need.
-    pub(super) next_leaves: NextLeaves,
-    pub buffering: Buffering,
     pub(super) leaf_plan: LeafPlan,
     /// Bytes of pages in memory after the last spill; see [`TreeEditor::spill_if_full`].
     pub(super) spill_floor: u64,
-}
-
-/// The editor's state for buffers.
-#[derive(Default)]
-pub struct Buffering {
-    /// The leaves of the committed tree that have a buffer.
-    pub(super) leaves: PageSet,
-    /// The last transaction that a checkpoint has taken.
-    pub checkpointed_txn: u64,
-    /// The leaves and cells of the keys that are about to change.
-    pub(super) found: RefCell<Vec<(PageId, usize)>>,
-    /// The index in `found` of the key that has changed last.
-    pub(super) current: Cell<usize>,
-    /// The length of the editor's `freed` at that look-up.
-    pub(super) freed_before: Cell<usize>,
-    /// The number of values that were buffered since the last look-up ahead.
-    pub(super) recent_values: Cell<usize>,
 }
 
 impl TreeEditor {
@@ -78,8 +56,6 @@ impl TreeEditor {
             cell: CellBuf::default(),
             separator: Vec::new(),
             lookup: Default::default(),
-            next_leaves: NextLeaves::default(),
-            buffering: Buffering::default(),
             leaf_plan: LeafPlan::default(),
             spill_floor: 0,
         }
@@ -108,14 +84,8 @@ impl TreeEditor {
     /// Returns the value of `key`, and remembers its position for the change that follows.
     pub fn get_for_update(&mut self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
         self.owner.trim_copies();
-        if tree == TreeId::Key
-            && let Some((id, cell)) = self.found_cell(key)
-        {
-            return value_of(&self.owner, self.owner.own_page(id, 0)?, cell).map(Some);
-        }
         let lookup = &mut self.lookup[tree as usize];
         let position = lookup.seek(&self.owner, &self.roots[tree as usize], key)?;
-        self.next_leaves.prefetch_next(&self.owner);
         let (Ok(index), Some(leaf)) = (position, lookup.path.steps.last()) else {
             return Ok(None);
         };
@@ -150,7 +120,11 @@ impl TreeEditor {
 
     /// Makes every page of the path writable by the open transaction, copying those that are not.
     pub(super) fn make_writable(&mut self, tree: TreeId, path: &mut Path) -> Result<(), TreeError> {
-        self.make_first_writable(tree, path, path.steps.len())
+        match path.steps.last().filter(|last| last.page.is_uncommitted()) {
+            // The pages above it are branches of the open transaction, which stay in memory.
+            Some(last) => self.owner.unspill(last.page.id),
+            None => self.make_first_writable(tree, path, path.steps.len()),
+        }
     }
 
     /// Like [`TreeEditor::make_writable`], for the first `steps` pages of the path.
@@ -204,7 +178,7 @@ impl TreeEditor {
     }
 
     /// Copies a published page and frees it; a page of the open transaction stays the same.
-    pub(super) fn copy_if_published(
+    fn copy_if_published(
         &mut self,
         page: PagePointer,
         level: u8,
@@ -229,10 +203,9 @@ impl TreeEditor {
         root.counted = root.counted.wrapping_add_signed(delta);
         let branches = path.steps.len() - 1;
         for step in &path.steps[..branches] {
-            let page = self.owner.page_mut(step.page.id);
-            let mut child = page.child(step.slot);
-            child.counted = child.counted.wrapping_add_signed(delta);
-            page.set_child(step.slot, child);
+            self.owner
+                .page_mut(step.page.id)
+                .add_counted(step.slot, delta);
         }
     }
 }

@@ -96,7 +96,7 @@ impl TreeEditor {
         self.insert_cell(tree, path, index)
     }
 
-    /// Inserts the cell in `cell` at `index` of the path's leaf, splitting pages upwards as
+    /// Inserts the cell in `cell` at `index` of the path's last page, splitting pages upwards as
     /// needed; returns whether nothing was split.
     pub(super) fn insert_cell(
         &mut self,
@@ -114,7 +114,7 @@ impl TreeEditor {
                 return Ok(depth == leaf);
             }
             let append = index == page.count() && path.is_last_above(depth);
-            if depth == leaf && depth > 0 && !append {
+            if page.is_leaf() && depth > 0 && !append {
                 let parent = path.steps[depth - 1];
                 if self.spread_leaves(parent.page.id, parent.slot, index)? {
                     return Ok(false);

@@ -3,10 +3,10 @@
 //! Published pages never change. The [`TreeEditor`] copies every page on the path to an entry
 //! before it changes the entry, then splits or merges pages as needed.
 
-mod buffering;
 mod commit;
 mod editor;
 mod insert;
+mod install;
 mod leaf_plan;
 mod lookup;
 mod remove;

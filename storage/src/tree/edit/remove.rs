@@ -2,9 +2,9 @@
 
 use super::editor::TreeEditor;
 use super::lookup::Path;
-use super::repack::{FILL_MAX, SPARSE};
-use crate::page::{COUNTED, PAGE_SIZE, PageId, Root, StoredKey, page_ref};
+use crate::page::{COUNTED, PageBytes, PageId, Root, StoredKey, as_bytes, page_ref};
 use crate::tree::api::{TreeError, TreeId};
+use crate::tree::leaf_fill::{FILL_MAX, SPARSE};
 use crate::tree::page_source::{PageSource, child_page, key_of};
 use crate::tree::space::PageUse;
 use std::ops::Range;
@@ -115,7 +115,7 @@ impl TreeEditor {
 
     /// Removes empty pages of the path from their parents and merges sparse ones, from the leaf
     /// upwards.
-    fn rebalance(&mut self, tree: TreeId, path: &Path) -> Result<(), TreeError> {
+    pub(super) fn rebalance(&mut self, tree: TreeId, path: &Path) -> Result<(), TreeError> {
         for depth in (1..path.steps.len()).rev() {
             let child = path.steps[depth].page;
             let (parent, slot) = (path.steps[depth - 1].page.id, path.steps[depth - 1].slot);
@@ -136,7 +136,7 @@ impl TreeEditor {
     }
 
     /// Removes the cell at `slot` from a branch whose child no longer exists.
-    fn remove_child(&mut self, branch: PageId, slot: usize) {
+    pub(super) fn remove_child(&mut self, branch: PageId, slot: usize) {
         let page = self.owner.page_mut(branch);
         let mut gone = page.key_run(slot);
         page.remove(slot);
@@ -167,7 +167,7 @@ impl TreeEditor {
             } else {
                 parent.stored_key(right).len()
             };
-            if used + self.owner.used_merged(page) + separator <= FILL_MAX {
+            if used + page.used() + separator <= FILL_MAX {
                 self.merge_into_left(branch, right)?;
                 return Ok(true);
             }
@@ -184,8 +184,7 @@ impl TreeEditor {
         let separator_run = parent.key_run(right);
         self.separator.clear();
         self.separator.extend_from_slice(parent.stored_key(right));
-        let mut right_page = [0; PAGE_SIZE];
-        (self.owner).copy_merged(child_page(&self.owner, parent, right)?, &mut right_page);
+        let right_page: PageBytes = *as_bytes(child_page(&self.owner, parent, right)?);
         let right_page = page_ref(&right_page);
         let left = self.owner.page_mut(left.id);
         if right_page.is_leaf() {

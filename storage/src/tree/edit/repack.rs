@@ -10,10 +10,11 @@
 use super::editor::TreeEditor;
 use super::leaf_plan::{CellRef, LeafPlan, PACK_LEAVES, Target, find_window, separator};
 use crate::page::{
-    BRANCH_CELL_HEADER, Child, KEY_INLINE_MAX, KEY_RUN, LEAF_CELL_HEADER, PAGE_BODY, PAGE_SIZE,
-    PageId, PagePointer, Run, StoredKey, page_ref,
+    BRANCH_CELL_HEADER, Child, KEY_INLINE_MAX, KEY_RUN, LEAF_CELL_HEADER, PAGE_BODY, PageId,
+    PagePointer, Run, StoredKey, as_bytes, page_ref,
 };
 use crate::tree::api::{TreeError, TreeId};
+use crate::tree::leaf_fill::{FILL_MAX, SPARSE, packed_max};
 use crate::tree::page_source::{child_page, key_of};
 use crate::tree::space::PageUse;
 use std::ops::Range;
@@ -21,20 +22,6 @@ use std::ops::Range;
 /// Number of neighbouring leaves whose entries are redistributed when an entry is inserted into a
 /// full one. If all are full, a leaf is added, and then each is about 3/4 full.
 const SPREAD_LEAVES: usize = 3;
-/// A page that holds fewer bytes is sparse: after a removal, it is merged with its neighbours if
-/// possible.
-pub const SPARSE: usize = PAGE_BODY * 2 / 3;
-/// Pages that receive inserts are filled only up to here, so that the next insert fits.
-pub const FILL_MAX: usize = PAGE_BODY * 15 / 16;
-
-/// How full leaves are packed. Revisions are packed fully, because nothing is ever inserted between
-/// two of them.
-fn packed_max(tree: TreeId) -> usize {
-    match tree {
-        TreeId::Revision => PAGE_BODY,
-        TreeId::Key | TreeId::State => FILL_MAX,
-    }
-}
 
 impl TreeEditor {
     /// After a removal from the child leaf at `slot` of a branch: packs it and its neighbours into
@@ -167,9 +154,7 @@ impl TreeEditor {
         }
         for at in window.clone() {
             let leaf = child_page(&self.owner, parent, at)?;
-            plan.pages.push([0; PAGE_SIZE]);
-            self.owner
-                .copy_merged(leaf, &mut plan.pages[at - window.start]);
+            plan.pages.push(*as_bytes(leaf));
         }
         if target.new.is_some() {
             plan.cell.extend_from_slice(self.cell.bytes());

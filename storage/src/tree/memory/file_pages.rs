@@ -11,7 +11,7 @@
 use super::file_state::FileState;
 use super::frames::Frames;
 use crate::disk::{AlignedBuf, BLOCK_SIZE, DiskError, DiskErrorKind};
-use crate::page::{self, PAGE_SIZE, Page, PageId, PagePointer, Run};
+use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, Run};
 use crate::tree::api::TreeError;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -101,6 +101,20 @@ impl Frames {
         };
         self.check(stored, &bytes)?;
         Ok(bytes)
+    }
+
+    /// Makes a checked copy of a leaf that is only searched, for which its structure needs no check.
+    pub fn copy_leaf(&self, pointer: PagePointer, into: &mut PageBytes) -> Result<(), TreeError> {
+        let stored = Stored::page(pointer)?;
+        into.copy_from_slice(self.usable(stored.run)?);
+        (stored.check(into, true)).map_err(|what| self.mark_damaged(stored.run, what))?;
+        match page::page_ref(into).has_header(pointer.id, 0) {
+            true => Ok(()),
+            false => Err(TreeError::corrupt(
+                pointer.id,
+                "it is not the leaf that its parent names",
+            )),
+        }
     }
 
     fn read_device(&self, run: Run) -> Result<Vec<u8>, TreeError> {

@@ -6,7 +6,6 @@ use super::checksums::ChecksumCache;
 use super::file_pages::{Copies, Medium, Stored, as_page};
 use super::file_state::FileState;
 use super::frames::{CHUNK_FRAMES, Frames, Memory};
-use super::leaf_buffer::Undo;
 use super::page_table::is_frame;
 use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, PageRange, Run};
 use crate::tree::api::TreeError;
@@ -82,8 +81,6 @@ pub struct FrameOwner {
     spilled: BTreeMap<PageId, u32>,
     /// Everything that the writer reads from the file, because all that it reads may last.
     copies: Copies,
-    /// The values that the open transaction has buffered, with their leaves.
-    buffered: Vec<(PageId, Undo)>,
 }
 
 // SAFETY: the pointers lead to memory that only the owner changes, whichever thread it is on.
@@ -105,7 +102,6 @@ impl FrameOwner {
             copied_leaf: None,
             spilled: BTreeMap::new(),
             copies: Copies::default(),
-            buffered: Vec::new(),
         }
     }
 
@@ -125,7 +121,6 @@ impl FrameOwner {
         self.txn = txn;
         self.copied_leaf = None;
         self.spilled.clear();
-        self.buffered.clear();
         self.copies.trim(0);
         if let Some(tail) = &mut self.tail {
             tail.is_published = true;
@@ -224,6 +219,15 @@ impl FrameOwner {
         page
     }
 
+    /// Makes a leaf from finished bytes.
+    pub fn store_leaf(&mut self, id: PageId, bytes: &PageBytes) {
+        self.checksum_copied_leaf(id);
+        let txn = self.txn;
+        let page = self.install(id);
+        *page = *page::page_ref(bytes);
+        page.set_identity(id, txn);
+    }
+
     /// Copies the page `from`, of this level, to the page `id`.
     pub fn copy_page(
         &mut self,
@@ -236,60 +240,21 @@ impl FrameOwner {
         }
         self.checksums.remove(id);
         let txn = self.txn;
-        let source: *const Page = self.page(from, level)?;
+        let source: *const PageBytes = page::as_bytes(self.page(from, level)?);
         assert_ne!(from.id, id, "a page is copied to another one");
         let frame = self.take_frame();
-        self.entry(id).store(frame.as_ptr(), Ordering::Release);
         // SAFETY: the source page is unchanged, because nothing was dropped since it was looked up.
-        // The new frame is a different one, which no reader can reach yet (rule 1).
-        let (source, bytes) = unsafe { (&*source, &mut *frame.as_ptr().cast::<PageBytes>()) };
-        self.copy_merged(source, bytes);
-        let page = page::page_mut(bytes);
+        // The new frame is a different one.
+        unsafe {
+            frame
+                .as_ptr()
+                .copy_from_nonoverlapping(source.cast::<u8>(), PAGE_SIZE);
+        }
+        self.entry(id).store(frame.as_ptr(), Ordering::Release);
+        // SAFETY: as in `install`.
+        let page = page::page_mut(unsafe { &mut *frame.as_ptr().cast::<PageBytes>() });
         page.set_identity(id, txn);
         Ok(page)
-    }
-
-    /// Copies a page, with the values from its buffer. Cells must leave a published leaf only so.
-    pub fn copy_merged(&self, page: &Page, into: &mut PageBytes) {
-        match self.frames.buffer_of(page) {
-            Some(buffer) => {
-                page::page_mut(into).copy_leaf(page, |cell| buffer.value(cell, self.txn))
-            }
-            None => into.copy_from_slice(page::as_bytes(page)),
-        }
-    }
-
-    /// Returns [`Page::used`] of such a copy.
-    pub fn used_merged(&self, page: &Page) -> usize {
-        let buffer = self.frames.buffer_of(page);
-        buffer.map_or(page.used(), |buffer| page::PAGE_BODY - buffer.free_space())
-    }
-
-    /// Adds a value to the buffer of a published leaf in memory; returns whether there was room.
-    pub fn buffer(&mut self, id: PageId, cell: usize, value: &[u8]) -> bool {
-        if self.frames.buffers.is_free_for(self.buffered_leaf(id)) {
-            let frame = self.take_frame();
-            // SAFETY: the frame is new, and `free_frame` detaches it.
-            unsafe { self.frames.buffers.attach(self.buffered_leaf(id), frame) };
-        }
-        let leaf = self.buffered_leaf(id);
-        let buffer = self.frames.buffers.get(leaf);
-        // SAFETY: there is one owner, and it is borrowed exclusively.
-        let undo = buffer.and_then(|buffer| unsafe { buffer.push(leaf, cell, self.txn, value) });
-        self.buffered.extend(undo.map(|undo| (id, undo)));
-        undo.is_some()
-    }
-
-    /// Takes back all values that the open transaction has buffered.
-    pub fn undo_buffered(&mut self) {
-        while let Some((id, undo)) = self.buffered.pop() {
-            let buffer = self.frames.buffers.get(self.buffered_leaf(id));
-            buffer.expect("it lasts as long as its leaf").undo(undo);
-        }
-    }
-
-    fn buffered_leaf(&self, id: PageId) -> &Page {
-        page::page_ref(self.frame_bytes(id).expect("the leaf is in no checkpoint"))
     }
 
     /// Computes the checksum of the leaf that was copied before `next`. That leaf usually does not
@@ -501,9 +466,6 @@ impl FrameOwner {
     }
 
     fn free_frame(&mut self, frame: NonNull<u8>) {
-        if let Some(buffer) = self.frames.buffers.detach(frame) {
-            self.free_frame(buffer);
-        }
         self.bytes -= PAGE_SIZE as u64;
         if (self.tail.as_ref()).is_some_and(|tail| tail.frame == frame) {
             self.tail = None;
@@ -597,11 +559,6 @@ impl PageSource for FrameOwner {
             true => Ok(page),
             false => Err(wrong_level(pointer.id)),
         }
-    }
-
-    #[inline(always)]
-    fn txn(&self) -> u64 {
-        self.txn
     }
 
     fn run(&self, _holder: &Page, run: Run) -> Result<&[u8], TreeError> {

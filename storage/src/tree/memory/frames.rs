@@ -2,7 +2,6 @@
 //!
 //! The safety comments refer to the numbered rules of the [parent module](super).
 
-use super::leaf_buffer::{BufferTable, LeafBuffer};
 use super::page_table::{PageTable, is_frame};
 use crate::disk::{AlignedBuf, BLOCK_SIZE, MemoryMap, PageFile};
 use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, Run};
@@ -14,6 +13,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Number of frames allocated together as one chunk.
 pub const CHUNK_FRAMES: usize = if cfg!(miri) { 16 } else { 512 };
+/// The most chunks for nodes: far more than a map and all its pinned states take.
+const NODE_CHUNKS: usize = 8192;
 /// Number of chunks that are prepared in advance.
 const PREPARED_CHUNKS: usize = 4;
 
@@ -74,7 +75,8 @@ pub struct Frames {
     /// The map of `file`, kept here to save an indirection.
     map: MemoryMap,
     table: PageTable,
-    pub(super) buffers: BufferTable,
+    /// The chunks that hold the nodes of the waiting changes.
+    pub(super) node_chunks: Box<[AtomicPtr<u8>]>,
     /// The number of the page after the file's last one: reading the map below it cannot fault.
     file_end: AtomicU64,
     /// Chunks of frames, and runs that outlived the writer.
@@ -98,7 +100,7 @@ impl Frames {
             file,
             map,
             table,
-            buffers: BufferTable::new(),
+            node_chunks: (0..NODE_CHUNKS).map(|_| AtomicPtr::default()).collect(),
             file_end: AtomicU64::new(file_end.number()),
             memory: Mutex::new(Vec::new()),
             prepared: Mutex::new(Vec::new()),
@@ -119,15 +121,6 @@ impl Frames {
     pub fn is_mapped(&self, page: &Page) -> bool {
         let offset = std::ptr::from_ref(page).addr();
         offset.wrapping_sub(self.map.address()) < self.map.address_space()
-    }
-
-    /// Returns the buffer of a leaf, if it has one.
-    #[inline(always)]
-    pub fn buffer_of<'p>(&'p self, leaf: &'p Page) -> Option<&'p LeafBuffer> {
-        match self.is_mapped(leaf) {
-            true => None,
-            false => self.buffers.get(leaf),
-        }
     }
 
     /// Returns the table of pages.
@@ -240,6 +233,12 @@ impl Frames {
     pub fn is_in_file(&self, id: PageId) -> bool {
         let entry = self.table.entry(id).filter(|_| id < self.file_end());
         entry.is_some_and(|entry| !is_frame(entry.load(Ordering::Relaxed)))
+    }
+
+    /// Returns whether the header of a page in the file names this transaction. Nothing is checked.
+    #[inline]
+    pub fn is_written_by(&self, id: PageId, txn: u64) -> bool {
+        id < self.file_end() && self.mapped(id).txn() == txn
     }
 
     /// Asks the device to start reading those of the pages that are not in memory. Sorts `ids`.

@@ -11,8 +11,7 @@
 //!    bytes after that run may be written, because no reader can reach these bytes.
 //! 2. A frame is freed only when no reader can hold a reference to it. An unpublished frame can be
 //!    freed at once. A published frame is freed when no pinned reader can reach its page or, if the
-//!    page has moved to the file, when every pinned reader has pinned after the move. The buffer of a
-//!    leaf is freed together with the leaf's frame.
+//!    page has moved to the file, when every pinned reader has pinned after the move.
 //! 3. The file's bytes of a page are written only while no reader can reach that page, or while it
 //!    has a frame.
 //! 4. A page that is read in place may be damaged, so its pointers never lead to a frame: they are
@@ -24,7 +23,7 @@ mod file_pages;
 mod file_state;
 mod frame_owner;
 mod frames;
-mod leaf_buffer;
+mod nodes;
 mod page_table;
 mod pinned_pages;
 mod readers;
@@ -33,6 +32,7 @@ mod snapshot;
 pub use file_pages::{Medium, Stored, as_page};
 pub use frame_owner::FrameOwner;
 pub use frames::Frames;
+pub use nodes::{NodeOwner, Nodes};
 pub use pinned_pages::PinnedPages;
 pub use readers::{PublishedRoot, Publisher, READERS_MAX, ReaderTable};
 pub use snapshot::{Reader, Snapshot};

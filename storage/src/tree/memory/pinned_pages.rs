@@ -17,7 +17,6 @@ const NEVER: u64 = u64::MAX;
 /// Reads the pages of a pinned state.
 pub struct PinnedPages<'r> {
     frames: &'r Frames,
-    txn: u64,
     /// The time, if pages of the file are read in place; otherwise [`NEVER`].
     now_ms: u64,
     copies: Copies,
@@ -30,10 +29,9 @@ impl<'r> PinnedPages<'r> {
     /// While the value exists, a version must be pinned that reaches all pages that it is asked for.
     /// Only pointers that were read in place may lead anywhere.
     #[inline(always)]
-    pub(super) unsafe fn new(frames: &'r Frames, txn: u64, now_ms: Option<u64>) -> PinnedPages<'r> {
+    pub(super) unsafe fn new(frames: &'r Frames, now_ms: Option<u64>) -> PinnedPages<'r> {
         PinnedPages {
             frames,
-            txn,
             now_ms: now_ms.unwrap_or(NEVER),
             copies: Copies::default(),
         }
@@ -79,11 +77,6 @@ impl PageSource for PinnedPages<'_> {
             true => Ok(page),
             false => Err(wrong_level(id)),
         }
-    }
-
-    #[inline(always)]
-    fn txn(&self) -> u64 {
-        self.txn
     }
 
     fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError> {

@@ -6,7 +6,9 @@
 //! the new root. Therefore nothing that a pinned reader can reach is ever freed.
 
 use crate::page::Root;
+use crate::tree::api::TREES;
 use crate::tree::version::Version;
+use crate::tree::waiting::state::WaitingState;
 use std::collections::VecDeque;
 use std::ptr::NonNull;
 use std::sync::Arc;
@@ -26,9 +28,8 @@ struct Slot {
 /// One published state.
 pub struct PublishedRoot {
     pub version: Version,
-    /// The newest transaction that the state includes.
-    pub txn: u64,
-    pub roots: [Root; 3],
+    pub roots: [Root; TREES],
+    pub waiting: WaitingState,
     pub user_data: Vec<u8>,
 }
 

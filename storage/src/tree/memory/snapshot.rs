@@ -1,12 +1,18 @@
 //! Readers, and the snapshots that they pin.
 
 use super::frames::Frames;
+use super::nodes::Nodes;
 use super::pinned_pages::PinnedPages;
 use super::readers::{PublishedRoot, ReaderTable};
 use crate::page::Root;
-use crate::tree::api::{Interval, ScanMode, TREES, TreeError, TreeId, TreeRead};
-use crate::tree::prefetch::{PrefetchedKeys, get_prefetched};
+use crate::tree::api::{Interval, Removed, ScanMode, TREES, TreeError, TreeId, TreeRead};
+use crate::tree::plan::EditPlan;
+use crate::tree::planner::plan_removal;
+use crate::tree::prefetch::PrefetchedKeys;
 use crate::tree::read;
+use crate::tree::waiting::map::Map;
+use crate::tree::waiting::read::TreeView;
+use crate::tree::waiting::state::WaitingState;
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -64,12 +70,11 @@ impl Reader {
         self.pins.set(pins + 1);
         // SAFETY: pinned above, and unpinned only when the last snapshot is dropped.
         unsafe {
-            let root = root.unwrap_or_else(|| self.readers.root());
             Snapshot {
                 reader: self,
-                root,
-                data: PinnedPages::new(&self.frames, root.txn, now_ms),
-                state: PinnedPages::new(&self.frames, root.txn, None),
+                root: root.unwrap_or_else(|| self.readers.root()),
+                data: PinnedPages::new(&self.frames, now_ms),
+                state: PinnedPages::new(&self.frames, None),
                 last_leaf: Default::default(),
             }
         }
@@ -109,6 +114,24 @@ impl<'r> Snapshot<'r> {
         &self.root.roots
     }
 
+    pub(in crate::tree) fn waiting(&self) -> &WaitingState {
+        &self.root.waiting
+    }
+
+    #[inline(always)]
+    pub(in crate::tree) fn tree(&self, tree: TreeId) -> TreeView<'_, PinnedPages<'r>> {
+        let map = Map {
+            // SAFETY: the snapshot has pinned the state that reaches the map's nodes.
+            nodes: unsafe { Nodes::new(&self.reader.frames) },
+            root: self.waiting().map.filter(|_| tree == TreeId::Key),
+        };
+        TreeView {
+            source: self.pages(tree),
+            root: &self.roots()[tree as usize],
+            map,
+        }
+    }
+
     fn prefetched(&self, tree: TreeId) -> &PrefetchedKeys {
         &self.reader.prefetched[tree as usize]
     }
@@ -117,23 +140,21 @@ impl<'r> Snapshot<'r> {
     pub(in crate::tree) fn pages(&self, tree: TreeId) -> &PinnedPages<'r> {
         match tree {
             TreeId::Key | TreeId::Revision => &self.data,
-            TreeId::State => &self.state,
+            TreeId::State | TreeId::Journal => &self.state,
         }
     }
 }
 
 impl TreeRead for Snapshot<'_> {
     fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
-        get_prefetched(
-            self.pages(tree),
-            &self.roots()[tree as usize],
-            key,
-            self.root.version,
-            self.prefetched(tree),
-        )
+        self.prefetched(tree)
+            .get(self.root.version, &self.tree(tree), key)
     }
 
     fn get_near(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
+        if let Some(change) = self.tree(tree).map.get(key) {
+            return Ok(change.value);
+        }
         let last_leaf = &self.last_leaf[tree as usize];
         read::get_near(
             self.pages(tree),
@@ -150,22 +171,31 @@ impl TreeRead for Snapshot<'_> {
         mode: ScanMode,
         visit: &mut dyn FnMut(&'v [u8], &'v [u8]) -> bool,
     ) -> Result<(), TreeError> {
-        read::scan(
-            self.pages(tree),
-            &self.roots()[tree as usize],
-            interval,
-            mode,
-            visit,
-        )
+        self.tree(tree).scan(interval, mode, visit)
     }
 
     fn count(&self, tree: TreeId, interval: Interval<'_>) -> Result<u64, TreeError> {
-        read::count(self.pages(tree), &self.roots()[tree as usize], interval)
+        self.tree(tree).count(interval)
     }
 
     fn warm(&self, tree: TreeId, keys: &[&[u8]]) {
-        let root = &self.roots()[tree as usize];
-        (self.prefetched(tree)).look_up(self.root.version, self.pages(tree), root, keys);
+        (self.prefetched(tree)).look_up(self.root.version, &self.tree(tree), keys);
+    }
+
+    fn plan_removal(
+        &self,
+        tree: TreeId,
+        keys: &[&[u8]],
+        removed: Removed<'_>,
+    ) -> Result<EditPlan, TreeError> {
+        // The new leaves are stored, so nothing is read in place.
+        plan_removal(
+            &self.state,
+            tree,
+            &self.roots()[tree as usize],
+            keys,
+            removed,
+        )
     }
 }
 

@@ -1,0 +1,144 @@
+//! The part of the replica's work that needs no order, so that other threads can do it.
+//!
+//! A job only reads a published root. The replica checks whether the result still holds, and commits it.
+//! A job waits for pages that are not in memory, and so also loads what that commit reads.
+
+use crate::loading::{Loading, PageWait};
+use bytes::Bytes;
+use quoin_state::apply::{Action, Purge, PurgeWork, changed_keys};
+use quoin_state::command::Batch;
+use quoin_state::limits;
+use quoin_storage::mvcc::{Meta, View};
+use quoin_storage::page::PageRange;
+use quoin_storage::tree::{Finder, FoundKeys, MergePlan, Probe, Reader, TreeError, TrimPlan};
+
+/// Work for a [`JobRunner`].
+#[derive(Debug)]
+pub enum Job {
+    /// Look up the keys of the batch that has this index in the log.
+    LookUp(u64, Bytes),
+    /// Plan the merge of this many waiting changes.
+    Merge(usize),
+    /// Plan the removal of merged entries from the journal.
+    Trim,
+    /// Read the next slice of the purge.
+    Purge(Box<Purge>, PurgeWork),
+}
+
+/// The result of the [`Job`] with the same name.
+#[derive(Debug)]
+pub enum JobResult {
+    /// The index of the batch, and what was found.
+    LookUp(u64, FoundKeys),
+    /// The plan.
+    Merge(Result<MergePlan, TreeError>),
+    /// The plan.
+    Trim(Result<TrimPlan, TreeError>),
+    /// The purge, with the slice.
+    Purge(Box<Purge>),
+}
+
+/// Reads pages into memory; returns whether all could be read.
+type Load = Box<dyn FnMut(&[PageRange]) -> bool + Send>;
+
+/// The kinds of reads. The pages of one may be in memory while those of another are not.
+enum Reads {
+    Keys,
+    Merge,
+    History,
+    Journal,
+}
+
+/// Runs jobs, on a thread that may block.
+pub struct JobRunner {
+    reader: Reader,
+    finder: Finder,
+    /// For each of [`Reads`].
+    loading: [Loading; 4],
+    load: Load,
+}
+
+impl JobRunner {
+    /// Creates a runner. `load` reads pages into memory, and returns whether all could be read.
+    pub fn new(
+        reader: Reader,
+        load: impl FnMut(&[PageRange]) -> bool + Send + 'static,
+    ) -> JobRunner {
+        JobRunner {
+            reader,
+            finder: Finder::default(),
+            loading: Default::default(),
+            load: Box::new(load),
+        }
+    }
+
+    /// Runs a job.
+    pub fn run(&mut self, job: Job, now_ns: u64) -> JobResult {
+        // A job that needs this record reads it again, and reports its damage.
+        let meta = Meta::decode(self.reader.pin().user_data()).unwrap_or_default();
+        match job {
+            Job::LookUp(index, batch) => {
+                let batch = if index > meta.applied_index {
+                    &batch[..]
+                } else {
+                    &[]
+                };
+                JobResult::LookUp(index, self.look_up(&keys_of(batch), now_ns))
+            }
+            Job::Merge(changes) => {
+                self.load_pages(Reads::Merge, now_ns, |view| {
+                    MergePlan::probe(view.tree(), changes)
+                });
+                JobResult::Merge(MergePlan::new(&self.reader.pin(), changes))
+            }
+            Job::Trim => {
+                self.load_pages(Reads::Journal, now_ns, |view| TrimPlan::probe(view.tree()));
+                JobResult::Trim(TrimPlan::new(&self.reader.pin()))
+            }
+            Job::Purge(mut purge, work) => {
+                self.load_pages(Reads::History, now_ns, |view| {
+                    purge.probe(view, &meta, work)
+                });
+                let snapshot = self.reader.pin();
+                purge.read(&snapshot, snapshot.user_data(), work);
+                drop(snapshot);
+                purge.found = self.look_up(&purge.purger().deleted_keys(), now_ns);
+                JobResult::Purge(purge)
+            }
+        }
+    }
+
+    fn look_up(&mut self, keys: &[&[u8]], now_ns: u64) -> FoundKeys {
+        if keys.is_empty() {
+            return FoundKeys::default();
+        }
+        self.load_pages(Reads::Keys, now_ns, |view| {
+            let keys = keys.iter().take_while(|_| view.tree().visits_left() > 0);
+            keys.for_each(|key| drop(view.latest(key)));
+        });
+        self.finder.look_up(&self.reader.pin(), keys)
+    }
+
+    /// Loads the pages that a probe finds missing, together. No root is pinned meanwhile, because that would
+    /// keep everything in memory that the replica replaces.
+    fn load_pages(&mut self, reads: Reads, now_ns: u64, probe: impl Fn(&View<'_, Probe<'_>>)) {
+        let (loading, mut wait) = (&mut self.loading[reads as usize], PageWait::default());
+        while loading.must_wait(&mut wait, (&self.reader, now_ns), &probe)
+            && let Some(pages) = loading.begin_load()
+        {
+            loading.end_load((self.load)(&pages), now_ns);
+        }
+    }
+}
+
+/// Returns the first keys that a batch may change. What cannot be decoded is reported when it is applied.
+fn keys_of(batch: &[u8]) -> Vec<&[u8]> {
+    let batch = Batch::decode(batch).ok();
+    let mut keys = Vec::new();
+    for command in batch.iter().flat_map(Batch::commands) {
+        if let Ok(Action::Store(request, _)) = Action::decode(&command) {
+            keys.extend(changed_keys(&request).take(limits::LOOK_UP_KEYS - keys.len()));
+        }
+    }
+    keys
+}

@@ -1,0 +1,145 @@
+//! The applier's work beside the entries: look-ups ahead, the merge and the purge. Other threads do its
+//! reading, as [jobs](crate::jobs).
+
+use super::Applier;
+use super::purge_throttle::PurgeContext;
+use crate::consensus::RaftCore;
+use crate::fatal::Fatal;
+use crate::jobs::{Job, JobResult};
+use crate::messages::{FrontId, LogEntry, ReplicaOutput};
+use crate::replica::config::MS;
+use quoin_state::command::Batch;
+use quoin_state::limits;
+
+impl Applier {
+    /// Asks for the keys of entries that are on their way to the log, if they have `commands_min`.
+    pub fn look_ahead(
+        &mut self,
+        entries: &[LogEntry],
+        commands_min: u32,
+        out: &mut Vec<ReplicaOutput>,
+    ) {
+        if !self.machine.store().needs_look_ups() {
+            return;
+        }
+        let last = self.meta().applied_index + limits::LOOK_UPS as u64;
+        for entry in entries.iter().take_while(|entry| entry.index <= last) {
+            if self.look_ups < limits::LOOK_UPS
+                && Batch::head(&entry.data).is_some_and(|(_, count)| count >= commands_min)
+            {
+                self.look_ups += 1;
+                out.push(ReplicaOutput::Job(Job::LookUp(
+                    entry.index,
+                    entry.data.clone(),
+                )));
+            }
+        }
+    }
+
+    pub fn job_ended(&mut self, result: JobResult) {
+        self.ended_slices += u64::from(!matches!(result, JobResult::LookUp(..)));
+        match result {
+            JobResult::LookUp(index, found) => {
+                self.look_ups -= 1;
+                self.machine.offer(index, found);
+            }
+            JobResult::Merge(plan) => self.merge.slices.job_ended(plan),
+            JobResult::Trim(plan) => self.merge.trims.job_ended(plan),
+            JobResult::Purge(purge) => self.purge.slices.job_ended(purge),
+        }
+    }
+
+    /// Returns whether further entries have to wait for a slice of the merge or of the purge.
+    pub fn is_behind(&self) -> bool {
+        !self.is_stopping && (self.merge.is_behind() || self.purge.is_behind())
+    }
+
+    /// Records that a front starts to stream snapshots, or has no more to stream. Events that the purge has
+    /// left waiting would enlarge a snapshot, so it gets a short time to remove them.
+    pub fn hold_purge(
+        &mut self,
+        front: FrontId,
+        on: bool,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) {
+        if !on || !self.purge.has_deferred() {
+            self.postponed_holds.remove(&front.0);
+            return self.readers.hold_purge(front, on, now_ns, out);
+        }
+        self.purge.hurry(self.machine.meta().compacted);
+        self.postponed_holds
+            .entry(front.0)
+            .or_insert(now_ns + limits::SNAPSHOT_PURGE_WAIT_MS * MS);
+    }
+
+    /// Continues the merge and the purge, as far as they are due, and no reader needs the history.
+    /// `log_full` says that the log waits for a truncation.
+    pub fn run_background(
+        &mut self,
+        log_full: bool,
+        raft: &RaftCore,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) -> Result<(), Fatal> {
+        self.postponed_holds.retain(|front, until_ns| {
+            let waits = now_ns < *until_ns && self.purge.has_deferred();
+            if !waits {
+                self.readers.hold_purge(FrontId(*front), true, now_ns, out);
+            }
+            waits
+        });
+        let context = self.purge_context(log_full, now_ns);
+        let pending = self.purge.is_pending(&self.machine, &context);
+        let readers_ns = self
+            .readers
+            .purge_at(&self.meta().horizon(), pending, now_ns);
+        // On a full disk, entries in the log rely on the space that was free when they were
+        // admitted, so the purge must not use any before they are applied.
+        let allowed_ns = if self.needs_last_space(raft) {
+            u64::MAX
+        } else {
+            readers_ns
+        };
+        self.purge.wait_until(allowed_ns, now_ns);
+        if self.can_commit_slice() {
+            let job = self.purge.run(&mut self.machine, &context);
+            out.extend(job.map_err(Fatal::Store)?.map(ReplicaOutput::Job));
+        }
+        if self.can_commit_slice() {
+            let job = self.merge.trim(&mut self.machine, &self.activity, now_ns);
+            out.extend(job.map_err(Fatal::Store)?.map(ReplicaOutput::Job));
+            let job = self.merge.run(&mut self.machine, &self.activity, now_ns);
+            out.extend(job.map_err(Fatal::Store)?.map(ReplicaOutput::Job));
+        }
+        Ok(())
+    }
+
+    /// Returns when [`Applier::run_background`] has something to do; `u64::MAX` if that depends on an input.
+    pub fn next_background_ns(&self, log_full: bool, now_ns: u64) -> u64 {
+        if !self.can_commit_slice() {
+            return u64::MAX;
+        }
+        let purge_ns = self
+            .purge
+            .next_ns(&self.machine, &self.purge_context(log_full, now_ns));
+        let trim_ns = self
+            .merge
+            .next_trim_ns(self.machine.store(), &self.activity);
+        purge_ns
+            .min(trim_ns)
+            .min(self.merge.next_ns(self.machine.store(), &self.activity))
+    }
+
+    fn can_commit_slice(&self) -> bool {
+        !self.is_stopping && !self.machine.is_paused() && !self.must_wait()
+    }
+
+    fn purge_context(&self, log_full: bool, now_ns: u64) -> PurgeContext {
+        PurgeContext {
+            activity: self.activity,
+            lacks_space: log_full || self.is_full(),
+            now_ns,
+        }
+    }
+}

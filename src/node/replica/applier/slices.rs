@@ -1,0 +1,87 @@
+//! What the merge and the purge share: one slice at a time, at a pace that follows the writes.
+
+use crate::replica::config::{MS, ReplicaConfig};
+use quoin_state::apply::{Damage, Failure};
+use quoin_state::limits;
+
+/// The slices of one kind of work. Its *debt* is the work that recent writes have made necessary, in
+/// changes or events. `R` is the result of a job.
+#[derive(Debug)]
+pub struct Slices<R> {
+    /// See [`ReplicaConfig::slice_changes`].
+    unit: usize,
+    /// Whether a slice has begun, and is not committed yet.
+    is_running: bool,
+    result: Option<R>,
+    /// When the last slice began.
+    pub began_ns: u64,
+    /// After a failure, no slice begins before this time.
+    pub retry_ns: u64,
+    /// The time to wait after a slice that found no space.
+    retry_after_ns: u64,
+}
+
+impl<R> Slices<R> {
+    pub fn new(config: &ReplicaConfig) -> Slices<R> {
+        Slices {
+            unit: config.slice_changes,
+            is_running: false,
+            result: None,
+            began_ns: 0,
+            retry_ns: 0,
+            retry_after_ns: config.checkpoint.retry_ns,
+        }
+    }
+
+    /// Returns when the replica has something to do, if without a debt it had at `due_ns`.
+    pub fn next_ns(&self, debt: usize, due_ns: u64) -> u64 {
+        match (self.is_running, &self.result) {
+            (_, Some(_)) => 0,
+            (true, None) => u64::MAX,
+            _ if debt >= limits::SLICE_UNITS_DUE * self.unit => self.retry_ns,
+            _ => due_ns.max(self.retry_ns),
+        }
+    }
+
+    /// Returns the size of a slice that pays a debt.
+    pub fn size(&self, debt: usize) -> usize {
+        debt.clamp(self.unit, limits::SLICE_UNITS_MAX * self.unit)
+    }
+
+    /// Returns whether writes have to wait for the running slice.
+    pub fn is_behind(&self, debt: usize) -> bool {
+        self.is_running && debt > limits::DEBT_UNITS_MAX * self.unit
+    }
+
+    pub fn begin(&mut self, now_ns: u64) {
+        assert!(!self.is_running, "one slice runs at a time");
+        (self.is_running, self.began_ns) = (true, now_ns);
+    }
+
+    pub fn job_ended(&mut self, result: R) {
+        assert!(
+            self.is_running && self.result.replace(result).is_none(),
+            "a job has run"
+        );
+    }
+
+    /// Ends the slice, if its job has ended.
+    pub fn take_result(&mut self) -> Option<R> {
+        self.result.take().inspect(|_| self.is_running = false)
+    }
+
+    /// Records the failure of a slice; returns it if the server has to stop.
+    pub fn failed(
+        &mut self,
+        failure: Failure,
+        damage: &mut Damage,
+        now_ns: u64,
+    ) -> Result<(), Failure> {
+        if let Failure::Refused(_) = failure {
+            self.retry_ns = now_ns.saturating_add(self.retry_after_ns);
+            return Ok(());
+        }
+        self.retry_ns = now_ns.saturating_add(limits::DAMAGED_SLICE_RETRY_MS * MS);
+        damage.survive(failure)
+    }
+}

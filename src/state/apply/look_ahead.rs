@@ -1,0 +1,45 @@
+//! Finds the keys of commands before they are executed.
+
+use super::command::Command;
+use quoin_protocol::api::{Request, RequestOp};
+use quoin_storage::page::{self, CACHE_LINE};
+use quoin_storage::tree::{TreeWrite, WARM_KEYS};
+
+/// Number of cache lines that are prefetched of a put's value. The processor itself fetches the
+/// rest of a longer value in time.
+const VALUE_LINES: usize = 8;
+
+/// Returns keys that a request will probably change.
+pub fn changed_keys<'k>(request: &Request<'k>) -> impl Iterator<Item = &'k [u8]> {
+    let (key, ops) = match request {
+        Request::Put(put) => (Some(put.key), &[][..]),
+        Request::DeleteRange(delete) => (Some(delete.key), &[][..]),
+        Request::Txn(txn) => (None, &txn.success[..]),
+        _ => (None, &[][..]),
+    };
+    key.into_iter().chain(ops.iter().filter_map(|op| match op {
+        RequestOp::Put(put) => Some(put.key),
+        RequestOp::DeleteRange(delete) => Some(delete.key),
+        RequestOp::Range(_) | RequestOp::Txn(_) => None,
+    }))
+}
+
+/// Prefetches into the processor's cache the memory that the next commands access first.
+pub(super) fn prefetch<W>(tree: &mut impl TreeWrite, commands: &[Command<'_, W>]) {
+    let (mut keys, mut found) = ([&[][..]; WARM_KEYS], 0);
+    let next = commands.iter().take(WARM_KEYS);
+    for request in next.filter_map(|command| command.action.request()) {
+        if let Request::Put(put) = request {
+            let lines = put.value.chunks(CACHE_LINE).take(VALUE_LINES);
+            lines.for_each(|line| page::prefetch(line.as_ptr()));
+        }
+        if let Some(key) = changed_keys(request).next() {
+            keys[found] = key;
+            found += 1;
+        }
+    }
+    // Prefetching gains nothing for a single key.
+    if found > 1 {
+        tree.prepare(&keys[..found]);
+    }
+}

@@ -1,0 +1,181 @@
+//! The purge of a state machine: slices that any thread can read, and that the writer commits.
+
+use super::compaction_hash::CompactionHash;
+use super::history_hash::hashed_change;
+use quoin_etcd::hash::Hasher;
+use quoin_storage::mvcc::{Error, Event, Meta, Purger, Revision, View};
+use quoin_storage::tree::{FoundKeys, Probe, TreeRead, TreeWrite};
+
+/// Events that were hashed before a restart count for less work, so that they are read this much faster.
+const CATCH_UP: usize = 3;
+
+fn weight(event: &Event<'_>) -> usize {
+    1 + event.value.len() / crate::limits::DEBT_EVENT_BYTES
+}
+
+/// An amount of the purge's two kinds of work, in events.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PurgeWork {
+    /// Events that are hashed, and read for what they have superseded.
+    pub read: usize,
+    /// Dead events that are removed.
+    pub removed: usize,
+}
+
+/// The state of the purge. It moves to the thread that reads the next slice, and back.
+#[derive(Debug)]
+pub struct Purge {
+    pub(super) purger: Purger,
+    /// The newest compaction that is known to need no more hashing.
+    hashed: i64,
+    /// The hash after the slice that was read, and the compaction to which it belongs.
+    hash: Option<(i64, CompactionHash)>,
+    /// The work of that slice.
+    done: PurgeWork,
+    /// Why that slice could not be read.
+    failure: Option<Error>,
+    /// Look-ups of [`Purger::deleted_keys`], if the reader has made any.
+    pub found: FoundKeys,
+}
+
+impl Purge {
+    pub(super) fn open(tree: &impl TreeRead) -> Result<Box<Purge>, Error> {
+        Ok(Box::new(Purge::new(Purger::open(tree)?)))
+    }
+
+    fn new(purger: Purger) -> Purge {
+        Purge {
+            purger,
+            hashed: -1,
+            hash: None,
+            done: PurgeWork::default(),
+            failure: None,
+            found: FoundKeys::default(),
+        }
+    }
+
+    /// See [`Purger::restarted`].
+    pub(super) fn restarted(&self) -> Purge {
+        Purge::new(self.purger.restarted())
+    }
+
+    /// Returns the part that finds and removes dead events.
+    pub fn purger(&self) -> &Purger {
+        &self.purger
+    }
+
+    /// Returns the work of the slice that was read.
+    pub fn done(&self) -> PurgeWork {
+        self.done
+    }
+
+    /// Returns whether a slice would read events.
+    pub fn can_read(&self, meta: &Meta) -> bool {
+        self.purger.can_gather(meta) || meta.purge_pending() && self.hashed < meta.compacted
+    }
+
+    /// Returns whether the removal of a batch can begin. None of its events is needed for the hash.
+    pub fn can_begin_batch(&self, meta: &Meta) -> bool {
+        let is_hashed = |compacted| compacted < meta.compacted || self.hashed == compacted;
+        !self.purger.is_removing() && self.purger.gathered_for().is_some_and(is_hashed)
+    }
+
+    /// Looks at the pages that [`Purge::read`] and the commit of its slice need.
+    pub fn probe(&self, view: &View<'_, Probe<'_>>, meta: &Meta, work: PurgeWork) {
+        if let Ok(Some(mut hash)) = CompactionHash::load(view.tree())
+            && !self.gathers_for(&hash, meta)
+        {
+            let _ = hash.advance(view, work.read, |_| {});
+        }
+        self.purger
+            .probe(view.tree(), meta, work.read, work.removed);
+    }
+
+    /// Returns whether the next gathered events include the next ones to hash, or come before them.
+    fn gathers_for(&self, hash: &CompactionHash, meta: &Meta) -> bool {
+        self.purger.can_gather(meta)
+            && self.purger.next_gathered(meta) <= hash.next.max(Revision::first(1))
+    }
+
+    /// Reads the next slice from a state that has all earlier slices. Nothing may be read in place.
+    pub fn read(&mut self, tree: &impl TreeRead, user_data: &[u8], work: PurgeWork) {
+        let read = Meta::decode(user_data).and_then(|meta| {
+            self.read_events(tree, &meta, work.read)?;
+            // Scattered events count for more. If the purge falls behind, its next batch is denser.
+            self.done.removed = self
+                .purger
+                .plan_removal(tree, work.removed)?
+                .max(work.removed / 4);
+            Ok(())
+        });
+        self.failure = read.err();
+    }
+
+    fn read_events(
+        &mut self,
+        tree: &impl TreeRead,
+        meta: &Meta,
+        events: usize,
+    ) -> Result<(), Error> {
+        self.done.read = 0;
+        if !self.can_read(meta) {
+            return Ok(());
+        }
+        let Some(mut hash) =
+            CompactionHash::load(tree)?.filter(|hash| !hash.is_complete(meta.compacted))
+        else {
+            self.hashed = meta.compacted;
+            return self
+                .purger
+                .gather(tree, meta, events, |event| self.done.read += weight(event));
+        };
+        let (mut hasher, mut bytes, first) = (Hasher::resume(hash.crc), hash.bytes, hash.next);
+        let gathers = self.gathers_for(&hash, meta);
+        let add = |event: &Event<'_>| {
+            self.done.read += weight(event);
+            if event.revision >= first {
+                bytes += hasher.add(&hashed_change(event));
+            }
+        };
+        if gathers {
+            self.purger.gather(tree, meta, events, add)?;
+            hash.next = first.max(self.purger.next_gathered(meta));
+        } else {
+            hash.advance(&View::new(tree, meta.horizon()), events, add)?;
+        }
+        if hash.next == first {
+            self.done.read /= CATCH_UP;
+        }
+        (hash.crc, hash.bytes) = (hasher.hash(), bytes);
+        self.hash = Some((meta.compacted, hash));
+        Ok(())
+    }
+
+    /// Writes the slice that was read, and begins a batch that `is_due`.
+    /// Returns the number of removed events; `None` if nothing has changed.
+    pub(super) fn write(
+        &mut self,
+        tree: &mut impl TreeWrite,
+        meta: &mut Meta,
+        is_due: impl FnOnce(&Purge, &Meta) -> bool,
+    ) -> Result<Option<u64>, Error> {
+        self.failure.take().map_or(Ok(()), Err)?;
+        // A later compaction has begun a hash of its own.
+        let hash = self
+            .hash
+            .take()
+            .filter(|(compacted, _)| *compacted == meta.compacted);
+        if let Some((compacted, hash)) = hash {
+            hash.store(tree)?;
+            if hash.is_complete(compacted) {
+                self.hashed = compacted;
+            }
+        }
+        let has_changed = hash.is_some() || self.purger.is_removing();
+        let removed = self.purger.remove(tree, meta)?;
+        if self.can_begin_batch(meta) && is_due(self, meta) {
+            self.purger.begin_batch(tree, meta)?;
+        }
+        Ok((has_changed || self.purger.is_removing()).then_some(removed))
+    }
+}

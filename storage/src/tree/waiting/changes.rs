@@ -1,0 +1,289 @@
+//! The writer's side of the waiting changes.
+
+use super::finder::{Finder, FoundKeys};
+use super::journal::{Record, Replay};
+use super::map::Map;
+use super::map_edit::MapEditor;
+use super::node::{CHANGE_BYTES_MAX, Flags};
+use super::state::{KeyTreeVersion, WaitingState};
+use crate::page::{JOURNAL_TAIL_MAX, JournalHead, MetaPage};
+use crate::tree::api::{Interval, TreeError, TreeId, WARM_KEYS};
+use crate::tree::edit::TreeEditor;
+use crate::tree::memory::{Frames, NodeOwner};
+use crate::tree::plan::Change;
+use crate::tree::read;
+use crate::tree::version::Version;
+use std::sync::Arc;
+
+/// Later changes of a transaction do not wait. They belong to a long delete, which changes whole leaves.
+const CHANGES_PER_TXN: u64 = 1 << 15;
+/// Bounds [`WaitingChanges::misses`], so that it follows the load.
+const MISSES_MAX: i16 = 1024;
+
+/// The index of a key among those that were looked up.
+enum LookUp {
+    Own(usize),
+    Offered(usize),
+}
+
+/// The waiting changes, and their journal.
+pub struct WaitingChanges {
+    /// These three are as the open transaction has changed them.
+    map: MapEditor,
+    key_tree: KeyTreeVersion,
+    journal: JournalHead,
+    committed: WaitingState,
+    committed_journal: JournalHead,
+    /// The number of changes of keys in the open transaction.
+    changes: u64,
+    /// Rises with each change that has needed the key tree, and falls with each other one.
+    pub misses: i16,
+    finder: Finder,
+    /// What the writer has looked up ahead, and what another thread has.
+    found: FoundKeys,
+    pub offered: FoundKeys,
+}
+
+impl WaitingChanges {
+    /// Reads the changes that waited at a checkpoint.
+    pub fn recover(frames: &Arc<Frames>, meta: &MetaPage) -> Result<WaitingChanges, TreeError> {
+        let mut changes = WaitingChanges {
+            map: MapEditor::new(NodeOwner::new(Arc::clone(frames), meta.txn)),
+            key_tree: KeyTreeVersion {
+                pass: meta.journal.pass.into(),
+                next_key: meta.journal.next_key[..].into(),
+                direct_changes: 0,
+            },
+            journal: meta.journal.clone(),
+            committed: WaitingState::default(),
+            committed_journal: JournalHead::default(),
+            changes: 0,
+            misses: 0,
+            finder: Finder::default(),
+            found: FoundKeys::default(),
+            offered: FoundKeys::default(),
+        };
+        let replay = Replay {
+            frames,
+            map: &mut changes.map,
+            version: &changes.key_tree,
+            head: &meta.journal,
+        };
+        replay.run(&meta.roots[TreeId::Journal as usize])?;
+        changes.commit(meta.txn, Version::default());
+        Ok(changes)
+    }
+
+    pub fn map(&self) -> Map<'_> {
+        self.map.map()
+    }
+
+    pub fn committed(&self) -> &WaitingState {
+        &self.committed
+    }
+
+    pub fn committed_journal(&self) -> &JournalHead {
+        &self.committed_journal
+    }
+
+    /// Returns the memory that the changes take.
+    pub fn bytes(&self) -> u64 {
+        self.map.owner.live_bytes()
+    }
+
+    pub fn begin(&mut self, txn: u64) {
+        self.map.owner.open_txn(txn);
+        self.changes = 0;
+    }
+
+    /// Ends the transaction `txn`, which readers of `version` see. Returns its number of changes.
+    pub fn commit(&mut self, txn: u64, version: Version) -> u64 {
+        self.map.owner.commit(version);
+        self.committed_journal = self.journal.clone();
+        self.committed = WaitingState {
+            txn,
+            map: self.map().root,
+            key_tree: self.key_tree.clone(),
+            journal_start: self.journal.start,
+        };
+        self.changes
+    }
+
+    pub fn abort(&mut self) {
+        self.map.abort(self.committed.map);
+        self.key_tree = self.committed.key_tree.clone();
+        self.journal = self.committed_journal.clone();
+        // A later transaction can reach the same version with other changes.
+        self.found.reset(&self.key_tree);
+    }
+
+    /// See [`NodeOwner::reclaim`].
+    pub fn reclaim(&mut self, oldest_pinned: Version) {
+        self.map.owner.reclaim(oldest_pinned);
+    }
+
+    /// Returns whether a change with a key and a value of `len` bytes can wait. The merge keeps the map
+    /// near `bytes`, so these limits are reached only if it is stuck.
+    pub fn has_room(&self, len: usize, bytes: u64) -> bool {
+        len <= CHANGE_BYTES_MAX
+            && self.changes < CHANGES_PER_TXN
+            && self.map.has_room(bytes + bytes / 4)
+            && (self.journal.end - self.journal.start) * (JOURNAL_TAIL_MAX as u64) < 4 * bytes
+    }
+
+    /// Returns whether a change of this key waits.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.map().root.is_some() && self.map.find(key).is_found
+    }
+
+    #[inline]
+    fn found(&self, key: &[u8]) -> Option<LookUp> {
+        let own = self.found.find(key, &self.key_tree).map(LookUp::Own);
+        own.or_else(|| self.offered.find(key, &self.key_tree).map(LookUp::Offered))
+    }
+
+    #[inline]
+    fn entry(&self, look_up: LookUp) -> Change<'_> {
+        match look_up {
+            LookUp::Own(at) => self.found.entry(at),
+            LookUp::Offered(at) => self.offered.entry(at),
+        }
+    }
+
+    /// Returns the value of a key.
+    pub fn get<'a>(
+        &'a self,
+        editor: &'a TreeEditor,
+        key: &[u8],
+    ) -> Result<Option<&'a [u8]>, TreeError> {
+        let waiting = self.map().entry(&self.map.find(key));
+        match waiting
+            .map(|(leaf, at)| leaf.change(at))
+            .or_else(|| Some(self.entry(self.found(key)?)))
+        {
+            Some(known) => Ok(known.value),
+            None => read::get(&editor.owner, editor.root(TreeId::Key), key),
+        }
+    }
+
+    /// See [`crate::tree::TreeWrite::prepare`].
+    pub fn prepare(&mut self, editor: &TreeEditor, keys: &[&[u8]]) {
+        self.found.reset(&self.key_tree);
+        let (mut missing, mut count) = ([&[][..]; WARM_KEYS], 0);
+        for (key, position) in keys.iter().zip(self.map.prepare(keys)) {
+            missing[count] = key;
+            count += usize::from(!position.is_found && self.found(key).is_none());
+        }
+        if count > 0 {
+            let root = editor.root(TreeId::Key);
+            // The change that needs a damaged page reports it.
+            let _ = (self.finder).find(&editor.owner, root, &missing[..count], &mut self.found);
+        }
+    }
+
+    /// Returns the key tree's entry of a key, and keeps it for the next call.
+    #[inline]
+    fn look_up(&mut self, editor: &TreeEditor, key: &[u8]) -> Result<Change<'_>, TreeError> {
+        let found = self.found(key);
+        if found.is_none() {
+            self.found.reset(&self.key_tree);
+            self.finder.find(
+                &editor.owner,
+                editor.root(TreeId::Key),
+                &[key],
+                &mut self.found,
+            )?;
+        }
+        Ok(self.entry(found.unwrap_or(LookUp::Own(0))))
+    }
+
+    /// Returns the value of a key whose change is about to wait.
+    #[inline]
+    pub fn get_for_update(
+        &mut self,
+        editor: &TreeEditor,
+        key: &[u8],
+    ) -> Result<Option<&[u8]>, TreeError> {
+        let position = self.map.find(key);
+        match position.is_found {
+            true => Ok(self
+                .map()
+                .entry(&position)
+                .and_then(|(leaf, at)| leaf.change(at).value)),
+            false => Ok(self.look_up(editor, key)?.value),
+        }
+    }
+
+    /// Lets a change wait; there must be room for it.
+    pub fn add(&mut self, editor: &mut TreeEditor, change: Change<'_>) -> Result<(), TreeError> {
+        let (key, value) = (change.key, change.value.unwrap_or_default());
+        let position = self.map.find(key);
+        let was_counted = match self.map().entry(&position) {
+            Some((leaf, at)) => leaf.flags(at).was_counted(),
+            None => self.look_up(editor, key)?.counted,
+        };
+        let flags = Flags::new(change, was_counted);
+        self.record(
+            editor,
+            Record::new(Some(flags), self.key_tree.pass_of(key), key, value),
+        )?;
+        self.misses =
+            (self.misses + if position.is_found { -1 } else { 1 }).clamp(-MISSES_MAX, MISSES_MAX);
+        self.map.set(&position, key, flags, value);
+        self.changes += 1;
+        Ok(())
+    }
+
+    /// Records that a key has changed directly in the key tree.
+    pub fn bypassed(&mut self, editor: &mut TreeEditor, key: &[u8]) -> Result<(), TreeError> {
+        self.key_tree.direct_changes += 1;
+        self.changes += u64::from(self.changes < CHANGES_PER_TXN);
+        if self.contains(key) {
+            self.record(
+                editor,
+                Record::new(None, self.key_tree.pass_of(key), key, &[]),
+            )?;
+            self.map.remove_key(key);
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, editor: &mut TreeEditor, record: Record<'_>) -> Result<(), TreeError> {
+        if self.journal.tail.len() + record.len() > JOURNAL_TAIL_MAX {
+            self.store_tail(editor)?;
+        }
+        record.encode(&mut self.journal.tail);
+        Ok(())
+    }
+
+    fn store_tail(&mut self, editor: &mut TreeEditor) -> Result<(), TreeError> {
+        let JournalHead { end, tail, .. } = &mut self.journal;
+        editor.insert(TreeId::Journal, &end.to_be_bytes(), &[tail], true)?;
+        *end += 1;
+        tail.clear();
+        Ok(())
+    }
+
+    /// Records that the merge has reached a key; `None` means the end of its pass.
+    pub fn merged_until(
+        &mut self,
+        editor: &mut TreeEditor,
+        end: Option<&[u8]>,
+    ) -> Result<(), TreeError> {
+        let start = &self.key_tree.next_key;
+        self.map.remove(Interval { start, end });
+        if self.map().root.is_none() {
+            self.journal.tail.clear();
+            (self.journal.start, self.journal.pass_start) = (self.journal.end, self.journal.end);
+        } else if end.is_none() {
+            // The pass has merged all that was recorded before it began.
+            self.store_tail(editor)?;
+            self.journal.start = std::mem::replace(&mut self.journal.pass_start, self.journal.end);
+        }
+        self.key_tree.pass += u64::from(end.is_none());
+        self.key_tree.next_key = end.unwrap_or_default().into();
+        self.journal.pass = self.key_tree.pass as u8;
+        self.journal.next_key = self.key_tree.next_key.to_vec();
+        Ok(())
+    }
+}

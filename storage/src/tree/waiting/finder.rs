@@ -1,0 +1,220 @@
+//! Looks up keys that are about to change, in checked copies of the key tree's pages.
+
+use super::state::KeyTreeVersion;
+use crate::page::{COUNTED, PAGE_SIZE, Page, PageBytes, PagePointer, Root, Run, page_ref, word};
+use crate::tree::api::{TreeError, TreeId, WARM_KEYS};
+use crate::tree::memory::{Frames, Medium, Snapshot, Stored, as_page};
+use crate::tree::page_source::{Link, PageSource, value_of};
+use crate::tree::plan::{Change, ChangeList};
+use crate::tree::prefetch::find_leaves;
+use std::cell::{Cell, OnceCell, RefCell};
+
+/// The most copies of branches that a finder keeps: enough for about fifteen million short keys.
+const BRANCHES_MAX: usize = if cfg!(miri) { 4 } else { 2048 };
+/// Each branch has one place among these, which it rarely shares with another.
+const PLACES: usize = 8 * BRANCHES_MAX;
+
+/// The entries that some keys had in the key tree, without regard to waiting changes.
+#[derive(Debug, Default)]
+pub struct FoundKeys {
+    version: KeyTreeVersion,
+    entries: ChangeList,
+    /// A hash of each key.
+    tags: Vec<u32>,
+    /// The entry that was used last. Keys are asked for roughly in their order.
+    last: Cell<usize>,
+}
+
+fn tag(key: &[u8]) -> u32 {
+    let mix =
+        |hash: u64, at| (hash.rotate_left(29) ^ word(key, at)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    ((0..key.len()).step_by(8).fold(0, mix) >> 32) as u32
+}
+
+impl FoundKeys {
+    pub(super) fn reset(&mut self, version: &KeyTreeVersion) {
+        self.version.clone_from(version);
+        self.entries.clear();
+        self.tags.clear();
+        self.last.set(0);
+    }
+
+    pub(super) fn entry(&self, index: usize) -> Change<'_> {
+        self.entries.get(index)
+    }
+
+    /// Returns the index of a key, if it was looked up, and still holds in `version`.
+    #[inline]
+    pub(super) fn find(&self, key: &[u8], version: &KeyTreeVersion) -> Option<usize> {
+        if self.tags.is_empty() {
+            return None;
+        }
+        let (last, len) = (self.last.get(), self.tags.len());
+        let has_key = |at: &usize| self.entries.key(*at) == key;
+        let at = (last..len.min(last + 2)).find(has_key).or_else(|| {
+            let (near, wanted) = (
+                last.saturating_sub(WARM_KEYS)..len.min(last + 16 * WARM_KEYS),
+                tag(key),
+            );
+            near.filter(|at| self.tags[*at] == wanted).find(has_key)
+        })?;
+        self.last.set(at);
+        (self.version.agrees_on(version, key)).then_some(at)
+    }
+
+    fn push(&mut self, entry: Change<'_>) {
+        self.tags.push(tag(entry.key));
+        self.entries.push(entry);
+    }
+}
+
+/// A checked copy of a page that outlives the state in which it was made.
+struct KeptPage {
+    pointer: PagePointer,
+    bytes: PageBytes,
+}
+
+impl KeptPage {
+    /// A later page in the same place could have the same checksum, but not the same transaction.
+    fn is_copy_of(&self, pointer: PagePointer, frames: &Frames) -> bool {
+        self.pointer == pointer && frames.is_written_by(pointer.id, page_ref(&self.bytes).txn())
+    }
+}
+
+/// Looks up keys, on any thread. It keeps the branches, so that a key costs one copy and one checksum.
+#[derive(Default)]
+pub struct Finder {
+    branches: Branches,
+    leaf: Option<Box<KeptPage>>,
+}
+
+#[derive(Default)]
+struct Branches {
+    places: Vec<OnceCell<Box<KeptPage>>>,
+    count: Cell<usize>,
+    /// The places that another branch has asked for.
+    wanted: RefCell<Vec<usize>>,
+    /// The place that is emptied next if there are too many copies.
+    hand: usize,
+}
+
+impl Branches {
+    fn make_room(&mut self) {
+        self.places.resize_with(PLACES, OnceCell::new);
+        let count = self.count.get_mut();
+        for at in self.wanted.get_mut().drain(..) {
+            *count -= usize::from(self.places[at].take().is_some());
+        }
+        while *count > BRANCHES_MAX {
+            self.hand = (self.hand + 1) % PLACES;
+            *count -= usize::from(self.places[self.hand].take().is_some());
+        }
+    }
+}
+
+/// Returns whether a page is read from the file with the checksum in its pointer.
+fn is_stored(frames: &Frames, pointer: PagePointer) -> bool {
+    !pointer.is_uncommitted() && frames.is_in_file(pointer.id)
+}
+
+/// A source whose branches come from the kept copies.
+struct WithBranches<'a, S>(&'a S, &'a Branches);
+
+impl<S: PageSource> PageSource for WithBranches<'_, S> {
+    #[inline]
+    fn page(&self, link: impl Into<Link>, level: u8) -> Result<&Page, TreeError> {
+        let (WithBranches(source, branches), pointer) = (self, link.into().pointer);
+        if is_stored(source.frames(), pointer) {
+            let at = pointer.id.number() as usize % PLACES;
+            let kept = match branches.places[at].get() {
+                Some(kept) => kept,
+                None => {
+                    let copy = source.frames().copy(Stored::page(pointer)?, Medium::Map)?;
+                    let bytes = *crate::page::as_bytes(as_page(&copy));
+                    branches.count.set(branches.count.get() + 1);
+                    branches.places[at].get_or_init(|| Box::new(KeptPage { pointer, bytes }))
+                }
+            };
+            if kept.is_copy_of(pointer, source.frames()) && page_ref(&kept.bytes).level() == level {
+                return Ok(page_ref(&kept.bytes));
+            }
+            branches.wanted.borrow_mut().push(at);
+        }
+        source.page(pointer, level)
+    }
+
+    fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError> {
+        self.0.run(holder, run)
+    }
+
+    fn frames(&self) -> &Frames {
+        self.0.frames()
+    }
+}
+
+impl Finder {
+    /// Looks up keys for [`crate::tree::Txn::offer`]. Ends at
+    /// damage, which the writer then finds itself.
+    pub fn look_up(&mut self, snapshot: &Snapshot<'_>, keys: &[&[u8]]) -> FoundKeys {
+        let mut found = FoundKeys::default();
+        found.reset(&snapshot.waiting().key_tree);
+        let snapshot = snapshot.checked();
+        let tree = snapshot.tree(TreeId::Key);
+        found.entries.reserve(keys.len());
+        let _ = keys
+            .chunks(WARM_KEYS)
+            .try_for_each(|keys| self.find(tree.source, tree.root, keys, &mut found));
+        found
+    }
+
+    /// Adds the entries of at most [`WARM_KEYS`] keys to `found`. The source must not read in place.
+    pub(super) fn find(
+        &mut self,
+        source: &impl PageSource,
+        root: &Root,
+        keys: &[&[u8]],
+        found: &mut FoundKeys,
+    ) -> Result<(), TreeError> {
+        self.branches.make_room();
+        let (branches, frames) = (WithBranches(source, &self.branches), source.frames());
+        let Some(leaves) = find_leaves(&branches, root, keys)? else {
+            keys.iter().for_each(|key| found.push(Change::removal(key)));
+            return Ok(());
+        };
+        for (&key, (_, Link { pointer, .. })) in keys.iter().zip(leaves) {
+            let leaf = match is_stored(frames, pointer) {
+                true => copy_leaf(&mut self.leaf, frames, pointer)?,
+                false => source.page(pointer, 0)?,
+            };
+            found.push(match leaf.bisect(key, &|run| source.run(leaf, run))? {
+                Ok(index) => Change {
+                    key,
+                    value: Some(value_of(source, leaf, index)?),
+                    counted: leaf.flags(index) & COUNTED != 0,
+                },
+                Err(_) => Change::removal(key),
+            });
+        }
+        Ok(())
+    }
+}
+
+/// Returns a checked copy of a leaf; `last` is the previous one.
+fn copy_leaf<'k>(
+    last: &'k mut Option<Box<KeptPage>>,
+    frames: &Frames,
+    pointer: PagePointer,
+) -> Result<&'k Page, TreeError> {
+    let is_kept = last
+        .as_ref()
+        .is_some_and(|last| last.is_copy_of(pointer, frames));
+    let mut kept = last.take().unwrap_or_else(|| {
+        let bytes = [0; PAGE_SIZE];
+        Box::new(KeptPage { pointer, bytes })
+    });
+    if !is_kept {
+        kept.pointer = pointer;
+        frames.copy_leaf(pointer, &mut kept.bytes)?;
+    }
+    Ok(page_ref(&last.insert(kept).bytes))
+}

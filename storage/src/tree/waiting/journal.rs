@@ -1,0 +1,142 @@
+//! The journal, which makes waiting changes durable.
+//!
+//! Records are appended to a *tail* in the meta page. A full tail becomes the next entry of the journal's
+//! tree. So a checkpoint needs no transaction of its own, and a single put changes no page of this tree.
+//!
+//! ```text
+//! record   u8 flags | u8 key length | u8 value length | key | value
+//! ```
+//!
+//! Each record names the pass of the merge that reaches its key next, so a start can tell which records
+//! are merged already. docs/reference/formats.md describes every field.
+
+use super::map_edit::MapEditor;
+use super::node::{CHANGE_BYTES_MAX, Flags};
+use super::state::KeyTreeVersion;
+use crate::page::{JournalHead, Page, PageId, PagePointer, Root};
+use crate::tree::api::{TreeError, WARM_KEYS};
+use crate::tree::memory::{Frames, Medium, Stored, as_page};
+use crate::tree::page_source::wrong_level;
+
+/// The record says that the key has no waiting change any more: a newer one is in the key tree.
+const WITHDRAWN: u8 = 8;
+/// The upper four bits of the flags are the lowest ones of the pass.
+const PASS_SHIFT: u32 = 4;
+const HEADER: usize = 3;
+/// No server lets this many bytes of changes wait.
+const MAP_BYTES_MAX: u64 = 1 << 30;
+
+/// One record.
+#[derive(Debug, Clone, Copy)]
+pub struct Record<'r> {
+    flags: u8,
+    key: &'r [u8],
+    value: &'r [u8],
+}
+
+fn pass_bits(pass: u64) -> u8 {
+    (pass as u8) << PASS_SHIFT
+}
+
+impl<'r> Record<'r> {
+    /// Returns the record of a waiting change; without flags, that of its withdrawal.
+    pub fn new(flags: Option<Flags>, pass: u64, key: &'r [u8], value: &'r [u8]) -> Record<'r> {
+        let flags = flags.map_or(WITHDRAWN, |flags| flags.0) | pass_bits(pass);
+        Record { flags, key, value }
+    }
+
+    pub fn len(self) -> usize {
+        HEADER + self.key.len() + self.value.len()
+    }
+
+    pub fn encode(self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&[self.flags, self.key.len() as u8, self.value.len() as u8]);
+        out.extend_from_slice(self.key);
+        out.extend_from_slice(self.value);
+    }
+
+    fn take(bytes: &mut &'r [u8]) -> Option<Record<'r>> {
+        let &[flags, key_len, value_len] = bytes.split_off(..HEADER)?.first_chunk()?;
+        let key = bytes.split_off(..usize::from(key_len))?;
+        let value = bytes.split_off(..usize::from(value_len))?;
+        (key.len() + value.len() <= CHANGE_BYTES_MAX).then_some(Record { flags, key, value })
+    }
+}
+
+/// Rebuilds the map from the journal of a checkpoint.
+pub struct Replay<'a> {
+    pub frames: &'a Frames,
+    pub map: &'a mut MapEditor,
+    pub version: &'a KeyTreeVersion,
+    pub head: &'a JournalHead,
+}
+
+impl Replay<'_> {
+    pub fn run(mut self, root: &Root) -> Result<(), TreeError> {
+        let mut next = self.head.start;
+        if let Some(top) = root.page.filter(|_| next < self.head.end) {
+            self.subtree(top, root.level, &mut next)?;
+        }
+        let meta = PageId::META[0];
+        if next != self.head.end {
+            return Err(TreeError::corrupt(meta, "the journal lacks entries"));
+        }
+        self.records(meta, &self.head.tail)
+    }
+
+    /// Replays the entries from the number `next` on. Recursion is bounded by the level.
+    fn subtree(
+        &mut self,
+        pointer: PagePointer,
+        level: u8,
+        next: &mut u64,
+    ) -> Result<(), TreeError> {
+        let copy = self.frames.copy(Stored::page(pointer)?, Medium::Cache)?;
+        let page: &Page = as_page(&copy);
+        if page.level() != level {
+            return Err(wrong_level(pointer.id));
+        }
+        if page.is_leaf() {
+            for index in 0..page.count() {
+                if page.stored_key(index) == next.to_be_bytes() && *next < self.head.end {
+                    self.records(pointer.id, page.stored_value(index))?;
+                    *next += 1;
+                }
+            }
+            return Ok(());
+        }
+        let is_passed = |index: &usize| page.stored_key(*index) <= &next.to_be_bytes()[..];
+        let first = (1..page.count()).take_while(is_passed).count();
+        let mut children = (first..page.count()).map(|index| page.child(index).page);
+        let mut ids: Vec<PageId> = children.clone().map(|child| child.id).collect();
+        self.frames.will_need(&mut ids);
+        children.try_for_each(|child| self.subtree(child, level - 1, next))
+    }
+
+    fn records(&mut self, page: PageId, mut bytes: &[u8]) -> Result<(), TreeError> {
+        let invalid = || TreeError::corrupt(page, "it has an invalid record of the journal");
+        let mut waiting = Vec::with_capacity(2 * WARM_KEYS);
+        while !bytes.is_empty() {
+            let record = Record::take(&mut bytes).ok_or_else(invalid)?;
+            if record.flags & pass_bits(u64::MAX) == pass_bits(self.version.pass_of(record.key)) {
+                waiting.push(record);
+            }
+        }
+        for records in waiting.chunks(WARM_KEYS) {
+            let keys: Vec<&[u8]> = records.iter().map(|record| record.key).collect();
+            self.map.prepare(&keys);
+            for &Record { flags, key, value } in records {
+                if flags & WITHDRAWN != 0 {
+                    self.map.remove_key(key);
+                } else if self.map.has_room(MAP_BYTES_MAX) {
+                    let position = self.map.find(key);
+                    self.map
+                        .set(&position, key, Flags(flags & Flags::ALL), value);
+                } else {
+                    return Err(invalid());
+                }
+            }
+        }
+        Ok(())
+    }
+}

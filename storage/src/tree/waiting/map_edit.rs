@@ -1,0 +1,230 @@
+//! Changes the map of waiting changes. Sparse nodes are never joined: the merge empties each of them.
+
+use super::map::{LEVELS_MAX, Map, Position};
+use super::node::{Flags, Node, NodeId, Subtree};
+use crate::page::prefix_len;
+use crate::tree::api::{Interval, WARM_KEYS};
+use crate::tree::memory::NodeOwner;
+use crate::tree::plan::{Change, ChangeList};
+use std::cell::RefCell;
+
+/// Keys that were searched, with their positions as long as these hold.
+#[derive(Default)]
+struct KnownKeys {
+    keys: ChangeList,
+    positions: Vec<Option<Position>>,
+    /// The key that was asked for last.
+    current: usize,
+}
+
+impl KnownKeys {
+    fn set(&mut self, keys: &[&[u8]], positions: &[Position]) {
+        self.keys.clear();
+        self.positions.clear();
+        self.current = 0;
+        for (key, position) in keys.iter().zip(positions) {
+            self.keys.push(Change::removal(key));
+            self.positions.push(Some(*position));
+        }
+    }
+}
+
+/// The map, as the open transaction has changed it.
+pub struct MapEditor {
+    pub owner: NodeOwner,
+    root: Option<Subtree>,
+    /// A command reads a key before it changes it, and all that follows a search for many keys together.
+    known: RefCell<KnownKeys>,
+}
+
+impl MapEditor {
+    pub fn new(owner: NodeOwner) -> MapEditor {
+        MapEditor {
+            owner,
+            root: None,
+            known: RefCell::default(),
+        }
+    }
+
+    /// Discards the changes of the open transaction, which began with this root.
+    pub fn abort(&mut self, root: Option<Subtree>) {
+        self.owner.abort();
+        self.root = root;
+        self.known.get_mut().positions.clear();
+    }
+
+    /// Like [`Map::find_together`], for keys that are about to change in this order.
+    pub fn prepare(&mut self, keys: &[&[u8]]) -> [Position; WARM_KEYS] {
+        let positions = self.map().find_together(keys);
+        self.known.get_mut().set(keys, &positions);
+        positions
+    }
+
+    /// Like [`Map::find`], but faster for the last key, and for the next prepared one.
+    #[inline]
+    pub fn find(&self, key: &[u8]) -> Position {
+        let known = &mut *self.known.borrow_mut();
+        let mut near = (known.current..known.positions.len()).take(2);
+        let Some(at) = near.find(|at| known.keys.key(*at) == key) else {
+            let position = self.map().find(key);
+            known.set(&[key], &[position]);
+            return position;
+        };
+        known.current = at;
+        *known.positions[at].get_or_insert_with(|| self.map().find(key))
+    }
+
+    #[inline(always)]
+    pub fn map(&self) -> Map<'_> {
+        Map {
+            nodes: self.owner.nodes(),
+            root: self.root,
+        }
+    }
+
+    /// Returns whether the map takes at most `bytes_max`, and may become higher.
+    pub fn has_room(&self, bytes_max: u64) -> bool {
+        let is_low = |top: &Node| usize::from(top.level) < LEVELS_MAX;
+        self.owner.bytes() < bytes_max && self.map().top().is_none_or(is_low)
+    }
+
+    /// Sets the change of a key, which has this position.
+    pub fn set(&mut self, position: &Position, key: &[u8], flags: Flags, value: &[u8]) {
+        let known = self.known.get_mut();
+        for other in known.positions.iter_mut().skip(known.current) {
+            other.take_if(|other| other.is_near(position));
+        }
+        let old = self.map().entry(position);
+        let growth = flags.growth() - old.map_or(0, |(leaf, at)| leaf.flags(at).growth());
+        let owner = &mut self.owner;
+        let root = self.root.get_or_insert_with(|| Subtree {
+            id: owner.add(Node::empty(0)),
+            growth: 0,
+        });
+        root.id = owner.make_writable(root.id);
+        root.growth += growth;
+        let mut path = [root.id; LEVELS_MAX + 1];
+        for level in (1..=usize::from(owner.nodes().get(root.id).level)).rev() {
+            let slot = position.slots[level].into();
+            let mut child = owner.nodes().get(path[level]).child(slot);
+            child.id = owner.make_writable(child.id);
+            child.growth += growth;
+            owner.node_mut(path[level]).set_child(slot, child);
+            path[level - 1] = child.id;
+        }
+        let (leaf, index) = (owner.node_mut(path[0]), position.slots[0].into());
+        let parts = [&[flags.0][..], value];
+        if position.is_found {
+            if leaf.replace(index, parts) {
+                return;
+            }
+            leaf.remove(index..index + 1);
+        }
+        self.insert(&path, &position.slots[1..], index, key, parts);
+    }
+
+    /// Inserts an entry into the first node of a path, which leads up to the root through `slots`.
+    /// Recursion is bounded by the height.
+    fn insert(
+        &mut self,
+        path: &[NodeId],
+        slots: &[u8],
+        index: usize,
+        key: &[u8],
+        parts: [&[u8]; 2],
+    ) {
+        let left = self.owner.node_mut(path[0]);
+        if left.insert(index, key, parts) {
+            return;
+        }
+        let mut right = left.split();
+        if right.level > 0 {
+            self.known.get_mut().positions.fill(None);
+        }
+        let fits = match index <= left.count() {
+            true => left.insert(index, key, parts),
+            false => right.insert(index - left.count(), key, parts),
+        };
+        assert!(fits, "half of a node has room for any entry");
+        let mut separator = right.key(0);
+        if right.level == 0 {
+            separator = &separator[..=prefix_len(left.key(left.count() - 1), separator)];
+        }
+        let left = Subtree {
+            id: path[0],
+            growth: left.growth(0..left.count()),
+        };
+        let new = Subtree {
+            id: self.owner.add(right),
+            growth: right.growth(0..right.count()),
+        };
+        let parts = [&new.encode()[..], &[]];
+        if let Some(root) = self.root.as_mut().filter(|root| root.id == left.id) {
+            let mut top = Node::empty(right.level + 1);
+            assert!(top.insert(0, &[], [&left.encode(), &[]]) && top.insert(1, separator, parts));
+            root.id = self.owner.add(top);
+            return;
+        }
+        let slot = usize::from(slots[0]);
+        self.owner.node_mut(path[1]).set_child(slot, left);
+        self.insert(&path[1..], &slots[1..], slot + 1, separator, parts);
+    }
+
+    /// Removes the change of a key.
+    pub fn remove_key(&mut self, key: &[u8]) {
+        self.remove(Interval::new(key, &[key, &[0]].concat()));
+    }
+
+    /// Removes the changes in an interval.
+    pub fn remove(&mut self, interval: Interval<'_>) {
+        self.known.get_mut().positions.clear();
+        self.root = self
+            .root
+            .and_then(|root| self.remove_below(root.id, interval));
+        while let Some(root) = self.root
+            && let top = self.owner.nodes().get(root.id)
+            && top.level > 0
+            && top.count() == 1
+        {
+            self.root = Some(top.child(0));
+            self.owner.retire(root.id);
+        }
+    }
+
+    /// Returns what is left of a subtree. Recursion is bounded by the level.
+    fn remove_below(&mut self, mut id: NodeId, interval: Interval<'_>) -> Option<Subtree> {
+        let node = self.owner.nodes().get(id);
+        let (count, place) = (node.count(), |key| node.find(key).unwrap_or_else(|at| at));
+        let end = interval.end.map_or(count, place);
+        let mut removed = match node.level {
+            0 => place(interval.start)..end,
+            _ => node.find_child(interval.start)..end,
+        };
+        for slot in if node.level > 0 {
+            removed.clone()
+        } else {
+            0..0
+        } {
+            let child = self.owner.nodes().get(id).child(slot).id;
+            // Only the two outermost children can keep anything.
+            if let Some(rest) = self.remove_below(child, interval) {
+                id = self.owner.make_writable(id);
+                self.owner.node_mut(id).set_child(slot, rest);
+                match slot == removed.start {
+                    true => removed.start += 1,
+                    false => removed.end = slot,
+                }
+            }
+        }
+        if removed.len() == count {
+            self.owner.retire(id);
+            return None;
+        }
+        if !removed.is_empty() {
+            id = self.owner.make_writable(id);
+            self.owner.node_mut(id).remove(removed.clone());
+        }
+        let growth = self.owner.nodes().get(id).growth(0..count - removed.len());
+        Some(Subtree { id, growth })
+    }
+}

@@ -1,0 +1,300 @@
+//! One node of the map of waiting changes.
+
+use crate::page::{CACHE_LINE, compare_keys, prefetch, prefix_len, word};
+use crate::tree::plan::Change;
+use std::cmp::Ordering;
+use std::ops::Range;
+
+/// The size of a node. Each change copies a leaf and about one branch, so they are small.
+pub const NODE_BYTES: usize = 1024;
+/// A change waits only if its key and value have at most this many bytes together.
+pub const CHANGE_BYTES_MAX: usize = 192;
+
+const ENTRIES: usize = 28;
+const BODY: usize = 812;
+
+// A full node has four entries or more, so a split leaves two on each side, and the map stays low.
+const _: () = assert!(4 * (CHANGE_BYTES_MAX + size_of::<Subtree>()) <= BODY);
+const _: () = assert!(size_of::<Node>() == NODE_BYTES);
+
+/// What a waiting change does. The bits are part of the journal's format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Flags(pub u8);
+
+impl Flags {
+    const COUNTED: u8 = 1;
+    /// The key tree has a counted entry for the key.
+    const WAS_COUNTED: u8 = 2;
+    const REMOVED: u8 = 4;
+    pub const ALL: u8 = Flags::COUNTED | Flags::WAS_COUNTED | Flags::REMOVED;
+
+    pub fn new(change: Change<'_>, was_counted: bool) -> Flags {
+        let bit = |bit, is_set| if is_set { bit } else { 0 };
+        Flags(
+            bit(Flags::COUNTED, change.counted)
+                | bit(Flags::WAS_COUNTED, was_counted)
+                | bit(Flags::REMOVED, change.value.is_none()),
+        )
+    }
+
+    pub fn was_counted(self) -> bool {
+        self.0 & Flags::WAS_COUNTED != 0
+    }
+
+    /// Returns what the change adds to the number of counted entries.
+    pub fn growth(self) -> i32 {
+        i32::from(self.0 & Flags::COUNTED) - i32::from(self.was_counted())
+    }
+}
+
+/// The number of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NodeId(pub u32);
+
+/// A node, and the sum of [`Flags::growth`] in and below it.
+#[derive(Debug, Clone, Copy)]
+pub struct Subtree {
+    pub id: NodeId,
+    pub growth: i32,
+}
+
+impl Subtree {
+    pub fn encode(self) -> [u8; 8] {
+        (u64::from(self.id.0) | u64::from(self.growth as u32) << 32).to_le_bytes()
+    }
+}
+
+/// Entries in key order, back to back. In a leaf, the flags and the value follow each key; in a branch,
+/// a [`Subtree`]. The first key of a branch has no meaning.
+#[derive(Clone, Copy)]
+#[repr(C, align(64))]
+pub struct Node {
+    /// The transaction that has written the node.
+    pub txn: u64,
+    pub level: u8,
+    count: u8,
+    /// All keys begin with the same bytes, at least this many.
+    shared: u8,
+    /// The next four bytes of each key, which decide most comparisons.
+    heads: [u32; ENTRIES],
+    starts: [u16; ENTRIES + 1],
+    key_lens: [u8; ENTRIES],
+    body: [u8; BODY],
+}
+
+fn head(key: &[u8], shared: u8) -> u32 {
+    (word(key, shared.into()) >> 32) as u32
+}
+
+impl Node {
+    pub fn empty(level: u8) -> Node {
+        Node {
+            txn: 0,
+            level,
+            count: 0,
+            shared: 0,
+            heads: [0; ENTRIES],
+            starts: [0; ENTRIES + 1],
+            key_lens: [0; ENTRIES],
+            body: [0; BODY],
+        }
+    }
+
+    #[inline(always)]
+    pub fn count(&self) -> usize {
+        self.count.into()
+    }
+
+    /// Returns the index of the first key that has a meaning.
+    #[inline(always)]
+    pub fn first_key(&self) -> usize {
+        usize::from(self.level > 0)
+    }
+
+    #[inline(always)]
+    fn start(&self, index: usize) -> usize {
+        self.starts[index].into()
+    }
+
+    #[inline(always)]
+    pub fn key(&self, index: usize) -> &[u8] {
+        &self.body[self.start(index)..][..self.key_lens[index].into()]
+    }
+
+    #[inline(always)]
+    fn after_key(&self, index: usize) -> Range<usize> {
+        self.start(index) + usize::from(self.key_lens[index])..self.start(index + 1)
+    }
+
+    #[inline(always)]
+    pub fn flags(&self, index: usize) -> Flags {
+        Flags(self.body[self.after_key(index).start])
+    }
+
+    #[inline(always)]
+    pub fn change(&self, index: usize) -> Change<'_> {
+        let rest = &self.body[self.after_key(index)];
+        Change {
+            key: self.key(index),
+            value: (rest[0] & Flags::REMOVED == 0).then(|| &rest[1..]),
+            counted: rest[0] & Flags::COUNTED != 0,
+        }
+    }
+
+    #[inline(always)]
+    pub fn child(&self, index: usize) -> Subtree {
+        let bytes = self.body[..self.start(index + 1)].last_chunk();
+        let both = u64::from_le_bytes(*bytes.expect("an entry of a branch"));
+        Subtree {
+            id: NodeId(both as u32),
+            growth: (both >> 32) as i32,
+        }
+    }
+
+    #[inline(always)]
+    pub fn set_child(&mut self, index: usize, child: Subtree) {
+        let end = self.start(index + 1);
+        self.body[end - size_of::<Subtree>()..end].copy_from_slice(&child.encode());
+    }
+
+    /// Returns the sum of [`Flags::growth`] in and below these entries.
+    pub fn growth(&self, entries: Range<usize>) -> i32 {
+        match self.level {
+            0 => entries.map(|index| self.flags(index).growth()).sum(),
+            _ => entries.map(|index| self.child(index).growth).sum(),
+        }
+    }
+
+    /// Prefetches the node, without waiting for any of it.
+    #[inline(always)]
+    pub fn prefetch(&self) {
+        let start = std::ptr::from_ref(self).cast::<u8>();
+        (0..NODE_BYTES / CACHE_LINE)
+            .for_each(|line| prefetch(start.wrapping_add(line * CACHE_LINE)));
+    }
+
+    /// Returns the entry of a key, or the index at which to insert it.
+    #[inline]
+    pub fn find(&self, key: &[u8]) -> Result<usize, usize> {
+        let (first, count) = (self.first_key(), self.count());
+        if count <= first {
+            return Err(count);
+        }
+        let shared = &self.body[self.start(first)..][..self.shared.into()];
+        match compare_keys(&key[..shared.len().min(key.len())], shared) {
+            Ordering::Less => return Err(first),
+            Ordering::Greater => return Err(count),
+            Ordering::Equal => {}
+        }
+        // Unused heads are the highest number. So this loop has a fixed length, and needs no jump.
+        let wanted = head(key, self.shared);
+        let below: u32 = self.heads.iter().map(|&of| u32::from(of < wanted)).sum();
+        let mut at = first + below as usize;
+        while at < count && self.heads[at] == wanted {
+            match compare_keys(self.key(at), key) {
+                Ordering::Less => at += 1,
+                Ordering::Equal => return Ok(at),
+                Ordering::Greater => break,
+            }
+        }
+        Err(at)
+    }
+
+    /// Returns the entry of a branch whose child covers a key.
+    #[inline]
+    pub fn find_child(&self, key: &[u8]) -> usize {
+        self.find(key).unwrap_or_else(|at| at - 1)
+    }
+
+    /// Replaces what follows the key of an entry; returns `false` if that does not fit.
+    #[must_use]
+    pub fn replace(&mut self, index: usize, parts: [&[u8]; 2]) -> bool {
+        let (old, end) = (self.after_key(index), self.start(self.count()));
+        let len = parts[0].len() + parts[1].len();
+        if end - old.len() + len > BODY {
+            return false;
+        }
+        if len != old.len() {
+            self.body.copy_within(old.end..end, old.start + len);
+            let count = self.count();
+            for start in &mut self.starts[index + 1..=count] {
+                *start = *start + len as u16 - old.len() as u16;
+            }
+        }
+        self.write(old.start, &parts);
+        true
+    }
+
+    #[inline(always)]
+    fn write(&mut self, mut at: usize, parts: &[&[u8]]) {
+        for part in parts {
+            self.body[at..][..part.len()].copy_from_slice(part);
+            at += part.len();
+        }
+    }
+
+    /// Inserts an entry; returns `false` if it does not fit.
+    #[must_use]
+    pub fn insert(&mut self, index: usize, key: &[u8], parts: [&[u8]; 2]) -> bool {
+        let (count, len) = (self.count(), key.len() + parts[0].len() + parts[1].len());
+        let (start, end) = (self.start(index), self.start(count));
+        if count == ENTRIES || end + len > BODY {
+            return false;
+        }
+        self.body.copy_within(start..end, start + len);
+        self.write(start, &[key, parts[0], parts[1]]);
+        for at in (index..=count).rev() {
+            self.starts[at + 1] = self.starts[at] + len as u16;
+        }
+        self.key_lens.copy_within(index..count, index + 1);
+        self.heads.copy_within(index..count, index + 1);
+        (self.key_lens[index], self.heads[index]) = (key.len() as u8, head(key, self.shared));
+        self.count += 1;
+        let is_outermost = index <= self.first_key() || index == count;
+        if count <= self.first_key() || is_outermost && self.shared_len() != self.shared {
+            self.compute_heads();
+        }
+        true
+    }
+
+    pub fn remove(&mut self, entries: Range<usize>) {
+        let count = self.count();
+        let (start, rest) = (
+            self.start(entries.start),
+            self.start(entries.end)..self.start(count),
+        );
+        for at in entries.end..=count {
+            self.starts[at - entries.len()] = self.starts[at] - (rest.start - start) as u16;
+        }
+        self.body.copy_within(rest, start);
+        self.key_lens.copy_within(entries.end..count, entries.start);
+        self.count -= entries.len() as u8;
+        self.compute_heads();
+    }
+
+    /// Returns the second half of a full node, and keeps the first. Any entry fits into either.
+    pub fn split(&mut self) -> Node {
+        let count = self.count();
+        let half = self.start(count) / 2;
+        let middle = (2..=count - 2).min_by_key(|&at| self.start(at).abs_diff(half));
+        let middle = middle.expect("a full node has four entries");
+        let mut right = *self;
+        right.remove(0..middle);
+        self.remove(middle..count);
+        right
+    }
+
+    fn shared_len(&self) -> u8 {
+        prefix_len(self.key(self.first_key()), self.key(self.count() - 1)) as u8
+    }
+
+    fn compute_heads(&mut self) {
+        self.heads = [u32::MAX; ENTRIES];
+        if self.count() > self.first_key() {
+            self.shared = self.shared_len();
+        }
+        for index in self.first_key()..self.count() {
+            self.heads[index] = head(self.key(index), self.shared);
+        }
+    }
+}

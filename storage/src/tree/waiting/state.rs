@@ -1,0 +1,43 @@
+//! What a published root says about the waiting changes.
+
+use super::node::Subtree;
+use crate::page::compare_keys;
+use std::sync::Arc;
+
+/// The waiting changes after a transaction.
+#[derive(Debug, Clone, Default)]
+pub struct WaitingState {
+    pub txn: u64,
+    /// The root of the map; `None` if no change waits.
+    pub map: Option<Subtree>,
+    pub key_tree: KeyTreeVersion,
+    /// The number of the journal's first entry that a start needs.
+    pub journal_start: u64,
+}
+
+/// Tells whether what was read from the key tree still holds.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KeyTreeVersion {
+    /// The number of the merge's current pass.
+    pub pass: u64,
+    /// The first key that this pass has not reached.
+    pub next_key: Arc<[u8]>,
+    /// The number of changes that have not waited.
+    pub direct_changes: u64,
+}
+
+impl KeyTreeVersion {
+    /// Returns the pass that reaches a key next.
+    #[inline]
+    pub fn pass_of(&self, key: &[u8]) -> u64 {
+        self.pass + u64::from(compare_keys(key, &self.next_key).is_lt())
+    }
+
+    /// Returns whether the key tree's entry of a key is certainly the same in both versions.
+    #[inline]
+    pub fn agrees_on(&self, other: &KeyTreeVersion, key: &[u8]) -> bool {
+        self.direct_changes == other.direct_changes
+            && (self.pass == other.pass && Arc::ptr_eq(&self.next_key, &other.next_key)
+                || self.pass_of(key) == other.pass_of(key))
+    }
+}

@@ -1,0 +1,272 @@
+//! Changes that wait in front of the key tree: histories that consist mostly of them, with plans and
+//! look-ups that arrive late, and readers on other threads.
+
+use crate::support::*;
+use quoin_storage::disk::sim::SimDisk;
+use quoin_storage::tree::{
+    Finder, FoundKeys, Inspector, Interval, MergePlan, ScanMode, TreeId, TreeOptions, TreeRead,
+    TreeWrite, Writer, check,
+};
+
+const KEYS: u64 = 6000;
+
+fn roomy() -> TreeOptions {
+    TreeOptions {
+        waiting_bytes: 4 << 20,
+        ..options()
+    }
+}
+
+/// With a long prefix, few keys fill a node or a branch, so that both trees have several levels.
+fn key(prefix: usize, number: u64) -> Vec<u8> {
+    format!("{:/>prefix$}{number:05}", "").into_bytes()
+}
+
+/// Returns a few keys anywhere, or many neighbours.
+fn some_keys(prefix: usize, rng: &mut Rng) -> Vec<Vec<u8>> {
+    let first = rng.below(KEYS);
+    match rng.happens(30) {
+        true => (first..first + rng.below(900))
+            .map(|n| key(prefix, n))
+            .collect(),
+        false => (0..rng.below(300))
+            .map(|_| key(prefix, rng.below(KEYS)))
+            .collect(),
+    }
+}
+
+fn transact(writer: &mut Writer, map: &mut Map, keys: &[Vec<u8>], found: FoundKeys, rng: &mut Rng) {
+    let (mut txn, mut changed) = (writer.begin(), map.clone());
+    txn.offer(found);
+    let [removes, counted] = [[0, 100], [10, 70], [0, 0], [100, 0]][rng.below(4) as usize];
+    let len_max = if rng.happens(8) { 250 } else { 30 };
+    for keys in keys.chunks(16) {
+        txn.prepare(&keys.iter().map(|key| &key[..]).collect::<Vec<_>>());
+        for key in keys {
+            let old = changed.remove(key).map(|(value, _)| value);
+            assert_eq!(txn.get(TreeId::Key, key).unwrap(), old.as_deref());
+            if rng.happens(removes) {
+                assert_eq!(txn.remove(TreeId::Key, key).unwrap(), old.is_some());
+                continue;
+            }
+            let new = (
+                vec![rng.next_u64() as u8; rng.below(len_max) as usize],
+                rng.happens(counted),
+            );
+            txn.insert(TreeId::Key, key, &[&new.0], new.1).unwrap();
+            changed.insert(key.clone(), new);
+        }
+    }
+    if rng.happens(90) {
+        txn.commit(b"");
+        *map = changed;
+    }
+}
+
+#[test]
+#[cfg_attr(miri, ignore = "too slow")]
+fn late_plans_and_look_ups_old_readers_and_restarts_see_the_state_of_the_model() {
+    let (mut passes, mut recovered) = (0, 0);
+    for seed in 0..4 {
+        let (disk, mut rng, prefix) = (
+            SimDisk::new(seed),
+            seeded(seed),
+            [3, 150][seed as usize % 2],
+        );
+        let (mut writer, shared) = open_at(&disk, roomy()).unwrap();
+        let (reader, mut model, mut finder) = (
+            shared.reader().unwrap(),
+            Model::default(),
+            Finder::default(),
+        );
+        for _ in 0..80 {
+            let (old, old_model, keys) = (
+                reader.pin_in_place(0),
+                model.clone(),
+                some_keys(prefix, &mut rng),
+            );
+            let found = finder.look_up(&old, &keys.iter().map(|key| &key[..]).collect::<Vec<_>>());
+            let plan = MergePlan::new(&old, rng.below(900) as usize).unwrap();
+            let others = some_keys(prefix, &mut rng);
+            transact(
+                &mut writer,
+                &mut model.maps[0],
+                &others,
+                FoundKeys::default(),
+                &mut rng,
+            );
+            writer.merge(plan).unwrap();
+            transact(&mut writer, &mut model.maps[0], &keys, found, &mut rng);
+            if rng.happens(25) {
+                assert!(writer.checkpoint_now().unwrap());
+                let crashed = SimDisk::new(seed);
+                crashed.set_bytes(NAME, disk.bytes(NAME).unwrap());
+                recovered += check(&crashed, NAME).unwrap().waiting;
+                let (_, reopened) = open_at(&crashed, options()).unwrap();
+                compare_snapshot(&reopened.reader().unwrap().pin(), &model).unwrap();
+            }
+            compare_snapshot(&old, &old_model).unwrap();
+            let first = rng.below(KEYS);
+            let (start, end) = (key(prefix, first), key(prefix, first + rng.below(2000)));
+            compare_interval(
+                &reader.pin(),
+                &model,
+                TreeId::Key,
+                Interval::new(&start, &end),
+            )
+            .unwrap();
+        }
+        passes += writer.merge_passes();
+        while writer.has_merge_work() {
+            writer.merge_now(500).unwrap();
+        }
+        assert_eq!(writer.waiting_bytes(), 0, "all nodes are free");
+        assert_eq!(
+            writer.check().unwrap().entries,
+            [model.maps[0].len() as u64, 0, 0, 0]
+        );
+        compare_snapshot(&reader.pin(), &model).unwrap();
+    }
+    assert!(passes > 16 && recovered > 10_000, "{passes}, {recovered}");
+}
+
+fn write(writer: &mut Writer, numbers: impl Iterator<Item = u64>, value: &[u8], counted: bool) {
+    let mut txn = writer.begin();
+    numbers.for_each(|n| {
+        txn.insert(TreeId::Key, &key(3, n), &[value], counted)
+            .unwrap()
+    });
+    txn.commit(value);
+}
+
+#[test]
+#[cfg_attr(miri, ignore = "too slow")]
+fn a_scan_leaps_over_the_deleted_keys_of_a_queue() {
+    let (mut writer, shared) = open_at(&SimDisk::new(1), roomy()).unwrap();
+    write(&mut writer, 0..20_000, b"live", true);
+    writer.merge_now(10_000).unwrap();
+    write(&mut writer, (0..20_000).filter(|n| *n != 7_000), b"", false);
+    let reader = shared.reader().unwrap();
+    for reverse in [false, true] {
+        let (mode, mut live, mut visits) = (
+            ScanMode {
+                reverse,
+                only_counted: true,
+                with_removed: false,
+            },
+            0,
+            0,
+        );
+        let mut visit = |_: &[u8], value: &[u8]| {
+            (live, visits) = (live + u32::from(value == b"live"), visits + 1);
+            true
+        };
+        reader
+            .pin()
+            .scan_with(TreeId::Key, Interval::ALL, mode, &mut |key, value| {
+                visit(key, value)
+            })
+            .unwrap();
+        assert!(live == 1 && visits < 1_000, "{live} of {visits}");
+    }
+}
+
+#[test]
+#[cfg_attr(miri, ignore = "too slow")]
+fn memory_and_journal_stay_bounded_with_any_keys_and_even_without_a_merge() {
+    let loads: [fn(u64) -> u64; 3] = [|n| n, |n| n % 10, |n| n * 7919 % 50_000];
+    for (load, merges) in loads
+        .into_iter()
+        .flat_map(|load| [(load, true), (load, false)])
+    {
+        let options = TreeOptions {
+            waiting_bytes: 128 << 10,
+            ..options()
+        };
+        let (mut writer, _shared) = open_at(&SimDisk::new(1), options).unwrap();
+        let mut debt = 0.0;
+        for round in 0..600 {
+            write(
+                &mut writer,
+                (round * 100..).take(100).map(load),
+                b"a value",
+                true,
+            );
+            debt += 100.0 * writer.merge_rate();
+            while merges && debt >= 50.0 {
+                debt -= writer.merge_now(50).unwrap().max(1) as f64;
+            }
+            assert!(writer.waiting_bytes() <= if merges { 128 << 10 } else { 164 << 10 });
+        }
+        let entries = writer.check().unwrap().entries[TreeId::Journal as usize];
+        assert!(entries < if merges { 400 } else { 600 }, "{entries}");
+    }
+}
+
+#[test]
+fn golden_records() {
+    let disk = SimDisk::new(1);
+    let (mut writer, _shared) = open_at(&disk, roomy()).unwrap();
+    let mut txn = writer.begin();
+    txn.insert(TreeId::Key, b"a", &[b"1"], true).unwrap();
+    txn.insert(TreeId::Key, b"b", &[b"22"], false).unwrap();
+    txn.commit(b"");
+    writer.merge_now(1).unwrap();
+    let mut txn = writer.begin();
+    txn.remove(TreeId::Key, b"a").unwrap();
+    txn.insert(TreeId::Key, b"b", &[&[0; 200]], true).unwrap();
+    txn.commit(b"");
+    assert!(writer.checkpoint_now().unwrap());
+    let [meta, _] = Inspector::open(&disk, NAME).unwrap().metas();
+    let journal = meta.unwrap().unwrap().journal;
+    assert_eq!((journal.pass, &journal.next_key[..]), (0, &b"b"[..]));
+    assert_eq!(
+        journal.tail,
+        b"\x01\x01\x01a1\x00\x01\x02b22\x16\x01\x00a\x08\x01\x00b"
+    );
+}
+
+#[test]
+fn a_checkpoint_has_nothing_of_a_suspended_transaction() {
+    let disk = SimDisk::new(1);
+    let (mut writer, _shared) = open_at(&disk, roomy()).unwrap();
+    write(&mut writer, 0..1, b"old", true);
+    let mut txn = writer.begin();
+    txn.insert(TreeId::Key, &key(3, 0), &[b"new"], true)
+        .unwrap();
+    txn.suspend();
+    assert!(writer.checkpoint_now().unwrap());
+    let (mut reopened, _) = open_at(&disk.crash(), roomy()).unwrap();
+    assert_eq!(
+        reopened
+            .begin()
+            .get(TreeId::Key, &key(3, 0))
+            .unwrap()
+            .unwrap(),
+        b"old"
+    );
+}
+
+#[test]
+fn a_reader_on_another_thread_sees_whole_commits() {
+    let (mut writer, shared) = open_at(&SimDisk::new(1), roomy()).unwrap();
+    let reader = shared.reader().unwrap();
+    let writing = std::thread::spawn(move || {
+        let (rounds, keys) = if cfg!(miri) { (6, 40) } else { (1000u16, 600) };
+        for round in 0..rounds {
+            write(&mut writer, 0..keys, &round.to_le_bytes(), true);
+            writer.merge_now(keys as usize / 3).unwrap();
+        }
+    });
+    while !writing.is_finished() {
+        let snapshot = reader.pin();
+        let mut check = |_, value| {
+            assert_eq!(value, snapshot.user_data());
+            true
+        };
+        snapshot
+            .scan(TreeId::Key, Interval::ALL, &mut check)
+            .unwrap();
+    }
+    writing.join().unwrap();
+}
