@@ -25,6 +25,8 @@ pub const FREED_SPACE_BYTES_MAX: u64 = 1 << 30;
 pub const FREED_SPACE_IDLE_MS: u64 = 3_000;
 /// The memory for changes that wait in front of the key tree.
 pub const WAITING_BYTES: u64 = 56 * MIB as u64;
+/// A sole voter that stops merges them first if they take no more than this.
+pub const WAITING_BYTES_MERGED_AT_STOP: u64 = 2 * MIB as u64;
 /// With this many changes of keys in a second, a server is busy. With fewer, a leaf for each costs little.
 pub const BUSY_CHANGES: u64 = 1_000;
 /// It counts as busy for this long afterwards.
