@@ -17,6 +17,7 @@ mod expiring;
 mod file_systems;
 mod founding;
 mod full_disk;
+mod jobs;
 mod journal;
 mod journals;
 mod kill;

@@ -62,6 +62,20 @@ fn writes_go_on_when_the_log_of_the_leader_works_but_the_disk_with_its_tree_hang
     }
 }
 
+#[test]
+fn a_leader_whose_writes_wait_for_a_hung_job_hands_over() {
+    let (mut cluster, old) = healthy(1);
+    cluster.clients.pause();
+    cluster.members[old].stall_jobs(true);
+    let until_ns = cluster.now_ns + 20 * SECOND;
+    while cluster.members[old].replica().led_term().is_some() {
+        assert!(cluster.now_ns < until_ns, "it still leads");
+        put_many(&mut cluster.members[old]);
+        pass_time(&mut cluster, 50 * MS);
+    }
+    assert!(!cluster.members[old].replica().counts().waits_for_checkpoint);
+}
+
 /// Returns whether committed entries wait for the member's next checkpoint.
 fn is_stuck(member: &Member) -> bool {
     let counts = member.replica().counts();

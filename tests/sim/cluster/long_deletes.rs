@@ -133,6 +133,7 @@ fn each_stage_of_the_purge_waits_alone_for_a_hung_disk() {
             counts(cluster).slices > 100 && (counts(cluster).removed > 0) == removes
         });
         lose_pages(&mut cluster.members[leader]);
+        cluster.members[leader].stall_jobs(true);
         pass_time(&mut cluster, 2 * super::SECOND);
         let stopped = counts(&cluster);
         pass_time(&mut cluster, super::SECOND);
@@ -140,6 +141,7 @@ fn each_stage_of_the_purge_waits_alone_for_a_hung_disk() {
         assert_eq!(stopped.removed > 0, removes);
         assert_eq!(cluster.leader(), Some(leader), "no write has waited");
         cluster.members[leader].has_hung_tree = false;
+        cluster.members[leader].stall_jobs(false);
         wait_for(&mut cluster, "the purge ends", |cluster| {
             counts(cluster).completed > 0
         });

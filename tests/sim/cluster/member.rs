@@ -522,6 +522,11 @@ impl Member {
         }
     }
 
+    /// Stops the threads that read for the replica, or lets them go on.
+    pub fn stall_jobs(&mut self, are_stalled: bool) {
+        self.node.as_mut().expect("it runs").are_jobs_stalled = are_stalled;
+    }
+
     /// Publishes what the member supports, if the cluster does not know it yet.
     pub fn publish(&mut self) {
         let Some(node) = &self.node else {
@@ -662,7 +667,6 @@ impl Member {
             }
         }
         outputs.entries = node.take_logged();
-        node.are_jobs_stalled = self.has_hung_tree;
         if rng.one_in(self.disk_in) {
             node.log_step(1 + rng.below(6) as usize)?;
             if !self.has_hung_tree {
