@@ -159,6 +159,7 @@ impl KeyCounter {
                 }
                 steps += 1;
                 if entry.is_empty() {
+                    // The removal of this key waits for the merge.
                     return Ok(true);
                 }
                 let entry = LatestView::decode(key, entry)?;

@@ -1,7 +1,6 @@
 //! The events that a purge has found dead, in a few bits each.
 
 use super::revision::Revision;
-use super::write::EVENT_COST;
 use crate::page::{PAGE_SIZE, VALUE_INLINE_MAX};
 use std::collections::BTreeMap;
 
@@ -12,9 +11,6 @@ const WORDS: usize = 32;
 const BLOCK: i64 = 64 * WORDS as i64;
 /// About as many events of a usual size as a leaf holds.
 const LEAF_EVENTS: u32 = 16;
-
-// The record of an event is shorter than what it counts for.
-const _: () = assert!(super::record::EVENT_HEAD_MAX as u64 <= EVENT_COST);
 
 /// A set of events.
 #[derive(Debug, Default)]

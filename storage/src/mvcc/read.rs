@@ -251,6 +251,7 @@ impl<'a, T: TreeRead> View<'a, T> {
         revision: i64,
     ) -> Result<Option<ScanItem<'a>>, Error> {
         if entry.is_empty() {
+            // The removal of this key waits for the merge.
             return Ok(None);
         }
         let entry = LatestView::decode(key, entry)?;

@@ -36,7 +36,7 @@ pub use meta::{
 };
 pub use pointer::{Child, PagePointer, Run};
 pub use search::{CACHE_LINE, KeyBounds, RoughBounds};
-pub(crate) use search::{compare_keys, prefix_len, word};
+pub(crate) use search::{compare_keys, prefix_len, separator, word};
 pub use verify::{fuzz_page, verify};
 
 #[cfg(test)]

@@ -98,6 +98,11 @@ impl Scale {
     }
 }
 
+/// Returns the shortest key that separates two keys: it is above `below`, and not above `above`.
+pub(crate) fn separator<'k>(below: &[u8], above: &'k [u8]) -> &'k [u8] {
+    &above[..=prefix_len(below, above)]
+}
+
 /// Returns the length of the common prefix of two keys.
 #[inline(always)]
 pub(crate) fn prefix_len(a: &[u8], b: &[u8]) -> usize {

@@ -163,7 +163,7 @@ pub trait TreeWrite: TreeRead {
     fn remove(&mut self, tree: TreeId, key: &[u8]) -> Result<bool, TreeError>;
     /// Carries out the result of [`TreeRead::plan_removal`].
     fn remove_planned(&mut self, tree: TreeId, plan: &EditPlan) -> Result<(), TreeError> {
-        (0..plan.planned()).try_for_each(|at| self.remove(tree, plan.changes.get(at).key).map(drop))
+        (0..plan.planned()).try_for_each(|at| self.remove(tree, plan.changes.key(at)).map(drop))
     }
 }
 

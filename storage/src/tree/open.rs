@@ -178,6 +178,7 @@ pub(super) struct OpenedFile {
     waiting: WaitingChanges,
 }
 
+/// Loads the newest state of a file, and replays its journal.
 pub(super) fn open_shared(file: Arc<dyn PageFile>) -> Result<OpenedFile, TreeError> {
     let end = PageId::new(file.len()? / PAGE_SIZE as u64);
     let frames = Arc::new(Frames::new(file, end));

@@ -29,7 +29,7 @@ pub(super) trait PageSource {
     fn page(&self, link: impl Into<Link>, level: u8) -> Result<&Page, TreeError>;
     /// Returns the bytes of a long key or value; `holder` is the page with the pointer to it.
     fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError>;
-    /// Returns the memory of the pages, for prefetching.
+    /// Returns the memory of the pages.
     fn frames(&self) -> &Frames;
 }
 

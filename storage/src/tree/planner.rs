@@ -7,7 +7,7 @@ use super::plan::{Change, EditPlan, NewLeaf, Rewrite};
 use super::read::descend;
 use crate::page::{
     COUNTED, CellBuf, PAGE_SIZE, Page, PageId, Root, StoredKey, StoredValue, compare_keys,
-    page_mut, page_ref, prefix_len,
+    page_mut, page_ref, separator,
 };
 use std::ops::Range;
 
@@ -243,22 +243,20 @@ fn rewrite(tree: TreeId, leaves: &[Leaf<'_>], changes: &[Change<'_>]) -> Option<
 fn append(leaves: &mut Vec<NewLeaf>, fill_max: usize, key: &[u8], cell: &[u8]) {
     let last = leaves.last().map(|last| page_ref(&last.bytes));
     if last.is_none_or(|last| last.used() + cell.len() + size_of::<u16>() > fill_max) {
-        let len = last.map_or(0, |last| {
-            prefix_len(last.stored_key(last.count() - 1), key) + 1
+        let separator = last.map_or(&[][..], |last| {
+            separator(last.stored_key(last.count() - 1), key)
         });
         let mut bytes = Box::new([0; PAGE_SIZE]);
         page_mut(&mut bytes).init(PageId::default(), 0, 0);
         leaves.push(NewLeaf {
             bytes,
             counted: 0,
-            separator: key[..len].to_vec(),
+            separator: separator.to_vec(),
         });
     }
     let last = leaves.last_mut().expect("one was added");
     let page = page_mut(&mut last.bytes);
-    assert!(
-        page.insert(page.count(), cell),
-        "there is enough free space"
-    );
+    let fits = page.insert(page.count(), cell);
+    assert!(fits, "there is enough free space");
     last.counted += u64::from(cell[0] & COUNTED);
 }

@@ -109,7 +109,7 @@ impl Txn<'_> {
         let mut installed = Vec::new();
         for rewrite in &plan.rewrites {
             self.check_space(2 * rewrite.new.len() as u64)?;
-            let key = plan.changes.get(rewrite.changes.start).key;
+            let key = plan.changes.key(rewrite.changes.start);
             if self.writer.editor.install(tree, key, rewrite)? {
                 installed.push(rewrite);
             }

@@ -1,11 +1,10 @@
 //! Inserting an entry, and splitting pages that become too full.
 
 use super::editor::TreeEditor;
-use super::leaf_plan::separator;
 use super::lookup::{LookupPosition, Path};
 use crate::page::{
     BRANCH_CELL_HEADER, COUNTED, CellBuf, Child, KEY_INLINE_MAX, KEY_PREFIX, KEY_RUN, LEVEL_MAX,
-    PAGE_BODY, PageId, PagePointer, StoredKey, StoredValue, VALUE_INLINE_MAX, page_mut,
+    PAGE_BODY, PageId, PagePointer, StoredKey, StoredValue, VALUE_INLINE_MAX, page_mut, separator,
 };
 use crate::tree::api::{TreeError, TreeId};
 use crate::tree::page_source::key_of;

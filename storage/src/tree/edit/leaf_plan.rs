@@ -47,12 +47,6 @@ pub fn find_window(
     Ok(None)
 }
 
-/// Returns the shortest key that separates two keys: it is above `below`, and not above `above`.
-pub fn separator<'k>(below: &[u8], above: &'k [u8]) -> &'k [u8] {
-    let same = below.iter().zip(above).take_while(|(a, b)| a == b).count();
-    &above[..same + 1]
-}
-
 /// A plan, in buffers that are kept for the writer's lifetime.
 #[derive(Default)]
 pub struct LeafPlan {

@@ -8,10 +8,10 @@
 //! only once in about n removals or inserts.
 
 use super::editor::TreeEditor;
-use super::leaf_plan::{CellRef, LeafPlan, PACK_LEAVES, Target, find_window, separator};
+use super::leaf_plan::{CellRef, LeafPlan, PACK_LEAVES, Target, find_window};
 use crate::page::{
     BRANCH_CELL_HEADER, Child, KEY_INLINE_MAX, KEY_RUN, LEAF_CELL_HEADER, PAGE_BODY, PageId,
-    PagePointer, Run, StoredKey, as_bytes, page_ref,
+    PagePointer, Run, StoredKey, as_bytes, page_ref, separator,
 };
 use crate::tree::api::{TreeError, TreeId};
 use crate::tree::leaf_fill::{FILL_MAX, SPARSE, packed_max};

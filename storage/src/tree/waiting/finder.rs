@@ -153,8 +153,7 @@ impl<S: PageSource> PageSource for WithBranches<'_, S> {
 }
 
 impl Finder {
-    /// Looks up keys for [`crate::tree::Txn::offer`]. Ends at
-    /// damage, which the writer then finds itself.
+    /// Looks up keys for [`crate::tree::Txn::offer`]. Ends at damage, which the writer then finds itself.
     pub fn look_up(&mut self, snapshot: &Snapshot<'_>, keys: &[&[u8]]) -> FoundKeys {
         let mut found = FoundKeys::default();
         found.reset(&snapshot.waiting().key_tree);

@@ -2,7 +2,7 @@
 
 use super::map::{LEVELS_MAX, Map, Position};
 use super::node::{Flags, Node, NodeId, Subtree};
-use crate::page::prefix_len;
+use crate::page;
 use crate::tree::api::{Interval, WARM_KEYS};
 use crate::tree::memory::NodeOwner;
 use crate::tree::plan::{Change, ChangeList};
@@ -33,7 +33,7 @@ impl KnownKeys {
 pub struct MapEditor {
     pub owner: NodeOwner,
     root: Option<Subtree>,
-    /// A command reads a key before it changes it, and all that follows a search for many keys together.
+    /// The positions from the last search, so that reading and changing these keys needs no other.
     known: RefCell<KnownKeys>,
 }
 
@@ -148,7 +148,7 @@ impl MapEditor {
         assert!(fits, "half of a node has room for any entry");
         let mut separator = right.key(0);
         if right.level == 0 {
-            separator = &separator[..=prefix_len(left.key(left.count() - 1), separator)];
+            separator = page::separator(left.key(left.count() - 1), separator);
         }
         let left = Subtree {
             id: path[0],
@@ -200,11 +200,8 @@ impl MapEditor {
             0 => place(interval.start)..end,
             _ => node.find_child(interval.start)..end,
         };
-        for slot in if node.level > 0 {
-            removed.clone()
-        } else {
-            0..0
-        } {
+        let children = (node.level > 0).then(|| removed.clone());
+        for slot in children.unwrap_or_default() {
             let child = self.owner.nodes().get(id).child(slot).id;
             // Only the two outermost children can keep anything.
             if let Some(rest) = self.remove_below(child, interval) {
