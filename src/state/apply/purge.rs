@@ -9,6 +9,7 @@ use quoin_storage::tree::{FoundKeys, Probe, TreeRead, TreeWrite};
 /// Events that were hashed before a restart count for less work, so that they are read this much faster.
 const CATCH_UP: usize = 3;
 
+/// Returns as how many events one counts in the work of a slice: a long value takes longer to hash.
 fn weight(event: &Event<'_>) -> usize {
     1 + event.value.len() / crate::limits::DEBT_EVENT_BYTES
 }

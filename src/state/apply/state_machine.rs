@@ -12,7 +12,7 @@ use super::look_ahead::prefetch;
 use super::member::{self, RosterChange};
 use super::outcome::{Outcome, OutcomeKind};
 use super::progress::{CommandProgress, RemainingKeys};
-use super::purge::{Purge, PurgeWork};
+use super::purge::Purge;
 use super::space_estimate::{LargeChange, SpaceEstimate};
 use super::store::{Store, StoreTxn};
 use super::users::change_users;
@@ -544,6 +544,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
     }
 
     /// Reads and commits a slice of the purge on this thread; see [`StateMachine::commit_purge`].
+    #[cfg(test)]
     pub fn continue_purge(
         &mut self,
         events: usize,
@@ -553,7 +554,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         purge.read(
             &self.begin(),
             &user_data,
-            PurgeWork {
+            super::purge::PurgeWork {
                 read: events,
                 removed: events,
             },

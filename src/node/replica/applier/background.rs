@@ -12,7 +12,7 @@ use quoin_state::command::Batch;
 use quoin_state::limits;
 
 impl Applier {
-    /// Asks for the keys of entries that are on their way to the log, if they have `commands_min`.
+    /// Asks for the keys of entries that are on their way to the log. Skips those with few commands.
     pub fn look_ahead(
         &mut self,
         entries: &[LogEntry],

@@ -33,7 +33,7 @@ fn can_merge(store: &Writer) -> bool {
 
 /// Merges before the last checkpoints of a server that stops, if little waits. A file without a journal opens
 /// faster, and older releases can read it. Such a server has no clients to give way to.
-pub fn merge_rest(store: &mut Writer) {
+pub fn merge_before_stop(store: &mut Writer) {
     while (can_merge(store) || store.has_trim_work() && !store.has_merge_work())
         && store.waiting_bytes() <= limits::WAITING_BYTES_MERGED_AT_STOP
         && store.unflushed_bytes() < limits::UNFLUSHED_BYTES_CHECKPOINT.min(store.reserve_left())

@@ -305,7 +305,7 @@ impl Applier {
         out: &mut Vec<ReplicaOutput>,
     ) {
         if is_last && self.entries.is_empty() && !self.must_wait() {
-            merge_throttle::merge_rest(self.machine.store_mut());
+            merge_throttle::merge_before_stop(self.machine.store_mut());
         }
         let store = self.machine.store();
         if store.is_checkpointing() || self.machine.is_paused() && !store.changed() {

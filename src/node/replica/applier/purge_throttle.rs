@@ -41,7 +41,7 @@ pub struct PurgeThrottle {
     hurried: Option<i64>,
     /// Bytes of pages that the purge has changed since the last checkpoint began.
     changed_bytes: u64,
-    /// The purge waits until this time, as for readers.
+    /// The purge waits until this time, for example for readers.
     allowed_ns: u64,
     /// Replies to physical compactions whose purge is complete. They are sent after the next
     /// checkpoint, which makes the space reusable.
@@ -137,7 +137,7 @@ impl PurgeThrottle {
         context.activity.is_busy(context.now_ns) && has_space && !is_awaited
     }
 
-    /// Returns the test whether a complete batch begins now.
+    /// Returns a function that decides whether a complete batch begins now.
     fn is_due(
         &self,
         machine: &TreeStateMachine,

@@ -33,7 +33,7 @@ impl<R> Slices<R> {
         }
     }
 
-    /// Returns when the replica has something to do, if without a debt it had at `due_ns`.
+    /// Returns when the replica has something to do. Without a debt, the next slice is due at `due_ns`.
     pub fn next_ns(&self, debt: usize, due_ns: u64) -> u64 {
         match (self.is_running, &self.result) {
             (_, Some(_)) => 0,
@@ -59,10 +59,8 @@ impl<R> Slices<R> {
     }
 
     pub fn job_ended(&mut self, result: R) {
-        assert!(
-            self.is_running && self.result.replace(result).is_none(),
-            "a job has run"
-        );
+        assert!(self.is_running && self.result.is_none(), "a job has run");
+        self.result = Some(result);
     }
 
     /// Ends the slice, if its job has ended.
@@ -83,5 +81,31 @@ impl<R> Slices<R> {
         }
         self.retry_ns = now_ns.saturating_add(limits::DAMAGED_SLICE_RETRY_MS * MS);
         damage.survive(failure)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::activity::Activity;
+    use super::*;
+    use crate::messages::ClusterId;
+    use quoin_state::command::MemberRun;
+
+    #[test]
+    fn slices_pause_while_clients_write_unless_they_have_a_debt() {
+        let config =
+            ReplicaConfig::single_member(ClusterId(1), MemberRun { member: 1, boot: 1 }, 1);
+        let (slices, mut activity) = (Slices::<()>::new(&config), Activity::new(&config));
+        let now_ns = 1_000 * MS;
+        assert_eq!(slices.next_ns(0, activity.next_slice_ns(now_ns, 1_000)), 0);
+
+        activity.applied(1, now_ns);
+        let due_ns = activity.next_slice_ns(now_ns, 1_000);
+        let debt = limits::SLICE_UNITS_DUE * config.slice_changes;
+        assert_eq!(slices.next_ns(debt - 1, due_ns), now_ns + MS);
+        assert_eq!((slices.next_ns(debt, due_ns), slices.size(debt)), (0, debt));
+
+        let idle_ns = now_ns + limits::WRITES_IDLE_MS * MS;
+        assert_eq!(activity.next_slice_ns(idle_ns, 1_000), idle_ns);
     }
 }
