@@ -1,9 +1,11 @@
 //! A member on its simulated disk: it runs, stalls, crashes and starts again.
 
+mod alter;
+
 use super::clients::NOBODY;
 use super::order::Front;
 use super::{MS, SECOND};
-use crate::node::{Node, Settings, Stopped, TREE};
+use crate::node::{Node, Settings, Stopped};
 use crate::values::value;
 use quoin_etcd::cluster::MemberRefusal;
 use quoin_node::cluster::roster::Roster;
@@ -22,9 +24,7 @@ use quoin_state::limits::APPLY_STEPS_PER_TURN;
 use quoin_state::rng::Rng;
 use quoin_storage::disk::Disk;
 use quoin_storage::disk::sim::{Fault, SimDisk};
-use quoin_storage::mvcc::lease::{self, LeaseRecord};
-use quoin_storage::mvcc::{self, Meta, Revision, View};
-use quoin_storage::tree::{self, TreeId, TreeOptions, TreeRead, TreeWrite};
+use quoin_storage::tree::{self, TreeOptions};
 use std::sync::Arc;
 
 /// The size of a log segment.
@@ -347,60 +347,6 @@ impl Member {
             false => self.disk.kill(),
         };
         self.idle_until_ns = until_ns;
-    }
-
-    /// Ends the process, and changes its store. All checksums match, as if a bug had written wrong
-    /// data.
-    fn alter(&mut self, change: impl FnOnce(&mut tree::Txn<'_>, &mut Meta)) {
-        self.end_process(false, 0);
-        self.is_altered = true;
-        let disk = Arc::new(self.disk.clone());
-        let (mut writer, _shared) = tree::open(disk, TREE, self.settings().tree).expect("a tree");
-        let mut meta = Meta::decode(writer.user_data()).expect("a meta record");
-        let mut txn = writer.begin();
-        change(&mut txn, &mut meta);
-        txn.commit(&meta.encode());
-        assert!(writer.checkpoint_now().expect("the disk works"));
-    }
-
-    /// Restarts the member with a wrong compacted revision.
-    pub fn alter_compacted(&mut self) {
-        self.alter(|_, meta| {
-            let newest = meta.revision;
-            mvcc::compact(meta, newest).expect("it is not compacted");
-        });
-    }
-
-    /// Restarts the member with a lease that the others do not have.
-    pub fn alter_leases(&mut self) {
-        self.alter(|txn, meta| {
-            let record = LeaseRecord {
-                ttl: 60,
-                remaining: 0,
-                granted_at: 1,
-            };
-            lease::grant(txn, meta, -1, &record).expect("there is space");
-        });
-    }
-
-    /// Restarts the member with another newest value.
-    pub fn alter_value(&mut self) {
-        self.alter(|txn, meta| {
-            let first = Revision::first(meta.compacted.max(1));
-            let mut newest = None;
-            let read = View::new(&*txn, meta.horizon()).events(first, &mut |event| {
-                newest = (!event.tombstone).then_some(event.revision).or(newest);
-                Ok(true)
-            });
-            read.expect("events are readable");
-            let at = newest.expect("a checkpoint contains a value");
-            let key = [&at.main.to_be_bytes()[..], &at.sub.to_be_bytes()].concat();
-            let event = txn.get(TreeId::Revision, &key).expect("it is readable");
-            let mut event = event.expect("it was found").to_vec();
-            *event.last_mut().expect("an event ends with its value") ^= 1;
-            let changed = txn.insert(TreeId::Revision, &key, &[&event], true);
-            changed.expect("there is space");
-        });
     }
 
     /// Stops everything until a time.
