@@ -50,6 +50,8 @@ pub fn load(plan: &KubernetesPlan, cluster: &Cluster) -> Result<Outcome, String>
     let (runtime, clients) = connect(plan)?;
     let cluster = Rc::new(cluster.clone());
     let local = LocalSet::new();
+    // The schedule begins afterwards, or the first calls would be late by this time.
+    let watches = runtime.block_on(open_watches(plan, &clients))?;
     let (began, origin) = (SystemTime::now(), Instant::now());
     let (start, end) = plan.measured();
     let collector = StatsCollector::new(INTERVAL_NS);
@@ -58,7 +60,10 @@ pub fn load(plan: &KubernetesPlan, cluster: &Cluster) -> Result<Outcome, String>
         .iter()
         .map(|kind| Rc::new(Lane::new(*kind, plan, origin, &calls)))
         .collect();
-    local.block_on(&runtime, make_calls(plan, &clients, &cluster, &lanes))?;
+    local.block_on(
+        &runtime,
+        make_calls(plan, &clients, watches, &cluster, &lanes),
+    )?;
     // This closes the watches.
     drop(local);
     calls.borrow_mut().flush(lanes[0].now());
@@ -104,6 +109,7 @@ async fn preload(
 async fn make_calls(
     plan: &KubernetesPlan,
     clients: &[Client],
+    watches: Vec<WatchStream>,
     cluster: &Rc<Cluster>,
     lanes: &[Rc<Lane>],
 ) -> Result<(), String> {
@@ -111,10 +117,7 @@ async fn make_calls(
         .iter()
         .find(|lane| lane.kind == Kind::WatchEvent)
         .ok_or("no lane for watches")?;
-    let prefixes = (0..plan.watches).map(resource_prefix);
-    for (number, prefix) in prefixes.chain([NODE_LEASES.to_string()]).enumerate() {
-        let client = clients[number % clients.len()].clone();
-        let stream = watch(client, prefix).await?;
+    for stream in watches {
         tokio::task::spawn_local(receive(stream, watch_lane.clone(), cluster.clone()));
     }
     let running = Rc::new(Cell::new(0));
@@ -174,6 +177,20 @@ fn show_progress(lanes: &[Rc<Lane>], second: u64) {
         crate::report::time(update_p99),
         crate::report::time(event_p99),
     );
+}
+
+async fn open_watches(
+    plan: &KubernetesPlan,
+    clients: &[Client],
+) -> Result<Vec<WatchStream>, String> {
+    let prefixes = (0..plan.watches)
+        .map(resource_prefix)
+        .chain([NODE_LEASES.to_string()]);
+    let mut watches = Vec::new();
+    for (prefix, client) in prefixes.zip(clients.iter().cycle()) {
+        watches.push(watch(client.clone(), prefix).await?);
+    }
+    Ok(watches)
 }
 
 /// Opens the watch of a resource.

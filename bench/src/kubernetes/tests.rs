@@ -11,9 +11,12 @@ use h2::{RecvStream, SendStream};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::lanes::Kind;
 use super::{KubernetesPlan, run};
 use crate::grpc_messages::{field, framed, number};
 use crate::report::Outcome;
+
+const DURATION: Duration = Duration::from_millis(300);
 
 /// Something that the server does wrong once.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,6 +29,8 @@ enum Fault {
     LoseEvent,
     /// It cancels a watch after it has confirmed it.
     CancelWatch,
+    /// It confirms a watch only after the whole duration of the load.
+    DelayWatch,
 }
 
 struct State {
@@ -113,6 +118,9 @@ async fn respond(
         .body(())
         .unwrap();
     if path == "/etcdserverpb.Watch/Watch" {
+        if state.lock().unwrap().fails(Fault::DelayWatch) {
+            tokio::time::sleep(2 * DURATION).await;
+        }
         let watch = response.send_response(headers, false)?;
         state.lock().unwrap().add_watch(watch)?;
         return read_all(body).await;
@@ -161,7 +169,7 @@ fn plan(fault: Option<Fault>) -> KubernetesPlan {
         nodes: 5,
         watches: 2,
         rate: 200.0,
-        duration: Duration::from_millis(300),
+        duration: DURATION,
         warmup: Duration::ZERO,
         compact_interval: Duration::from_millis(100),
         connections: 2,
@@ -171,8 +179,22 @@ fn plan(fault: Option<Fault>) -> KubernetesPlan {
     plan
 }
 
+/// Returns a run in which puts and updates were sent. A process that gets no core sends none.
 fn load(fault: Option<Fault>) -> Outcome {
-    run(&plan(fault)).unwrap()
+    let has_sent = |outcome: &Outcome, kind: Kind| {
+        let calls = outcome.kinds.iter().find(|it| it.name == kind.name());
+        calls.is_some_and(|calls| calls.throughput > 0.0 || calls.failed > 0)
+    };
+    (0..10)
+        .map(|_| run(&plan(fault)).unwrap())
+        .find(|outcome| has_sent(outcome, Kind::Event) && has_sent(outcome, Kind::Update))
+        .expect("no run has sent its calls")
+}
+
+#[test]
+fn the_time_to_open_the_watches_does_not_count() {
+    let outcome = load(Some(Fault::DelayWatch));
+    assert!(outcome.errors.is_empty(), "{:?}", outcome.errors);
 }
 
 #[test]
