@@ -49,7 +49,7 @@ impl RaftCoreConfig {
             heartbeat_tick: 1,
             applied,
             max_size_per_msg: self.max_message_bytes,
-            max_inflight_msgs: 256,
+            max_inflight_msgs: quoin_state::limits::APPENDS_IN_FLIGHT,
             // Without these two options, a member that was cut off would disturb the others when it
             // returns, and a leader that was cut off would go on believing that it leads.
             check_quorum: true,

@@ -57,6 +57,8 @@ struct Activity {
     commits: [u64; 2],
     /// The position and term of the last large probe for each member, and when it was sent.
     probes: BTreeMap<u64, ((u64, u64), u64)>,
+    /// The sizes of the appends that each member has not acknowledged, the newest first.
+    in_flight: BTreeMap<u64, VecDeque<usize>>,
 }
 
 /// A voter with a higher priority than this member, which leads.
@@ -262,7 +264,7 @@ impl RaftCore {
     /// memory. The leader sends the refused entries again later.
     fn has_backlog(&self) -> bool {
         let log = &self.node.raft.raft_log;
-        let bytes_max = self.config.max_uncommitted_bytes as usize;
+        let bytes_max = self.config.max_uncommitted_bytes as usize / 4;
         let is_applier_behind = log.committed > log.applied
             && self.tail().bytes() > self.config.tail_bytes.saturating_add(bytes_max);
         is_applier_behind || self.is_log_behind()

@@ -1,11 +1,16 @@
 //! Whether the other members run and keep up, and how a member continues after a snapshot.
 
 use super::{Activity, RaftCore};
+use quoin_state::limits;
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
 
 /// An append with this many bytes may take longer than a heartbeat interval to arrive.
 const LARGE_PROBE_BYTES: usize = 64 << 10;
+
+fn entry_bytes(append: &Message) -> usize {
+    append.entries.iter().map(|entry| entry.data.len()).sum()
+}
 
 impl RaftCore {
     pub(super) fn heard_from(&mut self, member: u64) {
@@ -21,13 +26,31 @@ impl RaftCore {
             heard,
             commits,
             probes,
+            in_flight,
         } = &mut self.activity;
         *now += 1;
         heard.retain(|_, at| *at + ticks >= *now);
         probes.retain(|_, (_, at)| *at + ticks >= *now);
+        in_flight.retain(|member, _| self.node.raft.prs().get(*member).is_some());
         if now.is_multiple_of(ticks.div_ceil(2)) {
             *commits = [commits[1], commit];
         }
+    }
+
+    /// Records an append, and fits the follower's window to a number of bytes. The crate counts only
+    /// messages, so a follower that catches up would receive hundreds of megabytes at once.
+    pub(super) fn limit_bytes_in_flight(&mut self, append: &Message) {
+        let progress = self.node.raft.prs().get(append.to);
+        let Some(progress) = progress.filter(|_| !append.entries.is_empty()) else {
+            return;
+        };
+        let sizes = self.activity.in_flight.entry(append.to).or_default();
+        sizes.push_front(entry_bytes(append));
+        sizes.truncate(progress.ins.count().max(1));
+        let bytes = sizes.iter().sum::<usize>().max(1);
+        let window = sizes.len() * limits::APPEND_BYTES_IN_FLIGHT / bytes;
+        (self.node.raft)
+            .adjust_max_inflight_msgs(append.to, window.clamp(2, limits::APPENDS_IN_FLIGHT));
     }
 
     /// Takes the entries out of an append that repeats a large one. While the crate searches for the
@@ -35,15 +58,8 @@ impl RaftCore {
     /// overtake entries, so on a slow link the copies would pile up.
     pub(super) fn spare_slow_link(&mut self, append: &mut Message) {
         let progress = self.node.raft.prs().get(append.to);
-        let bytes = || {
-            append
-                .entries
-                .iter()
-                .map(|entry| entry.data.len())
-                .sum::<usize>()
-        };
         if progress.is_none_or(|known| known.state != ProgressState::Probe)
-            || bytes() < LARGE_PROBE_BYTES
+            || entry_bytes(append) < LARGE_PROBE_BYTES
         {
             return;
         }

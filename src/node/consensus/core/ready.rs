@@ -140,6 +140,7 @@ impl RaftCore {
                 MessageType::MsgAppend => {
                     self.sent_commits.insert(message.to, message.commit);
                     self.spare_slow_link(&mut message);
+                    self.limit_bytes_in_flight(&message);
                 }
                 MessageType::MsgHeartbeatResponse => message.reject = self.disk_full,
                 _ => {}

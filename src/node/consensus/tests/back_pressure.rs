@@ -15,7 +15,7 @@ fn a_member_that_applies_nothing_accepts_a_limited_number_of_entries() {
     let small = RaftCoreConfig {
         max_message_bytes: 1_000,
         tail_bytes: 2_000,
-        max_uncommitted_bytes: 2_000,
+        max_uncommitted_bytes: 8_000,
         ..config(3)
     };
     let slow = Node::new(small, disk, &net.founders, 3);
@@ -32,6 +32,25 @@ fn a_member_that_applies_nothing_accepts_a_limited_number_of_entries() {
     net.node(3).applies = true;
     net.tick(20);
     assert_eq!(net.node(3).texts().len(), 20);
+}
+
+#[test]
+fn a_leader_sends_a_limited_number_of_bytes_without_an_acknowledgment() {
+    let mut net = Net::new(&[1, 2, 3], 18);
+    net.settle();
+    net.node(1).core.campaign();
+    net.settle();
+    net.node(3).disk_works = false;
+    for round in 0..24 {
+        net.propose(1, round, &"x".repeat(limits::APPEND_BYTES_IN_FLIGHT / 16));
+        net.settle();
+    }
+    assert_eq!(net.node(1).texts().len(), 24, "the others go on");
+    let bytes = net.node(3).core.tail().bytes();
+    assert!(bytes <= limits::APPEND_BYTES_IN_FLIGHT, "{bytes} bytes");
+    net.node(3).disk_works = true;
+    net.tick(2);
+    assert_eq!(net.node(3).texts().len(), 24);
 }
 
 /// Returns a message of the second term, from its leader 1 to the member 2.
