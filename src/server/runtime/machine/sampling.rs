@@ -14,11 +14,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// jemalloc reads this before `main`, and cannot prepare for profiles later. It samples nothing before
-/// [`sample_allocations`].
+/// [`sample_allocations`]. By default it keeps freed memory for ten seconds, so the bursts of different
+/// threads would add up.
 // SAFETY: replaces jemalloc's weak symbol, which is also a pointer to a C string.
 #[unsafe(export_name = "_rjem_malloc_conf")]
 #[used]
-static ALLOCATOR_OPTIONS: &[u8; 28] = b"prof:true,prof_active:false\0";
+static ALLOCATOR_OPTIONS: &[u8; 48] = b"prof:true,prof_active:false,dirty_decay_ms:1000\0";
 
 /// Writes a control of jemalloc.
 ///

@@ -190,7 +190,7 @@ mod tests {
     /// between them in milliseconds. After each write, `unflushed(written)` returns the MiB of
     /// changed pages in memory, and whether writes wait.
     fn pauses(unflushed: impl Fn(u64) -> (u64, bool)) -> Vec<u128> {
-        let mut pacing = Pacing::new(64 << 20, 50 << 20, limits::UNFLUSHED_BYTES_PAUSE);
+        let mut pacing = Pacing::new(64 << 20, 50 << 20, 112 << 20);
         let mut now = Duration::ZERO;
         let pauses = (1..=64).map(|written| {
             now += Duration::from_millis(1);
@@ -227,7 +227,7 @@ mod tests {
     #[test]
     fn returned_space_does_not_hide_that_a_checkpoint_is_behind() {
         // The checkpoint has only 4 MiB of pages to write, but the returned space counts as 32 MiB.
-        let mut pacing = Pacing::new(4 << 20, 50 << 20, limits::UNFLUSHED_BYTES_PAUSE);
+        let mut pacing = Pacing::new(4 << 20, 50 << 20, 112 << 20);
         let pause = pacing.pause(32 << 20, Duration::ZERO, &replica((4, false)));
         assert!(!pause.is_zero());
         let pause = pacing.pause(1 << 16, pause, &replica((100, false)));
