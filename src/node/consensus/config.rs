@@ -37,7 +37,7 @@ impl RaftCoreConfig {
             max_message_bytes: 1 << 20,
             max_uncommitted_bytes: 64 << 20,
             tail_entries: 4096,
-            tail_bytes: 16 << 20,
+            tail_bytes: 8 << 20,
         }
     }
 

@@ -13,7 +13,7 @@ pub const CATCH_UP_BYTES: usize = 4 * MIB;
 /// The appends that a leader sends to a follower before it waits for an acknowledgment.
 pub const APPENDS_IN_FLIGHT: usize = 256;
 /// It also waits when they have this many bytes, which is more than the buffers of TCP hold by default.
-pub const APPEND_BYTES_IN_FLIGHT: usize = 8 * MIB;
+pub const APPEND_BYTES_IN_FLIGHT: usize = 6 * MIB;
 
 /// Members compare their histories in parts of this many changes, and other state in parts of this
 /// many entries.

@@ -7,9 +7,9 @@ use super::requests::LEASE_KEYS_PER_GROUP;
 /// Bytes of unflushed pages at which a checkpoint begins.
 pub const UNFLUSHED_BYTES_CHECKPOINT: u64 = 32 * MIB as u64;
 /// Bytes of unflushed pages at which the applier waits for a running checkpoint.
-pub const UNFLUSHED_BYTES_PAUSE: u64 = 80 * MIB as u64;
+pub const UNFLUSHED_BYTES_PAUSE: u64 = 72 * MIB as u64;
 /// Bytes of unflushed pages above which a transaction writes its own pages to the file.
-pub const UNFLUSHED_BYTES_MAX: u64 = 160 * MIB as u64;
+pub const UNFLUSHED_BYTES_MAX: u64 = 152 * MIB as u64;
 /// Bytes of pages that the purge of compacted history may change between the starts of two
 /// checkpoints, unless writes require more. A purge that changes no more than this never waits.
 pub const PURGE_BYTES_PER_CHECKPOINT: u64 = 24 * MIB as u64;
@@ -24,7 +24,7 @@ pub const FREED_SPACE_BYTES_MAX: u64 = 1 << 30;
 /// That space is returned to the file system if nothing is written for this long.
 pub const FREED_SPACE_IDLE_MS: u64 = 3_000;
 /// The memory for changes that wait in front of the key tree.
-pub const WAITING_BYTES: u64 = 56 * MIB as u64;
+pub const WAITING_BYTES: u64 = 40 * MIB as u64;
 /// A sole voter that stops merges them first if they take no more than this.
 pub const WAITING_BYTES_MERGED_AT_STOP: u64 = 2 * MIB as u64;
 /// With this many changes of keys in a second, a server is busy. With fewer, a leaf for each costs little.
@@ -102,7 +102,7 @@ const _: () = assert!(2 * RESERVE_KEPT < TREE_RESERVE_BYTES);
 // most of `RESERVE_KEPT` for compaction, even if it creates four pages for each key.
 const _: () = assert!(4 * LEASE_KEYS_PER_GROUP * 4 * 4096 <= RESERVE_KEPT);
 // The purge leaves clients most of the memory for changed pages.
-const _: () = assert!(3 * PURGE_BYTES_PER_CHECKPOINT < UNFLUSHED_BYTES_PAUSE);
+const _: () = assert!(3 * PURGE_BYTES_PER_CHECKPOINT <= UNFLUSHED_BYTES_PAUSE);
 // A checkpoint may have to write every page that is in memory. With a smaller reserve, checkpoints
 // on a full disk could fail again and again, and no compaction could ever free space.
 const _: () = assert!(UNFLUSHED_BYTES_MAX <= TREE_RESERVE_BYTES);

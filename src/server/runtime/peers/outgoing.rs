@@ -72,6 +72,9 @@ impl State {
     }
 }
 
+/// Messages are written when they have this many bytes, so that the buffer never holds a whole backlog.
+const WRITE_BYTES: usize = 256 << 10;
+
 /// A new connection to send on.
 struct Dialled {
     stream: PeerStream,
@@ -112,7 +115,7 @@ impl OutgoingPeer {
             // whole one.
             let is_same = self.review(&mut state);
             let first = waiting.first().filter(|_| is_same);
-            let sent_bytes = first.map_or(0, |first| first.sent_bytes);
+            let mut sent_bytes = first.map_or(0, |first| first.sent_bytes);
             let takes_part = self.local.directories.takes_part();
             let Some(stream) = state.stream.as_deref().filter(|_| takes_part) else {
                 let failures = waiting.len() as u64;
@@ -123,12 +126,19 @@ impl OutgoingPeer {
                 continue;
             };
             bytes.clear();
-            for queued in waiting.drain(..) {
-                encode(&queued.message, metrics, &mut bytes);
-            }
-            let unsent = &bytes[sent_bytes..];
-            (metrics.sent_bytes).fetch_add(unsent.len() as u64, Ordering::Relaxed);
-            if let Err(error) = stream.write_all(unsent) {
+            let count = waiting.len();
+            let written = (1..)
+                .zip(waiting.drain(..))
+                .try_for_each(|(number, queued)| {
+                    encode(&queued.message, metrics, &mut bytes);
+                    if number < count && bytes.len() < WRITE_BYTES {
+                        return Ok(());
+                    }
+                    let unsent = &bytes[std::mem::take(&mut sent_bytes)..];
+                    (metrics.sent_bytes).fetch_add(unsent.len() as u64, Ordering::Relaxed);
+                    stream.write_all(unsent).map(|()| bytes.clear())
+                });
+            if let Err(error) = written {
                 crate::log_warn!(
                     "the connection to member {:x} broke: {error}",
                     metrics.member
