@@ -88,6 +88,8 @@ struct Priorities {
     term: u64,
     led: u64,
     preferred: BTreeMap<u64, Preferred>,
+    /// The last priority that each voter has reported, and whether it could lead.
+    reported: BTreeMap<u64, (i32, bool)>,
     /// Followers count, too: any of them may lead after the preferred member has failed again.
     attempts: BTreeMap<u64, Attempts>,
     /// The commit index when a handover was last considered.

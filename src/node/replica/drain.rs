@@ -79,7 +79,7 @@ impl Drain {
         self.has_ended = match raft.is_sole_voter() {
             true => is_all_applied && raft.is_durable() && applier.is_durable(out_of_time),
             // The other members continue, and this member's log keeps what no checkpoint contains.
-            false => (out_of_time || !raft.hand_over()) && applier.is_durable(true),
+            false => (out_of_time || !raft.retire()) && applier.is_durable(true),
         };
         self.has_ended
     }

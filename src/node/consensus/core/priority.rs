@@ -11,7 +11,7 @@ use raft::eraftpb::{Message, MessageType};
 /// In the response to a heartbeat, above the 32 bits of the priority: the sender should not lead now.
 const UNFIT: u64 = 1 << 32;
 
-/// In a heartbeat: the receiver has a higher priority than the leader.
+/// In a heartbeat: the receiver has a higher priority than the leader, or than another voter.
 const PREFERRED: u64 = 1;
 
 impl RaftCore {
@@ -51,7 +51,7 @@ impl RaftCore {
     /// Adds what the receiver has to know about priorities to a message.
     pub(super) fn send_priority(&self, message: &mut Message) {
         match message.get_msg_type() {
-            MessageType::MsgHeartbeat if self.priorities.preferred.contains_key(&message.to) => {
+            MessageType::MsgHeartbeat if self.may_prefer(message.to) => {
                 message.reject_hint = PREFERRED;
             }
             MessageType::MsgHeartbeatResponse => {
@@ -71,19 +71,66 @@ impl RaftCore {
             MessageType::MsgHeartbeatResponse => {
                 let priority = (hint as u32).cast_signed();
                 let voters = &self.membership.roles.voters;
+                // `reject` reports a full disk.
+                let is_fit = hint & UNFIT == 0 && !message.reject;
+                if voters.contains(&from) {
+                    self.priorities.reported.insert(from, (priority, is_fit));
+                }
                 if priority <= self.config.priority || !voters.contains(&from) {
                     self.priorities.preferred.remove(&from);
                     return;
                 }
                 let voter = self.priorities.preferred.entry(from).or_default();
-                // `reject` reports a full disk.
-                (voter.priority, voter.is_fit) = (priority, hint & UNFIT == 0 && !message.reject);
+                (voter.priority, voter.is_fit) = (priority, is_fit);
                 if !voter.is_fit {
                     voter.stable = 0;
                 }
             }
             _ => {}
         }
+    }
+
+    /// Like [`RaftCore::hand_over`], for a leader that stops or leaves. One with a failing disk ignores the
+    /// priorities, because two such members would pass the leadership back and forth.
+    pub fn retire(&mut self) -> bool {
+        if self.accepts_proposals()
+            && let Some(to) = self.preferred_successor()
+        {
+            self.transfer_leader(to);
+        }
+        self.hand_over()
+    }
+
+    /// Returns the healthy voter with the highest priority, unless that is the lowest of all.
+    fn preferred_successor(&self) -> Option<u64> {
+        let lag = (self.config.election_ticks as u64).div_ceil(4);
+        let keeps_up = |id: u64| {
+            let (heard, progress) = (self.activity.heard.get(&id), self.node.raft.prs().get(id));
+            self.membership.roles.voters.contains(&id)
+                && heard.is_some_and(|at| at + lag >= self.activity.now)
+                && progress.is_some_and(|it| it.matched >= self.activity.commits[0])
+        };
+        let reported = self
+            .priorities
+            .reported
+            .iter()
+            .filter(|(id, _)| keeps_up(**id));
+        let voters = reported.filter(|(id, (_, is_fit))| *is_fit && self.may_prefer(**id));
+        voters
+            .max_by_key(|(_, (priority, _))| *priority)
+            .map(|(id, _)| *id)
+    }
+
+    /// Returns whether a voter has a higher priority than this member or another one.
+    fn may_prefer(&self, id: u64) -> bool {
+        let reported = &self.priorities.reported;
+        let lowest = reported
+            .values()
+            .map(|(priority, _)| *priority)
+            .fold(self.config.priority, i32::min);
+        reported
+            .get(&id)
+            .is_some_and(|(priority, _)| *priority > lowest)
     }
 
     fn hears_majority(&self) -> bool {
@@ -122,6 +169,7 @@ impl RaftCore {
         };
         (state.preferred).retain(|id, _| leads && is_same && voters.contains(id));
         state.attempts.retain(|id, _| voters.contains(id));
+        state.reported.retain(|id, _| voters.contains(id));
         if !voters.contains(&leader) {
             return;
         }

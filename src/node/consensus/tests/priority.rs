@@ -35,3 +35,33 @@ fn priorities_have_these_bytes() {
         );
     }
 }
+
+#[test]
+fn a_leader_that_stops_hands_over_to_the_healthy_voter_with_the_highest_priority() {
+    for (priorities, unfit, expected) in [
+        ([10, -1, 5, 2], 0, 3),
+        ([0, -3, -2, -1], 0, 4),
+        ([10, -1, 5, 2], 3, 4),
+    ] {
+        let ids = [1, 2, 3, 4];
+        let mut net = Net::new(&ids, 1);
+        for (id, priority) in ids.into_iter().zip(priorities) {
+            let config = RaftCoreConfig {
+                priority,
+                ..config(id)
+            };
+            *net.node(id) = Node::new(config, Disk::founded(), &ids, id);
+        }
+        net.node(1).core.campaign();
+        net.settle();
+        for _ in 0..30 {
+            for id in ids {
+                net.node(id).core.review_priorities(id != unfit, false);
+            }
+            net.tick(1);
+        }
+        assert!(net.node(1).core.retire());
+        net.settle();
+        assert_eq!(net.leaders(), [expected]);
+    }
+}

@@ -177,9 +177,7 @@ impl MemberChanges {
                 }
                 // The cluster would be without a leader until the next election. The sender repeats
                 // its request to the next leader.
-                Ok(_)
-                    if request == MemberRequest::Remove(config.core.member) && raft.hand_over() =>
-                {
+                Ok(_) if request == MemberRequest::Remove(config.core.member) && raft.retire() => {
                     return Ok(None);
                 }
                 Ok(change) => {
