@@ -56,7 +56,7 @@ impl Collector {
 
 fn flags(collector: SocketAddr, rate: u32) -> &'static [&'static str] {
     let line = format!(
-        "--enable-distributed-tracing --distributed-tracing-address={collector} --bcrypt-cost=4 \
+        "--enable-distributed-tracing --distributed-tracing-address=dns:///{collector} --bcrypt-cost=4 \
          --distributed-tracing-instance-id=one --distributed-tracing-sampling-rate={rate}"
     );
     Vec::from_iter(line.leak().split(' ')).leak()

@@ -31,7 +31,10 @@ const QUIET: Duration = Duration::from_secs(60);
 
 /// Exports for the life of the process. It looks for traces by the clock, so that no worker has to wake it.
 pub fn run(queue: &TraceQueue, clock: Clock) {
-    let (address, resource) = (&queue.settings.address, resource(&queue.settings));
+    let (address, resource) = (
+        &endpoint(&queue.settings.address),
+        resource(&queue.settings),
+    );
     let (mut channel, mut warned) = (None, None::<Instant>);
     loop {
         thread::sleep(Duration::from_millis(limits::TRACE_EXPORT_MS));
@@ -57,6 +60,19 @@ pub fn run(queue: &TraceQueue, clock: Clock) {
                 "spans are dropped: {address}: {error}; start a collector there, or correct --distributed-tracing-address"
             );
         }
+    }
+}
+
+/// Returns the endpoint for a target in the notation of gRPC, whose default port is 443.
+fn endpoint(target: &str) -> String {
+    let named = ["dns:///", "passthrough:///", "dns:", "passthrough:"]
+        .iter()
+        .find_map(|it| target.strip_prefix(it));
+    // `dns:4317` names a host. `dns://SERVER/HOST` names a resolver, and is refused like unknown schemes.
+    match named.filter(|rest| rest.parse::<u16>().is_err() && !rest.starts_with('/')) {
+        Some(host) if host.ends_with(']') || !host.contains(':') => format!("{host}:443"),
+        Some(port) if port.starts_with(':') => format!("localhost{port}"),
+        address => address.unwrap_or(target).to_owned(),
     }
 }
 
@@ -114,4 +130,22 @@ fn send(channel: &mut Option<Channel>, address: &str, request: &[u8]) -> Result<
         .unwrap_or_default()
         .partial_success;
     Ok(partial.map_or(0, |it| it.rejected_spans.unsigned_abs()))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn targets_are_read_as_grpc_reads_them() {
+        for (target, endpoint) in [
+            ("dns:///host:4317", "host:4317"),
+            ("dns:host:4317", "host:4317"),
+            ("dns:///:4317", "localhost:4317"),
+            ("dns:///[::1]", "[::1]:443"),
+            ("passthrough:///127.0.0.1:1", "127.0.0.1:1"),
+            ("dns:4317", "dns:4317"),
+            ("unix:///run/otel", "unix:///run/otel"),
+        ] {
+            assert_eq!(super::endpoint(target), endpoint);
+        }
+    }
 }
