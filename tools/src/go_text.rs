@@ -72,9 +72,12 @@ pub fn quote(bytes: &[u8]) -> String {
                 c if (c as u32) < 0x20 || c == '\x7f' => {
                     let _ = write!(out, "\\x{:02x}", c as u32);
                 }
-                // Of all white space, Go considers only the plain space printable.
-                c if c != ' ' && (c.is_control() || c.is_whitespace()) => {
-                    let _ = write!(out, "\\u{:04x}", c as u32);
+                // Rust escapes the same categories as Go, and at the start of a text also combining marks.
+                c if !c.is_ascii() && format!(" {c}").escape_debug().count() > 2 => {
+                    let _ = match c as u32 {
+                        code @ ..=0xffff => write!(out, "\\u{code:04x}"),
+                        code => write!(out, "\\U{code:08x}"),
+                    };
                 }
                 c => out.push(c),
             }
@@ -201,6 +204,14 @@ fn text_at(bytes: &[u8]) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn what_go_does_not_print_is_escaped() {
+        let hidden = "\u{202e}\u{ad}\u{200b}\u{feff}\u{e000}\u{378}\u{a0}\u{e0001}";
+        let escaped = r#""\u202e\u00ad\u200b\ufeff\ue000\u0378\u00a0\U000e0001""#;
+        assert_eq!(quote(hidden.as_bytes()), escaped);
+        assert_eq!(quote("\u{301}é語😀".as_bytes()), "\"\u{301}é語😀\"");
+    }
     use std::ffi::OsStr;
 
     #[test]
