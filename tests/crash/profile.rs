@@ -6,51 +6,17 @@
 use crate::link::OpenLink as _;
 use crate::pki::{Files, MUTUAL};
 use crate::server::ports::free_address;
-use crate::server::{Server, metrics, unconfined_command, under};
-use libc::c_long;
-use quoin_testkit::seccomp::{allow_only, forbid};
+use crate::server::{Server, metrics, unconfined_command, under_own_profile};
 use quoin_testkit::{Process, retry};
-use serde_json::Value;
 use std::fs;
 use std::process::Command;
-
-const PROFILE: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/docs/examples/containers/seccomp.json"
-);
-
-/// Returns the numbers of the calls that the profile allows on this architecture.
-fn allowed_calls() -> Vec<c_long> {
-    let profile = fs::read(PROFILE).expect("it is there");
-    let profile: Value = serde_json::from_slice(&profile).expect("JSON");
-    let rules = profile["syscalls"].as_array().expect("a list").iter();
-    let rules = rules.filter(|rule| rule["action"] == "SCMP_ACT_ALLOW");
-    let names = rules.flat_map(|rule| rule["names"].as_array().expect("a list"));
-    let names: Vec<&str> = names.filter_map(Value::as_str).collect();
-    let mut compiler = Command::new("cc");
-    compiler.args(["-E", "-dM", "-include", "sys/syscall.h", "-xc", "/dev/null"]);
-    let macros = compiler.output().expect("the build needs it, too").stdout;
-    let macros = String::from_utf8(macros).expect("text");
-    let value = |name: &str| {
-        let start = format!("#define {name} ");
-        macros.lines().find_map(|line| line.strip_prefix(&start))
-    };
-    // Some numbers are defined as another macro.
-    let values = names.iter().filter_map(|it| value(&format!("__NR_{it}")));
-    let numbers = values.filter_map(|it| value(it).unwrap_or(it).parse().ok());
-    numbers.collect()
-}
 
 /// Returns the command of a server under the profile, with all its files in the folder of `files`.
 fn confined(files: &Files, name: &str, backend: &str) -> Command {
     let mut command = unconfined_command(&files.path(name));
     command.current_dir(files.dir.path());
     command.args(["--name", name, "--io-backend", backend]);
-    // The profile refuses `clone3` on purpose, so that the C library uses `clone`, whose arguments a
-    // filter can read.
-    under(&mut command, forbid(&[libc::SYS_clone3], libc::ENOSYS));
-    let calls = [allowed_calls(), vec![libc::SYS_clone3]].concat();
-    under(&mut command, allow_only(&calls));
+    under_own_profile(&mut command);
     command
 }
 

@@ -1,6 +1,8 @@
 //! Seccomp filters, as containers have them.
 
 use libc::{c_int, c_long, sock_filter};
+use serde_json::Value;
+use std::process::Command;
 
 /// Offset of the system call's number in `struct seccomp_data`.
 const NUMBER: u32 = 0;
@@ -87,6 +89,30 @@ pub fn allow_only(calls: &[c_long]) -> Vec<sock_filter> {
     }
     filter.push(end(libc::SECCOMP_RET_KILL_PROCESS));
     filter
+}
+
+/// Returns the numbers of the calls that quoin's profile allows on this architecture.
+pub fn allowed_calls() -> Vec<c_long> {
+    let profile =
+        std::fs::read(crate::programs::root().join("docs/examples/containers/seccomp.json"))
+            .expect("it is there");
+    let profile: Value = serde_json::from_slice(&profile).expect("JSON");
+    let rules = profile["syscalls"].as_array().expect("a list").iter();
+    let rules = rules.filter(|rule| rule["action"] == "SCMP_ACT_ALLOW");
+    let names = rules.flat_map(|rule| rule["names"].as_array().expect("a list"));
+    let names: Vec<&str> = names.filter_map(Value::as_str).collect();
+    let mut compiler = Command::new("cc");
+    compiler.args(["-E", "-dM", "-include", "sys/syscall.h", "-xc", "/dev/null"]);
+    let macros = compiler.output().expect("the build needs it, too").stdout;
+    let macros = String::from_utf8(macros).expect("text");
+    let value = |name: &str| {
+        let start = format!("#define {name} ");
+        macros.lines().find_map(|line| line.strip_prefix(&start))
+    };
+    // Some numbers are defined as another macro.
+    let values = names.iter().filter_map(|it| value(&format!("__NR_{it}")));
+    let numbers = values.filter_map(|it| value(it).unwrap_or(it).parse().ok());
+    numbers.collect()
 }
 
 /// Applies a filter to the calling thread, and to all that it starts. Takes no lock or memory.

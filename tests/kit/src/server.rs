@@ -1,7 +1,7 @@
 //! Starts and stops server processes; each chooses its port.
 //!
 //! With `QUOIN_TEST_SANDBOX=container` in the environment, the servers run under Docker's default
-//! seccomp rules.
+//! seccomp rules, and with `QUOIN_TEST_SANDBOX=profile` under those of docs/examples/containers.
 
 #[path = "../../../bench/src/compare/ports.rs"]
 pub mod ports;
@@ -134,9 +134,25 @@ pub fn command_of(program: &Path, dir: &Path) -> Command {
         Ok("container") => {
             under_container_rules(&mut command);
         }
-        Ok(other) => panic!("QUOIN_TEST_SANDBOX={other}: only 'container' is known"),
+        Ok("profile") => {
+            under_own_profile(&mut command);
+        }
+        Ok(other) => panic!("QUOIN_TEST_SANDBOX={other}: only 'container' and 'profile' are known"),
     }
     command
+}
+
+/// Makes any call that quoin's seccomp profile lacks end the server with SIGSYS.
+pub fn under_own_profile(command: &mut Command) -> &mut Command {
+    static CALLS: std::sync::LazyLock<Vec<libc::c_long>> =
+        std::sync::LazyLock::new(seccomp::allowed_calls);
+    // The profile refuses `clone3` on purpose, so that the C library uses `clone`, whose arguments a
+    // filter can read. A test may add filters of its own.
+    under(command, forbid(&[libc::SYS_clone3], libc::ENOSYS));
+    under(
+        command,
+        seccomp::allow_only(&[&CALLS[..], &[libc::SYS_clone3]].concat()),
+    )
 }
 
 /// Like `command`, but ignores `QUOIN_TEST_SANDBOX`.
