@@ -22,6 +22,7 @@ mod checker;
 mod clients;
 
 mod damaged_log;
+mod damaged_tree;
 
 mod disaster;
 

@@ -174,7 +174,8 @@ impl Node {
         if let Some(own) = &settings.forced {
             let stored = Membership::decode(&applier.meta().conf_state);
             let ids = stored.map_or_else(|_| settings.voters.clone(), |stored| stored.ids());
-            force::remove_others(&mut log, &mut recovered, own, ids).map_err(|e| stopped(&e))?;
+            force::remove_others(&mut log, &mut recovered, own, ids, u64::MAX)
+                .map_err(|e| stopped(&e))?;
         }
         let mut replica = Replica::new(config(settings), recovered, applier, seed, now_ns)
             .map_err(|e| stopped(&e))?;
