@@ -234,7 +234,13 @@ pub fn written_bytes(request: &Request<'_>) -> usize {
     match request {
         Request::Put(put) => put.key.len() + put.value.len(),
         Request::DeleteRange(delete) => delete.key.len() + delete.range_end.len(),
-        Request::Txn(txn) => txn_bytes(txn),
+        Request::Txn(txn) => match (&txn.compare[..], &txn.success[..]) {
+            // The key counts once, so that whatever a put accepts can also be written on a condition.
+            ([compare], [RequestOp::Put(put)]) if compare.key == put.key => {
+                txn_bytes(txn) - put.key.len()
+            }
+            _ => txn_bytes(txn),
+        },
         Request::Range(_)
         | Request::Compact(_)
         | Request::LeaseGrant(_)
