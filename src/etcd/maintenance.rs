@@ -36,7 +36,13 @@ pub fn respond(
         Method::Downgrade => return encode_downgrade(message, header, out),
         Method::HealthCheck => return member::encode_health(message, out),
         Method::MemberList => encode_members(header, None, context.members, out),
-        Method::Status => member::encode_status(header, context.status, context.alarms, out),
+        Method::Status => {
+            let mut status = *context.status;
+            if pb::numbers_of(message, [member::HISTORY_ID_FIELD]) != Ok([1]) {
+                status.history_id = 0;
+            }
+            member::encode_status(header, &status, context.alarms, out);
+        }
         // The server reclaims space while it runs, so the caller need not wait.
         Method::Defragment => put_response(out, None, |_| {}),
         // The call only asks whether its user may take profiles.

@@ -26,6 +26,9 @@ pub const STORAGE_VERSION: &str = "3.7.0";
 const NEEDS_SNAPSHOT: &str =
     "the member needs a snapshot: the others no longer have the log entries that it is missing";
 
+/// quoin's own field of `Status`. If a request sets it, the response has [`MemberStatus::history_id`] there.
+pub const HISTORY_ID_FIELD: u32 = 1000;
+
 /// The state of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct MemberStatus {
@@ -54,6 +57,8 @@ pub struct MemberStatus {
     pub is_learner: bool,
     /// The cluster version.
     pub cluster_version: u8,
+    /// The id of the store's history; 0 until the leader of a new cluster has chosen it.
+    pub history_id: u64,
 }
 
 impl MemberStatus {
@@ -105,6 +110,7 @@ pub fn encode_status(
         // Negative numbers are encoded as 2^64 plus the number.
         put_u64(out, 12, member_status.quota_bytes as u64);
         put_message(out, 13, |_| {});
+        put_u64(out, HISTORY_ID_FIELD, member_status.history_id);
     });
 }
 

@@ -44,5 +44,6 @@ mod startup;
 mod steady_writes;
 mod stored_users;
 mod traces;
+mod unreadable;
 
 use quoin_testkit::{dns, history, pki, programs, raw, server, skip, two_users, values};

@@ -26,6 +26,7 @@ storage/src/tree/memory/snapshot.rs
 left_out="
 storage/src/disk/mmap.rs: maps of files and the size of a file system (maps of memory are run)
 storage/src/disk/ring.rs: io_uring
+src/server/runtime/machine/bus_errors.rs: a handler of a signal
 src/server/runtime/machine/os.rs: calls of Linux
 src/server/runtime/machine/sampling.rs: calls of Linux and of jemalloc
 src/server/runtime/async_io/ring.rs: io_uring

@@ -6,16 +6,19 @@ use crate::consensus::{EntryId, LogEntry, MemberChange, RecoveredLog};
 use crate::peer::cluster_version::MEMBER_CHANGES;
 use bytes::Bytes;
 use quoin_etcd::Member;
+use quoin_state::apply::set_history_id;
+use quoin_state::command::{BatchBuilder, INTERNAL_FRONT, MemberRun};
 use quoin_storage::log::{HardState, LogError, LogWriter};
 
 /// Appends entries that make `own` a voter and remove all others, and commits them with one durable
 /// write. That commits the whole log: acknowledged writes may lie beyond the known commit index.
-/// `members` are the ids as of the last applied entry.
+/// `members` are the ids as of the last applied entry. The others may go on, so the history gets a new id.
 pub fn remove_others(
     log: &mut LogWriter,
     recovered: &mut RecoveredLog,
     own: &Member,
     mut members: Vec<u64>,
+    history_id: u64,
 ) -> Result<(), LogError> {
     for entry in &recovered.entries {
         members.extend(changed_members(entry.kind, &entry.data));
@@ -29,24 +32,39 @@ pub fn remove_others(
     let others = members.into_iter().filter(|id| *id != own.id);
     let removals = others.map(|id| (id, MemberChange::Remove, None));
     let changes = [(own.id, MemberChange::Voter, Some(&own))].into_iter();
+    let changes = changes.chain(removals).map(|(id, role, record)| {
+        let context = context::encode(CallId::NONE, MEMBER_CHANGES, id, record);
+        (KIND_CHANGE, encode_change(&context, id, role).into())
+    });
+    renew_history(log, recovered, own.id, history_id, changes)
+}
+
+/// Gives the history a new id, appends further entries with their kinds, and commits the whole log.
+pub fn renew_history(
+    log: &mut LogWriter,
+    recovered: &mut RecoveredLog,
+    own: u64,
+    history_id: u64,
+    changes: impl IntoIterator<Item = (u8, Bytes)>,
+) -> Result<(), LogError> {
     let term = recovered.hard_state.term + 1;
-    let entries = (recovered.last_index + 1..).zip(changes.chain(removals));
-    let entries: Vec<LogEntry> = entries
-        .map(|(index, (id, role, record))| {
-            let context = context::encode(CallId::NONE, MEMBER_CHANGES, id, record);
-            LogEntry {
-                index,
-                term,
-                kind: KIND_CHANGE,
-                data: encode_change(&context, id, role).into(),
-                context: Bytes::new(),
-            }
+    let contents = [(0, history_batch(own, history_id))]
+        .into_iter()
+        .chain(changes);
+    let entries: Vec<LogEntry> = (recovered.last_index + 1..)
+        .zip(contents)
+        .map(|(index, (kind, data))| LogEntry {
+            index,
+            term,
+            kind,
+            data,
+            context: Bytes::new(),
         })
         .collect();
     let last = recovered.last_index + entries.len() as u64;
     let hard_state = HardState {
         term,
-        vote: own.id,
+        vote: own,
         commit: last,
     };
     log.append(Some(&hard_state), entries.iter().map(LogEntry::as_ref))?;
@@ -57,4 +75,19 @@ pub fn remove_others(
     }
     (recovered.hard_state, recovered.last_index) = (hard_state, last);
     Ok(())
+}
+
+fn history_batch(member: u64, id: u64) -> Bytes {
+    let mut batch = BatchBuilder::new(
+        MemberRun { member, boot: id },
+        INTERNAL_FRONT,
+        usize::MAX,
+        1,
+    );
+    let pushed = batch.push_request(0, &set_history_id(&id.to_le_bytes()), None);
+    pushed
+        .ok()
+        .and(batch.take())
+        .expect("a batch holds one command")
+        .bytes
 }

@@ -26,6 +26,8 @@ pub struct FrontConfig {
     pub cluster_id: u64,
     /// The member's id, for response headers.
     pub member_id: u64,
+    /// A random number of the data directory. It is the id of the history, unless the store has one.
+    pub history_id: u64,
     /// The number of this run, unique among all runs of this member.
     pub boot: u64,
     /// Limits on a single request.

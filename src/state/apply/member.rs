@@ -3,7 +3,7 @@
 
 use super::failure::Failure;
 use super::progress::CommandStatus;
-use quoin_protocol::api::PublishMemberRequest;
+use quoin_protocol::api::{PublishMemberRequest, Request};
 use quoin_storage::mvcc::state::{self, StateKind};
 use quoin_storage::tree::{TreeRead, TreeWrite};
 
@@ -21,6 +21,24 @@ pub(super) fn publish<T: TreeWrite>(
 pub fn member_record(tree: &impl TreeRead, member_id: u64) -> Result<Option<&[u8]>, Failure> {
     let name = member_id.to_be_bytes();
     Ok(state::get(tree, StateKind::MEMBER, &name)?)
+}
+
+/// No member has this id, so its record holds the id of the history. Every release with clusters stores such
+/// a record and copies it to new members, and no backup contains it.
+const HISTORY: u64 = 0;
+
+/// Returns the command that gives the store's history this id, in little-endian.
+pub fn set_history_id(record: &[u8; 8]) -> Request<'_> {
+    Request::PublishMember(PublishMemberRequest {
+        member_id: HISTORY,
+        record,
+    })
+}
+
+/// Returns the id of the store's history, if a command has set it.
+pub fn history_id(tree: &impl TreeRead) -> Result<Option<u64>, Failure> {
+    let bytes = member_record(tree, HISTORY)?.and_then(<[u8]>::first_chunk);
+    Ok(bytes.copied().map(u64::from_le_bytes))
 }
 
 /// What a change of the membership stores besides the roles.

@@ -56,7 +56,9 @@ pub use history_hash::{HistoryHash, hashed_change};
 pub use lease::LeaseChange;
 pub use lease_reader::LeaseReader;
 pub use look_ahead::changed_keys;
-pub use member::{RosterChange, member_record, roster_record, version_floor};
+pub use member::{
+    RosterChange, history_id, member_record, roster_record, set_history_id, version_floor,
+};
 pub use outcome::{Outcome, OutcomeKind};
 pub use progress::{CommandProgress, RemainingKeys};
 pub use purge::{Purge, PurgeWork};

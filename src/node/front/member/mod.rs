@@ -19,7 +19,9 @@ use quoin_etcd::maintenance::{self, MemberContext};
 use quoin_etcd::{Code, Member, MemberStatus, Method, Status};
 use quoin_protocol::api::{AlarmKind, PublishMemberRequest, Request};
 use quoin_protocol::wire::{self, Kind};
-use quoin_state::apply::{Envelope, Failure, alarms, is_raised, member_record};
+use quoin_state::apply::{
+    Envelope, Failure, alarms, history_id, is_raised, member_record, set_history_id,
+};
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
 use quoin_storage::mvcc::{Horizon, Meta, View};
@@ -242,6 +244,18 @@ impl MemberState {
             // If the command is lost, the next call of this function proposes it again.
             pending.propose(WaiterId::NONE, &Envelope::default(), &request, None);
         }
+        // With an entry of its own term, a leader has applied any id that another one has set.
+        let is_current =
+            || Meta::decode(tree.user_data()).is_ok_and(|meta| meta.applied_term == self.raft.term);
+        if self.is_leader() && matches!(history_id(&tree), Ok(None)) && is_current() {
+            let id = self.config.history_id.to_le_bytes();
+            pending.propose(
+                WaiterId::NONE,
+                &Envelope::default(),
+                &set_history_id(&id),
+                None,
+            );
+        }
     }
 
     /// Answers a call that does not concern the keys.
@@ -301,6 +315,10 @@ impl MemberState {
             is_learner: roster.member(member_id).is_some_and(|own| own.is_learner),
             has_no_store: self.config.has_no_store,
             cluster_version: roster.version,
+            history_id: match history_id(&reader.pin()) {
+                Ok(None) if roster.members.len() == 1 => self.config.history_id,
+                stored => stored.ok().flatten().unwrap_or(0),
+            },
         };
         let users = AuthState::decode(&meta.extra).unwrap_or_default();
         MemberMetrics {

@@ -1,5 +1,7 @@
 //! What the operating system offers and limits: system calls, threads, memory, and the clock.
 
+#[expect(unsafe_code, reason = "a signal handler")]
+pub mod bus_errors;
 pub mod cgroup;
 pub mod clock;
 pub mod memory;

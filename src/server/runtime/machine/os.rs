@@ -4,7 +4,6 @@
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd};
-use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 use tokio::io::unix::AsyncFd;
 
 pub(super) fn check(result: libc::c_int) -> io::Result<()> {
@@ -211,74 +210,6 @@ pub fn prefer_short_slices(slice_ns: u64) {
 pub fn ignore_file_size_signal() {
     // SAFETY: no handler is installed; a failure would leave the signal as it is.
     unsafe { libc::signal(libc::SIGXFSZ, libc::SIG_IGN) };
-}
-
-/// The data for the message of the bus error handler; set once, before the handler is installed.
-static MAP_START: AtomicUsize = AtomicUsize::new(0);
-static MAP_LEN: AtomicUsize = AtomicUsize::new(0);
-static MAP_FILE: AtomicPtr<String> = AtomicPtr::new(std::ptr::null_mut());
-
-/// Makes the process name the page file in its last message if a read through the memory map fails.
-/// That happens if the disk cannot deliver a page, or if another program has truncated the file.
-pub fn report_bus_errors(map_start: usize, map_len: usize, file: String) -> io::Result<()> {
-    MAP_START.store(map_start, Ordering::Relaxed);
-    MAP_LEN.store(map_len, Ordering::Relaxed);
-    // Never freed: the handler may run until the process ends.
-    MAP_FILE.store(Box::into_raw(Box::new(file)), Ordering::Release);
-    // SAFETY: all zeros is an empty mask and no flags.
-    let mut action: libc::sigaction = unsafe { std::mem::zeroed() };
-    action.sa_flags = libc::SA_SIGINFO;
-    action.sa_sigaction = on_bus_error as *const () as usize;
-    // SAFETY: `action` is complete, and the handler makes only calls that are allowed in a signal
-    // handler.
-    check(unsafe { libc::sigaction(libc::SIGBUS, &action, std::ptr::null_mut()) })
-}
-
-/// The bus error handler. It only writes to standard error and ends the process, which is allowed
-/// in a signal handler.
-extern "C" fn on_bus_error(
-    _signal: libc::c_int,
-    info: *mut libc::siginfo_t,
-    _context: *mut libc::c_void,
-) {
-    // SAFETY: the kernel passes valid information with SA_SIGINFO.
-    let address = unsafe { (*info).si_addr() } as usize;
-    let start = MAP_START.load(Ordering::Relaxed);
-    let inside = address
-        .checked_sub(start)
-        .filter(|offset| *offset < MAP_LEN.load(Ordering::Relaxed));
-    // SAFETY: either null or the string leaked by `report_bus_errors`.
-    let file = unsafe { MAP_FILE.load(Ordering::Acquire).as_ref() };
-    write_stderr(b"fatal: the system could not deliver a page of memory (SIGBUS)");
-    if let (Some(offset), Some(file)) = (inside, file) {
-        write_stderr(b": ");
-        write_stderr(file.as_bytes());
-        write_stderr(b" at byte ");
-        write_number(offset);
-        write_stderr(b"; the disk failed, or another program truncated the file");
-    }
-    write_stderr(b". See: quoin explain 'The disk fails'\n");
-    // SAFETY: ends the process at once, which is the purpose.
-    unsafe { libc::_exit(2) }
-}
-
-fn write_stderr(text: &[u8]) {
-    // SAFETY: writes from a valid slice; a failure leaves nothing to be done.
-    unsafe { libc::write(libc::STDERR_FILENO, text.as_ptr().cast(), text.len()) };
-}
-
-fn write_number(mut number: usize) {
-    let mut digits = [b'0'; 20];
-    let mut at = digits.len();
-    loop {
-        at -= 1;
-        digits[at] = b'0' + (number % 10) as u8;
-        number /= 10;
-        if number == 0 {
-            break;
-        }
-    }
-    write_stderr(&digits[at..]);
 }
 
 #[cfg(test)]

@@ -33,6 +33,9 @@ pub fn front(
         front: FrontId(0),
         cluster_id: identity.cluster_id,
         member_id: identity.member_id,
+        history_id: quoin_state::rng::Rng::new(identity.log_id)
+            .next_u64()
+            .max(1),
         boot,
         limits: validate::Limits {
             txn_ops: config.txn_ops_max,

@@ -4,7 +4,7 @@
 use super::member::OpenedMember;
 use crate::config::Config;
 use crate::data_dir::storage::Storage;
-use crate::runtime::machine::{memory, os};
+use crate::runtime::machine::{bus_errors, memory};
 use crate::runtime::peers::MissingStore;
 use crate::runtime::startup::requirements;
 use quoin_data::data_dir::{DataDir, Identity, STAND_IN, TREE, ids};
@@ -21,6 +21,11 @@ use quoin_storage::log::{LogOptions, LogWriter};
 use quoin_storage::tree::{self, TreeHandle, TreeOptions};
 use std::sync::Arc;
 use std::time::Instant;
+
+/// An empty file, which says that the last process could not read a page of the tree file.
+const UNREADABLE: &str = "unreadable";
+/// An empty file, which says that the last start of a server without a book had `--force-new-cluster`.
+const FORCED: &str = "forced";
 
 /// The directories of the tree and of the log.
 pub struct Disks {
@@ -65,7 +70,8 @@ impl Store {
         // There usually is none. One that stays is noticed when the next one is created.
         let _ = std::fs::remove_dir_all(dir.store_path().join(STAND_IN));
         let is_installed = install_snapshot(disks, &mut member.identity)?;
-        let (identity, book) = (member.identity, member.book.get());
+        let (identity, mut book) = (member.identity, member.book.get());
+        book.is_damaged |= std::fs::remove_file(dir.store_path().join(UNREADABLE)).is_ok();
         // A member must start on a full disk. The book is written as soon as that is possible.
         let _ = member.book.update(|book| book.is_damaged = false);
         if book.founders.is_empty() && !identity.initialized {
@@ -95,6 +101,8 @@ impl Store {
         requirements::warn_if_tree_is_limited(store.tree.size_limit(), config.quota_bytes);
         if must_force {
             store.force(member)?;
+        } else if !member.book.has_had_others() && book.members.len() == 1 {
+            store.force_alone(config, &*disks.data, member)?;
         } else if config.forces_new_cluster && book.members.len() > 1 {
             crate::log_warn!(
                 "--force-new-cluster has no effect, because the last start had it, too; remove it. To \
@@ -176,6 +184,33 @@ impl Store {
         Err(StartError::OtherCluster { path, what })
     }
 
+    /// A server that has always run alone has nobody to remove. But operators use the flag after they have put
+    /// back a copy of its data, so its history gets a new id, though not again if the flag stays.
+    fn force_alone(
+        &mut self,
+        config: &Config,
+        disk: &dyn Disk,
+        member: &OpenedMember,
+    ) -> Result<(), StartError> {
+        let (was_forced, own) = (
+            disk.list()?.iter().any(|name| name == FORCED),
+            member.identity.member_id,
+        );
+        if config.forces_new_cluster && !was_forced && self.member_ids(member) == [own] {
+            force::renew_history(
+                &mut self.log,
+                &mut self.recovered,
+                own,
+                ids::random()?.max(1),
+                [],
+            )?;
+            disk.write_small(FORCED, &[])?;
+        } else if was_forced && !config.forces_new_cluster {
+            disk.remove(FORCED)?;
+        }
+        Ok(())
+    }
+
     /// Removes all other members. The data directory gets a new number first, so the others refuse
     /// it from then on, and the next start completes what a crash interrupts.
     fn force(&mut self, member: &OpenedMember) -> Result<(), StartError> {
@@ -194,7 +229,13 @@ impl Store {
         let own = member.book.get().members.pop();
         let own =
             own.ok_or_else(|| StartError::Storage("the list of members lacks this one".into()))?;
-        force::remove_others(&mut self.log, &mut self.recovered, &own, ids)?;
+        force::remove_others(
+            &mut self.log,
+            &mut self.recovered,
+            &own,
+            ids,
+            ids::random()?.max(1),
+        )?;
         let last = self.recovered.last_index;
         member.book.update(|book| {
             (book.is_forcing, book.was_forced, book.forced_at) = (false, true, last)
@@ -282,11 +323,12 @@ fn stand_in(dir: &DataDir, missing: MissingStore) -> Result<Store, StartError> {
     })
 }
 
-/// Makes the process name the tree file in its last message if a read through the memory map fails.
+/// Makes a read that fails in the memory map count as damage of the tree file.
 fn report_map_errors(shared: &TreeHandle, dir: &DataDir) -> Result<(), StartError> {
     let file = shared.page_file();
-    let path = dir.store_path().join(TREE).display().to_string();
-    os::report_bus_errors(file.map().address(), file.map().address_space(), path).map_err(
+    let [path, marker] = [TREE, UNREADABLE].map(|name| dir.store_path().join(name));
+    let start = file.map().address();
+    bus_errors::handle(start..start + file.map().address_space(), &path, &marker).map_err(
         StartError::system("the handler of bus errors cannot be installed"),
     )
 }

@@ -6,8 +6,8 @@ use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::channels::messages::{CheckpointJob, LifecycleEvent, LogTask, WorkerInput};
 use crate::runtime::channels::queue::{self, QueueBounds, Receiver, Sender};
 use crate::runtime::machine::clock::Clock;
-use crate::runtime::machine::os;
 use crate::runtime::machine::spawn::start_thread;
+use crate::runtime::machine::{bus_errors, os};
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::observability::notify;
 use crate::runtime::observability::tracing::exporter;
@@ -315,14 +315,18 @@ impl Starter<'_> {
     }
 }
 
-/// Forwards the signals that ask the process to stop to the main thread.
+/// Forwards the signals that ask the process to stop, or report an unreadable sector, to the main thread.
 fn forward_signals(events: Sender<LifecycleEvent>) -> Result<(), StartError> {
     let failed = StartError::system("signals cannot be watched");
-    let mut signals = Signals::new([SIGTERM, SIGINT]).map_err(failed)?;
+    let mut signals = Signals::new([SIGTERM, SIGINT, bus_errors::NOTICE]).map_err(failed)?;
     start_thread("quoin-signals", &[], move || {
         for signal in signals.forever() {
+            let event = match signal {
+                bus_errors::NOTICE => bus_errors::failure().map(LifecycleEvent::Damaged),
+                _ => Some(LifecycleEvent::Signal(signal)),
+            };
             // If the queue is full, enough signals are waiting.
-            let _ = events.try_send(LifecycleEvent::Signal(signal));
+            let _ = event.map(|event| events.try_send(event));
         }
     })
 }
