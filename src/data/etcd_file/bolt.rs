@@ -129,6 +129,13 @@ pub(super) struct Bolt {
 impl Bolt {
     /// Reads the meta pages and the list of buckets.
     pub fn open(source: Source) -> Result<Bolt, FileError> {
+        let mut bolt = Bolt::without_buckets(source)?;
+        bolt.buckets = bolt.read_buckets()?;
+        Ok(bolt)
+    }
+
+    /// Reads only the meta pages.
+    pub fn without_buckets(source: Source) -> Result<Bolt, FileError> {
         // bbolt would fall back to the other meta page, and so might lose the last transaction.
         let first = MetaPage::read(&source, 0)?;
         let second = MetaPage::read(&source, first.page_bytes)?;
@@ -146,13 +153,11 @@ impl Bolt {
                 format!("the file is cut off: it has {size} of {whole} bytes; copy it again");
             return Err(FileError::damaged(size, what));
         }
-        let mut bolt = Bolt {
+        Ok(Bolt {
             source,
             meta,
             buckets: Vec::new(),
-        };
-        bolt.buckets = bolt.read_buckets()?;
-        Ok(bolt)
+        })
     }
 
     fn read_buckets(&self) -> Result<Vec<Bucket>, FileError> {

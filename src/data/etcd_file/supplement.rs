@@ -79,7 +79,16 @@ impl SupplementedFile {
     }
 
     fn from_source(source: Source) -> Result<Option<SupplementedFile>, FileError> {
-        let bolt = Bolt::open(source)?;
+        SupplementedFile::from_bolt(Bolt::open(source)?)
+    }
+
+    /// Returns the header of a file that has a supplement. Reads only the first three pages.
+    pub fn read_header(file: File) -> Result<Option<SnapshotHeader>, FileError> {
+        let found = SupplementedFile::from_bolt(Bolt::without_buckets(Source::File(file))?)?;
+        Ok(found.map(|it| it.supplement.header))
+    }
+
+    fn from_bolt(bolt: Bolt) -> Result<Option<SupplementedFile>, FileError> {
         if !bolt.has_supplement() {
             return Ok(None);
         }
