@@ -154,6 +154,25 @@ tests:
           - labels: '{alertname="QuoinArchiveDamaged", dir="damaged"}'
             value: 1
 
+  - interval: 5m
+    input_series:
+      - series: quoin_archive_undecided{instance="a", dir="wiped"}
+        values: 0 1x80
+      - series: quoin_archive_undecided{instance="a", dir="accepted"}
+        values: 1 0x80
+      - series: quoin_archive_check_timestamp_seconds{instance="a", dir="unchecked"}
+        values: -90000x80
+      - series: quoin_archive_check_timestamp_seconds{instance="a", dir="new"}
+        values: -90000 300x80
+    promql_expr_test:
+      - expr: count by (alertname, dir) (ALERTS{alertstate="firing"})
+        eval_time: 370m
+        exp_samples:
+          - labels: '{alertname="QuoinArchiveUndecided", dir="wiped"}'
+            value: 1
+          - labels: '{alertname="QuoinArchiveUnchecked", dir="unchecked"}'
+            value: 1
+
   # Only a new gap in an archive counts, and only for an hour.
   - interval: 1m
     input_series:

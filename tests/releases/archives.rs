@@ -97,6 +97,7 @@ impl Archive<'_> {
     fn has(&self, extension: &str) -> bool {
         let mut find = Command::new("find");
         find.args(["archive", "-name", &format!("*.{extension}")]);
+        find.args(["!", "-name", "000000000001.first"]);
         let output = find.current_dir(self.dir).output().expect("it starts");
         !output.stdout.is_empty()
     }

@@ -138,3 +138,21 @@ exec "$root/usr/sbin/haproxy" "$@"
 END
     chmod +x build/bin/haproxy
 }
+
+# need_minio: puts an S3 server into build/bin. Debian has none, so it comes from conda-forge.
+need_minio() {
+    [ ! -x build/bin/minio ] || return 0
+    mkdir -p build/bin
+    local found conda
+    if ! found=$(command -v minio); then
+        conda=$(command -v micromamba || command -v mamba || command -v conda) || {
+            echo "the tests of buckets need minio, or micromamba to install it" >&2
+            return 1
+        }
+        say "installing minio" >&2
+        "$conda" create --quiet --yes --prefix "$PWD/build/minio" --override-channels --channel conda-forge \
+            minio-server >&2 || return 1
+        found=$PWD/build/minio/bin/minio
+    fi
+    ln -sf "$found" build/bin/minio
+}

@@ -154,6 +154,23 @@ groups:
           summary: "The archive {{ $labels.dir }} on {{ $labels.instance }} has damaged or missing files"
           description: "'quoinctl archive check' names them. Everything before them can still be restored."
 
+      - alert: QuoinArchiveUndecided
+        expr: quoin_archive_undecided > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The archive {{ $labels.dir }} on {{ $labels.instance }} has a history that nobody has accepted"
+          description: "A server was wiped or restored. 'quoinctl archive accept' lists the histories."
+
+      - alert: QuoinArchiveUnchecked
+        # A new archive has had no check yet.
+        expr: time() - quoin_archive_check_timestamp_seconds > 86400
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "The archiver has not checked {{ $labels.dir }} on {{ $labels.instance }} for a day"
+          description: "Read its log, and run 'quoinctl archive check'."
+
       - alert: QuoinArchiveGap
         # A rise from 0 is a new archive, or a disk that is back.
         expr: quoin_archive_intervals > min_over_time((quoin_archive_intervals > 0)[1h:1m])

@@ -29,6 +29,9 @@ pub const SNAP: &str = "snap";
 /// In [`MEMBER`]: the folder with a store that 0.2.0 has restored, on which no server has started.
 pub const RESTORED: &str = "restored";
 
+/// An empty file, which says that a restore is filling the store, or was interrupted.
+pub const RESTORING: &str = "restoring";
+
 /// The purpose of a directory, which determines which files must not be in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Purpose {
@@ -322,6 +325,13 @@ fn check_contents(
              both member/snap/db and the WAL (in member/wal or --wal-dir)"
         ));
     }
+    if is_unfinished(names) && purpose == Purpose::Store {
+        return Err(StartError::OtherMemberFolder {
+            path: path.parent().unwrap_or(path).to_owned(),
+            what: "holds a restore that was interrupted; repeat the restore",
+            holds_log: false,
+        });
+    }
     match (purpose, own) {
         (_, None) => Ok(true),
         (Purpose::Data | Purpose::Store, Some(_)) if names.iter().any(|name| name == IDENTITY) => {
@@ -342,6 +352,12 @@ fn check_contents(
     }
 }
 
+/// Whether these are the files of a restore that has not ended.
+pub(super) fn is_unfinished(names: &[String]) -> bool {
+    let is_used = |name: &String| name == IDENTITY || is_segment(name);
+    names.iter().any(|name| name == RESTORING) && !names.iter().any(is_used)
+}
+
 /// Whether this is a file of etcd's log.
 fn is_etcd_log(path: &Path) -> bool {
     path.extension().is_some_and(|end| end == "wal")
@@ -351,7 +367,7 @@ fn is_etcd_log(path: &Path) -> bool {
 
 /// Whether this folder, which has the name [`MEMBER`], has files of quoin or is empty.
 fn is_own(folder: &Path) -> bool {
-    [SNAP, IDENTITY, TREE]
+    [SNAP, IDENTITY, TREE, RESTORING]
         .iter()
         .any(|name| folder.join(name).is_file())
         || folder.is_dir() && paths::names(folder).is_ok_and(|it| it.is_empty())

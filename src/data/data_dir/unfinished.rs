@@ -1,6 +1,7 @@
 //! The parts of a data directory that is being filled. Each removes what it has created, unless the
 //! store was completed.
 
+use crate::data_dir::directory::{RESTORING, is_reserved, is_unfinished};
 use crate::data_dir::member_folder::{self, MEMBER, RESTORED};
 use crate::data_dir::{DataDir, TREE};
 use crate::start_error::StartError;
@@ -35,8 +36,24 @@ pub(super) fn open_directory(path: &Path) -> Result<(DataDir, NewDirectory), Sta
     let member = path.join(MEMBER);
     let missing = member.ancestors().take_while(|path| !path.exists());
     let missing = missing.map(Path::to_owned).collect();
+    if member.join(RESTORING).exists() {
+        remove_interrupted(&DataDir::lock_unchecked(&member)?.disk()?)?;
+    }
     let dir = DataDir::open_around_log(path)?;
     Ok((dir, NewDirectory(missing)))
+}
+
+/// Removes the files of a restore that was interrupted; the marker goes last.
+fn remove_interrupted(disk: &dyn Disk) -> Result<(), StartError> {
+    let names = disk.list()?;
+    if is_unfinished(&names) {
+        for name in names.iter().filter(|name| is_reserved(name)) {
+            disk.remove(name)?;
+        }
+        disk.sync_dir()?;
+        disk.remove(RESTORING)?;
+    }
+    Ok(())
 }
 
 /// The files that are added to a directory. They are removed when this value is dropped.
@@ -55,7 +72,11 @@ impl NewFiles {
             return Ok(None);
         }
         let before = Some(before);
-        Ok(Some(NewFiles { disk, before }))
+        let files = NewFiles { disk, before };
+        if dir.is_inside() {
+            files.disk.write_small(RESTORING, &[])?;
+        }
+        Ok(Some(files))
     }
 
     /// Keeps the files, which are a whole store, and makes `dir` its data directory.
@@ -63,6 +84,7 @@ impl NewFiles {
         if let Some(identity) = dir.identity(&*self.disk)?.filter(|_| dir.is_inside()) {
             member_folder::offer(dir.path(), identity.log_id)?;
             dir.mark()?;
+            self.disk.remove(RESTORING)?;
         }
         self.before = None;
         Ok(())
@@ -72,7 +94,9 @@ impl NewFiles {
 impl Drop for NewFiles {
     fn drop(&mut self) {
         let Some(before) = &self.before else { return };
-        for name in self.disk.list().unwrap_or_default() {
+        let mut names = self.disk.list().unwrap_or_default();
+        names.sort_by_key(|name| name == RESTORING);
+        for name in names {
             if !before.contains(&name) {
                 let _ = self.disk.remove(&name);
             }

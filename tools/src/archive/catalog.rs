@@ -1,212 +1,123 @@
-//! Finds what an archive can restore, from the names of its files and a few of their ends.
+//! What a whole archive can restore, and what it lacks.
 
-use super::chain::{Chain, SEGMENT, SNAPSHOT};
-use super::segment::Trailer;
+use super::chain::Chain;
+use super::histories::{Histories, History};
+use super::place::Place;
+use super::problems::{FileId, Problems};
+use super::span::{Base, ChainState, Markers, Span};
 use super::time::Time;
-use crate::data::backup_file::read_revisions;
 use crate::error::{CommandError, refusal};
-use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-use std::path::{Path, PathBuf};
 
-/// A snapshot at which a replay can begin.
-#[derive(Debug, Clone, Copy)]
-pub struct Base {
-    pub number: u64,
-    pub compacted: i64,
-    pub revision: i64,
-    /// The first time that can be restored from it.
-    pub time: Time,
+/// The prefix of an empty file whose name goes on with the time of the archiver's last check.
+pub const CHECKED: &str = "checked-";
+/// How often an archive is read while its problems keep changing.
+const ATTEMPTS: usize = 5;
+
+/// Returns the time of the last check, from the names in an archive's folder.
+pub fn last_check(names: &[String]) -> Time {
+    let times = names
+        .iter()
+        .filter_map(|name| name.strip_prefix(CHECKED)?.parse().ok());
+    Time(times.max().unwrap_or(0))
 }
-
-/// An interval in which every revision can be restored.
-#[derive(Debug)]
-pub struct Span {
-    pub chain: Chain,
-    /// At least one; the oldest first.
-    pub bases: Vec<Base>,
-    pub end: Trailer,
-    /// Whether the chain goes on after it, beyond a file that is damaged or missing.
-    pub is_cut: bool,
-}
-
-impl Span {
-    /// Returns the snapshot that leaves the least to replay.
-    pub fn newest_base(&self) -> Base {
-        self.bases[self.bases.len() - 1]
-    }
-}
-
-/// The files that are damaged or missing, each with a sentence that names it.
-pub type Problems = BTreeMap<PathBuf, String>;
 
 /// The contents of an archive.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    /// The oldest first.
-    pub spans: Vec<Span>,
+    pub histories: Histories,
+    /// The chains that are [empty](ChainState::is_empty).
+    pub empty: Vec<Chain>,
     pub problems: Problems,
     /// The highest revision that any chain has seen.
     pub highest: i64,
-    /// Whether the newest files that were once restorable are not.
-    pub lacks_newest: bool,
-    /// Says so if the newest chain cannot be restored yet.
+    /// Says so if the last chain cannot be restored yet.
     pub unfinished: Option<String>,
+    pub checked: Time,
 }
 
 impl Catalog {
     /// Reads the catalog of an archive.
-    pub fn read(dir: &Path) -> Result<Catalog, CommandError> {
-        Catalog::without(dir, &Problems::new())
+    pub fn read(dir: &Place) -> Result<Catalog, CommandError> {
+        Catalog::settled(dir, &Problems::default(), Markers::Trusted)
     }
 
-    /// Like [`Catalog::read`], if some files are known to be damaged.
-    pub fn without(dir: &Path, damaged: &Problems) -> Result<Catalog, CommandError> {
-        let read = || Catalog::of(&Chain::all(dir)?, damaged.clone());
-        match read() {
-            Ok(catalog) if catalog.problems == *damaged => Ok(catalog),
-            // An archiver may have added or deleted files while they were listed.
-            _ => read(),
+    /// Like [`Catalog::read`], for a caller that reads the files itself, and has found these damaged.
+    pub fn without(dir: &Place, damaged: &Problems) -> Result<Catalog, CommandError> {
+        Catalog::settled(dir, damaged, Markers::Ignored)
+    }
+
+    /// Reads until the problems repeat: an archiver may add, merge or delete files while they are listed.
+    fn settled(dir: &Place, damaged: &Problems, markers: Markers) -> Result<Catalog, CommandError> {
+        let mut seen = damaged.clone();
+        for _ in 1..ATTEMPTS {
+            match Catalog::once(dir, damaged.clone(), markers) {
+                Ok(catalog) if catalog.problems != seen && catalog.problems != *damaged => {
+                    seen = catalog.problems
+                }
+                Err(CommandError::Failed(_)) => {}
+                read => return read,
+            }
         }
+        Catalog::once(dir, damaged.clone(), markers)
     }
 
-    /// Reads the catalog of some chains.
-    pub fn of(chains: &[Chain], problems: Problems) -> Result<Catalog, CommandError> {
+    fn once(dir: &Place, problems: Problems, markers: Markers) -> Result<Catalog, CommandError> {
+        let (names, chains) = (dir.names()?, Chain::all(dir)?);
         let mut catalog = Catalog {
             problems,
+            checked: last_check(&names),
             ..Catalog::default()
         };
-        for (at, chain) in chains.iter().enumerate() {
-            if !catalog.spans.is_empty()
-                && let Some(path) = chains[at - 1].missing_before(chain)
-            {
-                catalog.report_missing(path, 0);
+        catalog
+            .problems
+            .0
+            .retain(|id, _| chains.iter().any(|it| it.name == id.chain));
+        let (mut states, mut next) = (Vec::new(), 0);
+        for chain in chains {
+            if !states.is_empty() && next < chain.sequence {
+                let chain = format!("chain-{next:04}-*");
+                let text = format!("{} is missing", dir.join(&chain));
+                catalog.problems.0.insert(
+                    FileId {
+                        chain,
+                        number: 0,
+                        extension: "",
+                    },
+                    text,
+                );
             }
-            catalog.add(chain)?;
+            next = chain.sequence.saturating_add(1);
+            let state = ChainState::read(chain, &mut catalog.problems, markers)?;
+            let (name, revision) = (&state.chain.name, state.end.revision);
+            catalog.highest = catalog.highest.max(state.highest);
+            catalog.unfinished = (state.is_empty() && revision > 0).then(|| {
+                format!("{name} has reached revision {revision}, but has no snapshot yet")
+            });
+            match state.is_empty() {
+                true => catalog.empty.push(state.chain),
+                false => states.push(state),
+            }
         }
+        catalog.histories = Histories::read(dir, names, states)?;
         Ok(catalog)
     }
 
-    fn add(&mut self, chain: &Chain) -> Result<(), CommandError> {
-        let mut files = chain.list()?;
-        let first = files.firsts.last().copied().unwrap_or(1);
-        // A copy of the archive may have kept older files.
-        let first = files
-            .snapshots
-            .first()
-            .map_or(first, |oldest| first.min(*oldest));
-        let last = files
-            .segments
-            .last()
-            .max(files.snapshots.last())
-            .copied()
-            .unwrap_or(0);
-        self.find_holes(chain, &files.segments, first, last);
-        if !self.problems.is_empty() {
-            files
-                .segments
-                .retain(|number| !self.problems.contains_key(&chain.path(*number, SEGMENT)));
-        }
-        self.lacks_newest |= !files.snapshots.is_empty();
-        for run in files.segments.chunk_by(|one, next| one + 1 == *next) {
-            let Some(end) = run
-                .iter()
-                .rev()
-                .find_map(|number| self.trailer(chain, *number))
-            else {
-                continue;
-            };
-            self.highest = self.highest.max(end.revision);
-            self.lacks_newest |= end.snapshot > 0;
-            // The segment of each snapshot names the snapshot before.
-            let mut snapshot = end.snapshot;
-            while snapshot >= first.max(run[0]).max(1) {
-                if !files.snapshots.contains(&snapshot) {
-                    self.report_missing(chain.path(snapshot, SNAPSHOT), 0);
-                }
-                snapshot = self.trailer(chain, snapshot).map_or(0, |it| it.snapshot);
-            }
-            let numbers = files
-                .snapshots
-                .iter()
-                .filter(|number| (run[0]..=end.number).contains(number));
-            let bases: Vec<Base> = numbers
-                .filter_map(|number| self.base(chain, *number, end.number))
-                .collect();
-            self.unfinished = (bases.is_empty() && end.snapshot == 0).then(|| {
-                format!(
-                    "{} has reached revision {}, but has no snapshot yet",
-                    chain.name, end.revision
-                )
-            });
-            if !bases.is_empty() {
-                let is_cut = end.number < last;
-                self.lacks_newest = is_cut;
-                self.spans.push(Span {
-                    chain: chain.clone(),
-                    bases,
-                    end,
-                    is_cut,
-                });
-            }
-        }
-        Ok(())
+    /// Returns the intervals of all histories.
+    pub fn spans(&self) -> impl DoubleEndedIterator<Item = &Span> {
+        self.histories.all.iter().flat_map(History::spans)
     }
 
-    fn find_holes(&mut self, chain: &Chain, segments: &[u64], first: u64, last: u64) {
-        let mut expected = first;
-        for number in segments.iter().copied().chain([last + 1]) {
-            if number > expected {
-                self.report_missing(chain.path(expected, SEGMENT), number - expected - 1);
-            }
-            expected = expected.max(number + 1);
+    /// Prints what the archive lacks, for a command that goes on without it.
+    pub fn warn(&self) {
+        for problem in self
+            .problems
+            .texts()
+            .into_iter()
+            .chain(self.unfinished.as_deref())
+        {
+            eprintln!("Warning: {problem}");
         }
-    }
-
-    fn report_missing(&mut self, path: PathBuf, following: u64) {
-        let text = match following {
-            0 => format!("{} is missing", path.display()),
-            _ => format!("{} and the next {following} are missing", path.display()),
-        };
-        self.problems.entry(path).or_insert(text);
-    }
-
-    /// Returns what was read from a file, unless that is damaged.
-    fn sound<T>(&mut self, path: PathBuf, read: Result<T, CommandError>) -> Option<T> {
-        if self.problems.contains_key(&path) {
-            return None;
-        }
-        read.map_err(|error| self.problems.insert(path, error.to_string()))
-            .ok()
-    }
-
-    fn trailer(&mut self, chain: &Chain, number: u64) -> Option<Trailer> {
-        Some(
-            self.sound(chain.path(number, SEGMENT), chain.segment(number))?
-                .trailer,
-        )
-    }
-
-    /// Returns a snapshot, if a segment up to `last` has a mark of its revision or a later one.
-    fn base(&mut self, chain: &Chain, number: u64, last: u64) -> Option<Base> {
-        let path = chain.path(number, SNAPSHOT);
-        let (compacted, revision) = self
-            .sound(path.clone(), read_revisions(&path))?
-            .into_inner();
-        self.highest = self.highest.max(revision);
-        for segment in number..=last {
-            let Trailer { marked, time, .. } = self.trailer(chain, segment)?;
-            if marked >= revision {
-                return Some(Base {
-                    number,
-                    compacted,
-                    revision,
-                    time,
-                });
-            }
-        }
-        self.report_missing(chain.path(last + 1, SEGMENT), 0);
-        None
     }
 
     /// Returns an error that goes on with what can be restored.
@@ -217,32 +128,37 @@ impl Catalog {
 
 impl Display for Catalog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.spans.is_empty() {
-            true => "nothing can be restored",
-            false => "these intervals can be restored:",
+        f.write_str(match self.spans().next() {
+            None => "nothing can be restored",
+            Some(_) => "these intervals can be restored:",
         })?;
-        for (
-            at,
-            Span {
-                chain, bases, end, ..
-            },
-        ) in self.spans.iter().enumerate()
-        {
-            if at > 0 {
-                f.write_str("\n  (a gap, or another history)")?;
+        for (number, history) in self.histories.all.iter().enumerate() {
+            for (at, Span { chain, bases, end }) in history.spans().enumerate() {
+                f.write_str(match (number, at) {
+                    (0, 0) => "",
+                    (_, 0) => "\n  (another history)",
+                    _ if history.chains.iter().all(|it| it.label.id.is_some()) => "\n  (a gap)",
+                    _ => "\n  (a gap, or another history)",
+                })?;
+                let (name, Base { revision, time, .. }) = (&chain.name, bases[0]);
+                write!(
+                    f,
+                    "\n  {name}  {time} to {}  revisions {revision} to {}",
+                    end.time, end.revision
+                )?;
+                f.write_str(if history.is_rejected() {
+                    "  (rejected)"
+                } else {
+                    ""
+                })?;
             }
-            let (name, Base { revision, time, .. }) = (&chain.name, bases[0]);
-            write!(
-                f,
-                "\n  {name}  {time} to {}  revisions {revision} to {}",
-                end.time, end.revision
-            )?;
         }
         self.unfinished
             .iter()
             .try_for_each(|text| write!(f, "\n{text}"))?;
         self.problems
-            .values()
+            .texts()
+            .iter()
             .try_for_each(|problem| write!(f, "\ndamaged: {problem}"))
     }
 }

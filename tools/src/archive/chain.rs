@@ -1,136 +1,314 @@
-//! The names of an archive's folders and files.
+//! The folder of a chain: finds its segments and snapshots, and opens them.
 
-use super::segment::{Segment, file_error};
-use crate::data::part_file::sync_name;
+use super::listing::{Listing, Marker, SEGMENT, SNAPSHOT, SegmentFile, file_name};
+use super::pack;
+use super::place::{LocalFile, Place, random};
+use super::problems::{FileError, FileId};
+use super::segment::{ReadRange, Segment, Trailer, damaged};
+use crate::data::backup_file::{read_changes, read_revisions};
 use crate::error::CommandError;
-use std::fs::{self, DirBuilder};
-use std::hash::{BuildHasher as _, RandomState};
-use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use crate::remote::watch::Visit;
+use quoin_data::etcd_file::SupplementedFile;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::ErrorKind;
+use std::ops::{Range, RangeInclusive};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard};
 
-/// The extension of a segment.
-pub const SEGMENT: &str = "segment";
-/// The extension of a snapshot, which has the number of the segment at which its replay begins.
-pub const SNAPSHOT: &str = "snapshot";
-/// The extension of an empty file, which says that those with lower numbers are deleted on purpose.
-pub const FIRST: &str = "first";
+/// In both formats, a snapshot has its revisions within this many bytes.
+const SNAPSHOT_HEAD_BYTES: u64 = 64 << 10;
+/// The changes of a snapshot between two reports of progress.
+const PROGRESS_CHANGES: u64 = 256;
 
-/// The folder of a chain. Later chains are greater.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+/// The folder of a chain. Only one thread at a time reads through a value and its clones.
+#[derive(Debug, Clone)]
 pub struct Chain {
-    sequence: u32,
+    pub sequence: u32,
     pub name: String,
-    pub dir: PathBuf,
+    pub dir: Place,
+    cache: Arc<Mutex<Cache>>,
 }
 
-/// The files of a chain; the numbers ascend.
 #[derive(Debug, Default)]
-pub struct Listing {
-    pub segments: Vec<u64>,
-    pub snapshots: Vec<u64>,
-    pub firsts: Vec<u64>,
-    /// The files that are being written, or were when an archiver ended.
-    pub parts: Vec<PathBuf>,
+struct Cache {
+    files: Arc<Listing>,
+    /// The last file with segments and the last snapshot, so that a second pass fetches nothing.
+    open: BTreeMap<&'static str, (String, Arc<LocalFile>)>,
 }
 
-fn each_name(dir: &Path, mut visit: impl FnMut(&str)) -> io::Result<()> {
-    fs::read_dir(dir)?
-        .try_for_each(|entry| entry.map(|entry| visit(&entry.file_name().to_string_lossy())))
+/// Returns the number in a name of the form `PREFIX-SEQUENCE-RANDOM`.
+pub fn sequence_of(prefix: &str, name: &str) -> Option<u32> {
+    let (sequence, random) = name
+        .strip_prefix(prefix)?
+        .strip_prefix('-')?
+        .split_once('-')?;
+    let is_random = random.len() == 8 && random.chars().all(|it| it.is_ascii_hexdigit());
+    sequence.parse().ok().filter(|_| is_random)
 }
 
-fn is_number(text: &str, digits: usize, radix: u32) -> bool {
-    text.len() == digits && text.chars().all(|digit| digit.is_digit(radix))
+/// Returns the next such name. It is partly random, so that it cannot mix with a copy of another.
+pub fn next_name(prefix: &str, names: &[String]) -> String {
+    let last = names
+        .iter()
+        .filter_map(|name| sequence_of(prefix, name))
+        .max();
+    format!(
+        "{prefix}-{:04}-{:08x}",
+        last.unwrap_or(0).saturating_add(1),
+        random() as u32
+    )
 }
 
 impl Chain {
-    /// Returns the chains of an archive, the oldest first.
-    pub fn all(archive: &Path) -> Result<Vec<Chain>, CommandError> {
-        let mut chains = Vec::new();
-        let listed = each_name(archive, |name| {
-            if let Some((sequence, random)) = name
-                .strip_prefix("chain-")
-                .and_then(|it| it.split_once('-'))
-                && let Ok(sequence) = sequence.parse()
-                && is_number(random, 8, 16)
-            {
-                chains.push(Chain {
-                    sequence,
-                    name: name.to_owned(),
-                    dir: archive.join(name),
-                });
-            }
-        });
-        listed.map_err(|error| file_error(archive, error))?;
-        chains.sort();
+    /// Returns the chains of an archive, in the order of their names.
+    pub fn all(archive: &Place) -> Result<Vec<Chain>, CommandError> {
+        let mut chains = Vec::from_iter(
+            archive
+                .names()?
+                .into_iter()
+                .filter_map(|name| Chain::named(archive, name)),
+        );
+        chains.sort_by_key(|chain| (chain.sequence, chain.name.clone()));
         Ok(chains)
     }
 
-    /// Creates the next chain. Its name is partly random, so that it cannot mix with a copy of another.
-    pub fn create(archive: &Path) -> Result<Chain, CommandError> {
-        let sequence = Chain::all(archive)?
-            .last()
-            .map_or(1, |last| last.sequence.saturating_add(1));
-        let name = format!(
-            "chain-{sequence:04}-{:08x}",
-            RandomState::new().hash_one(0) as u32
-        );
-        let dir = archive.join(&name);
-        let created = DirBuilder::new().mode(0o700).create(&dir);
-        created
-            .and_then(|()| sync_name(&dir))
-            .map_err(|error| file_error(&dir, error))?;
-        Ok(Chain {
-            sequence,
+    fn named(archive: &Place, name: String) -> Option<Chain> {
+        Some(Chain {
+            sequence: sequence_of("chain", &name)?,
+            dir: archive.join(&name),
             name,
-            dir,
+            cache: Arc::default(),
         })
     }
 
-    /// Returns a pattern for the chain after this one, if that should lie before `next`.
-    pub fn missing_before(&self, next: &Chain) -> Option<PathBuf> {
-        let sequence = self.sequence.saturating_add(1);
-        (sequence < next.sequence)
-            .then(|| self.dir.with_file_name(format!("chain-{sequence:04}-*")))
+    /// Creates the next chain.
+    pub fn create(archive: &Place) -> Result<Chain, CommandError> {
+        let chain = Chain::named(archive, next_name("chain", &archive.names()?))
+            .expect("the name is valid");
+        chain.dir.create_dir(false).map(|()| chain)
     }
 
-    /// Returns the path of a file.
-    pub fn path(&self, number: u64, extension: &str) -> PathBuf {
-        self.dir.join(format!("{number:012}.{extension}"))
+    /// Returns the same chain, of which nothing is listed or fetched.
+    pub fn reopen(&self, archive: &Place) -> Chain {
+        Chain {
+            dir: archive.join(&self.name),
+            cache: Arc::default(),
+            ..self.clone()
+        }
     }
 
-    /// Returns the length of a file; 0 if it is missing.
-    pub fn size(&self, number: u64, extension: &str) -> u64 {
-        self.path(number, extension)
-            .metadata()
-            .map_or(0, |it| it.len())
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().expect("no thread panics")
+    }
+
+    /// Returns the place of a snapshot, or of a segment that is not in a pack.
+    pub fn path(&self, number: u64, extension: &str) -> Place {
+        self.dir.join(&file_name(number, extension))
+    }
+
+    /// Names a segment or a snapshot.
+    pub fn id(&self, number: u64, extension: &'static str) -> FileId {
+        FileId {
+            chain: self.name.clone(),
+            number,
+            extension,
+        }
+    }
+
+    /// Creates a marker.
+    pub fn mark(&self, marker: Marker) -> Result<(), CommandError> {
+        self.dir.join(&marker.name()).mark()
+    }
+
+    /// Lists the files.
+    pub fn list(&self) -> Result<Arc<Listing>, CommandError> {
+        let mut files = Listing::default();
+        self.dir.each_file(|name, bytes| files.add(name, bytes))?;
+        files.sort();
+        self.cache().files = Arc::new(files);
+        Ok(self.files())
+    }
+
+    /// Returns the files as they were last listed.
+    pub fn files(&self) -> Arc<Listing> {
+        Arc::clone(&self.cache().files)
+    }
+
+    fn fetch(
+        &self,
+        kind: &'static str,
+        name: String,
+        bytes: u64,
+    ) -> Result<Arc<LocalFile>, CommandError> {
+        let open = self
+            .cache()
+            .open
+            .remove(kind)
+            .filter(|(open, _)| *open == name);
+        let file = match open {
+            Some((_, file)) => file,
+            None => Arc::new(self.dir.join(&name).fetch(bytes, bytes)?),
+        };
+        self.cache().open.insert(kind, (name, Arc::clone(&file)));
+        Ok(file)
+    }
+
+    /// Reads from the file that has a segment, even if an archiver moves that into a pack meanwhile.
+    fn with_file<T>(
+        &self,
+        number: u64,
+        read: impl Fn(SegmentFile) -> Result<T, CommandError>,
+    ) -> Result<T, FileError> {
+        let failed = |error| FileError(self.id(number, SEGMENT), error);
+        let missing = || Err(self.path(number, SEGMENT).error(ErrorKind::NotFound.into()));
+        loop {
+            let file = self.files().find(number);
+            match file.map_or_else(missing, &read) {
+                Err(CommandError::Failed(_))
+                    if self.list().map_err(failed)?.find(number) != file => {}
+                read => return read.map_err(failed),
+            }
+        }
+    }
+
+    /// Returns where a file has a segment, and the segment's trailer.
+    fn locate(
+        &self,
+        file: SegmentFile,
+        number: u64,
+        read: &ReadRange<'_>,
+    ) -> Result<(Range<u64>, Trailer), CommandError> {
+        let place = self.dir.join(&file.name());
+        let range = match pack::index_bytes(&file) {
+            _ if file.first == file.last => 0..file.bytes,
+            index if index > file.bytes => return Err(damaged(&place, "the file is cut off")),
+            index => pack::locate(&file, &read(0..index)?, number)
+                .map_err(|what| damaged(&place, what))?,
+        };
+        Trailer::read(&place, &range, number, read).map(|trailer| (range, trailer))
+    }
+
+    /// Reads only the ends of a segment.
+    pub fn trailer(&self, number: u64) -> Result<Trailer, FileError> {
+        self.with_file(number, |file| {
+            Ok(self
+                .locate(file, number, &|range| {
+                    self.dir.join(&file.name()).read(range)
+                })?
+                .1)
+        })
     }
 
     /// Opens a segment.
-    pub fn segment(&self, number: u64) -> Result<Segment, CommandError> {
-        Segment::open(self.path(number, SEGMENT), number)
+    pub fn segment(&self, number: u64) -> Result<Segment, FileError> {
+        self.with_file(number, |file| self.segment_in(file, number))
     }
 
-    /// Lists the files, without those of other programs.
-    pub fn list(&self) -> Result<Listing, CommandError> {
-        let mut files = Listing::default();
-        let listed = each_name(&self.dir, |name| {
-            let (number, extension) = name.split_once('.').unwrap_or_default();
-            match (
-                number.parse().ok().filter(|_| is_number(number, 12, 10)),
-                extension,
-            ) {
-                (Some(number), SEGMENT) => files.segments.push(number),
-                (Some(number), SNAPSHOT) => files.snapshots.push(number),
-                (Some(number), FIRST) => files.firsts.push(number),
-                (Some(_), _) if name.ends_with(".part") => files.parts.push(self.dir.join(name)),
-                _ => {}
+    /// Opens a segment in this file, which need not be listed.
+    pub fn segment_in(&self, stored: SegmentFile, number: u64) -> Result<Segment, CommandError> {
+        let (place, file) = (
+            self.dir.join(&stored.name()),
+            self.fetch(SEGMENT, stored.name(), stored.bytes)?,
+        );
+        let (range, trailer) = self.locate(stored, number, &|range| {
+            file.read(range).map_err(|error| place.error(error))
+        })?;
+        Ok(Segment {
+            trailer,
+            place,
+            file,
+            range,
+        })
+    }
+
+    /// Visits segments while `visit` returns true, and checks that each continues the one before it.
+    pub fn each_segment(
+        &self,
+        numbers: RangeInclusive<u64>,
+        activity: &str,
+        mut visit: impl FnMut(&Segment) -> Result<bool, CommandError>,
+    ) -> Result<(), FileError> {
+        let (mut before, last) = (None, *numbers.end());
+        for number in numbers {
+            let failed = |error| FileError(self.id(number, SEGMENT), error);
+            self.dir
+                .progress(format_args!(
+                    "{activity} {}: segment {number} of {last}",
+                    self.name
+                ))
+                .map_err(failed)?;
+            let segment = self.segment(number)?;
+            if before
+                .replace(segment.trailer.checksum())
+                .is_some_and(|it| it != segment.trailer.previous)
+            {
+                return Err(failed(damaged(
+                    &segment.place,
+                    "it does not continue the segment before it",
+                )));
             }
-        });
-        listed.map_err(|error| file_error(&self.dir, error))?;
-        for numbers in [&mut files.segments, &mut files.snapshots, &mut files.firsts] {
-            numbers.sort_unstable();
+            if !visit(&segment).map_err(failed)? {
+                break;
+            }
         }
-        Ok(files)
+        Ok(())
+    }
+
+    fn with_snapshot<T>(
+        &self,
+        number: u64,
+        fetch: impl FnOnce(&Place, u64) -> Result<Arc<LocalFile>, CommandError>,
+        read: impl FnOnce(&Path) -> Result<T, CommandError>,
+    ) -> Result<T, FileError> {
+        let place = self.path(number, SNAPSHOT);
+        let bytes = self.files().snapshots.get(&number).copied();
+        let file = bytes
+            .ok_or_else(|| place.error(ErrorKind::NotFound.into()))
+            .and_then(|bytes| fetch(&place, bytes));
+        let read = file.and_then(|file| {
+            read(&file.path).map_err(|mut error| {
+                if let CommandError::Damaged(text) | CommandError::Failed(text) = &mut error {
+                    *text = text.replace(&*file.path.to_string_lossy(), &place.to_string());
+                }
+                error
+            })
+        });
+        read.map_err(|error| FileError(self.id(number, SNAPSHOT), error))
+    }
+
+    /// Returns the revisions of a snapshot from the compacted one, which may be -1, to the newest.
+    pub fn snapshot_revisions(&self, number: u64) -> Result<RangeInclusive<i64>, FileError> {
+        self.with_snapshot(
+            number,
+            |place, bytes| place.fetch(bytes, SNAPSHOT_HEAD_BYTES).map(Arc::new),
+            |path| match File::open(path).map(SupplementedFile::read_header) {
+                Ok(Ok(Some(header))) => Ok(header.compacted..=header.revision),
+                _ => read_revisions(path),
+            },
+        )
+    }
+
+    /// Visits the changes of a snapshot. Damage may show only after the last of them.
+    pub fn read_snapshot(
+        &self,
+        number: u64,
+        activity: &str,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), FileError> {
+        let fetch = |_: &Place, bytes| self.fetch(SNAPSHOT, file_name(number, SNAPSHOT), bytes);
+        self.with_snapshot(number, fetch, |path| {
+            let (mut count, last) = (0, *read_revisions(path)?.end());
+            read_changes(path, &mut |event| {
+                count += 1;
+                if count % PROGRESS_CHANGES == 0 {
+                    let (name, at) = (&self.name, event.revision.main);
+                    self.dir.progress(format_args!(
+                        "{activity} {name}: snapshot {number}, revision {at} of {last}"
+                    ))?;
+                }
+                visit(event)
+            })
+        })
     }
 }

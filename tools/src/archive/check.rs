@@ -1,62 +1,67 @@
 //! `archive check`: reads every file, and compares the newest state with a server.
 
-use super::catalog::{Catalog, Problems, Span};
-use super::chain::{Chain, SEGMENT, SNAPSHOT};
+use super::catalog::Catalog;
+use super::chain::Chain;
+use super::histories::History;
+use super::listing::Marker;
+use super::place::Place;
+use super::problems::Problems;
 use super::proof::{self, Proof};
 use super::replay::Replay;
-use super::segment::Trailer;
 use crate::context::Context;
-use crate::data::backup_file::read_changes;
 use crate::data::scratch::Scratch;
 use crate::error::{CommandError, refusal};
 use crate::remote::Remote;
-use std::path::{Path, PathBuf};
 
-/// Reads the files of a chain, and adds those that are damaged.
-fn find_damage(chain: &Chain, problems: &mut Problems) -> Result<(), CommandError> {
-    let mut report = |path: PathBuf, error: CommandError| {
-        // An archiver may have deleted it meanwhile. The catalog knows whether that was right.
-        if path.exists() {
-            problems.insert(path, error.to_string());
+/// Reads all files, and returns those that are damaged. The others lose their markers of damage.
+pub fn find_damage(dir: &Place) -> Result<Problems, CommandError> {
+    let mut problems = Problems::default();
+    for chain in Chain::all(dir)? {
+        let files = match chain.list() {
+            // An archiver has deleted the chain.
+            Err(_) if !dir.names()?.contains(&chain.name) => continue,
+            listed => listed?,
+        };
+        for number in files.snapshots.keys() {
+            problems.sound(chain.read_snapshot(*number, "checking", &mut |_| Ok(())))?;
         }
-    };
-    let (files, mut before) = (chain.list()?, None::<Trailer>);
-    for number in files.snapshots {
-        let path = chain.path(number, SNAPSHOT);
-        read_changes(&path, &mut |_| Ok(())).unwrap_or_else(|error| report(path, error));
+        for run in files
+            .segments
+            .chunk_by(|one, next| next.first <= one.last + 1)
+        {
+            let (mut next, last) = (run[0].first, run[run.len() - 1].last);
+            while let Err(error) =
+                chain.each_segment(next..=last, "checking", |it| it.verify().map(|()| true))
+            {
+                next = (error.0.number + 1).max(*chain.files().expected().start());
+                problems.sound::<()>(Err(error))?;
+            }
+        }
+        let is_outdated = |marker: &&Marker| matches!(**marker, Marker::Damaged(number, kind) if !problems.0.contains_key(&chain.id(number, kind)));
+        let outdated = Vec::from_iter(files.markers.iter().filter(is_outdated).map(|it| it.name()));
+        if let Err(error) = chain.dir.remove(&outdated) {
+            eprintln!("Warning: files that are sound stay marked as damaged: {error}");
+        }
     }
-    for number in files.segments {
-        let previous = before.filter(|before| before.number + 1 == number);
-        let read = chain
-            .segment(number)
-            .and_then(|it| it.verify(previous.as_ref()).map(|()| it.trailer));
-        before = read
-            .map_err(|error| report(chain.path(number, SEGMENT), error))
-            .ok();
-    }
-    Ok(())
+    Ok(problems)
 }
 
 /// Runs the command.
-pub fn check(context: &mut Context<'_>, dir: &Path) -> Result<(), CommandError> {
-    let mut damaged = Problems::new();
-    for chain in Chain::all(dir)? {
-        find_damage(&chain, &mut damaged)?;
-    }
-    let catalog = Catalog::without(dir, &damaged)?;
+pub fn check(
+    context: &mut Context<'_>,
+    dir: &Place,
+    chain: Option<&str>,
+) -> Result<(), CommandError> {
+    let catalog = Catalog::without(dir, &find_damage(dir)?)?;
     context.line_now(&catalog)?;
-    if !catalog.problems.is_empty() {
-        return Err(refusal(
-            "files are damaged or missing; copy them back from a copy of the archive",
-        ));
-    }
-    let span = catalog
-        .spans
-        .last()
-        .ok_or_else(|| refusal("the archive is empty; 'quoinctl archive run' fills it"))?;
+    catalog.problems.refuse()?;
+    let history = catalog.histories.chosen(chain)?;
+    let span = history
+        .open_span()
+        .ok_or_else(|| refusal("the archive lacks a snapshot for its newest state"))?;
     context.line_now("all files are sound")?;
     let replay = Replay::to_end(span, span.newest_base());
-    let why = match compare(context, span, &replay) {
+    let why = match compare(context, history, &replay) {
         Ok(Proof::Same(hash)) => {
             return context.line(format_args!(
                 "the server has the same hash at revision {}: {hash}",
@@ -65,7 +70,7 @@ pub fn check(context: &mut Context<'_>, dir: &Path) -> Result<(), CommandError> 
         }
         Ok(Proof::Different(how)) => {
             return Err(refusal(format_args!(
-                "the archive is not of this server's history: {how}\nname the archived cluster with --endpoints, or archive this one into a new folder"
+                "the archive is not of this server's history: {how}\nname the archived cluster with --endpoints, or archive this one and accept its history"
             )));
         }
         Ok(Proof::Compacted) => "the server has compacted the archive's newest revision",
@@ -78,11 +83,30 @@ pub fn check(context: &mut Context<'_>, dir: &Path) -> Result<(), CommandError> 
     context.line(format_args!("no hashes were compared, because {why}"))
 }
 
-fn compare(context: &Context<'_>, span: &Span, replay: &Replay) -> Result<Proof, CommandError> {
-    let server = context.first_remote(Remote::connect)?;
-    let header = proof::read_at(&server, 0, server.remote.timeout)?;
-    match proof::contradiction(&header, span.end.cluster_id, replay.revision) {
-        Some(how) => Ok(Proof::Different(how)),
-        None => proof::compare(&server, replay, context.flags.long_command_timeout()),
+/// Compares with the first server that may have the history.
+fn compare(
+    context: &Context<'_>,
+    history: &History,
+    replay: &Replay,
+) -> Result<Proof, CommandError> {
+    let mut server = context.first_remote(Remote::connect)?;
+    if let Some(how) = proof::position(&server)?.contradiction(&history.position()) {
+        let fits = |server: &_| {
+            proof::position(server).is_ok_and(|it| it.contradiction(&history.position()).is_none())
+        };
+        let Some(other) = context
+            .remotes()
+            .iter()
+            .flat_map(Remote::connect)
+            .find(fits)
+        else {
+            return Ok(Proof::Different(how));
+        };
+        eprintln!(
+            "Warning: {} has another history: {how}",
+            server.remote.endpoint
+        );
+        server = other;
     }
+    proof::compare(&server, replay, context.flags.long_command_timeout())
 }

@@ -3,27 +3,39 @@
 //! An archive is a folder of *chains*, each of which follows one history without a gap. A chain has
 //! numbered *segments*, with changes and *marks*, and snapshots at which a replay can begin.
 //!
-//! `mark`, `segment` and `chain` are the format. `catalog` finds what can be restored, and `replay`
-//! reads it up to a `moment`; `proof` compares that with a server. The other modules are the commands.
+//! `place` stores files. `mark`, `segment`, `pack` and `listing` are their format, and a `chain` opens them.
+//! `span` and `catalog` find what can be restored, and `histories` has the rule for choosing among it.
+//! `replay` reads it up to a `moment`, and `proof` compares that with a server. The `reader` serves `undo` and
+//! `history`; the other modules are the commands.
 
 mod catalog;
 mod chain;
 mod check;
+mod histories;
+mod listing;
 mod mark;
 mod moment;
+mod pack;
+mod place;
+mod problems;
 mod proof;
+mod reader;
 mod replay;
 mod restore;
 mod run;
 mod segment;
+mod span;
 mod status;
 mod time;
 
-pub use catalog::Catalog;
+pub use place::Place;
+pub use reader::{ArchiveReader, Doubt, Seen};
 pub use replay::Replay;
+pub use time::Period;
 
 use crate::context::{Context, GlobalFlags};
 use crate::error::CommandError;
+use crate::output::Format;
 use clap::Subcommand;
 use std::io::Write;
 use std::path::PathBuf;
@@ -37,14 +49,28 @@ pub enum ArchiveCommand {
     Run(run::RunArgs),
     /// Shows the intervals that can be restored, and the age of the newest change
     ///
-    /// The exit code is not 0 if the archive is too old, or lacks a file.
+    /// The exit code is not 0 if the archive is too old, lacks a file, or has a history that nobody has
+    /// accepted.
     Status(status::StatusArgs),
     /// Reads all files, and compares the newest state with the server's hash
     ///
     /// If no server answers, that is an error only if --endpoints names another than the default.
     Check {
-        /// The folder of the archive
+        /// The archive: a folder, or s3://BUCKET/FOLDER
         dir: PathBuf,
+        /// Compare the history of this chain, instead of the current one
+        #[arg(long, value_name = "NAME")]
+        chain: Option<String>,
+    },
+    /// Decides which of several histories is the right one, as after a restore
+    ///
+    /// From then on, --keep deletes the others when they are old enough.
+    Accept {
+        /// The archive: a folder, or s3://BUCKET/FOLDER
+        dir: PathBuf,
+        /// A chain of that history; without it, the choices are listed
+        #[arg(long, value_name = "NAME")]
+        chain: Option<String>,
     },
     /// Creates a data directory with the keys, leases, users and roles of a moment
     Restore(restore::RestoreArgs),
@@ -56,6 +82,13 @@ pub fn archive(
     command: &ArchiveCommand,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
+    let prints_text = matches!(
+        command,
+        ArchiveCommand::Check { .. } | ArchiveCommand::Accept { .. } | ArchiveCommand::Restore(_)
+    );
+    if prints_text && flags.write_out != Format::Simple {
+        eprintln!("Warning: this command prints only text; 'archive status' has --write-out json.");
+    }
     match command {
         ArchiveCommand::Run(arguments) => {
             let context = Context::new(flags, out)?;
@@ -64,9 +97,19 @@ pub fn archive(
         ArchiveCommand::Status(arguments) => {
             status::status(arguments, flags.write_out.is_json()?, out)
         }
-        ArchiveCommand::Check { dir } => {
+        ArchiveCommand::Check { dir, chain } => {
             let mut context = Context::new(flags, out)?;
-            check::check(&mut context, dir).map_err(|error| context.explain(error))
+            check::check(&mut context, &Place::open(dir)?, chain.as_deref())
+                .map_err(|error| context.explain(error))
+        }
+        ArchiveCommand::Accept { dir, chain } => {
+            let dir = Place::open(dir)?;
+            let histories = catalog::Catalog::read(&dir)?.histories;
+            let chain = chain
+                .as_deref()
+                .ok_or_else(|| histories.choices("name the right history with --chain"))?;
+            histories.accept(&dir, chain)?;
+            Ok(writeln!(out, "accepted the history of {chain}")?)
         }
         ArchiveCommand::Restore(arguments) => restore::restore(arguments, out),
     }

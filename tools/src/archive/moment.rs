@@ -1,35 +1,39 @@
 //! Chooses the revision, the leases and the users that a restore gets.
 
-use super::catalog::{Base, Catalog, Problems, Span};
-use super::chain::{SEGMENT, SNAPSHOT};
+use super::catalog::Catalog;
+use super::histories::History;
+use super::listing::SNAPSHOT;
 use super::mark::Mark;
+use super::place::Place;
+use super::problems::{FileError, Problems};
 use super::replay::Replay;
-use super::segment::{Kind, damaged};
+use super::segment::damaged;
+use super::span::{Base, Span};
 use super::time::Time;
-use crate::data::backup_file::read_changes;
-use crate::error::CommandError;
+use crate::error::{CommandError, refusal};
 use clap::Args;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The longest time between two segments while the store is idle.
 pub const HEARTBEAT: Duration = Duration::from_secs(30);
+/// If two marks are further apart, the archiver was away, or its clock has jumped.
+pub const MARKS_APART_MAX: Duration = Duration::from_secs(3);
 
 /// The moment that a user asks for.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct Target {
     /// The time: 2026-12-28T14:05:00Z, a local one such as '2026-12-28 14:05' or 14:05:30, or '10m ago'
     #[arg(long, value_name = "TIME", value_parser = Time::parse, conflicts_with = "revision")]
     pub time: Option<Time>,
     /// The last revision to restore; without it and --time, the newest
     #[arg(long, value_name = "N")]
-    revision: Option<i64>,
-    /// The chain, as 'archive status' names it; for a revision that several histories have
+    pub revision: Option<i64>,
+    /// The chain, as 'archive status' names it; for an archive with several histories
     #[arg(long, value_name = "NAME")]
-    chain: Option<String>,
+    pub chain: Option<String>,
 }
 
-/// A state of the store, whose files have been checked.
+/// A state of the store.
 pub struct Moment {
     pub replay: Replay,
     /// The sum of the marks up to it.
@@ -38,41 +42,82 @@ pub struct Moment {
     pub next: Option<Mark>,
     /// If the users have changed at the revision that was asked for: the last time before that.
     pub other_users: Option<Time>,
+    /// Whether the archiver's clock has jumped over the time that was asked for.
+    pub has_clock_jumped: bool,
 }
 
-/// A file that cannot be used.
-struct Damage(PathBuf, CommandError);
-
-/// Reads all files that a restore of a snapshot's first time needs.
-pub fn verify(span: &Span, base: Base) -> Result<(), CommandError> {
-    let target = Target {
-        time: Some(base.time),
-        revision: None,
-        chain: None,
-    };
-    target
-        .read(span, base)
-        .map(drop)
-        .map_err(|Damage(_, error)| error)
+impl Moment {
+    /// Returns whether the archiver has seen the time pass.
+    pub fn is_watched(&self) -> bool {
+        self.next
+            .as_ref()
+            .is_none_or(|next| next.time.since(self.state.time) <= MARKS_APART_MAX)
+    }
 }
 
 impl Target {
-    /// Finds the moment in an archive. If a file is damaged, it looks for a way without that file.
-    pub fn find(&self, dir: &Path) -> Result<(Moment, Catalog), CommandError> {
-        let mut damaged = Problems::new();
+    /// Finds the moment in an archive, and checks its files. If one is damaged, it looks for a way without.
+    pub fn find(&self, dir: &Place) -> Result<(Moment, Catalog), CommandError> {
+        let mut damaged = Problems::default();
         loop {
-            let catalog = Catalog::without(dir, &damaged)?;
-            let (span, base) = self.choose(&catalog)?;
-            match self.read(span, base) {
-                Ok(moment) => return Ok((moment, catalog)),
-                Err(Damage(path, error)) => {
-                    let known = damaged.insert(path, error.to_string());
-                    assert!(
-                        known.is_none(),
-                        "a catalog has no file that is known to be damaged"
-                    );
+            let (catalog, known) = (Catalog::without(dir, &damaged)?, damaged.0.len());
+            if let Some(moment) = self.choose(&catalog, &mut damaged)? {
+                let Replay { chain, base, .. } = &moment.replay;
+                if damaged
+                    .sound(chain.read_snapshot(base.number, "checking", &mut |_| Ok(())))?
+                    .is_some()
+                {
+                    return Ok((moment, catalog));
                 }
             }
+            assert!(
+                damaged.0.len() > known,
+                "a catalog has no file that is known to be damaged"
+            );
+        }
+    }
+
+    /// Returns `None` if it has added a damaged file.
+    fn choose(
+        &self,
+        catalog: &Catalog,
+        damaged: &mut Problems,
+    ) -> Result<Option<Moment>, CommandError> {
+        let histories = &catalog.histories;
+        let is_chosen = self.chain.is_some() || (self.time, self.revision) == (None, None);
+        let chosen = match histories.chosen(self.chain.as_deref()) {
+            Err(error) if is_chosen && !histories.all.is_empty() => return Err(error),
+            chosen => chosen.ok(),
+        };
+        let mut found = Vec::new();
+        for history in &histories.all {
+            let may_go_on = chosen.is_some_and(|it| std::ptr::eq(it, history));
+            if may_go_on || !is_chosen {
+                let Some(moments) = damaged.sound(self.candidates(history, may_go_on))? else {
+                    return Ok(None);
+                };
+                found.extend((!moments.is_empty()).then_some((history, moments)));
+            }
+        }
+        // A clock that has jumped over the time and back gives no claim against a history that has seen it.
+        if found
+            .iter()
+            .any(|(_, all)| all.iter().any(Moment::is_watched))
+        {
+            found.retain(|(_, all)| all.iter().any(|it| it.is_watched() || !it.has_clock_jumped));
+        }
+        let moments = match is_chosen {
+            true => found.pop().map(|(_, moments)| moments),
+            false => histories.only(&self.wanted(), found)?,
+        };
+        self.pick(catalog, moments.unwrap_or_default()).map(Some)
+    }
+
+    fn wanted(&self) -> String {
+        match (self.time, self.revision) {
+            (Some(time), _) => format!("the time {time}"),
+            (_, Some(revision)) => format!("revision {revision}"),
+            (None, None) => "the newest state".to_owned(),
         }
     }
 
@@ -82,92 +127,139 @@ impl Target {
             && self.revision.is_none_or(|last| revision <= last)
     }
 
-    fn choose<'c>(&self, catalog: &'c Catalog) -> Result<(&'c Span, Base), CommandError> {
-        let is_named = |span: &&Span| {
-            self.chain
-                .as_ref()
-                .is_none_or(|name| *name == span.chain.name)
-        };
-        let spans: Vec<&Span> = catalog.spans.iter().filter(is_named).collect();
+    /// Returns the moments of a history that the target may mean; there are several only for a time.
+    /// If the history `may_go_on`, its end also stands for the time until the next segment is due.
+    pub fn candidates(&self, history: &History, may_go_on: bool) -> Result<Vec<Moment>, FileError> {
+        let named = self.chain.as_deref().and_then(|name| history.chain(name));
+        let end = named
+            .map_or(history.open_span(), |state| state.open_span())
+            .filter(|_| may_go_on);
+        let is_named = |span: &&Span| self.chain.as_ref() == Some(&span.chain.name);
+        let (first, others): (Vec<&Span>, Vec<&Span>) = history.spans().rev().partition(is_named);
         let mut found = Vec::new();
-        for (age, span) in spans.into_iter().rev().enumerate() {
-            let is_end =
-                age == 0 && !span.is_cut && (self.chain.is_some() || !catalog.lacks_newest);
-            let reaches = match (self.time, self.revision) {
-                (Some(time), _) => {
-                    time <= span.end.time || is_end && time.since(span.end.time) <= HEARTBEAT
-                }
-                (_, Some(revision)) => revision <= span.end.revision,
-                (None, None) => is_end,
-            };
-            let base = span
-                .bases
-                .iter()
-                .rfind(|base| reaches && self.includes(base.time, base.revision));
-            found.extend(base.map(|base| (span, *base)));
+        for span in first.into_iter().chain(others) {
+            // A later chain may have the time.
+            let is_end = end.is_some_and(|it| std::ptr::eq(it, span))
+                && (self.time.is_none() || span.chain.name == history.newest().chain.name);
+            if found.is_empty() || self.time.is_some() {
+                found.extend(self.scan(span, is_end)?);
+            }
         }
-        found.dedup_by_key(|(span, _)| &span.chain);
-        let wanted = match (self.time, self.revision) {
-            (Some(time), _) => format!("the time {time}"),
-            (_, Some(revision)) => format!("revision {revision}"),
-            (None, None) => "the newest state".to_owned(),
-        };
+        Ok(found)
+    }
+
+    /// Returns the one of a history's candidates that the target means.
+    pub fn pick(
+        &self,
+        catalog: &Catalog,
+        mut moments: Vec<Moment>,
+    ) -> Result<Moment, CommandError> {
+        let wanted = self.wanted();
+        if moments.len() > 1 || moments.iter().any(|it| it.has_clock_jumped) {
+            let line = |it: &Moment| {
+                format!(
+                    "\n  --revision {}  last seen at {}",
+                    it.replay.revision, it.state.time
+                )
+            };
+            let choices = String::from_iter(moments.iter().map(line));
+            moments.retain(Moment::is_watched);
+            moments.dedup_by_key(|it| it.replay.revision);
+            let [one] = &mut moments[..] else {
+                let why = format!(
+                    "the archiver's clock has jumped, so {wanted} is unclear; name a revision"
+                );
+                return Err(refusal(format_args!("{why}{choices}")));
+            };
+            one.has_clock_jumped = true;
+        }
         let place = self.chain.as_deref().unwrap_or("the archive");
-        match found[..] {
-            [one] => Ok(one),
-            [] => Err(catalog.refusal(format_args!("{place} lacks {wanted}; choose another with --time or --revision"))),
-            _ => Err(catalog.refusal(format_args!("several chains have {wanted}, and their histories may differ; name one with --chain"))),
+        let lacks = || {
+            catalog.refusal(format_args!(
+                "{place} lacks {wanted}; choose another with --time or --revision"
+            ))
+        };
+        moments.pop().ok_or_else(lacks)
+    }
+
+    /// Returns whether the target is not after an interval, which may be the end of the archive.
+    fn is_within(&self, span: &Span, is_end: bool) -> bool {
+        match (self.time, self.revision) {
+            (Some(time), _) => {
+                time <= span.end.time || is_end && time.since(span.end.time) <= HEARTBEAT
+            }
+            (_, Some(revision)) => revision <= span.end.revision,
+            (None, None) => is_end,
         }
     }
 
-    fn read(&self, span: &Span, base: Base) -> Result<Moment, Damage> {
-        let (chain, snapshot) = (&span.chain, span.chain.path(base.number, SNAPSHOT));
-        read_changes(&snapshot, &mut |_| Ok(()))
-            .map_err(|error| Damage(snapshot.clone(), error))?;
-        let (mut state, mut next, mut before) = (Mark::default(), None, None);
-        let mut other_users = None;
-        for number in base.number..=span.end.number {
-            let read = chain.segment(number).and_then(|segment| {
-                segment.verify(before.replace(segment.trailer).as_ref())?;
-                segment.read(Kind::Mark, |bytes| {
-                    let mark = Mark::decode(bytes).map_err(|why| damaged(&segment.path, why))?;
-                    match next {
-                        Some(_) => {}
-                        None if self.includes(mark.time, mark.revision) => {
-                            let has_others =
-                                state.is_whole && mark.users.is_some() && mark.users != state.users;
-                            if has_others && self.revision == Some(mark.revision) {
-                                other_users.get_or_insert(state.time);
-                            }
-                            state.advance(mark);
-                        }
-                        None => next = Some(mark),
-                    }
-                    Ok(())
-                })
-            });
-            read.map_err(|error| Damage(chain.path(number, SEGMENT), error))?;
-            if next.is_some() {
-                break;
+    /// Returns each moment at which the marks of an interval pass the target.
+    fn scan(&self, span: &Span, is_end: bool) -> Result<Vec<Moment>, FileError> {
+        let reaches = self.is_within(span, is_end);
+        // The marks pass a time once, unless the clock has gone back over it.
+        let files = span.chain.files();
+        let may_repeat = self.time.is_some_and(|time| {
+            files.has_jump_over(time) || !files.is_timed_from(span.bases[0].number)
+        });
+        let nearest = span
+            .bases
+            .iter()
+            .rfind(|base| reaches && self.includes(base.time, base.revision));
+        let Some(start) = span.bases.first().filter(|_| may_repeat).or(nearest) else {
+            return Ok(Vec::new());
+        };
+        let (mut state, mut passes) = (Mark::default(), Vec::new());
+        let (mut other_users, mut has_clock_jumped) = (None, false);
+        let includes = |mark: &Mark| self.includes(mark.time, mark.revision);
+        span.each_mark(*start, |mark| {
+            let has_other_users = mark.users.is_some() && mark.users != state.users;
+            match (includes(&state), includes(&mark)) {
+                _ if !state.is_whole => {}
+                (true, false) => passes.push((state.clone(), Some(mark.clone()))),
+                (false, true) => has_clock_jumped = true,
+                _ if has_other_users && self.revision == Some(mark.revision) => {
+                    other_users = other_users.or(Some(state.time))
+                }
+                _ => {}
             }
-        }
-        let revision = self
-            .time
-            .map_or(self.revision.unwrap_or(span.end.revision), |_| {
-                state.revision
-            });
-        if !state.is_whole || revision < base.revision {
-            let error = damaged(&snapshot, "it does not fit the marks of its segment");
-            return Err(Damage(snapshot, error));
-        }
-        Ok(Moment {
-            replay: Replay {
+            state.advance(mark);
+            may_repeat || passes.is_empty()
+        })?;
+        passes.extend((reaches && state.is_whole && includes(&state)).then_some((state, None)));
+        let moment = |(state, next): (Mark, Option<Mark>)| {
+            let revision = self
+                .time
+                .map_or(self.revision.unwrap_or(span.end.revision), |_| {
+                    state.revision
+                });
+            let fits = |base: &&Base| {
+                base.revision <= revision && (may_repeat || base.number == start.number)
+            };
+            let replay = Replay {
                 revision,
-                ..Replay::to_end(span, base)
-            },
-            state,
-            next,
-            other_users,
-        })
+                ..Replay::to_end(span, *span.bases.iter().rfind(fits)?)
+            };
+            let is_skipped = |next: &Mark| {
+                next.time.since(state.time) > MARKS_APART_MAX && files.has_jump_over(state.time)
+            };
+            let has_clock_jumped =
+                has_clock_jumped || self.time.is_some() && next.as_ref().is_some_and(is_skipped);
+            Some(Moment {
+                replay,
+                state,
+                next,
+                other_users,
+                has_clock_jumped,
+            })
+        };
+        let moments = Vec::from_iter(passes.into_iter().filter_map(moment));
+        if moments.is_empty() && !may_repeat {
+            let error = damaged(
+                &span.chain.path(start.number, SNAPSHOT),
+                "it does not fit the marks of its segment",
+            );
+            return Err(FileError(span.chain.id(start.number, SNAPSHOT), error));
+        }
+        Ok(moments)
     }
 }

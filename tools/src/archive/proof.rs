@@ -1,12 +1,14 @@
 //! Compares an archive with a server, by the hash of the whole store.
 
+use super::histories::Position;
 use super::replay::Replay;
 use crate::data::scratch::Scratch;
 use crate::data::store_hash::hash_history;
 use crate::error::CommandError;
 use crate::remote::Connection;
+use quoin_etcd::member::HISTORY_ID_FIELD;
 use quoin_etcd::{Method, pb};
-use quoin_protocol::api::{Error, Header};
+use quoin_protocol::api::{AuthError, Error, Header};
 use std::time::Duration;
 
 /// Makes a linearizable read at a revision, or at the newest for 0; returns its header.
@@ -15,8 +17,17 @@ pub fn read_at(
     revision: i64,
     limit: Duration,
 ) -> Result<Header, CommandError> {
+    count(server, b"\0", revision, limit)
+}
+
+fn count(
+    server: &Connection,
+    key: &[u8],
+    revision: i64,
+    limit: Duration,
+) -> Result<Header, CommandError> {
     let mut count = Vec::new();
-    pb::put_bytes(&mut count, 1, b"\0");
+    pb::put_bytes(&mut count, 1, key);
     pb::put_i64(&mut count, 4, revision);
     pb::put_bool(&mut count, 9, true);
     let response = server.call(Method::Range, &count, limit)?;
@@ -38,17 +49,30 @@ pub enum Proof {
     Compacted,
 }
 
-/// Returns why a server cannot have a history that reaches a revision in a cluster, if that is plain.
-pub fn contradiction(server: &Header, cluster_id: u64, revision: i64) -> Option<String> {
-    let (theirs, newest) = (server.cluster_id, server.revision);
-    match theirs == cluster_id {
-        false => Some(format!(
-            "the server belongs to cluster {theirs:x}, and the archive to {cluster_id:x}"
-        )),
-        true => (newest < revision).then(|| {
-            format!("the server is back at revision {newest}, and the archive at {revision}")
-        }),
-    }
+/// Asks a server for its history.
+pub fn position(server: &Connection) -> Result<Position, CommandError> {
+    position_as_reader_of(server, b"\0")
+}
+
+/// Like [`position`], for a user who may read only some keys, and perhaps not the status.
+pub fn position_as_reader_of(server: &Connection, key: &[u8]) -> Result<Position, CommandError> {
+    // After a linearizable read, the server has applied any new id.
+    let Header {
+        cluster_id,
+        revision,
+        ..
+    } = count(server, key, 0, server.remote.timeout)?;
+    let mut request = Vec::new();
+    pb::put_bool(&mut request, HISTORY_ID_FIELD, true);
+    let [id] = match server.call(Method::Status, &request, server.remote.timeout) {
+        Err(error) if error.auth_error() == Some(AuthError::PermissionDenied) => [0],
+        status => pb::numbers_of(&status?, [HISTORY_ID_FIELD])?,
+    };
+    Ok(Position {
+        id: (id != 0).then_some(id as u64),
+        cluster_id,
+        revision,
+    })
 }
 
 fn unless_compacted<T>(result: Result<T, CommandError>) -> Result<Option<T>, CommandError> {
@@ -92,7 +116,7 @@ pub fn compare(
         &mut copy.store,
         compacted.max(replay.base.compacted),
         revision,
-        || Ok(()),
+        || replay.chain.dir.progress("hashing the replayed store"),
     )?;
     Ok(match i64::from(ours) == theirs {
         true => Proof::Same(ours),

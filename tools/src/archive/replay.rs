@@ -1,9 +1,8 @@
 //! Reads a snapshot and the segments after it as one history.
 
-use super::catalog::{Base, Catalog, Span};
-use super::chain::{Chain, SEGMENT, SNAPSHOT};
+use super::chain::Chain;
 use super::segment::{Kind, damaged};
-use crate::data::backup_file::read_changes;
+use super::span::{Base, Span};
 use crate::error::{CommandError, failed};
 use crate::remote::watch::{Visit, each_event};
 use quoin_data::data_dir::convert::NewStore;
@@ -14,6 +13,8 @@ pub struct Replay {
     pub chain: Chain,
     pub base: Base,
     pub revision: i64,
+    /// The last segment that it may need.
+    pub last: u64,
 }
 
 impl Replay {
@@ -23,60 +24,43 @@ impl Replay {
             chain: span.chain.clone(),
             base,
             revision: span.end.revision,
+            last: span.end.number,
         }
-    }
-
-    /// Returns the newest replay that passes through a revision; without one, the longest of the newest
-    /// interval.
-    pub fn with_history(catalog: &Catalog, revision: Option<i64>) -> Result<Replay, CommandError> {
-        for (age, span) in catalog.spans.iter().rev().enumerate() {
-            let base = match revision {
-                None => span.bases.first(),
-                // Like a backup, the newest interval may end too early.
-                Some(revision) if age > 0 && revision > span.end.revision => None,
-                Some(revision) => span.bases.iter().rfind(|base| base.compacted <= revision),
-            };
-            if let Some(base) = base {
-                if age > 0 {
-                    let name = &span.chain.name;
-                    eprintln!(
-                        "Warning: this reads {name}, which a gap or another history has followed."
-                    );
-                }
-                return Ok(Replay::to_end(span, *base));
-            }
-        }
-        Err(catalog.refusal("the archive lacks the keys as they were before the change"))
     }
 
     /// Visits the changes in order, and checks that none is missing.
     pub fn changes(&self, visit: &mut Visit<'_>) -> Result<(), CommandError> {
-        read_changes(&self.chain.path(self.base.number, SNAPSHOT), visit)?;
-        let (mut reached, mut number, mut before) = (self.base.revision, self.base.number, None);
-        let mut last = Revision::NONE;
-        while reached < self.revision {
-            let segment = self.chain.segment(number)?;
-            segment.verify(before.as_ref())?;
-            segment.read(Kind::Changes, |response| {
-                each_event(response, &mut last, |event| {
-                    let Revision { main, sub } = event.revision;
-                    if main <= self.base.revision || main > self.revision {
-                        return Ok(());
-                    }
-                    if main != reached + i64::from(sub == 0) || event.key.is_empty() {
-                        let path = self.chain.path(number, SEGMENT);
-                        return Err(damaged(
-                            &path,
-                            format_args!("a change cannot follow revision {reached}"),
-                        ));
-                    }
-                    reached = main;
-                    visit(event)
-                })
+        self.chain
+            .read_snapshot(self.base.number, "replaying", visit)?;
+        let (mut reached, mut last) = (self.base.revision, Revision::NONE);
+        self.chain
+            .each_segment(self.base.number..=self.last, "replaying", |segment| {
+                segment.verify()?;
+                segment.read(Kind::Changes, |response| {
+                    each_event(response, &mut last, |event| {
+                        let Revision { main, sub } = event.revision;
+                        if main <= self.base.revision || main > self.revision {
+                            return Ok(());
+                        }
+                        if main != reached + i64::from(sub == 0) || event.key.is_empty() {
+                            return Err(damaged(
+                                &segment.place,
+                                format_args!("a change cannot follow revision {reached}"),
+                            ));
+                        }
+                        reached = main;
+                        visit(event)
+                    })
+                })?;
+                Ok(reached < self.revision)
             })?;
-            (number, before) = (number + 1, Some(segment.trailer));
+        match reached < self.revision {
+            true => Err(damaged(
+                &self.chain.dir,
+                format_args!("its changes end at revision {reached}"),
+            )),
+            false => Ok(()),
         }
-        Ok(())
     }
 
     /// Writes the changes to an empty store.
@@ -84,7 +68,7 @@ impl Replay {
         let unwritten = |error| {
             failed(format_args!(
                 "the replay of {} has failed: {error}",
-                self.chain.dir.display()
+                self.chain.dir
             ))
         };
         self.changes(&mut |event| store.add(event).map_err(unwritten))?;

@@ -1,7 +1,9 @@
 //! `archive restore`: creates a data directory for a moment, and says what is uncertain about it.
 
+use super::catalog::Catalog;
 use super::moment::{Moment, Target};
-use crate::data::snapshots::report_auth;
+use super::place::Place;
+use crate::data::snapshots::{LogDirectory, report_auth};
 use crate::error::{CommandError, failed};
 use crate::new_cluster::NewCluster;
 use clap::{Args, value_parser};
@@ -17,16 +19,21 @@ const UNKNOWN_TTL: i64 = 60;
 /// The arguments of `archive restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// The folder of the archive
+    /// The archive: a folder, or s3://BUCKET/FOLDER
     dir: PathBuf,
     /// The data directory to create
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
     #[command(flatten)]
+    log: LogDirectory,
+    #[command(flatten)]
     target: Target,
     /// Begin this many revisions above the highest one in the archive
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..), default_value_t = 1_000_000_000)]
     bump_revision: i64,
+    /// Mark the history as compacted, so that clients read their keys again; this is the default
+    #[arg(long, conflicts_with = "keep_history")]
+    mark_compacted: bool,
     /// Neither raise the revision nor mark it compacted; only if no client of the old store will connect
     #[arg(long, conflicts_with = "bump_revision")]
     keep_history: bool,
@@ -43,12 +50,9 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
         disable_auth: arguments.disable_auth,
         ..arguments.cluster.restore_options()?
     };
-    let (moment, catalog) = arguments.target.find(&arguments.dir)?;
-    catalog
-        .problems
-        .values()
-        .chain(&catalog.unfinished)
-        .for_each(|problem| eprintln!("Warning: {problem}"));
+    arguments.log.check(&arguments.data_dir)?;
+    let (moment, catalog) = arguments.target.find(&Place::open(&arguments.dir)?)?;
+    catalog.warn();
     let (replay, revision) = (&moment.replay, moment.replay.revision);
     let mut store =
         NewStore::create(&arguments.data_dir, replay.base.compacted, true).map_err(failed)?;
@@ -58,7 +62,7 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     store
         .add_users(users.summary, &users.records)
         .map_err(failed)?;
-    if !arguments.keep_history {
+    if arguments.mark_compacted || !arguments.keep_history {
         options.bump_revision =
             (catalog.highest - revision).saturating_add(arguments.bump_revision);
         options.mark_compacted = true;
@@ -68,11 +72,7 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
             .map_err(failed)?;
     }
     let restored = store.complete(&options, None).map_err(failed)?;
-    let (when, dir, chain) = (
-        when(&moment),
-        arguments.data_dir.display(),
-        &replay.chain.name,
-    );
+    let (when, dir) = (when(&moment), arguments.data_dir.display());
     writeln!(out, "replayed {} changes", restored.events)?;
     writeln!(out, "restored revision {revision} {when} to {dir}")?;
     match arguments.keep_history {
@@ -86,12 +86,7 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
             restored.revision
         )?,
     }
-    if catalog.spans.iter().any(|span| span.chain != replay.chain) {
-        writeln!(
-            out,
-            "this is the history of {chain}; 'quoinctl archive status' shows the others"
-        )?;
-    }
+    report_history(&catalog, &replay.chain.name, out)?;
     report_auth(users.summary, options.disable_auth, out)?;
     if restored.leases > 0 {
         writeln!(out, "not exact: each lease begins its whole time again")?;
@@ -103,6 +98,23 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
         )?;
     }
     Ok(report_doubts(&moment, &arguments.target, out)?)
+}
+
+/// Names the chain, if the archive has others.
+fn report_history(catalog: &Catalog, chain: &str, out: &mut dyn Write) -> Result<(), CommandError> {
+    if catalog.spans().any(|span| span.chain.name != chain) {
+        writeln!(
+            out,
+            "this is the history of {chain}; 'quoinctl archive status' shows the others"
+        )?;
+    }
+    if catalog.histories.named(chain)?.is_rejected() {
+        writeln!(
+            out,
+            "not the current history: an operator has accepted another one"
+        )?;
+    }
+    Ok(())
 }
 
 /// Says when the store had the revision of a moment.
@@ -140,6 +152,12 @@ fn add_leases(store: &mut NewStore, moment: &Moment) -> Result<usize, RestoreErr
 /// Says what has happened between the marks around the moment, and so may belong to it.
 fn report_doubts(moment: &Moment, target: &Target, out: &mut dyn Write) -> io::Result<()> {
     let (state, time) = (&moment.state, moment.state.time);
+    if moment.has_clock_jumped {
+        writeln!(
+            out,
+            "not exact: the archiver's clock has jumped over this time; this is the moment at which it ran through it"
+        )?;
+    }
     if let Some(before) = moment.other_users {
         writeln!(
             out,

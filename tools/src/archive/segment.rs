@@ -1,14 +1,14 @@
 //! The bytes of a segment: a header, records and a trailer.
 
+use super::place::{Draft, LocalFile, Place};
 use super::time::Time;
-use crate::data::part_file::PartFile;
 use crate::error::{CommandError, failed};
 use quoin_storage::mvcc::REVISION_MAX;
 use std::fmt::Display;
-use std::fs::File;
 use std::io::{self, BufReader, Read, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::FileExt as _;
-use std::path::{Path, PathBuf};
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
 
 /// The magic bytes and the version of the format.
 const HEADER: &[u8; 12] = b"quoinarc\x01\0\0\0";
@@ -16,6 +16,9 @@ const TRAILER_BYTES: usize = 68;
 /// The longest record, which is the longest message that is accepted from a server.
 const RECORD_BYTES_MAX: u32 = 256 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
+
+/// Reads a part of a file.
+pub type ReadRange<'r> = dyn Fn(Range<u64>) -> Result<Vec<u8>, CommandError> + 'r;
 
 /// What a record contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,6 +68,30 @@ impl Trailer {
         crc32fast::hash(&self.fields())
     }
 
+    /// Checks the ends of the segment with this number, which takes `range` of its file.
+    pub fn read(
+        place: &Place,
+        range: &Range<u64>,
+        number: u64,
+        read: &ReadRange<'_>,
+    ) -> Result<Trailer, CommandError> {
+        if range.end - range.start < (HEADER.len() + TRAILER_BYTES) as u64 {
+            return Err(damaged(place, "the file is cut off"));
+        }
+        let header = read(range.start..range.start + HEADER.len() as u64)?;
+        let what = match read(range.end - TRAILER_BYTES as u64..range.end)?
+            .first_chunk()
+            .and_then(Trailer::decode)
+        {
+            _ if !header.starts_with(&HEADER[..8]) => "this is no segment of an archive",
+            _ if header != HEADER => "the format is unknown; a newer quoinctl may read it",
+            None => "the file is cut off, or its end is damaged",
+            Some(trailer) if trailer.number != number => "the file has the name of another segment",
+            Some(trailer) => return Ok(trailer),
+        };
+        Err(damaged(place, what))
+    }
+
     fn decode(bytes: &[u8; TRAILER_BYTES]) -> Option<Trailer> {
         let long = |at: usize| i64::from_le_bytes(bytes.as_chunks().0[at / 8]);
         let sum = |at: usize| u32::from_le_bytes(bytes.as_chunks().0[at / 4]);
@@ -85,28 +112,28 @@ impl Trailer {
     }
 }
 
-/// Returns the error for a file or a folder that could not be read or written.
+/// Returns the error for a local file or folder that could not be read or written.
 pub fn file_error(path: &Path, error: impl Display) -> CommandError {
     failed(format_args!("{}: {error}", path.display()))
 }
 
 /// Returns the error for a file whose bytes are wrong.
-pub fn damaged(path: &Path, what: impl Display) -> CommandError {
-    CommandError::Damaged(format!("{}: {what}", path.display()))
+pub fn damaged(place: &Place, what: impl Display) -> CommandError {
+    CommandError::Damaged(format!("{place}: {what}"))
 }
 
 /// Writes a segment.
 pub struct SegmentWriter {
-    part: PartFile,
+    part: Draft,
     buffer: Vec<u8>,
     crc: crc32fast::Hasher,
 }
 
 impl SegmentWriter {
-    /// Begins the file that is to become `path`.
-    pub fn create(path: &Path) -> io::Result<SegmentWriter> {
+    /// Begins the file that is to appear at a place.
+    pub fn create(place: &Place) -> io::Result<SegmentWriter> {
         Ok(SegmentWriter {
-            part: PartFile::create(path)?,
+            part: place.draft()?,
             buffer: HEADER.to_vec(),
             crc: crc32fast::Hasher::new(),
         })
@@ -131,7 +158,7 @@ impl SegmentWriter {
     }
 
     /// Sets the checksum of the records in the trailer, and appends it.
-    pub fn finish(mut self, trailer: &mut Trailer) -> io::Result<PartFile> {
+    pub fn finish(mut self, trailer: &mut Trailer) -> io::Result<Draft> {
         trailer.records = self.crc.finalize();
         self.buffer.extend(trailer.fields());
         self.buffer.extend(trailer.checksum().to_le_bytes());
@@ -143,49 +170,27 @@ impl SegmentWriter {
 /// A segment whose header and trailer have been checked.
 pub struct Segment {
     pub trailer: Trailer,
-    pub path: PathBuf,
-    file: File,
-    /// The length of the records.
-    pub bytes: u64,
+    pub place: Place,
+    pub file: Arc<LocalFile>,
+    /// The part of the file that it takes.
+    pub range: Range<u64>,
 }
 
 impl Segment {
-    /// Opens the segment with this number.
-    pub fn open(path: PathBuf, number: u64) -> Result<Segment, CommandError> {
-        let unreadable = |error| file_error(&path, error);
-        let file = File::open(&path).map_err(unreadable)?;
-        let length = file.metadata().map_err(unreadable)?.len();
-        let bytes = length.checked_sub((HEADER.len() + TRAILER_BYTES) as u64);
-        let bytes = bytes.ok_or_else(|| damaged(&path, "the file is cut off"))?;
-        let (mut header, mut trailer) = (*HEADER, [0; TRAILER_BYTES]);
-        file.read_exact_at(&mut header, 0).map_err(unreadable)?;
-        file.read_exact_at(&mut trailer, length - TRAILER_BYTES as u64)
-            .map_err(unreadable)?;
-        let what = match Trailer::decode(&trailer) {
-            _ if header[..8] != HEADER[..8] => "this is no segment of an archive",
-            _ if header != *HEADER => "the format is unknown; a newer quoinctl may read it",
-            None => "the file is cut off, or its end is damaged",
-            Some(trailer) if trailer.number != number => "the file has the name of another segment",
-            Some(trailer) => {
-                return Ok(Segment {
-                    trailer,
-                    path,
-                    file,
-                    bytes,
-                });
-            }
-        };
-        Err(damaged(&path, what))
+    /// Returns the length of the segment.
+    pub fn bytes(&self) -> u64 {
+        self.range.end - self.range.start
     }
 
-    /// Checks the records, and that they follow those of the segment `before`.
-    pub fn verify(&self, before: Option<&Trailer>) -> Result<(), CommandError> {
-        if before.is_some_and(|before| before.checksum() != self.trailer.previous) {
-            return Err(damaged(
-                &self.path,
-                "it does not continue the segment before it",
-            ));
-        }
+    /// Returns the bytes of the segment, without some at its start and its end.
+    pub fn input(&self, start: usize, end: usize) -> io::Result<io::Take<impl Read>> {
+        let (mut file, bytes) = (&self.file.file, self.bytes() - (start + end) as u64);
+        file.seek(SeekFrom::Start(self.range.start + start as u64))?;
+        Ok(BufReader::with_capacity(BUFFER_BYTES.min(bytes as usize), file).take(bytes))
+    }
+
+    /// Checks the records.
+    pub fn verify(&self) -> Result<(), CommandError> {
         self.read(Kind::Mark, |_| Ok(()))
     }
 
@@ -195,15 +200,14 @@ impl Segment {
         kind: Kind,
         mut visit: impl FnMut(&[u8]) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
-        let wrong = || damaged(&self.path, "its records are damaged");
+        let wrong = || damaged(&self.place, "its records are damaged");
         let unreadable = |error: io::Error| match error.kind() {
             io::ErrorKind::UnexpectedEof => wrong(),
-            _ => file_error(&self.path, error),
+            _ => self.place.error(error),
         };
-        (&self.file)
-            .seek(SeekFrom::Start(HEADER.len() as u64))
+        let mut input = self
+            .input(HEADER.len(), TRAILER_BYTES)
             .map_err(unreadable)?;
-        let mut input = BufReader::with_capacity(BUFFER_BYTES, &self.file).take(self.bytes);
         let (mut crc, mut head, mut record) = (crc32fast::Hasher::new(), [0; 5], Vec::new());
         while input.limit() > 0 {
             input.read_exact(&mut head).map_err(unreadable)?;
@@ -240,7 +244,16 @@ mod tests {
 
     fn open(dir: &Path, bytes: &[u8]) -> Result<Segment, CommandError> {
         fs::write(dir.join("read"), bytes).unwrap();
-        Segment::open(dir.join("read"), 4).and_then(|it| it.verify(None).map(|()| it))
+        let (place, range) = (Place::open(&dir.join("read"))?, 0..bytes.len() as u64);
+        let trailer = Trailer::read(&place, &range, 4, &|part| place.read(part))?;
+        let file = place.fetch(range.end, range.end)?.into();
+        let segment = Segment {
+            trailer,
+            place,
+            file,
+            range,
+        };
+        segment.verify().map(|()| segment)
     }
 
     #[test]
@@ -251,7 +264,8 @@ mod tests {
             (trailer.snapshot, trailer.revision, trailer.marked),
             (1, 5, 5)
         );
-        let mut writer = SegmentWriter::create(&dir.path().join("written")).unwrap();
+        let mut writer =
+            SegmentWriter::create(&Place::open(&dir.path().join("written")).unwrap()).unwrap();
         let mut rest = &GOLDEN[12..GOLDEN.len() - 68];
         while let Some((&[kind, length @ ..], after)) = rest.split_first_chunk::<5>() {
             let record;

@@ -1,7 +1,10 @@
 //! `archive status`: what can be restored, for people, scripts and Prometheus.
 
-use super::catalog::{Catalog, Span};
+use super::catalog::Catalog;
+use super::histories::History;
+use super::place::Place;
 use super::segment::{Trailer, file_error};
+use super::span::Span;
 use super::time::{Time, parse_period};
 use crate::data::part_file::PartFile;
 use crate::error::{CommandError, refusal};
@@ -16,7 +19,7 @@ use std::time::Duration;
 /// The arguments of `archive status`.
 #[derive(Debug, Args)]
 pub struct StatusArgs {
-    /// The folder of the archive
+    /// The archive: a folder, or s3://BUCKET/FOLDER
     dir: PathBuf,
     /// Fail if the archive ends longer ago than this; that of an idle store grows every 30 seconds
     #[arg(long, value_name = "DURATION", value_parser = parse_period, default_value = "2m")]
@@ -32,7 +35,7 @@ pub fn status(
     is_json: bool,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let catalog = Catalog::read(&arguments.dir);
+    let catalog = Place::open(&arguments.dir).and_then(|dir| Catalog::read(&dir));
     let prints_metrics = arguments.prometheus.as_deref() == Some(Path::new("-"));
     if let Some(path) = &arguments.prometheus {
         // An archive that cannot be read must cause an alert, too.
@@ -55,18 +58,22 @@ pub fn status(
     match is_json {
         _ if prints_metrics => {}
         true => writeln!(out, "{}", to_json(&catalog))?,
-        false if catalog.spans.is_empty() => writeln!(out, "{catalog}")?,
+        false if catalog.spans().next().is_none() => writeln!(out, "{catalog}")?,
         false => writeln!(
             out,
-            "{catalog}\nnewest change: revision {revision}, seen {}\ncomplete up to {}",
+            "{catalog}\nnewest change: revision {revision}, seen {}\ncomplete up to {}\nlast checked by the archiver: {}",
             changed.age(),
-            time.age()
+            time.age(),
+            if catalog.checked.0 == 0 {
+                "never".to_owned()
+            } else {
+                catalog.checked.age()
+            }
         )?,
     }
-    let fault = if !catalog.problems.is_empty() {
-        "files are damaged or missing; copy them back from a copy of the archive"
-    } else if catalog.spans.is_empty() {
-        "the archive is empty; 'quoinctl archive run' fills it"
+    catalog.problems.refuse()?;
+    let fault = if catalog.histories.current()?.open_span().is_none() {
+        "the archive lacks a snapshot for its newest state; 'quoinctl archive run' saves one"
     } else if Time::now().since(time) > arguments.max_age {
         "the archive is older than --max-age; start 'quoinctl archive run', or read its log"
     } else if time.since(Time::now()) > arguments.max_age {
@@ -77,12 +84,17 @@ pub fn status(
     Err(refusal(fault))
 }
 
+/// Returns the end of the current history, or while there is none, of the one that was archived last.
 fn end_of(catalog: &Catalog) -> Trailer {
-    catalog
-        .spans
-        .last()
-        .map(|span| span.end)
-        .unwrap_or_default()
+    let span = match catalog.histories.current() {
+        Ok(history) => history.spans().next_back(),
+        Err(_) => catalog.spans().max_by_key(|span| span.end.time),
+    };
+    span.map(|span| span.end).unwrap_or_default()
+}
+
+fn is_undecided(catalog: &Catalog) -> bool {
+    !catalog.histories.all.is_empty() && catalog.histories.current().is_err()
 }
 
 fn to_json(catalog: &Catalog) -> Value {
@@ -95,13 +107,23 @@ fn to_json(catalog: &Catalog) -> Value {
             "last_time": span.end.time.to_string(),
         })
     };
+    let history = |history: &History| {
+        json!({
+            "id": history.label().id.map(|id| format!("{id:016x}")),
+            "chains": Value::from_iter(history.chains.iter().map(|it| &*it.chain.name)),
+            "rejected": history.is_rejected(),
+        })
+    };
     let end = end_of(catalog);
     json!({
         "revision": end.revision,
         "age_seconds": Time::now().since(end.time).as_secs_f64(),
         "change_age_seconds": Time::now().since(end.changed).as_secs_f64(),
-        "intervals": Value::from_iter(catalog.spans.iter().map(interval)),
-        "damaged": Value::from_iter(catalog.problems.values().cloned()),
+        "intervals": Value::from_iter(catalog.spans().map(interval)),
+        "damaged": catalog.problems.texts(),
+        "histories": Value::from_iter(catalog.histories.all.iter().map(history)),
+        "undecided": is_undecided(catalog),
+        "check_age_seconds": (catalog.checked.0 != 0).then(|| Time::now().since(catalog.checked).as_secs_f64()),
     })
 }
 
@@ -113,7 +135,7 @@ fn metrics(dir: &Path, catalog: &Catalog) -> String {
         .replace('\n', "\\n");
     let (end, oldest) = (
         end_of(catalog),
-        catalog.spans.first().map(|span| span.bases[0].time),
+        catalog.spans().map(|span| span.bases[0].time).min(),
     );
     let gauges = [
         (
@@ -138,13 +160,23 @@ fn metrics(dir: &Path, catalog: &Catalog) -> String {
         ),
         (
             "quoin_archive_intervals",
-            catalog.spans.len() as f64,
+            catalog.spans().count() as f64,
             "The intervals that can be restored; gaps lie between them.",
         ),
         (
             "quoin_archive_damaged_files",
-            catalog.problems.len() as f64,
+            catalog.problems.texts().len() as f64,
             "The files that were found damaged or missing.",
+        ),
+        (
+            "quoin_archive_check_timestamp_seconds",
+            catalog.checked.seconds(),
+            "When the archiver has last read all files.",
+        ),
+        (
+            "quoin_archive_undecided",
+            is_undecided(catalog).into(),
+            "1 while an operator has to accept one of several histories.",
         ),
     ];
     gauges

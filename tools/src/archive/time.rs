@@ -21,6 +21,11 @@ impl Time {
         Duration::from_millis(self.0.saturating_sub(earlier.0).max(0).unsigned_abs())
     }
 
+    /// Returns how far two times are apart. A clock that was ahead must not put off what is due after it.
+    pub fn distance(self, other: Time) -> Duration {
+        Duration::from_millis(self.0.abs_diff(other.0))
+    }
+
     /// Returns the seconds since 1970.
     pub fn seconds(self) -> f64 {
         self.0 as f64 / 1e3
@@ -51,12 +56,45 @@ impl fmt::Display for Time {
     }
 }
 
+/// An interval of times, with both ends.
+#[derive(Debug, Clone, Copy)]
+pub struct Period {
+    pub first: Time,
+    /// `None` means the end of the archive.
+    pub last: Option<Time>,
+}
+
+impl Period {
+    /// Reads `FIRST..LAST`, or `FIRST..`.
+    pub fn parse(text: &str) -> Result<Period, String> {
+        let ends = text.split_once("..");
+        let (first, last) =
+            ends.ok_or("write two times as in 14:05..14:07, or leave out the second: '10m ago..'")?;
+        let first = Time::parse(first)?;
+        match (!last.trim().is_empty())
+            .then(|| Time::parse(last))
+            .transpose()?
+        {
+            Some(last) if last < first => Err("the second time is before the first".to_owned()),
+            last => Ok(Period { first, last }),
+        }
+    }
+}
+
 fn parse_at(text: &str, now: Timestamp, zone: &TimeZone) -> Result<Timestamp, String> {
     if let Some(duration) = text.strip_suffix("ago") {
         return now
             .checked_sub(parse_period(duration.trim())?)
             .map_err(|error| error.to_string());
     }
+    // The parsers need two digits for the hour.
+    let hour = text
+        .find(':')
+        .and_then(|colon| text[..colon].strip_suffix(|it: char| it.is_ascii_digit()));
+    let text = &match hour.filter(|before| before.is_empty() || before.ends_with([' ', 'T', 't'])) {
+        Some(before) => format!("{before}0{}", &text[before.len()..]),
+        None => text.to_owned(),
+    };
     let joined = text
         .replace(" UTC", "Z")
         .replace(" +", "+")
@@ -109,6 +147,7 @@ mod tests {
         for text in [
             "2026-12-28T11:50:00Z",
             "2026-12-28T06:50:00.000-05:00",
+            "2026-12-28 6:50 -05:00",
             "2026-12-28 11:50:00 UTC",
             "2026-12-28 13:50:00 +0200",
             "2026-12-28 12:50",
@@ -125,6 +164,7 @@ mod tests {
                 "{text}"
             );
         }
+        assert_eq!(read("9:05").unwrap().to_string(), "2026-12-28T08:05:00Z");
         assert_eq!(read("2d ago").unwrap().to_string(), "2026-12-26T12:00:00Z");
         for text in [
             "",

@@ -2,16 +2,22 @@
 
 use super::kv::Interval;
 use super::revisions;
+use crate::archive::{ArchiveReader, Doubt, Period, Seen};
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
 use crate::go_text::lease_id;
 use crate::output::{Format, WatchReport, format_bytes};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
 use quoin_client::{BlockingClient, ClientError, WatchEnd, WatchMessage};
-use quoin_protocol::api::{Error, EventKind, OwnedEvent, RangeRequest, WatchCreate};
+use quoin_protocol::api::{Error, EventKind, OwnedEvent, OwnedKeyValue, RangeRequest, WatchCreate};
+use serde_json::json;
+use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::ops::RangeInclusive;
 use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// How long to wait for the history before its progress is requested again.
@@ -27,9 +33,18 @@ pub struct HistoryArgs {
     /// Show only what was deleted
     #[arg(long, requires = "prefix")]
     deletes: bool,
-    /// Show only the newest versions [default: all; with --prefix, 50 revisions]
+    /// Show only the newest versions [default: all; with --prefix or --from, 50]
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
+    /// Read this archive instead of the server, and show the time of each change
+    #[arg(long, value_name = "ARCHIVE")]
+    from: Option<PathBuf>,
+    /// Read the history of this chain of the archive, instead of the current one
+    #[arg(long, value_name = "NAME", requires = "from")]
+    chain: Option<String>,
+    /// Show only the changes within these times: 14:05..14:07, or '10m ago..'
+    #[arg(long, value_name = "TIMES", value_parser = Period::parse, requires = "from")]
+    time: Option<Period>,
 }
 
 /// Returns all changes of a key that are not compacted, the oldest first. If the key existed at the
@@ -115,13 +130,27 @@ fn version_before(
 }
 
 pub fn history(context: &mut Context<'_>, arguments: &HistoryArgs) -> Result<(), CommandError> {
+    let open = |address| {
+        let archive = ArchiveReader::open(address, arguments.chain.as_deref(), None)?;
+        let revisions = arguments.time.map_or(Ok(1..=i64::MAX), |it| {
+            archive.revisions_in(it, Doubt::Include)
+        });
+        revisions.map(|revisions| (archive, revisions))
+    };
+    let (archive, limit) = (
+        arguments.from.as_deref().map(open).transpose()?,
+        arguments.limit.unwrap_or(50),
+    );
     if arguments.prefix {
         let keys = Interval::prefix(arguments.key.as_bytes());
-        return revisions::list(
+        return revisions::list(context, &keys, arguments.deletes, limit, archive);
+    } else if let Some((archive, revisions)) = archive {
+        return archived_versions(
             context,
-            &keys,
-            arguments.deletes,
-            arguments.limit.unwrap_or(50),
+            &archive,
+            revisions,
+            arguments.key.as_bytes(),
+            limit,
         );
     }
     let (client, limit) = (context.client(), arguments.limit.unwrap_or(usize::MAX));
@@ -140,6 +169,71 @@ pub fn history(context: &mut Context<'_>, arguments: &HistoryArgs) -> Result<(),
             ..WatchReport::default()
         });
     }
+    write_versions(context, &changes, first, &BTreeMap::new())
+}
+
+/// Prints the newest `limit` versions of a key among some revisions of an archive.
+fn archived_versions(
+    context: &mut Context<'_>,
+    archive: &ArchiveReader,
+    revisions: RangeInclusive<i64>,
+    key: &[u8],
+    limit: usize,
+) -> Result<(), CommandError> {
+    let (is_json, mut changes) = (context.output.format.is_json()?, VecDeque::new());
+    archive.changes(revisions, &mut |event| {
+        if event.key == key {
+            // One more stays, for the first difference.
+            changes.drain(..changes.len().saturating_sub(limit));
+            let kv = OwnedKeyValue {
+                key: key.to_vec(),
+                create_revision: event.create_revision,
+                mod_revision: event.revision.main,
+                version: event.version,
+                value: event.value.to_vec(),
+                lease: event.lease,
+            };
+            let kind = if event.tombstone {
+                EventKind::Delete
+            } else {
+                EventKind::Put
+            };
+            changes.push_back(OwnedEvent {
+                kind,
+                kv,
+                prev_kv: None,
+            });
+        }
+        Ok(())
+    })?;
+    let (first, changes) = (changes.len().saturating_sub(limit), Vec::from(changes));
+    if first > 0 {
+        eprintln!("These are the newest {limit} versions; see --limit and --time.");
+    }
+    let times = archive.times(changes[first..].iter().map(|it| it.kv.mod_revision))?;
+    if changes.is_empty() && !is_json {
+        return Err(exit(
+            exit_code::ERROR,
+            "the archive has no such change of the key",
+        ));
+    } else if !is_json {
+        return write_versions(context, &changes, first, &times);
+    }
+    changes[first..].iter().try_for_each(|OwnedEvent { kind, kv, .. }| {
+        let value = (*kind == EventKind::Put).then(|| BASE64_STANDARD.encode(&kv.value));
+        let mut version = json!({"revision": kv.mod_revision, "version": kv.version, "lease": kv.lease, "value": value});
+        times.get(&kv.mod_revision).iter().for_each(|seen| seen.add_to(&mut version));
+        context.line(version)
+    })
+}
+
+/// Prints the changes from the one at `first` on.
+fn write_versions(
+    context: &mut Context<'_>,
+    changes: &[OwnedEvent],
+    first: usize,
+    times: &BTreeMap<i64, Seen>,
+) -> Result<(), CommandError> {
     if changes.is_empty() {
         return Err(exit(
             exit_code::ERROR,
@@ -152,12 +246,16 @@ pub fn history(context: &mut Context<'_>, arguments: &HistoryArgs) -> Result<(),
             .checked_sub(1)
             .map_or(&b""[..], |before| &changes[before].kv.value);
         let revision = change.kv.mod_revision;
+        let time = times
+            .get(&revision)
+            .map(|seen| format!(" {seen}"))
+            .unwrap_or_default();
         match change.kind {
-            EventKind::Delete => writeln!(out, "revision {revision}: deleted")?,
+            EventKind::Delete => writeln!(out, "revision {revision}: deleted{time}")?,
             EventKind::Put => {
                 let version = change.kv.version;
                 let size = format_bytes(change.kv.value.len() as u64);
-                write!(out, "revision {revision}: version {version}, {size}")?;
+                write!(out, "revision {revision}: version {version}{time}, {size}")?;
                 match change.kv.lease {
                     0 => writeln!(out)?,
                     lease => writeln!(out, ", lease {}", lease_id(lease))?,

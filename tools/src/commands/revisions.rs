@@ -3,13 +3,16 @@
 use super::audit::author;
 use super::changes::History;
 use super::kv::Interval;
+use crate::archive::{ArchiveReader, Seen};
 use crate::context::Context;
 use crate::error::CommandError;
 use crate::go_text::quote;
 use crate::remote::Remote;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quoin_storage::mvcc::Event;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::time::Instant;
 
 /// The number of keys that are shown for a revision.
@@ -25,19 +28,21 @@ struct Summary {
     shown: Vec<(&'static str, Vec<u8>)>,
     /// The record of the first change in the audit log.
     audit: Option<Value>,
+    /// Its time in an archive.
+    seen: Option<Seen>,
 }
 
-/// Prints the newest `limit` revisions, the oldest of them first.
+/// Prints the newest `limit` revisions, the oldest of them first: of an archive, or else of the server.
 pub fn list(
     context: &mut Context<'_>,
     keys: &Interval,
     only_deletes: bool,
     limit: usize,
+    archive: Option<(ArchiveReader, RangeInclusive<i64>)>,
 ) -> Result<(), CommandError> {
     let is_json = context.output.format.is_json()?;
-    let history = History::open(context, keys)?;
     let (mut found, mut count, mut last) = (VecDeque::new(), 0, 0);
-    let begins = history.read(1..=history.newest()?, only_deletes, &mut |event| {
+    let mut add = |event: &Event<'_>| {
         if last != event.revision.main {
             (last, count) = (event.revision.main, count + 1);
             found.push_back(Summary {
@@ -52,7 +57,24 @@ pub fn list(
             summary.add(event.tombstone, event.key);
         }
         true
-    })?;
+    };
+    let mut begins = 1;
+    if let Some((archive, revisions)) = archive {
+        archive.changes(revisions, &mut |event| {
+            if keys.contains(event.key) && (event.tombstone || !only_deletes) {
+                add(event);
+            }
+            Ok(())
+        })?;
+        let mut times = archive.times(found.iter().map(|it| it.revision))?;
+        found
+            .iter_mut()
+            .for_each(|it| it.seen = times.remove(&it.revision));
+    } else {
+        let history = History::open(context, keys)?;
+        begins = history.read(1..=history.newest()?, only_deletes, &mut add)?;
+        add_authors(&history.connection.remote, &mut found);
+    }
     if count > limit {
         eprintln!("These are the newest {limit} of {count} revisions; see --limit and --deletes.");
     } else if begins > 1 {
@@ -62,7 +84,6 @@ pub fn list(
     } else if count == 0 {
         eprintln!("No such change of a key with this prefix was found.");
     }
-    add_authors(&history.connection.remote, &mut found);
     found.iter().try_for_each(|summary| match is_json {
         true => context.line(summary.json()),
         false => context.line(summary.text()),
@@ -115,6 +136,7 @@ impl Summary {
             .map(|(count, action)| format!("{count} {action}"))
             .collect();
         let mut text = format!("revision {}: {}", self.revision, counts.join(", "));
+        text.extend(self.seen.map(|seen| format!(" {seen}")));
         if let Some(record) = &self.audit {
             let time = record["time"].as_str().unwrap_or_default();
             text += &format!(" at {} {}", time.escape_debug(), author(record));
@@ -133,12 +155,14 @@ impl Summary {
             .shown
             .iter()
             .map(|(action, key)| json!({"action": action, "key": BASE64_STANDARD.encode(key)}));
-        json!({
+        let mut summary = json!({
             "revision": self.revision,
             "written": self.written,
             "deleted": self.deleted,
             "first": Value::from_iter(shown),
             "audit": self.audit,
-        })
+        });
+        self.seen.iter().for_each(|seen| seen.add_to(&mut summary));
+        summary
     }
 }

@@ -127,9 +127,8 @@ pub struct RestoreArgs {
     /// The data directory to create; NAME.etcd if it is not given
     #[arg(long, value_name = "DIR")]
     data_dir: Option<OsString>,
-    /// The server's --wal-dir, which must be empty or missing; the server creates its log there
-    #[arg(long, value_name = "DIR")]
-    wal_dir: Option<OsString>,
+    #[command(flatten)]
+    log: LogDirectory,
     /// Raise the revision by this number, so that it is above all revisions that clients have seen
     /// before the restore
     #[arg(long, value_name = "N", value_parser = parse_integer::<i64>, default_value_t = 0)]
@@ -156,6 +155,22 @@ pub struct RestoreArgs {
 /// Returns a directory, unless a script has passed an empty value for it.
 fn directory(flag: &Option<OsString>) -> Option<PathBuf> {
     flag.as_ref().filter(|dir| !dir.is_empty()).map(Into::into)
+}
+
+/// The flag of a restore for a server that keeps its log apart.
+#[derive(Debug, Args)]
+pub struct LogDirectory {
+    /// The server's --wal-dir, which must be empty or missing; the server creates its log there
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<OsString>,
+}
+
+impl LogDirectory {
+    /// Fails if the server of a new data directory would find an old log.
+    pub fn check(&self, data_dir: &Path) -> Result<(), CommandError> {
+        let dir = directory(&self.wal_dir).filter(|dir| dir != data_dir);
+        dir.map_or(Ok(()), |dir| check_log_directory(&dir))
+    }
 }
 
 /// Refuses a directory for the log that has files, as etcdutl does.
@@ -198,9 +213,7 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     };
     let default_dir = || format!("{}.etcd", arguments.cluster.name).into();
     let dir = directory(&arguments.data_dir).unwrap_or_else(default_dir);
-    if let Some(log_dir) = directory(&arguments.wal_dir).filter(|log_dir| *log_dir != dir) {
-        check_log_directory(&log_dir)?;
-    }
+    arguments.log.check(&dir)?;
     let copy = copy_of_pipe(&arguments.file)?;
     let file = copy.as_ref().map_or(&*arguments.file, NamedTempFile::path);
     let skip_hash_check = arguments.skip_hash_check;

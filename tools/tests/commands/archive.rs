@@ -1,8 +1,11 @@
 //! `archive`: its commands, other histories, damaged files and failing disks.
 
+mod buckets;
 mod contents;
 mod crashes;
+mod histories;
 mod model;
+mod upkeep;
 
 use self::contents::restored;
 use super::store::Store;

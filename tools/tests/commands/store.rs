@@ -11,6 +11,8 @@ pub struct Store {
     place: Workplace,
 
     pub client: BlockingClient,
+    /// The address of its archive.
+    pub archive: &'static str,
 }
 
 impl Store {
@@ -19,7 +21,11 @@ impl Store {
         let mut place = Workplace::with_endpoint();
         place.exports += " TMPDIR=$PWD";
         let client = place.client();
-        Store { place, client }
+        Store {
+            place,
+            client,
+            archive: "archive",
+        }
     }
 
     /// Starts a single server, whose number is 0.
@@ -53,14 +59,16 @@ impl Store {
             .expect("a write");
     }
 
-    /// Starts an archiver on the folder `archive`; returns its number.
+    /// Starts an archiver; returns its number.
     pub fn archive(&mut self) -> usize {
-        self.place
-            .start("quoinctl archive run archive --interval 100ms")
+        self.place.start(&format!(
+            "quoinctl archive run {} --interval 100ms",
+            self.archive
+        ))
     }
 
     pub fn status(&self) -> Value {
-        let output = self.attempt("quoinctl archive status archive -w json");
+        let output = self.attempt(&format!("quoinctl archive status {} -w json", self.archive));
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
 

@@ -213,3 +213,28 @@ fn a_backup_of_another_store_is_refused() {
     ours.refusal(&undo, &["is of cluster"]);
     ours.refusal(&format!("{undo} --ignore-cluster-id"), &["differ in \"b\""]);
 }
+
+#[test]
+fn a_key_that_may_have_changed_after_the_backup_causes_a_warning() {
+    let store = Store::start("");
+    store.ctl("put a 1; snapshot save backup.db; put a 2; del a; put b 1; compaction 5 --physical");
+    assert_says(
+        &store.ctl("undo a --from backup.db -y"),
+        &["--from ends at revision 2", "1 undone"],
+    );
+}
+
+#[test]
+fn the_largest_value_comes_back_and_a_larger_one_stops_no_other() {
+    let mut store = Store::start("--max-request-bytes 5001");
+    for (key, bytes) in [("a", 1), ("b", 5000), ("c", 4999), ("d", 1)] {
+        store.client.put(key, vec![b'v'; bytes]).unwrap();
+    }
+    store.ctl("del '' --prefix");
+    store.kill(0);
+    store.serve_dir("data --max-request-bytes 5000");
+    store.refusal(
+        "quoinctl undo --revision 6 -y >&2",
+        &["\"b\": it is too large", "3 undone, 1 skipped"],
+    );
+}

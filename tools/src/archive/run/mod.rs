@@ -1,9 +1,14 @@
-//! `archive run`: holds the folder's lock, and begins one session after the other.
+//! `archive run`: holds the archive's lock, and begins one session after the other.
 //!
-//! A `session` lasts as long as its connection and its disk work. `resume` decides which chain it
-//! writes. Its watch, its `observer` and its `snapshots` each have a thread, and share a `recorder`.
-//! `retention` runs beside the sessions, so that it can free a disk that is full.
+//! A `session` lasts as long as its connection and its disk work. `resume` decides which server it reads and
+//! which chain it writes, with the help of `continuity`, and the `lookout` notices when that should change.
+//! Its watch, its `observer`, its `snapshots` and its `checks` each have a thread, and share a `recorder`.
+//! `retention` and `merge` run beside the sessions, so that they can free a disk that is full.
 
+mod checks;
+mod continuity;
+mod lookout;
+mod merge;
 mod observer;
 mod recorder;
 mod resume;
@@ -14,168 +19,137 @@ mod snapshots;
 
 pub use shared::RunArgs;
 
-use self::shared::{Flag, say};
-use super::segment::file_error;
+use self::resume::Resumer;
+use self::retention::Retention;
+use self::session::End;
+use self::shared::{Archiver, Flag, QUIET};
+use super::place::{Lock, Place};
 use crate::context::Context;
-use crate::data::part_file::sync_name;
-use crate::error::{CommandError, exit_code, failed};
+use crate::error::{CommandError, exit_code, failed, refusal};
 use crate::signals::catch_signals;
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
-use std::fs::{DirBuilder, File};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
-use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
 /// The pause before the next session. It doubles while sessions fail at once.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// How long an error is not logged again.
-const QUIET: Duration = Duration::from_secs(60);
 
-/// The right to write an archive.
-struct Lock {
-    file: File,
-    path: PathBuf,
-}
-
-impl Lock {
-    /// Returns `None` if another archiver has the lock.
-    fn take(dir: &Path) -> Result<Option<Lock>, CommandError> {
-        let path = dir.join("lock");
-        let file = File::options()
-            .append(true)
-            .create(true)
-            .mode(0o600)
-            .open(&path);
-        let file = file.map_err(|error| {
-            file_error(
-                dir,
-                format_args!("{error}; the folder must exist and be writable"),
-            )
-        })?;
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Err(Errno::WOULDBLOCK) => Ok(None),
-            // Without locks, two archivers take turns, because neither replaces a file.
-            _ => Ok(Some(Lock { file, path })),
-        }
-    }
-
-    /// Returns whether the path still leads to the locked file, and not to another disk.
-    fn is_held(&self) -> bool {
-        let [held, named] = [self.file.metadata(), self.path.metadata()]
-            .map(|file| file.map(|it| (it.dev(), it.ino())).ok());
-        held.is_some() && held == named
-    }
-}
-
-/// Logs errors, but not the same ones all the time.
-#[derive(Default)]
-struct Log(Vec<(String, Instant)>);
-
-impl Log {
-    fn report(&mut self, text: String) {
-        self.0.retain(|(_, at)| at.elapsed() < QUIET);
-        // The names of temporary files differ at each attempt.
-        let kind = text.split(" at path ").next().unwrap_or_default();
-        if self.0.iter().all(|(known, _)| known != kind) {
-            say(&text);
-            self.0.push((kind.to_owned(), Instant::now()));
-        }
-    }
-}
-
-/// Archives until a signal arrives.
+/// Archives until a signal arrives. Succeeds only if all earlier writes are saved then, or if that is
+/// another archiver's task.
 pub fn run(context: &Context<'_>, arguments: &RunArgs) -> Result<(), CommandError> {
-    let dir = &arguments.dir;
+    let dir = Place::open(&arguments.dir)?;
     // Later, a missing folder means a missing disk, whose place must not be filled.
-    if !dir.is_dir() {
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
-        created
-            .and_then(|()| sync_name(dir))
-            .map_err(|error| file_error(dir, error))?;
-    }
+    dir.create_dir(true)?;
     let stop = Flag(catch_signals().map_err(|error| failed(format_args!("signals: {error}")))?);
-    let mut archiver = Archiver {
-        context,
-        arguments,
-        stop,
-        log: Log::default(),
-        has_archived: false,
-    };
+    let archiver = &Archiver::new(arguments, &dir, stop);
+    let mut lock = Lock::new(&dir, arguments.interval);
+    let mut resumer = Resumer::new(context, archiver)?;
     loop {
-        match Lock::take(dir) {
-            Ok(Some(lock)) => {
-                let released = Flag::default();
-                thread::scope(|scope| {
-                    scope.spawn(|| retention::run(arguments, &released));
-                    let ended = archiver.sessions(&lock);
-                    released.set();
-                    ended
-                })?;
-            }
-            Ok(None) => archiver
-                .log
-                .report("another archiver writes this folder; waiting for it to end".to_owned()),
-            Err(error) => archiver.log.report(format!("waiting: {error}")),
+        // A signal during a failure allows one more attempt, for the last changes.
+        let is_last = archiver.stop.is_set();
+        let error = match lock.hold() {
+            Ok(true) => match with_lock(archiver, &mut lock, &mut resumer) {
+                Ok(()) => return Ok(()),
+                Err(error) if archiver.stop.is_set() => return Err(unsaved(error)),
+                Err(error) => error,
+            },
+            Ok(false) if is_last && lock.has_live_holder() => return Ok(()),
+            Ok(false) => refusal("another archiver writes this archive"),
+            Err(error) if is_last => return Err(unsaved(error)),
+            Err(error) => error,
+        };
+        if is_mistake(archiver, &error) {
+            return Err(error);
         }
-        if archiver.stop.wait(PAUSE_MAX / 4) {
-            return Ok(());
-        }
+        archiver.report(format_args!("waiting: {error}"));
+        thread::sleep(lock.pause().min(PAUSE_MAX));
     }
 }
 
-struct Archiver<'a, 'o> {
-    context: &'a Context<'o>,
-    arguments: &'a RunArgs,
-    stop: Flag,
-    log: Log,
-    has_archived: bool,
+fn unsaved(error: CommandError) -> CommandError {
+    refusal(format_args!("the newest writes may not be saved: {error}"))
 }
 
-impl Archiver<'_, '_> {
-    /// Tries the endpoints in turn, until a signal arrives or the lock is lost.
-    fn sessions(&mut self, lock: &Lock) -> Result<(), CommandError> {
-        let (mut pause, mut gap) = (PAUSE_MIN, None);
-        for endpoint in self.context.endpoints.iter().cycle() {
-            // A signal between two sessions allows one more, for the last changes.
-            let (began, is_last) = (Instant::now(), self.stop.is_set());
-            let begun = resume::begin(self.context, endpoint, self.arguments, &mut gap);
-            self.has_archived |= begun.is_ok();
-            let connected = Instant::now();
-            match begun.and_then(|(shared, observer)| session::run(&shared, observer, &self.stop)) {
-                Ok(None) => break,
-                Ok(found) => gap = found,
-                // A wrong command line should not look like a working archiver.
-                Err(error)
-                    if !self.has_archived
-                        && (error.auth_error().is_some()
-                            || error.exit_code() == exit_code::BAD_ARGUMENTS) =>
-                {
-                    return Err(error);
+/// A wrong command line should not look like a working archiver.
+fn is_mistake(archiver: &Archiver<'_>, error: &CommandError) -> bool {
+    archiver.chain().is_none()
+        && (error.auth_error().is_some() || error.exit_code() == exit_code::BAD_ARGUMENTS)
+}
+
+/// Archives until a signal arrives or the lock is lost.
+fn with_lock(
+    archiver: &Archiver<'_>,
+    lock: &mut Lock,
+    resumer: &mut Resumer<'_, '_>,
+) -> Result<(), CommandError> {
+    let released = Flag::default();
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            while !released.wait(lock.pause()) && lock.hold().unwrap_or(false) {}
+            released.set();
+        });
+        archiver.attempt(
+            "unfinished files were not deleted",
+            retention::remove_parts(&archiver.dir),
+        );
+        scope.spawn(|| maintain(archiver, &released));
+        let ended = sessions(archiver, resumer, &released);
+        released.set();
+        ended
+    })
+}
+
+/// Deletes and merges old files from time to time.
+fn maintain(archiver: &Archiver<'_>, released: &Flag) {
+    let dir = archiver.dir.until(&released.0);
+    let RunArgs { interval, keep, .. } = *archiver.arguments;
+    let (mut retention, mut merged) = (keep.map(Retention::new), Instant::now());
+    loop {
+        let expired = retention.as_mut().map_or(Ok(()), |it| {
+            it.expire_if_due(&dir, archiver.chain().as_deref())
+        });
+        let is_due = merged.elapsed() >= interval.saturating_mul(merge::SMALL_PACK as u32);
+        let packed = if is_due { merge::merge(&dir) } else { Ok(()) };
+        merged = if is_due { Instant::now() } else { merged };
+        if released.wait(interval) {
+            return;
+        }
+        archiver.attempt("old files were not deleted", expired);
+        archiver.attempt("old segments were not merged", packed);
+    }
+}
+
+fn sessions(
+    archiver: &Archiver<'_>,
+    resumer: &mut Resumer<'_, '_>,
+    released: &Flag,
+) -> Result<(), CommandError> {
+    let mut pause = PAUSE_MIN;
+    while !released.is_set() {
+        let (began, is_last) = (Instant::now(), archiver.stop.is_set());
+        let begun = resumer.begin();
+        let connected = Instant::now();
+        match begun.and_then(|(shared, observer)| session::run(&shared, observer, released)) {
+            Ok(End::Saved) => return Ok(()),
+            Ok(End::Late) => return Err(refusal("the archiver has not caught up in time")),
+            Ok(End::Gap(why)) if is_last => return Err(refusal(why)),
+            Ok(End::Gap(why)) => resumer.end_chain(why),
+            Ok(End::Outdated) => {}
+            Err(error) if is_last || is_mistake(archiver, &error) => return Err(error),
+            Err(error) => {
+                // To begin a session costs the server work, which a full disk must not repeat all the time.
+                if matches!(error, CommandError::Failed(_)) {
+                    archiver.stop.wait(((connected - began) * 4).min(QUIET));
                 }
-                Err(error) => {
-                    // To begin a session costs the server work, which a full disk must not repeat all the time.
-                    if matches!(error, CommandError::Failed(_)) {
-                        self.stop.wait(((connected - began) * 4).min(QUIET));
-                    }
-                    self.log.report(format!(
-                        "trying again: {}",
-                        error.to_string().replace('\n', "; ")
-                    ));
-                }
-            }
-            pause = if connected.elapsed() > PAUSE_MAX {
-                PAUSE_MIN
-            } else {
-                PAUSE_MAX.min(pause * 2)
-            };
-            self.stop.wait(pause);
-            if is_last || !lock.is_held() {
-                break;
+                archiver.report(format_args!("trying again: {error}"));
             }
         }
-        Ok(())
+        pause = if connected.elapsed() > PAUSE_MAX {
+            PAUSE_MIN
+        } else {
+            PAUSE_MAX.min(pause * 2)
+        };
+        archiver.stop.wait(pause);
     }
+    Err(refusal("the lock of the archive is lost"))
 }

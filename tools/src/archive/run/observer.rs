@@ -3,6 +3,7 @@
 use super::shared::{Shared, while_alive};
 use super::snapshots::{download, each_piece};
 use crate::archive::mark::{Mark, Users};
+use crate::archive::place::Place;
 use crate::archive::proof::read_at;
 use crate::archive::time::Time;
 use crate::data::backup_file::{self, Backup, snapshot_error};
@@ -65,7 +66,7 @@ impl Observer {
     pub fn run(&mut self, shared: &Shared<'_>) -> Result<(), CommandError> {
         while !shared
             .ended
-            .wait(PAUSE_MAX.min(shared.arguments.interval / 2))
+            .wait(PAUSE_MAX.min(shared.archiver.arguments.interval / 2))
         {
             let limit = match shared.is_downloading.load(Ordering::Relaxed) {
                 true => shared.server.remote.timeout * 6,
@@ -159,7 +160,7 @@ fn read_whole(server: &Connection) -> Result<Mark, CommandError> {
         return parse(&bytes);
     }
     let scratch = private_directory()?;
-    let part = download(server, &scratch.path().join("snapshot"))?;
+    let part = download(server, &Place::open(&scratch.path().join("snapshot"))?)?;
     match backup_file::open(part.path())? {
         Backup::Own(input) => parse_whole(input.reader(part.path())?),
         Backup::Etcd(_) => Err(bad_arguments(

@@ -1,10 +1,12 @@
 //! Puts changes and marks in order, and into the segment that is open.
 
-use crate::archive::chain::{Chain, SEGMENT};
+use crate::archive::chain::Chain;
+use crate::archive::listing::{Marker, SEGMENT};
 use crate::archive::mark::Mark;
-use crate::archive::moment::HEARTBEAT;
+use crate::archive::moment::{HEARTBEAT, MARKS_APART_MAX};
+use crate::archive::place::Draft;
 use crate::archive::segment::{Kind, SegmentWriter, Trailer, file_error};
-use crate::data::part_file::PartFile;
+use crate::archive::time::Time;
 use crate::error::CommandError;
 use std::collections::VecDeque;
 use std::io;
@@ -23,6 +25,12 @@ pub struct Recorder {
     pub waiting: VecDeque<Mark>,
     /// When the watch has last advanced, or had nothing to do.
     pub advanced: Instant,
+    /// The number of marks that were written.
+    pub marks: usize,
+    /// The markers that have to precede the open segment.
+    pub markers: Vec<Marker>,
+    /// When the last mark was added, by both clocks.
+    added: Option<(Instant, Time)>,
     /// The sum of the marks of this session.
     state: Mark,
     /// Whether the open segment has more than times.
@@ -41,6 +49,9 @@ impl Recorder {
             durable,
             waiting: VecDeque::new(),
             advanced: Instant::now(),
+            added: None,
+            marks: 0,
+            markers: Vec::new(),
             state: Mark::default(),
             has_news: false,
             opened: Some(Instant::now()),
@@ -79,6 +90,11 @@ impl Recorder {
         if self.waiting.is_empty() {
             self.advanced = Instant::now();
         }
+        if let Some((at, time)) = self.added.replace((Instant::now(), mark.time))
+            && mark.time.since(time) > at.elapsed() + MARKS_APART_MAX
+        {
+            self.markers.push(Marker::Clock(time, mark.time));
+        }
         self.waiting.push_back(mark);
         self.write_marks();
     }
@@ -91,6 +107,10 @@ impl Recorder {
             && let Some(mark) = self.waiting.pop_front()
         {
             self.write(Kind::Mark, &mark.encode());
+            self.marks += 1;
+            self.markers.extend(
+                (mark.time < self.end.time).then_some(Marker::Clock(mark.time, self.end.time)),
+            );
             if mark.revision != self.end.marked {
                 (self.end.changed, self.has_news) = (mark.time, true);
             }
@@ -122,14 +142,14 @@ impl Recorder {
     }
 
     /// Ends the open segment. The caller completes its file, and after any error no other.
-    pub fn seal(&mut self) -> Result<(PartFile, Trailer), CommandError> {
+    pub fn seal(&mut self) -> Result<(Draft, Trailer), CommandError> {
         let mut trailer = self.end;
         let next = SegmentWriter::create(&self.chain.path(trailer.number + 1, SEGMENT));
         let part =
             std::mem::replace(&mut self.open, next).and_then(|open| open.finish(&mut trailer));
         (self.end, self.has_news, self.opened) = (following(trailer), false, Some(Instant::now()));
         Ok((
-            part.map_err(|error| file_error(&self.chain.dir, error))?,
+            part.map_err(|error| file_error(&self.chain.dir.draft_dir(), error))?,
             trailer,
         ))
     }

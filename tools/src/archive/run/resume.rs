@@ -1,199 +1,330 @@
-//! Begins a session: decides whether the server continues the history of the newest chain.
-//!
-//! Neither the cluster's id nor its revision shows that, because a restored cluster may repeat both.
+//! Begins a session: chooses the server, and the chain that its changes belong to.
 
+use super::continuity::{Continuity, check_space, judge};
+use super::lookout::Lookout;
 use super::observer::Observer;
 use super::recorder::Recorder;
 use super::retention;
-use super::shared::{Flag, RunArgs, Shared, say, while_alive};
-use crate::archive::catalog::{Catalog, Problems, Span};
-use crate::archive::chain::{Chain, SEGMENT, SNAPSHOT};
-use crate::archive::proof::{self, Proof};
-use crate::archive::replay::Replay;
-use crate::archive::segment::{Kind, Trailer, file_error};
-use crate::commands::changes::History;
+use super::shared::{Archiver, Flag, Shared, say};
+use crate::archive::catalog::Catalog;
+use crate::archive::chain::Chain;
+use crate::archive::histories::{Histories, History, Position};
+use crate::archive::listing::Marker;
+use crate::archive::place::random;
+use crate::archive::proof;
+use crate::archive::segment::Trailer;
+use crate::archive::span::Span;
+use crate::commands::changes::History as ServerHistory;
 use crate::commands::kv::Interval;
 use crate::context::Context;
-use crate::error::CommandError;
-use crate::remote::watch::each_event;
-use quoin_etcd::hash::Hasher;
-use quoin_protocol::api::Header;
-use quoin_state::apply::hashed_change;
-use quoin_storage::mvcc::{Event, Revision};
-use std::collections::BTreeMap;
-use std::io::Write as _;
-use std::path::Path;
-use std::time::Duration;
+use crate::error::{CommandError, bad_arguments};
+use crate::remote::{Connection, Remote};
+use std::cmp::Reverse;
+use std::time::{Duration, Instant};
 
-/// Up to this many bytes are replayed to compare hashes, which then takes less than a second.
-const REPLAY_BYTES: u64 = 8 << 20;
-/// Of a larger archive, the newest revisions are compared: at most these many,
-const TAIL_MAX: i64 = 4_096;
-/// and at least these many, or else it is replayed nevertheless.
-const TAIL_MIN: usize = 256;
 /// How long a member may be silent if there are others to ask.
 const PATIENCE: Duration = Duration::from_millis(1_500);
+/// How long the other endpoints may be away before a minority's history is archived.
+const MAJORITY_PATIENCE: Duration = Duration::from_secs(15);
 
-/// Connects, and chooses the chain. With the reason of a `gap`, that is a new one.
-pub fn begin<'a>(
-    context: &Context<'_>,
-    endpoint: &str,
-    arguments: &'a RunArgs,
-    gap: &mut Option<String>,
-) -> Result<(Shared<'a>, Observer), CommandError> {
-    let mut newest = newest_chain(&arguments.dir)?;
-    check_space(&arguments.dir)?;
-    let keys = Interval::prefix(b"");
-    let history = History::on(context, context.remote(endpoint)?.connect()?, &keys);
-    let server = &history.connection;
-    let header = proof::read_at(server, 0, server.remote.timeout)?;
-    let (observer, mark) = Observer::begin(server)?;
-    let span = newest.spans.pop().filter(|span| !span.is_cut);
-    if gap.is_none() {
-        *gap = match &span {
-            None => newest.problems.into_values().next_back(),
-            Some(span) => match while_alive(server, || objection(&history, &header, span)) {
-                // A new chain depends neither on the old files nor on temporary ones. But a full disk
-                // must not end a chain, which could go on later.
-                Err(CommandError::Damaged(what) | CommandError::Failed(what)) => {
-                    check_space(&arguments.dir).map(|()| Some(what))?
+/// A server that has answered.
+struct Candidate<'c, 'k> {
+    server: ServerHistory<'k>,
+    position: Position,
+    /// Why it does not have the followed history.
+    difference: Option<String>,
+    /// Where it goes on, if the archive has its history.
+    start: Option<Start<'c>>,
+}
+
+/// Where a session writes.
+enum Start<'c> {
+    After(&'c Span),
+    /// In a new chain, perhaps with a [`Marker::Branch`], and a line for the log.
+    New {
+        branch: Option<u64>,
+        notice: Option<String>,
+    },
+}
+
+/// Begins one session after the other.
+pub struct Resumer<'a, 'o> {
+    context: &'a Context<'o>,
+    archiver: &'a Archiver<'a>,
+    /// The one to ask first is first.
+    remotes: Vec<Remote>,
+    /// The chain that cannot go on, and the reason.
+    ended: Option<(String, String)>,
+    /// Since when only a minority of the endpoints has answered, with another history.
+    minority_since: Option<Instant>,
+}
+
+impl<'a, 'o> Resumer<'a, 'o> {
+    /// Reads the settings of all endpoints.
+    pub fn new(context: &'a Context<'o>, archiver: &'a Archiver<'a>) -> Result<Self, CommandError> {
+        let remotes = context
+            .endpoints
+            .iter()
+            .map(|it| context.remote(it))
+            .collect::<Result<_, _>>()?;
+        Ok(Resumer {
+            context,
+            archiver,
+            remotes,
+            ended: None,
+            minority_since: None,
+        })
+    }
+
+    /// Records that the chain of the last session cannot go on.
+    pub fn end_chain(&mut self, why: String) {
+        self.ended = self.archiver.chain().map(|chain| (chain, why));
+    }
+
+    /// Connects, and chooses the chain.
+    pub fn begin(&mut self) -> Result<(Shared<'a>, Observer), CommandError> {
+        let (archiver, keys) = (self.archiver, Interval::prefix(b""));
+        let catalog = Catalog::read(&archiver.dir)?;
+        archiver.attempt(
+            "an unfinished chain was not deleted",
+            retention::remove_unfinished(&archiver.dir, &catalog),
+        );
+        check_space(&archiver.dir)?;
+        let mut others = Vec::new();
+        let (chosen, start) = self.choose(&catalog, &keys, &mut others)?;
+        self.minority_since = None;
+        let followed = catalog.histories.followed().map(History::position);
+        // A copy of the followed history may look like it, and differ only in its hash.
+        let is_alike = |it: &Candidate<'_, '_>| {
+            followed.is_some_and(|ours| it.position.contradiction(&ours).is_none())
+        };
+        let lookout = Lookout {
+            dir: archiver.dir.clone(),
+            decisions: catalog.histories.decisions.clone(),
+            remotes: self.remotes.clone(),
+            archived: chosen.position,
+            wanted: followed.filter(|_| {
+                chosen.difference.is_some() && !others.iter().chain([&chosen]).any(is_alike)
+            }),
+            endpoint: chosen.server.connection.remote.endpoint.clone(),
+        };
+        let (shared, observer) = self.open(chosen.server.connection, chosen.position, start)?;
+        lookout.start(&shared);
+        Ok((shared, observer))
+    }
+
+    /// Returns the first server with the followed history, or else one of the majority. The rest are `others`.
+    fn choose<'c, 'k>(
+        &mut self,
+        catalog: &'c Catalog,
+        keys: &'k Interval,
+        others: &mut Vec<Candidate<'c, 'k>>,
+    ) -> Result<(Candidate<'c, 'k>, Start<'c>), CommandError> {
+        let (histories, mut failure) = (&catalog.histories, bad_arguments("no endpoint is given"));
+        for remote in self.remotes.clone() {
+            self.remotes.rotate_left(1);
+            // Certificates may have been renewed.
+            let connected = self.context.remote(&remote.endpoint)?.connect();
+            let (position, connection) =
+                match connected.and_then(|it| Ok((proof::position(&it)?, it))) {
+                    Ok(found) => found,
+                    Err(error) => {
+                        failure = if failure.auth_error().is_some() {
+                            failure
+                        } else {
+                            error
+                        };
+                        continue;
+                    }
+                };
+            let server = ServerHistory::on(self.context, connection, keys);
+            let mut candidate = Candidate {
+                server,
+                position,
+                difference: None,
+                start: None,
+            };
+            self.identify(histories, &mut candidate)?;
+            if let Some(how) = &candidate.difference {
+                self.archiver.report(format_args!(
+                    "warning: {} has another history: {how}",
+                    remote.endpoint
+                ));
+            } else if let Some(start) = candidate.start.take() {
+                return Ok((candidate, start));
+            }
+            others.push(candidate);
+        }
+        let is_minority = 2 * others.len() <= self.remotes.len();
+        if others.is_empty()
+            || is_minority
+                && self
+                    .minority_since
+                    .get_or_insert_with(Instant::now)
+                    .elapsed()
+                    < MAJORITY_PATIENCE
+        {
+            return Err(failure);
+        }
+        let mut chosen = others.remove(majority(others)?);
+        if let Some(start) = chosen.start.take() {
+            return Ok((chosen, start));
+        }
+        let notice = chosen.difference.as_ref().map(|how| {
+            format!("another history begins: {how}; 'quoinctl archive status' fails until 'quoinctl archive accept' has decided")
+        });
+        let is_alike = histories
+            .all
+            .iter()
+            .any(|it| it.position().agrees_with(&chosen.position));
+        Ok((
+            chosen,
+            Start::New {
+                branch: is_alike.then(random),
+                notice,
+            },
+        ))
+    }
+
+    /// Finds the history of a server. A gap proves nothing, so of several that it may have, it is the one that
+    /// it provably continues, or else the one that was archived last.
+    fn identify<'c>(
+        &self,
+        histories: &'c Histories,
+        candidate: &mut Candidate<'c, '_>,
+    ) -> Result<(), CommandError> {
+        let is_followed = |history| {
+            histories
+                .followed()
+                .is_some_and(|it| std::ptr::eq(it, history))
+        };
+        let (mut all, mut found) = (Vec::from_iter(&histories.all), None);
+        all.sort_by_key(|it| (it.is_rejected(), Reverse(it.newest().end.time)));
+        for history in all {
+            match self.start_in(history, candidate)? {
+                Ok(start @ Start::After(_)) => {
+                    found = Some((history, start));
+                    break;
                 }
-                objection => objection?,
+                Ok(gap) => found = found.or(Some((history, gap))),
+                Err(how) if is_followed(history) => candidate.difference = Some(how),
+                Err(_) => {}
+            }
+        }
+        if let Some((history, start)) = found {
+            candidate.difference = (!is_followed(history))
+                .then(|| format!("it continues {}", history.newest().chain.name));
+            candidate.start = Some(start);
+        }
+        Ok(())
+    }
+
+    /// Returns how a server continues a history, or why it does not.
+    fn start_in<'c>(
+        &self,
+        history: &'c History,
+        candidate: &Candidate<'_, '_>,
+    ) -> Result<Result<Start<'c>, String>, CommandError> {
+        if let Some(how) = candidate.position.contradiction(&history.position()) {
+            return Ok(Err(how));
+        }
+        let why = match (&self.ended, history.open_span()) {
+            (Some((chain, why)), _) if *chain == history.newest().chain.name => why.clone(),
+            (_, None) => "the newest files are damaged or missing".to_owned(),
+            (_, Some(span)) => match judge(&candidate.server, span)? {
+                Continuity::Continues => return Ok(Ok(Start::After(span))),
+                Continuity::Differs(how) => return Ok(Err(how)),
+                Continuity::Gap(why) => why,
             },
         };
-    }
-    let span = span.filter(|_| gap.is_none());
-    let snapshot = span.as_ref().map_or(0, |span| span.newest_base().number);
-    let (chain, end) = match span {
-        Some(span) => (span.chain, span.end),
-        None => (
-            Chain::create(&arguments.dir)?,
-            Trailer {
-                cluster_id: header.cluster_id,
-                revision: mark.revision,
-                ..Trailer::default()
-            },
-        ),
-    };
-    if let Some(why) = gap.take() {
-        say(format_args!(
+        let notice = Some(format!(
             "the archive has a gap, and a new chain begins: {why}"
         ));
+        Ok(Ok(Start::New {
+            branch: history.label().branch,
+            notice,
+        }))
     }
-    say(format_args!(
-        "archiving {endpoint} into {}, after revision {}",
-        chain.dir.display(),
-        end.revision
-    ));
-    let mut recorder = Recorder::new(chain.clone(), end);
-    // The last archiver may have ended before it could record its snapshot.
-    recorder.add_snapshot(snapshot.max(end.snapshot));
-    recorder.add_mark(mark);
-    let has_others = context.endpoints.len() > 1 && context.flags.command_timeout.is_none();
-    let shared = Shared {
-        arguments,
-        patience: if has_others {
-            PATIENCE
-        } else {
-            server.remote.timeout
-        },
-        server: history.connection,
-        chain,
-        recorder: recorder.into(),
-        is_downloading: false.into(),
-        ended: Flag::default(),
-    };
-    Ok((shared, observer))
-}
 
-/// Fails if the disk cannot take a segment of some size.
-fn check_space(dir: &Path) -> Result<(), CommandError> {
-    let written = tempfile::tempfile_in(dir).and_then(|mut file| file.write_all(&vec![0; 1 << 20]));
-    written.map_err(|error| file_error(dir, error))
-}
-
-/// Returns the catalog of the newest chain. Deletes what an archiver has left unfinished: parts of
-/// files, and chains that never got a snapshot.
-fn newest_chain(dir: &Path) -> Result<Catalog, CommandError> {
-    for chain in Chain::all(dir)?.into_iter().rev() {
-        chain
-            .list()?
-            .parts
-            .iter()
-            .try_for_each(|part| retention::remove(part))?;
-        let catalog = Catalog::of(std::slice::from_ref(&chain), Problems::new())?;
-        if !catalog.spans.is_empty() || !catalog.problems.is_empty() {
-            return Ok(catalog);
-        }
-        retention::delete(&chain, None)?;
-    }
-    Ok(Catalog::default())
-}
-
-/// Returns why the server's next change must not be appended to an interval, if there is a reason.
-fn objection(
-    history: &History<'_>,
-    header: &Header,
-    span: &Span,
-) -> Result<Option<String>, CommandError> {
-    let revision = span.end.revision;
-    if let Some(how) = proof::contradiction(header, span.end.cluster_id, revision) {
-        return Ok(Some(how));
-    }
-    let replay = Replay::to_end(span, span.newest_base());
-    let mut bytes = span.chain.size(replay.base.number, SNAPSHOT);
-    let is_large = (replay.base.number..=span.end.number).any(|number| {
-        bytes += span.chain.size(number, SEGMENT);
-        bytes > REPLAY_BYTES
-    });
-    if is_large && has_same_tail(history, span)? {
-        return Ok(None);
-    }
-    Ok(
-        match proof::compare(&history.connection, &replay, history.patience)? {
-            Proof::Same(_) => None,
-            Proof::Different(how) => Some(how),
-            Proof::Compacted => Some(format!(
-                "the server has compacted revision {revision}, with which the archive ends"
-            )),
-        },
-    )
-}
-
-/// Returns whether the server has enough of the newest revisions of an interval, with the same changes.
-fn has_same_tail(history: &History<'_>, span: &Span) -> Result<bool, CommandError> {
-    let add = |hashes: &mut BTreeMap<i64, u32>, event: &Event<'_>| {
-        let hash = hashes.entry(event.revision.main).or_default();
-        let mut hasher = Hasher::resume(*hash);
-        hasher.add(&hashed_change(event));
-        *hash = hasher.hash();
-    };
-    let (mut ours, mut theirs, last) = (BTreeMap::new(), BTreeMap::new(), span.end.revision);
-    let mut bytes = 0;
-    for number in (span.bases[0].number..=span.end.number).rev() {
-        let (segment, mut position) = (span.chain.segment(number)?, Revision::NONE);
-        if segment.trailer.revision <= last - TAIL_MAX
-            || bytes > REPLAY_BYTES && ours.len() > TAIL_MIN
+    fn open(
+        &self,
+        server: Connection,
+        position: Position,
+        start: Start<'_>,
+    ) -> Result<(Shared<'a>, Observer), CommandError> {
+        let ((observer, mark), dir) = (Observer::begin(&server)?, &self.archiver.dir);
+        let (chain, end, snapshot, branch) = match start {
+            // The last archiver may have ended before it could record its snapshot.
+            Start::After(span) => (
+                span.chain.clone(),
+                span.end,
+                span.newest_base().number.max(span.end.snapshot),
+                None,
+            ),
+            Start::New { branch, notice } => {
+                let end = Trailer {
+                    cluster_id: position.cluster_id,
+                    revision: mark.revision,
+                    ..Trailer::default()
+                };
+                notice.iter().for_each(say);
+                (Chain::create(dir)?, end, 0, branch)
+            }
+        };
+        let timed =
+            (!chain.files().is_timed_from(end.number + 1)).then_some(Marker::Timed(end.number + 1));
+        for marker in [
+            branch.map(Marker::Branch),
+            position.id.map(Marker::History),
+            (end.number == 0).then_some(Marker::First(1)),
+            timed,
+        ]
+        .into_iter()
+        .flatten()
         {
-            break;
+            chain.mark(marker)?;
         }
-        bytes += segment.bytes;
-        segment.verify(None)?;
-        segment.read(Kind::Changes, |response| {
-            each_event(response, &mut position, |event| {
-                if event.revision.main > last - TAIL_MAX {
-                    add(&mut ours, event);
-                }
-                Ok(())
-            })
-        })?;
+        say(format_args!(
+            "archiving {} into {}, after revision {}",
+            server.remote.endpoint, chain.dir, end.revision
+        ));
+        self.archiver.set_chain(&chain);
+        let chain = chain.reopen(dir);
+        let mut recorder = Recorder::new(chain.clone(), end);
+        recorder.add_snapshot(snapshot);
+        recorder.add_mark(mark);
+        let has_others = self.remotes.len() > 1 && self.context.flags.command_timeout.is_none();
+        let shared = Shared {
+            archiver: self.archiver,
+            patience: if has_others {
+                PATIENCE
+            } else {
+                server.remote.timeout
+            },
+            server,
+            chain,
+            recorder: recorder.into(),
+            is_downloading: false.into(),
+            outdated: Flag::default(),
+            ended: Flag::default(),
+        };
+        Ok((shared, observer))
     }
-    let first = ours.keys().next().copied().unwrap_or(last + 1);
-    let begins = history.read(first..=last, false, &mut |event| {
-        add(&mut theirs, event);
-        true
-    })?;
-    // The compacted revision may have lost some of its changes.
-    let [ours, theirs] = [ours, theirs].map(|mut hashes| hashes.split_off(&(begins + 1)));
-    Ok(ours.len() >= TAIL_MIN && ours == theirs)
+}
+
+/// Returns the first of the servers with which most of them agree.
+fn majority(servers: &[Candidate<'_, '_>]) -> Result<usize, CommandError> {
+    let agreeing = |one: &Candidate<'_, '_>| {
+        servers
+            .iter()
+            .filter(|it| it.position.agrees_with(&one.position))
+            .count()
+    };
+    servers.iter().position(|it| 2 * agreeing(it) > servers.len()).ok_or_else(|| {
+        let line = |Candidate { server, position, .. }: &Candidate<'_, '_>| {
+            format!("\n{} has revision {} of cluster {:x}", server.connection.remote.endpoint, position.revision, position.cluster_id)
+        };
+        let lines = String::from_iter(servers.iter().map(line));
+        bad_arguments(format_args!("the servers have different histories; name only the right ones with --endpoints{lines}"))
+    })
 }

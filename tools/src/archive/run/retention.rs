@@ -1,111 +1,197 @@
-//! Deletes the files that `--keep` does not need.
+//! Deletes the files that `--keep` does not need, and those that an archiver has left unfinished.
 
-use super::shared::{Flag, RunArgs, say};
+use super::shared::say;
 use crate::archive::catalog::Catalog;
-use crate::archive::chain::{Chain, FIRST, SEGMENT, SNAPSHOT};
-use crate::archive::moment;
-use crate::archive::segment::file_error;
+use crate::archive::chain::Chain;
+use crate::archive::histories::History;
+use crate::archive::listing::{Listing, Marker, SNAPSHOT, file_name};
+use crate::archive::place::Place;
 use crate::archive::time::Time;
-use crate::data::part_file::sync_name;
 use crate::error::CommandError;
-use std::fs::{self, File};
-use std::io::ErrorKind;
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The longest time between two looks at the archive.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
-/// Deletes old files from time to time, until the flag is set.
-pub fn run(arguments: &RunArgs, end: &Flag) {
-    let Some(keep) = arguments.keep else { return };
-    loop {
-        if let Err(error) = expire(&arguments.dir, keep) {
-            say(format_args!("old files were not deleted: {error}"));
+/// Applies `--keep`.
+pub struct Retention {
+    keep: Duration,
+    /// The last look, by both clocks.
+    looked: Option<(Instant, Time)>,
+}
+
+impl Retention {
+    /// Keeps what is needed to restore this long a past.
+    pub fn new(keep: Duration) -> Retention {
+        Retention { keep, looked: None }
+    }
+
+    /// Deletes in the history of the chain that is being written, or without one in the current history.
+    /// Others stay whole until an operator has rejected them.
+    pub fn expire_if_due(
+        &mut self,
+        dir: &Place,
+        written: Option<&str>,
+    ) -> Result<(), CommandError> {
+        if self
+            .looked
+            .is_some_and(|(at, _)| at.elapsed() < PAUSE_MAX.min(self.keep / 8))
+        {
+            return Ok(());
         }
-        if end.wait(PAUSE_MAX.min(keep / 8).max(arguments.interval)) {
-            return;
+        let (before, catalog) = (
+            self.looked.replace((Instant::now(), Time::now())),
+            Catalog::read(dir)?,
+        );
+        let Ok(history) = catalog.histories.chosen(written) else {
+            return Ok(());
+        };
+        // A clock that is ahead for a moment must not make everything old, so two readings have to agree.
+        let expected = before.map_or(history.newest().end.time, |(at, time)| {
+            Time(time.0 + at.elapsed().as_millis() as i64)
+        });
+        self.expire(&catalog, history, Time::now().min(expected))
+    }
+
+    /// Deletes all that precedes the newest snapshot which is old enough, and can be restored.
+    fn expire(&self, catalog: &Catalog, history: &History, now: Time) -> Result<(), CommandError> {
+        let is_old = |time| now.since(time) >= self.keep;
+        let bases = history
+            .spans()
+            .flat_map(|span| span.bases.iter().map(move |base| (span, *base)));
+        // If a clock was wrong, a snapshot may seem older than one before it, which is still needed. One
+        // with a doubtful time says nothing about that.
+        let dated = bases.filter(|(span, base)| {
+            base.time <= now && !is_doubtful(&span.chain.files(), base.time, is_old)
+        });
+        let Some((span, base)) = dated.take_while(|(_, base)| is_old(base.time)).last() else {
+            return Ok(());
+        };
+        let (histories, chain) = (&catalog.histories, &span.chain);
+        let is_current = histories
+            .current()
+            .is_ok_and(|it| std::ptr::eq(it, history));
+        let rejected = histories
+            .all
+            .iter()
+            .filter(|it| is_current && it.is_rejected())
+            .flat_map(|it| &it.chains);
+        // In an undecided archive, the first chains tell which history was current last.
+        let older = history
+            .chains
+            .iter()
+            .take_while(|it| is_current && it.chain.name != chain.name);
+        let mut expired = Vec::from_iter(
+            older
+                .chain(rejected.filter(|it| is_old(it.end.time)))
+                .map(|it| &it.chain),
+        );
+        let all = histories
+            .all
+            .iter()
+            .flat_map(|it| &it.chains)
+            .map(|it| &it.chain);
+        let kept = all
+            .filter(|it| expired.iter().all(|old| old.name != it.name))
+            .map(|it| it.sequence);
+        let (lowest_kept, highest_kept) = (kept.clone().min(), kept.max());
+        expired.extend(
+            catalog
+                .empty
+                .iter()
+                .filter(|it| Some(it.sequence) < lowest_kept),
+        );
+        expired.sort_by_key(|it| it.sequence);
+        if expired.is_empty() && below(&chain.files(), base.number).is_empty() {
+            return Ok(());
         }
+        chain.read_snapshot(base.number, "checking", &mut |_| Ok(()))?;
+        chain.each_segment(base.number..=base.timed_by, "checking", |it| {
+            it.verify().map(|()| true)
+        })?;
+        for old in expired {
+            // A number that is missing between two chains means a loss.
+            delete_chain(
+                old,
+                Some(old.sequence) > lowest_kept && Some(old.sequence) < highest_kept,
+            )?;
+        }
+        delete_below(chain, base.number)?;
+        say(format_args!("deleted the files from before {}", base.time));
+        Ok(())
     }
 }
 
-/// Deletes all that precedes the newest snapshot which is older than `keep`, and can be restored.
-fn expire(dir: &Path, keep: Duration) -> Result<(), CommandError> {
-    let catalog = Catalog::read(dir)?;
-    let bases = catalog
-        .spans
+/// Returns whether the clock has come back to a time from one that has passed by now, and is not old yet.
+fn is_doubtful(files: &Listing, time: Time, is_old: impl Fn(Time) -> bool) -> bool {
+    let is_recent = |from| from <= Time::now() && !is_old(from);
+    files.markers.iter().any(|it| matches!(*it, Marker::Clock(to, from) if (to..=from).contains(&time) && is_recent(from)))
+}
+
+/// Returns the files that are not needed from a segment on.
+fn below(files: &Listing, first: u64) -> Vec<String> {
+    let snapshots = files
+        .snapshots
+        .range(..first)
+        .map(|(number, _)| file_name(*number, SNAPSHOT));
+    let segments = files
+        .segments
         .iter()
-        .flat_map(|span| span.bases.iter().map(move |base| (span, *base)));
-    // If a clock was wrong, a snapshot may seem older than one before it, which is still needed. One
-    // from the future says nothing about that.
-    let old = bases
-        .filter(|(_, base)| base.time <= Time::now())
-        .take_while(|(_, base)| Time::now().since(base.time) >= keep);
-    let Some((span, base)) = old.last() else {
-        return Ok(());
+        .chain(&files.covered)
+        .filter(|it| it.last < first);
+    let is_older = |marker: &&Marker| matches!(marker, Marker::First(at) | Marker::Deleting(at) | Marker::Damaged(at, _) | Marker::Wrong(at) if *at < first);
+    snapshots
+        .chain(segments.map(|it| it.name()))
+        .chain(files.markers.iter().filter(is_older).map(|it| it.name()))
+        .collect()
+}
+
+/// Deletes the files of a chain below a number. The intent is durable first, so that no file seems lost
+/// after a crash.
+fn delete_below(chain: &Chain, first: u64) -> Result<(), CommandError> {
+    let marked = chain.mark(Marker::Deleting(first));
+    // On a disk that is too full even for an empty file, to delete is what helps.
+    if !matches!(marked, Err(CommandError::Failed(_))) {
+        marked?;
+    }
+    chain.dir.remove(&below(&*chain.list()?, first))?;
+    chain.mark(Marker::First(first))?;
+    chain.dir.remove(&[Marker::Deleting(first).name()])
+}
+
+fn delete_chain(chain: &Chain, keeps_folder: bool) -> Result<(), CommandError> {
+    let expected = chain.list()?.expected();
+    delete_below(chain, (expected.end() + 1).max(*expected.start()))?;
+    if !keeps_folder {
+        let files = chain.list()?;
+        chain.dir.remove(&Vec::from_iter(
+            files
+                .markers
+                .iter()
+                .map(|it| it.name())
+                .chain(files.parts.clone()),
+        ))?;
+        chain.dir.remove_dir();
+    }
+    Ok(())
+}
+
+/// Deletes the files that were being written when an archiver ended.
+pub fn remove_parts(dir: &Place) -> Result<(), CommandError> {
+    Chain::all(dir)?
+        .iter()
+        .try_for_each(|chain| chain.dir.remove(&chain.list()?.parts))
+}
+
+/// Deletes the last chains if they never got a snapshot.
+pub fn remove_unfinished(dir: &Place, catalog: &Catalog) -> Result<(), CommandError> {
+    let is_unfinished = |chain: &&Chain| {
+        catalog.empty.iter().any(|it| it.name == chain.name)
+            && catalog.problems.0.keys().all(|id| id.chain != chain.name)
     };
-    let mut older = Chain::all(dir)?;
-    older.retain(|chain| *chain < span.chain);
-    let files = span.chain.list()?;
-    let is_first = files.firsts.last().copied().unwrap_or(1) >= base.number;
-    if older.is_empty() && is_first && files.segments.first() >= Some(&base.number) {
-        return Ok(());
-    }
-    moment::verify(span, base)?;
-    older.iter().try_for_each(|chain| delete(chain, None))?;
-    delete(&span.chain, Some(base.number))?;
-    say(format_args!("deleted the files from before {}", base.time));
-    Ok(())
-}
-
-/// Deletes the files of a chain below a number, or the whole chain. The intent is durable first, so that
-/// no file seems lost after a crash.
-pub fn delete(chain: &Chain, below: Option<u64>) -> Result<(), CommandError> {
-    let files = chain.list()?;
-    let last = files.segments.last().max(files.snapshots.last());
-    let first = below.unwrap_or(last.map_or(1, |last| last + 1));
-    let marker = chain.path(first, FIRST);
-    let created = File::options()
-        .append(true)
-        .create(true)
-        .mode(0o600)
-        .open(&marker);
-    match created.and_then(|_| sync_name(&marker)) {
-        // To delete is what helps then, and the next look creates the file.
-        Err(error)
-            if matches!(
-                error.kind(),
-                ErrorKind::StorageFull | ErrorKind::QuotaExceeded
-            ) => {}
-        marked => marked.map_err(|error| file_error(&marker, error))?,
-    }
-    for (numbers, extension) in [
-        (&files.snapshots, SNAPSHOT),
-        (&files.segments, SEGMENT),
-        (&files.firsts, FIRST),
-    ] {
-        let mut old = numbers
-            .iter()
-            .filter(|number| **number < first || below.is_none());
-        old.try_for_each(|number| remove(&chain.path(*number, extension)))?;
-    }
-    if below.is_none() {
-        files
-            .parts
-            .iter()
-            .chain([&marker])
-            .try_for_each(|path| remove(path))?;
-        // The folder stays if another program has put files there.
-        let _ = fs::remove_dir(&chain.dir);
-    }
-    Ok(())
-}
-
-/// Deletes a file, if it exists.
-pub fn remove(path: &Path) -> Result<(), CommandError> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(file_error(path, error)),
-        _ => Ok(()),
-    }
+    Chain::all(dir)?
+        .iter()
+        .rev()
+        .take_while(is_unfinished)
+        .try_for_each(|chain| delete_chain(chain, false))
 }

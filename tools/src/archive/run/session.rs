@@ -2,9 +2,8 @@
 
 use super::observer::Observer;
 use super::shared::{Flag, POLL, Shared};
-use super::snapshots;
+use super::{checks, snapshots};
 use crate::archive::segment::file_error;
-use crate::archive::time::Time;
 use crate::error::{CommandError, refusal, refused};
 use crate::remote::watch::{Notice, create_request, each_event};
 use crate::spool::Spool;
@@ -20,13 +19,25 @@ const SILENCE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// How long a watch may be silent although the server has newer revisions.
 const STALL_MAX: Duration = Duration::from_secs(60);
 /// How long a stop waits for the last changes.
-const STOP_PATIENCE: Duration = Duration::from_secs(3);
+const STOP_PATIENCE: Duration = Duration::from_secs(30);
 
-/// How a session has ended: with an error, at a signal, or with the reason why its chain cannot go on.
-pub type Outcome = Result<Option<String>, CommandError>;
+/// How a session has ended, unless with an error.
+#[derive(Clone)]
+pub enum End {
+    /// At a signal, with all writes from before it.
+    Saved,
+    /// At a signal, without them.
+    Late,
+    /// Its chain cannot go on, for this reason.
+    Gap(String),
+    /// The lock is lost, or another server or chain may be the right one.
+    Outdated,
+}
 
-/// Runs until a signal, a gap or an error.
-pub fn run(shared: &Shared<'_>, mut observer: Observer, stop: &Flag) -> Outcome {
+type Outcome = Result<End, CommandError>;
+
+/// Runs until its end, at the latest when the lock is `released`.
+pub fn run(shared: &Shared<'_>, mut observer: Observer, released: &Flag) -> Outcome {
     let first = OnceLock::new();
     let end = |outcome: Outcome| {
         // The other threads fail because of the first.
@@ -36,47 +47,56 @@ pub fn run(shared: &Shared<'_>, mut observer: Observer, stop: &Flag) -> Outcome 
     };
     let written = thread::scope(|scope| {
         scope.spawn(|| end(follow(shared)));
-        scope.spawn(|| end(observer.run(shared).map(|()| None)));
+        scope.spawn(|| end(observer.run(shared).map(|()| End::Outdated)));
         scope.spawn(|| snapshots::run(shared));
-        let written = write_segments(shared, stop);
-        end(Ok(written.as_ref().ok().cloned().flatten()));
+        scope.spawn(|| checks::run(shared));
+        let written = write_segments(shared, released);
+        end(Ok(written.as_ref().map_or(End::Outdated, End::clone)));
         written
     });
     written.and_then(|_| publish(shared))?;
     first.into_inner().expect("the session has ended")
 }
 
-fn write_segments(shared: &Shared<'_>, stop: &Flag) -> Outcome {
+fn write_segments(shared: &Shared<'_>, released: &Flag) -> Outcome {
     let mut stopping = None;
-    while !shared.ended.wait(POLL) {
+    while !shared.ended.wait(POLL) && !released.is_set() {
         let recorder = shared.recorder();
-        if stop.is_set() {
+        if shared.archiver.stop.is_set() {
             // The first mark after the signal may have been read before it.
-            let (began, time, marks) = stopping.get_or_insert((Instant::now(), Time::now(), 0));
-            if recorder.end.time > *time {
-                (*time, *marks) = (recorder.end.time, *marks + 1);
+            let (began, marks) = *stopping
+                .get_or_insert((Instant::now(), recorder.marks + recorder.waiting.len() + 2));
+            if recorder.marks >= marks && recorder.end.snapshot > 0 {
+                return Ok(End::Saved);
+            } else if began.elapsed() > STOP_PATIENCE {
+                return Ok(End::Late);
             }
-            if *marks >= 2 && recorder.end.snapshot > 0 || began.elapsed() > STOP_PATIENCE {
-                break;
-            }
+        } else if shared.outdated.is_set() {
+            break;
         }
         if !recorder.waiting.is_empty() && recorder.advanced.elapsed() > STALL_MAX {
             let next = recorder.end.revision + 1;
-            return Ok(Some(format!("the server does not send revision {next}")));
+            return Ok(End::Gap(format!(
+                "the server does not send revision {next}"
+            )));
         }
-        if recorder.is_due(shared.arguments.interval) {
+        let interval = shared.archiver.arguments.interval;
+        if recorder.is_due(stopping.map_or(interval, |_| interval.min(Duration::from_secs(1)))) {
             drop(recorder);
             publish(shared)?;
         }
     }
-    Ok(None)
+    Ok(End::Outdated)
 }
 
 /// Makes the open segment durable. The watch goes on meanwhile.
 fn publish(shared: &Shared<'_>) -> Result<(), CommandError> {
     let (part, trailer) = shared.recorder().seal()?;
-    part.complete_new()
-        .map_err(|error| file_error(&shared.chain.dir, error))?;
+    let markers = std::mem::take(&mut shared.recorder().markers);
+    markers
+        .into_iter()
+        .try_for_each(|marker| shared.chain.mark(marker))?;
+    part.complete()?;
     shared.recorder().durable = trailer;
     Ok(())
 }
@@ -90,8 +110,9 @@ fn follow(shared: &Shared<'_>) -> Outcome {
         start_revision: reached + 1,
         ..WatchCreate::default()
     });
-    let unwritable = |error| file_error(&shared.chain.dir, error);
-    let mut fragments = Spool::new(&shared.chain.dir).map_err(unwritable)?;
+    let dir = shared.chain.dir.draft_dir();
+    let unwritable = |error| file_error(&dir, error);
+    let mut fragments = Spool::new(&dir).map_err(unwritable)?;
     let (mut last, mut gap, mut is_split) = (Revision::NONE, None, false);
     shared
         .server
@@ -129,6 +150,6 @@ fn follow(shared: &Shared<'_>) -> Outcome {
             }
             Ok(gap.is_none())
         })?;
-    gap.map(Some)
+    gap.map(End::Gap)
         .ok_or_else(|| refusal("the server has ended the watch"))
 }

@@ -2,8 +2,12 @@
 
 use super::recorder::Recorder;
 use crate::archive::chain::Chain;
+use crate::archive::listing::Marker;
+use crate::archive::place::Place;
+use crate::archive::problems::FileId;
 use crate::archive::proof::read_at;
 use crate::archive::time::{Time, parse_period};
+use crate::error::CommandError;
 use crate::remote::Connection;
 use clap::Args;
 use std::fmt::Display;
@@ -16,11 +20,13 @@ use std::time::{Duration, Instant};
 
 /// How often a thread looks at what it waits for.
 pub const POLL: Duration = Duration::from_millis(25);
+/// How long an error is not logged again.
+pub const QUIET: Duration = Duration::from_secs(60);
 
 /// The arguments of `archive run`.
 #[derive(Debug, Args)]
 pub struct RunArgs {
-    /// The folder of the archive; it is created if it is missing
+    /// The archive: a folder, which is created if it is missing, or s3://BUCKET/FOLDER
     pub dir: PathBuf,
     /// Delete what is not needed to restore this long a past, such as 7d; without it, nothing is deleted
     #[arg(long, value_name = "DURATION", value_parser = parse_period)]
@@ -28,6 +34,9 @@ pub struct RunArgs {
     /// How often the new changes become a file
     #[arg(long, value_name = "DURATION", value_parser = parse_period, default_value = "1s")]
     pub interval: Duration,
+    /// How often all files are read, and the newest state is compared with the server's
+    #[arg(long, value_name = "DURATION", value_parser = parse_period, default_value = "12h")]
+    pub check_interval: Duration,
 }
 
 /// Logs a line.
@@ -35,8 +44,16 @@ pub fn say(text: impl Display) {
     eprintln!("{} {text}", Time::now());
 }
 
+/// Records damage in the archive, where `status` and the other threads find it.
+pub fn mark_damage(dir: &Place, file: &FileId, text: &str) -> Result<(), CommandError> {
+    say(format_args!("damaged: {text}"));
+    dir.join(&file.chain)
+        .join(&Marker::Damaged(file.number, file.extension).name())
+        .mark()
+}
+
 /// Tells threads to end.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Flag(pub Arc<AtomicBool>);
 
 impl Flag {
@@ -78,9 +95,64 @@ pub fn while_alive<T>(server: &Connection, work: impl FnOnce() -> T) -> T {
     })
 }
 
+/// What lasts as long as the process.
+pub struct Archiver<'a> {
+    pub arguments: &'a RunArgs,
+    pub dir: Place,
+    pub started: Instant,
+    /// Is set by a signal.
+    pub stop: Flag,
+    chain: Mutex<Option<String>>,
+    logged: Mutex<Vec<(String, Instant)>>,
+}
+
+impl<'a> Archiver<'a> {
+    /// Creates the state before the first session.
+    pub fn new(arguments: &'a RunArgs, dir: &Place, stop: Flag) -> Archiver<'a> {
+        Archiver {
+            arguments,
+            dir: dir.until(&Arc::default()),
+            started: Instant::now(),
+            stop,
+            chain: Mutex::default(),
+            logged: Mutex::default(),
+        }
+    }
+
+    /// Returns the name of the chain of the last session.
+    pub fn chain(&self) -> Option<String> {
+        self.chain.lock().expect("no thread panics").clone()
+    }
+
+    /// Records the chain of a new session.
+    pub fn set_chain(&self, chain: &Chain) {
+        *self.chain.lock().expect("no thread panics") = Some(chain.name.clone());
+    }
+
+    /// Logs an error, but not the same one all the time.
+    pub fn report(&self, text: impl Display) {
+        let (text, mut logged) = (
+            text.to_string().replace('\n', "; "),
+            self.logged.lock().expect("no thread panics"),
+        );
+        logged.retain(|(_, at)| at.elapsed() < QUIET);
+        // The names of temporary files differ at each attempt.
+        let kind = text.split(" at path ").next().unwrap_or_default();
+        if logged.iter().all(|(known, _)| known != kind) {
+            say(&text);
+            logged.push((kind.to_owned(), Instant::now()));
+        }
+    }
+
+    /// Logs the failure of work that is tried again later.
+    pub fn attempt(&self, consequence: &str, result: Result<(), CommandError>) {
+        result.unwrap_or_else(|error| self.report(format_args!("{consequence}: {error}")));
+    }
+}
+
 /// The state of a session.
 pub struct Shared<'a> {
-    pub arguments: &'a RunArgs,
+    pub archiver: &'a Archiver<'a>,
     pub server: Connection,
     pub chain: Chain,
     pub recorder: Mutex<Recorder>,
@@ -88,10 +160,17 @@ pub struct Shared<'a> {
     pub patience: Duration,
     /// Whether a snapshot is being received, which delays answers and would be lost with the member.
     pub is_downloading: AtomicBool,
+    /// Asks for a new choice of the server and the chain.
+    pub outdated: Flag,
     pub ended: Flag,
 }
 
 impl Shared<'_> {
+    /// Returns the archive, for work that ends with the session.
+    pub fn dir(&self) -> Place {
+        self.archiver.dir.until(&self.ended.0)
+    }
+
     /// Locks the recorder.
     pub fn recorder(&self) -> MutexGuard<'_, Recorder> {
         self.recorder.lock().expect("no thread panics")

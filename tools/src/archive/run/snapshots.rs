@@ -1,18 +1,18 @@
 //! Adds snapshots to a chain, so that a restore has little to replay, and old files can be deleted.
 
 use super::shared::{POLL, Shared, say};
-use crate::archive::catalog::{Catalog, Problems};
-use crate::archive::chain::{SEGMENT, SNAPSHOT};
+use crate::archive::listing::SNAPSHOT;
+use crate::archive::place::{Draft, Place};
+use crate::archive::problems::Problems;
 use crate::archive::segment::file_error;
+use crate::archive::span::{ChainState, Markers};
 use crate::archive::time::Time;
 use crate::data::backup_file::{read_changes, read_revisions};
-use crate::data::part_file::PartFile;
 use crate::error::CommandError;
 use crate::output::format_bytes;
 use crate::remote::Connection;
 use quoin_etcd::{Method, pb};
 use std::io::Write as _;
-use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,7 @@ pub fn run(shared: &Shared<'_>) {
         let began = Instant::now();
         let is_due = is_due(shared);
         // To look takes longer the more files there are.
-        let mut pause = shared.arguments.interval.max(began.elapsed() * 50);
+        let mut pause = shared.archiver.arguments.interval.max(began.elapsed() * 50);
         if let Err(error) = is_due.and_then(|is_due| if is_due { take(shared) } else { Ok(()) }) {
             pause = (pause + began.elapsed()) * 5;
             if !shared.ended.is_set() {
@@ -45,27 +45,25 @@ pub fn run(shared: &Shared<'_>) {
 }
 
 fn is_due(shared: &Shared<'_>) -> Result<bool, CommandError> {
-    let (chain, durable) = (&shared.chain, shared.recorder().durable.number);
-    let catalog = Catalog::of(std::slice::from_ref(chain), Problems::new())?;
-    let span = catalog
-        .spans
-        .last()
-        .filter(|span| span.end.number >= durable);
-    let Some(base) = span.and_then(|span| span.bases.last()) else {
+    let (chain, durable) = (
+        shared.chain.reopen(&shared.dir()),
+        shared.recorder().durable.number,
+    );
+    let read = || ChainState::read(chain.clone(), &mut Problems::default(), Markers::Trusted);
+    let newest =
+        |mut state: ChainState| state.spans.pop().filter(|span| span.end.number >= durable);
+    // A list may miss files that are being merged.
+    let span = newest(read()?).map_or_else(|| read().map(newest), |span| Ok(Some(span)))?;
+    let Some(base) = span.map(|span| span.newest_base()) else {
         return Ok(true);
     };
-    let segments: u64 = (base.number..=durable)
-        .map(|number| chain.size(number, SEGMENT))
-        .sum();
-    // A clock that was ahead must not put off the next snapshot.
-    let age = Time::now()
-        .since(base.time)
-        .max(base.time.since(Time::now()));
+    let (snapshot, segments) = chain.files().replay_bytes(base.number);
     let age_max = shared
+        .archiver
         .arguments
         .keep
         .map_or(AGE_MAX, |keep| AGE_MAX.min(keep / 2));
-    Ok(segments > chain.size(base.number, SNAPSHOT).max(SEGMENT_BYTES_MIN) || age > age_max)
+    Ok(segments > snapshot.max(SEGMENT_BYTES_MIN) || Time::now().distance(base.time) > age_max)
 }
 
 /// Waits until `poll` has a result; `None` if the session ends first.
@@ -82,7 +80,7 @@ fn take(shared: &Shared<'_>) -> Result<(), CommandError> {
     let Some(number) = wait(shared, || shared.recorder().begin_base()) else {
         return Ok(());
     };
-    let path = shared.chain.path(number, SNAPSHOT);
+    let path = shared.chain.reopen(&shared.dir()).path(number, SNAPSHOT);
     shared.is_downloading.store(true, Ordering::Relaxed);
     let part = download(&shared.server, &path);
     shared.is_downloading.store(false, Ordering::Relaxed);
@@ -94,8 +92,7 @@ fn take(shared: &Shared<'_>) -> Result<(), CommandError> {
         Some(shared.recorder().durable).filter(|end| end.number >= number && end.marked >= revision)
     };
     if wait(shared, durable).is_some() {
-        part.complete_new()
-            .map_err(|error| file_error(&path, error))?;
+        part.complete()?;
         shared.recorder().add_snapshot(number);
         say(format_args!("saved a snapshot of revision {revision}"));
     }
@@ -113,10 +110,11 @@ pub fn each_piece(
     })
 }
 
-/// Receives a snapshot into the file that is to become `path`.
-pub fn download(server: &Connection, path: &Path) -> Result<PartFile, CommandError> {
+/// Receives a snapshot into the file that is to appear at a place.
+pub fn download(server: &Connection, place: &Place) -> Result<Draft, CommandError> {
+    let path = &place.draft_dir();
     let unwritable = |error| file_error(path, error);
-    let mut part = PartFile::create(path).map_err(unwritable)?;
+    let mut part = place.draft().map_err(unwritable)?;
     let disk = rustix::fs::fstatvfs(part.file())
         .ok()
         .filter(|disk| disk.f_blocks > 0);

@@ -1,13 +1,12 @@
 //! Writes the steps of a plan.
 
 use super::plan::Plan;
+use super::report::Report;
 use super::step::{Judge, LaterDeletes, Step, Verdict};
 use crate::commands::changes::History;
 use crate::commands::kv::Interval;
-use crate::context::Context;
 use crate::data::scratch::scratch_error;
 use crate::error::{CommandError, refusal};
-use crate::go_text::quote;
 use crate::sizes;
 use quoin_client::{BlockingClient, ClientError};
 use quoin_protocol::api::{
@@ -24,27 +23,30 @@ const ATTEMPTS: usize = 5;
 /// The time between two lines of progress, and between two looks for later deletes.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 
-struct Writer<'c, 'o> {
-    context: &'c mut Context<'o>,
+struct Writer<'r, 'c, 'o> {
+    report: &'r mut Report<'c, 'o>,
     client: BlockingClient,
     is_atomic: bool,
     undone: u64,
     skipped: u64,
+    /// The skipped keys that the server has refused for their size.
+    too_large: u64,
     /// The revision of the last response.
     revision: i64,
 }
 
 /// Carries out a plan, and lists the keys that have changed since it was made.
 pub fn apply(
-    context: &mut Context<'_>,
+    report: &mut Report<'_, '_>,
     keys: &Interval,
     mut plan: Plan,
 ) -> Result<(), CommandError> {
     // The user may have taken long to answer, and a server may have stopped meanwhile.
-    let revision = plan.deletes.read(&History::open(context, keys)?)?;
-    let (client, is_atomic, total) = (context.client(), plan.is_atomic, plan.steps());
+    let revision = plan.deletes.read(&History::open(report.context, keys)?)?;
+    let (client, is_atomic, total) = (report.context.client(), plan.is_atomic, plan.steps());
     let mut writer = Writer {
-        context,
+        report,
+        too_large: 0,
         client,
         is_atomic,
         undone: 0,
@@ -59,7 +61,8 @@ pub fn apply(
                 writer.write(std::mem::take(&mut batch))?;
                 bytes = step.bytes();
                 if reported.is_none_or(|at| at.elapsed() >= REPORT_PAUSE) {
-                    plan.deletes.read(&History::open(writer.context, keys)?)?;
+                    plan.deletes
+                        .read(&History::open(writer.report.context, keys)?)?;
                     reported = Some(Instant::now());
                     eprintln!("{} of {total} keys are undone", writer.undone);
                 }
@@ -75,17 +78,33 @@ pub fn apply(
         undone,
         skipped,
         revision,
+        too_large,
+        is_atomic,
         ..
     } = writer;
-    context.line(format_args!(
+    report.fields["revision"] = revision.into();
+    report.fields["atomic"] = is_atomic.into();
+    report.line(format_args!(
         "Keys: {undone} undone, {skipped} skipped. The store is at revision {revision}."
-    ))
+    ))?;
+    match too_large {
+        0 => Ok(()),
+        _ => Err(refusal(format_args!(
+            "{too_large} of the keys need a higher --max-request-bytes"
+        ))),
+    }
 }
 
-impl Writer<'_, '_> {
+impl Writer<'_, '_, '_> {
     fn skip(&mut self, step: &Step, why: &str) -> Result<(), CommandError> {
         self.skipped += 1;
-        self.context.line_now(step.skipped(why))
+        self.report.fields["skipped"] = self.skipped.into();
+        self.report.skip(step, why)
+    }
+
+    fn count_undone(&mut self, steps: usize) {
+        self.undone += steps as u64;
+        self.report.fields["undone"] = self.undone.into();
     }
 
     /// Writes the steps whose conditions hold. Because of these conditions, a transaction whose outcome
@@ -95,12 +114,12 @@ impl Writer<'_, '_> {
         while !steps.is_empty() {
             let error = match self.client.txn(transaction(&steps)) {
                 Ok(response) if response.body.succeeded => {
-                    self.undone += steps.len() as u64;
+                    self.count_undone(steps.len());
                     self.revision = response.header.revision;
                     return Ok(());
                 }
                 Ok(_) => refusal("other clients keep changing the keys"),
-                Err(error) if sizes::is_too_large(&error) => return self.split(steps, error),
+                Err(error) if sizes::is_too_large(&error) => return self.split(steps),
                 Err(
                     error @ (ClientError::OutcomeUnknown { .. }
                     | ClientError::Refused(Error::LeaseNotFound)),
@@ -117,11 +136,10 @@ impl Writer<'_, '_> {
         Ok(())
     }
 
-    fn split(&mut self, mut steps: Vec<Step>, error: ClientError) -> Result<(), CommandError> {
+    fn split(&mut self, mut steps: Vec<Step>) -> Result<(), CommandError> {
         if let [step] = &steps[..] {
-            let key = quote(&step.key);
-            let note = format!("the key {key} needs a higher --max-request-bytes");
-            return Err(CommandError::from(error).with_note(note));
+            self.too_large += 1;
+            return self.skip(step, "it is too large for the server's --max-request-bytes");
         }
         if std::mem::take(&mut self.is_atomic) {
             eprintln!(
@@ -141,7 +159,7 @@ impl Writer<'_, '_> {
             self.revision = current.header.revision;
             match judge.verdict(&step, current.body.kvs.first())? {
                 Verdict::Write => left.push(step),
-                Verdict::Done => self.undone += 1,
+                Verdict::Done => self.count_undone(1),
                 Verdict::Skip(why) => self.skip(&step, &why)?,
             }
         }

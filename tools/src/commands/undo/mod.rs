@@ -1,17 +1,22 @@
 //! `undo`: reverses changes in a running store, by writing the old versions again.
 //!
-//! `past` finds the keys before and after the changes, `plan` decides about each of them, and `apply`
-//! writes the steps, each on the condition that its key is still as the plan has seen it.
+//! `past` finds the keys before and after the changes, perhaps in a `source`. `plan` decides about each of
+//! them, and `apply` writes the steps, each on the condition that its key is still as the plan has seen it.
 
 mod apply;
 mod past;
 mod plan;
+mod report;
+mod source;
 mod step;
 
-use self::past::{Past, Source};
+use self::past::Past;
 use self::plan::Plan;
+use self::report::Report;
+use self::source::Source;
 use super::changes::History;
 use super::kv::Interval;
+use crate::archive::{ArchiveReader, Doubt, Period, Place};
 use crate::context::Context;
 use crate::error::{CommandError, refusal};
 use crate::input::stdin_line;
@@ -26,18 +31,24 @@ const SHOWN_STEPS: u64 = 20;
 /// The arguments of `undo`.
 #[derive(Debug, Args)]
 pub struct UndoArgs {
-    /// The key; without it, all keys that --revision has changed
-    #[arg(required_unless_present = "revision")]
+    /// The key; without it, all keys that --revision or --time has changed
+    #[arg(required_unless_present = "changes")]
     key: Option<OsString>,
     /// Undo the changes of all keys with this prefix
-    #[arg(long, requires = "revision", requires = "key")]
+    #[arg(long, requires = "changes", requires = "key")]
     prefix: bool,
     /// The revision, or the first and the last one as in 4711..4720; without it, the key's last change
-    #[arg(long, value_name = "REVISIONS", value_parser = parse_revisions)]
+    #[arg(long, value_name = "REVISIONS", value_parser = parse_revisions, group = "changes")]
     revision: Option<RangeInclusive<i64>>,
+    /// The changes that an archive has seen within these times: 14:05..14:07, or '10m ago..'
+    #[arg(long, value_name = "TIMES", value_parser = Period::parse, group = "changes", requires = "from")]
+    time: Option<Period>,
     /// Take what the server has compacted from this backup or archive
     #[arg(long, value_name = "PATH")]
     from: Option<PathBuf>,
+    /// Read the history of this chain of the archive, instead of the server's
+    #[arg(long, value_name = "NAME", requires = "from")]
+    chain: Option<String>,
     /// Accept a --from with another cluster's id, as a restore may cause
     #[arg(long, requires = "from")]
     ignore_cluster_id: bool,
@@ -61,10 +72,18 @@ fn parse_revisions(text: &str) -> Result<RangeInclusive<i64>, &'static str> {
 
 /// Runs the command.
 pub fn undo(context: &mut Context<'_>, arguments: &UndoArgs) -> Result<(), CommandError> {
+    let mut report = Report::new(context)?;
+    let undone = undo_with(&mut report, arguments);
+    // After a failure, a script still has to learn what was written.
+    let has_plan = report.fields["atomic"].is_boolean();
+    undone.and(if has_plan { report.finish() } else { Ok(()) })
+}
+
+fn undo_with(report: &mut Report<'_, '_>, arguments: &UndoArgs) -> Result<(), CommandError> {
     let key = arguments.key.as_deref();
     let is_prefix = arguments.prefix || key.is_none();
     let keys = Interval::from_arguments(key.unwrap_or(OsStr::new("")), None, is_prefix, false)?;
-    let history = History::open(context, &keys)?;
+    let history = History::open(report.context, &keys)?;
     let newest =
         history.newest().map_err(
             |error| match key.is_none() && error.auth_error().is_some() {
@@ -74,37 +93,26 @@ pub fn undo(context: &mut Context<'_>, arguments: &UndoArgs) -> Result<(), Comma
                 false => error,
             },
         )?;
-    let open = |first| open_source(arguments, &history, first);
-    let revisions = match &arguments.revision {
-        Some(revisions) => revisions.clone(),
-        None => past::last_change(&history, newest, open(None)?.as_ref())?,
-    };
-    let (first, last) = revisions.clone().into_inner();
-    if last > newest {
-        return Err(refusal(format_args!(
-            "there is no revision {last} yet; the newest is {newest}"
-        )));
-    }
+    let past = find_past(arguments, &history, newest)?;
+    let (first, last) = past.revisions.clone().into_inner();
+    report.fields["first_revision"] = first.into();
+    report.fields["last_revision"] = last.into();
     let name = if first == last {
         first.to_string()
     } else {
         format!("{first}..{last}")
     };
-    let past = match history.is_readable(first - 1)? {
-        true => Past::in_server(&history, revisions)?,
-        false => Past::in_source(&history, revisions, open(Some(first))?)?,
-    };
-    context.line(format_args!("To undo revision {name}:"))?;
+    report.line(format_args!("To undo revision {name}:"))?;
     let shown = if arguments.dry_run {
         u64::MAX
     } else {
         SHOWN_STEPS
     };
-    let plan = Plan::make(context, &history, past, shown)?;
+    let plan = Plan::make(report, &history, past, shown)?;
     if plan.steps() == 0 {
-        return context.line("There is nothing to write.");
+        return report.line("There is nothing to write.");
     }
-    context.line_now(match plan.is_atomic {
+    report.line(match plan.is_atomic {
         true => "This is one transaction.",
         false => "This is not atomic: it takes several transactions, and clients see the states between them.",
     })?;
@@ -114,21 +122,63 @@ pub fn undo(context: &mut Context<'_>, arguments: &UndoArgs) -> Result<(), Comma
     if !arguments.yes {
         confirm()?;
     }
-    apply::apply(context, &keys, plan).map_err(|error| {
+    apply::apply(report, &keys, plan).map_err(|error| {
         let note = format!("to write what is left, run the undo again with --revision {name}");
-        context.explain(error).with_note(note)
+        report.context.explain(error).with_note(note)
     })
 }
 
-fn open_source(
+fn find_past(
     arguments: &UndoArgs,
     history: &History<'_>,
-    first: Option<i64>,
-) -> Result<Option<Source>, CommandError> {
+    newest: i64,
+) -> Result<Past, CommandError> {
+    let mut source = None;
+    let revisions = match &arguments.revision {
+        Some(revisions) => revisions.clone(),
+        None => {
+            source = open_source(arguments, history)?;
+            match (&source, arguments.time) {
+                (Some(Source::Archive(archive)), Some(period)) => {
+                    archive.revisions_in(period, Doubt::Refuse)?
+                }
+                _ => past::last_change(history, newest, source.as_ref())?,
+            }
+        }
+    };
+    let (first, last) = revisions.clone().into_inner();
+    // The revisions of another history mean other changes, which only a comparison with the source shows.
+    let may_be_foreign =
+        arguments.chain.is_some() || arguments.time.is_some() && arguments.ignore_cluster_id;
+    if first > last {
+        return Err(refusal("the archive has no change within these times"));
+    } else if last > newest {
+        return Err(refusal(format_args!(
+            "there is no revision {last} yet; the newest is {newest}"
+        )));
+    } else if history.is_readable(first - 1)? && !may_be_foreign {
+        return Past::in_server(history, revisions);
+    } else if source.is_none() {
+        source = open_source(arguments, history)?;
+    }
+    Past::in_source(history, revisions, source.as_ref())
+}
+
+fn open_source<'a>(
+    arguments: &'a UndoArgs,
+    history: &History<'_>,
+) -> Result<Option<Source<'a>>, CommandError> {
     let Some(path) = &arguments.from else {
         return Ok(None);
     };
-    let source = Source::open(path, first)?;
+    let chain = arguments.chain.as_deref();
+    let source = if Place::is_archive(path) || chain.is_some() || arguments.time.is_some() {
+        let server =
+            (!arguments.ignore_cluster_id).then_some((&history.connection, &history.keys.key[..]));
+        Source::Archive(ArchiveReader::open(path, chain, server)?.into())
+    } else {
+        Source::Backup(path)
+    };
     if !arguments.ignore_cluster_id {
         source.check_cluster(history)?;
     }

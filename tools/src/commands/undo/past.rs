@@ -1,21 +1,18 @@
 //! Finds the keys as they were before and after some revisions: in the server, a backup or an archive.
 
+use super::source::Source;
 use super::step::LaterDeletes;
-use crate::archive::{Catalog, Replay};
 use crate::commands::changes::History;
 use crate::commands::kv::Interval;
 use crate::commands::pages::{Difference, Pairs};
-use crate::data::backup_file::{self, Backup};
 use crate::data::scratch::{Scratch, scratch_error};
 use crate::error::{CommandError, refusal};
 use crate::go_text::quote;
-use crate::remote::watch::Visit;
 use quoin_protocol::api::OwnedKeyValue;
 use quoin_storage::tree;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
-use std::path::{Path, PathBuf};
 
 /// The keys of up to this many changes are read one by one, instead of the whole interval.
 const FEW_CHANGES: usize = 256;
@@ -24,70 +21,11 @@ const PAGE_BYTES: usize = 1 << 20;
 
 const USE_FROM: &str = "name a backup or an archive from before the change with --from";
 
-/// History outside the server.
-pub struct Source {
-    /// The revisions at which it can be read; the first is -1 if there was no compaction.
-    revisions: RangeInclusive<i64>,
-    files: Files,
-}
-
-enum Files {
-    Backup(PathBuf),
-    Archive(Replay),
-}
-
-impl Source {
-    /// Opens a backup, or the newest part of an archive that has the state before revision `first`.
-    pub fn open(path: &Path, first: Option<i64>) -> Result<Source, CommandError> {
-        if !path.is_dir() {
-            let revisions = backup_file::read_revisions(path)?;
-            return Ok(Source {
-                revisions,
-                files: Files::Backup(path.to_owned()),
-            });
-        }
-        let replay = Replay::with_history(&Catalog::read(path)?, first.map(|first| first - 1))?;
-        Ok(Source {
-            revisions: replay.base.compacted..=replay.revision,
-            files: Files::Archive(replay),
-        })
-    }
-
-    /// Fails if the source names another cluster than the server does.
-    pub fn check_cluster(&self, history: &History<'_>) -> Result<(), CommandError> {
-        let ours = match &self.files {
-            Files::Archive(replay) => replay.chain.segment(replay.base.number)?.trailer.cluster_id,
-            Files::Backup(path) => match backup_file::open(path)? {
-                Backup::Own(input) => input.reader(path)?.header().cluster_id,
-                Backup::Etcd(_) => return Ok(()),
-            },
-        };
-        match history.client.ping()?.cluster_id {
-            theirs if theirs == ours => Ok(()),
-            theirs => Err(refusal(format_args!(
-                "--from is of cluster {ours:x}, and the server of {theirs:x}\n\
-                 if the server was restored from that cluster, add --ignore-cluster-id"
-            ))),
-        }
-    }
-
-    fn changes(&self, keys: &Interval, visit: &mut Visit<'_>) -> Result<(), CommandError> {
-        let visit: &mut Visit<'_> = &mut |event| match keys.contains(event.key) {
-            true => visit(event),
-            false => Ok(()),
-        };
-        match &self.files {
-            Files::Backup(path) => backup_file::read_changes(path, visit),
-            Files::Archive(replay) => replay.changes(visit),
-        }
-    }
-}
-
 /// Returns the revision of a key's last change, or the revisions among which it lies.
 pub fn last_change(
     history: &History<'_>,
     newest: i64,
-    source: Option<&Source>,
+    source: Option<&Source<'_>>,
 ) -> Result<RangeInclusive<i64>, CommandError> {
     if let Some(pair) = history
         .client
@@ -103,10 +41,15 @@ pub fn last_change(
         found = Some(event.revision.main..=event.revision.main);
         true
     })?;
-    if let Some(source) = source.filter(|_| found.is_none()) {
-        // A key that exists at the end of the source was deleted between that and the compaction.
-        let unknown = source.revisions.end() + 1..=begins - 1;
-        source.changes(history.keys, &mut |event| {
+    let mut known_from = begins;
+    for part in source.map(Source::parts).unwrap_or_default() {
+        if found.is_some() {
+            break;
+        }
+        // A key that exists at the end of a part was deleted between that and the next compaction.
+        let (compacted, ends) = part.revisions()?.into_inner();
+        let unknown = ends + 1..=known_from - 1;
+        part.changes(history.keys, &mut |event| {
             let at = event.revision.main;
             found = Some(if event.tombstone {
                 at..=at
@@ -115,11 +58,22 @@ pub fn last_change(
             });
             Ok(())
         })?;
+        if found.as_ref().is_some_and(|it| it.start() < it.end()) {
+            warn_of_early_end(ends, *unknown.end());
+        }
+        known_from = known_from.min(compacted);
     }
     found.filter(|found| !found.is_empty()).ok_or_else(|| match begins {
         1 => refusal("the key was never written"),
         _ => refusal(format_args!("the key has not existed since revision {begins}, before which the history is compacted\n{USE_FROM}")),
     })
+}
+
+fn warn_of_early_end(ends: i64, change: i64) {
+    eprintln!(
+        "Warning: --from ends at revision {ends}. Keys get the values that they had then, and those that \
+         were deleted between that and revision {change} come back, too."
+    );
 }
 
 /// The keys before and after the revisions to undo.
@@ -169,7 +123,7 @@ impl Past {
     pub fn in_source(
         history: &History<'_>,
         revisions: RangeInclusive<i64>,
-        source: Option<Source>,
+        source: Option<&Source<'_>>,
     ) -> Result<Past, CommandError> {
         let (first, last) = revisions.clone().into_inner();
         let lacks = |who| {
@@ -177,8 +131,10 @@ impl Past {
                 "{who} has compacted the keys as they were before revision {first}\n{USE_FROM}"
             ))
         };
-        let source = source.ok_or_else(|| lacks("the server"))?;
-        let (compacted, ends) = source.revisions.clone().into_inner();
+        let source = source
+            .ok_or_else(|| lacks("the server"))?
+            .part_before(first)?;
+        let (compacted, ends) = source.revisions()?.into_inner();
         if compacted >= first {
             return Err(lacks("the store of --from, too,"));
         }
@@ -198,10 +154,7 @@ impl Past {
         let copy = RefCell::new(copy);
         check_old_keys(history, &copy)?;
         if ends < first - 1 {
-            eprintln!(
-                "Warning: --from ends at revision {ends}. Keys get the values that they had then, and those that \
-                 were deleted between that and revision {first} come back, too."
-            );
+            warn_of_early_end(ends, first);
         }
         Ok(Past {
             before: ends.min(first - 1),

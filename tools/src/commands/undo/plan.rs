@@ -1,10 +1,10 @@
 //! The steps of an undo. They wait in a file, where no compaction reaches them.
 
 use super::past::Past;
+use super::report::Report;
 use super::step::{Judge, LaterDeletes, Step, Verdict};
 use crate::commands::changes::History;
 use crate::commands::pages::Difference;
-use crate::context::Context;
 use crate::data::scratch::scratch_error;
 use crate::error::CommandError;
 use crate::sizes;
@@ -39,7 +39,7 @@ pub struct Counts {
 impl Plan {
     /// Makes the plan. Prints the first `shown` steps, all skipped keys, and the numbers.
     pub fn make(
-        context: &mut Context<'_>,
+        report: &mut Report<'_, '_>,
         history: &History<'_>,
         mut past: Past,
         shown: u64,
@@ -54,12 +54,10 @@ impl Plan {
                 Verdict::Done => counts.done += 1,
                 Verdict::Skip(why) => {
                     counts.skipped += 1;
-                    context.line(step.skipped(&why))?;
+                    report.skip(&step, &why)?;
                 }
                 Verdict::Write => {
-                    if counts.restored + counts.deleted < shown {
-                        context.line(&step)?;
-                    }
+                    report.step(&step, counts.restored + counts.deleted < shown)?;
                     counts.restored += u64::from(step.value.is_some());
                     counts.deleted += u64::from(step.value.is_none());
                     encoded.clear();
@@ -78,10 +76,20 @@ impl Plan {
             skipped,
         } = counts;
         if let more @ 1.. = (restored + deleted).saturating_sub(shown) {
-            context.line(format_args!("  and {more} more, which --dry-run shows"))?;
+            report.line(format_args!("  and {more} more, which --dry-run shows"))?;
         }
-        context.line(format_args!("Keys: {restored} to restore, {deleted} to delete, {skipped} skipped, {done} already as before."))?;
-        let is_atomic = bytes <= REQUEST_BYTES_MAX && fits(&history.client, &first_steps)?;
+        report.line(format_args!("Keys: {restored} to restore, {deleted} to delete, {skipped} skipped, {done} already as before."))?;
+        let is_atomic = restored + deleted == 1
+            || bytes <= REQUEST_BYTES_MAX && fits(&history.client, &first_steps)?;
+        for (name, count) in [
+            ("to_restore", restored),
+            ("to_delete", deleted),
+            ("skipped", skipped),
+            ("as_before", done),
+        ] {
+            report.fields[name] = count.into();
+        }
+        report.fields["atomic"] = is_atomic.into();
         Ok(Plan {
             spool,
             counts,

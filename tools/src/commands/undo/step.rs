@@ -56,11 +56,6 @@ impl Step {
         };
         pb::elements_of(list, 1)?.into_iter().map(decode).collect()
     }
-
-    /// Returns the line that lists the step as skipped.
-    pub fn skipped(&self, why: &str) -> String {
-        format!("  skip    {}: {why}", quote(&self.key))
-    }
 }
 
 impl fmt::Display for Step {

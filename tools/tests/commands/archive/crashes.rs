@@ -92,6 +92,7 @@ fn record(store: &mut Store) -> String {
         store.ctl("put a 1; put b 2 --ttl 6000; del a");
         if endpoint == store.address {
             store.wait_for_archive();
+            store.ctl("archive accept archive --chain $(ls archive | grep chain | tail -1)");
             let old_files_are_deleted =
                 "set -- archive/*/*.first; test -e $1 -a $# = 1; ! ls archive/*/*01.segment";
             store.wait_for(old_files_are_deleted, "");
@@ -141,13 +142,19 @@ fn examine(store: &mut Store, image: &Image, resumed: &mut BTreeSet<Image>) -> i
     let status = store.status();
     assert_eq!(status["damaged"].to_string(), "[]", "{:?}", image.keys());
     let mut complete = image.clone();
-    complete.retain(|name, _| name.extension().is_some_and(|it| it != "part"));
+    complete.retain(|name, _| {
+        name.extension()
+            .is_some_and(|it| it == "segment" || it == "snapshot" || it == "deleting")
+    });
     if resumed.insert(complete) {
         store.client.put("next", "").unwrap();
         let archiver = store.archive();
         assert!(store.wait_for_archive() <= 2);
         store.kill(archiver);
-        assert_says(&store.ctl("archive check archive"), &["same hash"]);
+        assert_says(
+            &store.ctl("archive check archive --chain $(ls archive | grep chain | tail -1)"),
+            &["same hash"],
+        );
     }
     status["revision"].as_i64().unwrap()
 }

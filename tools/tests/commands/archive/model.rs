@@ -244,6 +244,9 @@ fn restores_equal_the_model_after_random_faults() {
             &status["intervals"][count - 1]["chain"],
             test.revision() - 1,
         );
+        assert_eq!(status["undecided"], kind == 7, "round {round}: {status}");
+        test.store
+            .ctl(&format!("archive accept archive --chain {chain}"));
         settled.push((
             format!("--chain {chain} --revision {revision}"),
             test.history[revision as usize].clone(),

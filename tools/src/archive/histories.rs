@@ -1,0 +1,368 @@
+//! The one rule for which history a command means.
+//!
+//! 1. Chains with the same id form a *history*. Within it, newer means a higher revision; names and clocks
+//!    do not count.
+//! 2. To *accept* a history rejects all others, as they are at that moment. The *current* history is the
+//!    only one that is not rejected. If there are several, the archive is *undecided*.
+//! 3. "Newest" means the current history. A time or a revision means the only history that has it, provided
+//!    that this is the followed one or a rejected one. An undo means the history of its server.
+//! 4. The archiver *follows* the current history, or the one that was current last.
+//!
+//! Wherever this does not decide, the command fails, and lists the choices.
+
+use super::chain::{next_name, sequence_of};
+use super::listing::Label;
+use super::place::Place;
+use super::span::{ChainState, Span};
+use crate::error::{CommandError, refusal};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+
+/// The prefix of the files that record an operator's decisions.
+const ACCEPTED: &str = "accepted";
+
+/// What a server says about its history.
+#[derive(Debug, Clone, Copy)]
+pub struct Position {
+    /// `None` up to release 0.3.0, and in the first second of a cluster.
+    pub id: Option<u64>,
+    pub cluster_id: u64,
+    pub revision: i64,
+}
+
+impl Position {
+    /// Returns whether two servers may have the same history.
+    pub fn agrees_with(&self, other: &Position) -> bool {
+        self.cluster_id == other.cluster_id
+            && self
+                .id
+                .zip(other.id)
+                .is_none_or(|(ours, theirs)| ours == theirs)
+    }
+
+    /// Returns why this server cannot have a history that has reached `archived`, if that is plain.
+    pub fn contradiction(&self, archived: &Position) -> Option<String> {
+        let (theirs, ours) = (self.cluster_id, archived.cluster_id);
+        Some(match self.id.zip(archived.id) {
+            _ if ours != 0 && theirs != ours => {
+                format!("the server belongs to cluster {theirs:x}, and the archive to {ours:x}")
+            }
+            Some((theirs, ours)) if theirs != ours => {
+                format!("the server has the history {theirs:016x}, and the archive {ours:016x}")
+            }
+            _ if self.revision < archived.revision => {
+                format!(
+                    "the server is back at revision {}, and the archive at {}",
+                    self.revision, archived.revision
+                )
+            }
+            _ => return None,
+        })
+    }
+}
+
+/// Whether an operator has decided against a history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    None,
+    /// It was rejected, and has grown since.
+    Outdated,
+    Rejected,
+}
+
+/// Chains with gaps between them, in which a revision always means the same.
+#[derive(Debug, Clone)]
+pub struct History {
+    /// At least one; the oldest first.
+    pub chains: Vec<ChainState>,
+    verdict: Verdict,
+}
+
+impl History {
+    /// Returns the newest chain.
+    pub fn newest(&self) -> &ChainState {
+        &self.chains[self.chains.len() - 1]
+    }
+
+    /// Returns the intervals that can be restored, the oldest first.
+    pub fn spans(&self) -> impl DoubleEndedIterator<Item = &Span> {
+        self.chains.iter().flat_map(|state| &state.spans)
+    }
+
+    /// Returns the interval with the newest state, unless that is lost.
+    pub fn open_span(&self) -> Option<&Span> {
+        let newest = self.newest();
+        // Only the name is left of a chain without any sound segment.
+        let may_be_newer =
+            |it: &ChainState| it.end.number == 0 && it.chain.sequence > newest.chain.sequence;
+        newest
+            .open_span()
+            .filter(|_| !self.chains.iter().any(may_be_newer))
+    }
+
+    /// Returns the label for another chain of this history.
+    pub fn label(&self) -> Label {
+        Label {
+            id: self.chains.iter().find_map(|it| it.label.id),
+            ..self.newest().label
+        }
+    }
+
+    /// Returns how far the history is archived.
+    pub fn position(&self) -> Position {
+        let end = self.newest().end;
+        Position {
+            id: self.label().id,
+            cluster_id: end.cluster_id,
+            revision: end.revision,
+        }
+    }
+
+    /// Returns whether an operator has accepted another history instead.
+    pub fn is_rejected(&self) -> bool {
+        self.verdict == Verdict::Rejected
+    }
+
+    /// Returns the chain with this name.
+    pub fn chain(&self, name: &str) -> Option<&ChainState> {
+        self.chains.iter().find(|it| it.chain.name == name)
+    }
+}
+
+/// Returns whether two chains belong to one history. `is_merged` says that the archive has the chains of
+/// several folders, whose archivers could not compare them.
+fn are_related(one: &ChainState, other: &ChainState, is_merged: bool) -> bool {
+    let mut orders = [(one, other), (other, one)].into_iter();
+    let in_time =
+        orders.find(|(earlier, later)| earlier.end.time < later.start().1.min(later.end.time));
+    let rise = in_time.map(|(earlier, later)| later.start().0 - earlier.end.revision);
+    one.label.branch == other.label.branch
+        && match one.label.id.zip(other.label.id) {
+            // A data directory that is put back from a copy keeps its id.
+            Some((ours, theirs)) => {
+                ours == theirs && !(is_merged && rise.is_some_and(i64::is_negative))
+            }
+            None => {
+                one.end.cluster_id == other.end.cluster_id
+                    && rise.is_some_and(|it| it > 0 || is_merged && it == 0)
+            }
+        }
+}
+
+/// Returns the names of the newest decisions. Only a merged copy has several.
+pub fn decisions(mut names: Vec<String>) -> Vec<String> {
+    let newest = names
+        .iter()
+        .filter_map(|name| sequence_of(ACCEPTED, name))
+        .max();
+    names.retain(|name| newest.is_some() && sequence_of(ACCEPTED, name) == newest);
+    names.sort_unstable();
+    names
+}
+
+/// The revisions at which chains were rejected, by their names.
+type Rejected = BTreeMap<String, i64>;
+
+fn encode(rejected: &Rejected) -> String {
+    format!("{}\n", json!({"format": 1, "rejected": rejected}))
+}
+
+fn decode(bytes: &[u8]) -> Option<Rejected> {
+    let decision = serde_json::from_slice::<Value>(bytes)
+        .ok()
+        .filter(|it| it["format"] == 1)?;
+    serde_json::from_value(decision["rejected"].clone()).ok()
+}
+
+/// All histories of an archive.
+#[derive(Debug, Default)]
+pub struct Histories {
+    /// In the order of the names of their first chains.
+    pub all: Vec<History>,
+    /// See [`decisions`].
+    pub decisions: Vec<String>,
+    rejected: Rejected,
+}
+
+impl Histories {
+    /// Groups chains, which are in the order of their names. `names` are those in the archive's folder.
+    pub fn read(
+        dir: &Place,
+        names: Vec<String>,
+        chains: Vec<ChainState>,
+    ) -> Result<Histories, CommandError> {
+        let mut found = Histories {
+            decisions: decisions(names),
+            ..Histories::default()
+        };
+        for name in &found.decisions {
+            // A damaged decision rejects nothing, so the operator is asked again.
+            found
+                .rejected
+                .extend(decode(&dir.join(name).read_small()?).unwrap_or_default());
+        }
+        let is_merged = chains
+            .windows(2)
+            .any(|pair| pair[0].chain.sequence == pair[1].chain.sequence);
+        for state in chains {
+            let fits = |history: &&mut History| {
+                history
+                    .chains
+                    .iter()
+                    .all(|it| are_related(it, &state, is_merged))
+            };
+            match found.all.iter_mut().rfind(fits) {
+                Some(history) => history.chains.push(state),
+                None => found.all.push(History {
+                    chains: vec![state],
+                    verdict: Verdict::None,
+                }),
+            }
+        }
+        for History { chains, verdict } in &mut found.all {
+            chains.sort_by_key(|it| (it.end.revision, it.end.time));
+            let rejected_at = |it: &ChainState| found.rejected.get(&it.chain.name);
+            // A merged copy has older chains that the decision does not name.
+            if chains
+                .last()
+                .is_some_and(|it| rejected_at(it) >= Some(&it.end.revision))
+            {
+                *verdict = Verdict::Rejected;
+            } else if chains.iter().any(|it| rejected_at(it).is_some()) {
+                *verdict = Verdict::Outdated;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Makes the history of a chain the current one.
+    pub fn accept(&self, dir: &Place, chain: &str) -> Result<(), CommandError> {
+        // A copy of the archive may still have chains that were rejected earlier.
+        let (accepted, mut rejected) = (self.named(chain)?, self.rejected.clone());
+        let chains = self.all.iter().flat_map(|history| &history.chains);
+        rejected.extend(chains.map(|it| (it.chain.name.clone(), it.end.revision)));
+        rejected.retain(|name, _| accepted.chain(name).is_none());
+        dir.join(&next_name(ACCEPTED, &self.decisions))
+            .write_small(encode(&rejected).as_bytes())
+    }
+
+    /// Returns the history of a chain.
+    pub fn named(&self, chain: &str) -> Result<&History, CommandError> {
+        let found = self
+            .all
+            .iter()
+            .find(|history| history.chain(chain).is_some());
+        found.ok_or_else(|| {
+            self.choices(format_args!(
+                "the archive has no chain '{chain}' that can be restored"
+            ))
+        })
+    }
+
+    /// Returns the current history.
+    pub fn current(&self) -> Result<&History, CommandError> {
+        match Vec::from_iter(self.all.iter().filter(|it| !it.is_rejected()))[..] {
+            [one] => Ok(one),
+            _ if self.all.is_empty() => Err(refusal("the archive is empty; 'quoinctl archive run' fills it")),
+            [] => Err(self.choices("the archive lacks the history that was accepted; accept another with 'quoinctl archive accept'")),
+            _ => Err(self.choices(
+                "the archive has several histories, as after a wipe or a restore; accept the right one with 'quoinctl archive accept'",
+            )),
+        }
+    }
+
+    /// Returns the history of a chain, or without one the current history.
+    pub fn chosen(&self, chain: Option<&str>) -> Result<&History, CommandError> {
+        match chain {
+            Some(chain) => self.named(chain),
+            None if self.all.is_empty() => self.current(),
+            None => self
+                .current()
+                .map_err(|error| error.with_step("or add one of these flags to this command")),
+        }
+    }
+
+    /// Returns the history for which an archiver looks first.
+    pub fn followed(&self) -> Option<&History> {
+        self.all.iter().min_by_key(|history| history.verdict)
+    }
+
+    /// Returns what a time or a revision means, given what each history has for it.
+    pub fn only<T>(
+        &self,
+        wanted: &str,
+        mut found: Vec<(&History, T)>,
+    ) -> Result<Option<T>, CommandError> {
+        let is_followed = |history| self.followed().is_some_and(|it| std::ptr::eq(it, history));
+        let who = match found[..] {
+            [(history, _)] if !history.is_rejected() && !is_followed(history) => {
+                "only a history that nobody has accepted has"
+            }
+            [] | [_] => return Ok(found.pop().map(|(_, it)| it)),
+            _ => "several histories have",
+        };
+        Err(self.choices(format_args!("{who} {wanted}; name the one that you mean")))
+    }
+
+    /// Returns the history of a server.
+    pub fn of_server(&self, server: &Position) -> Result<&History, CommandError> {
+        let contradiction = |history: &History| server.contradiction(&history.position());
+        let mut fitting = Vec::from_iter(self.all.iter().filter(|it| contradiction(it).is_none()));
+        if fitting.len() > 1 {
+            fitting.retain(|it| !it.is_rejected());
+        }
+        match (&fitting[..], self.followed().map(contradiction)) {
+            ([one], _) => Ok(one),
+            (_, None) => self.current(),
+            ([], Some(Some(how))) => Err(self.choices(format_args!(
+                "--from is not of this server's history: {how}\nif the server was restored from one of these histories, name it"
+            ))),
+            _ => Err(self.choices("several histories may be that of the server; name one")),
+        }
+    }
+
+    /// Returns an error that goes on with a line for each history.
+    pub fn choices(&self, why: impl Display) -> CommandError {
+        let lines = self
+            .all
+            .iter()
+            .map(|it| format!("\n  --chain {}  {it}", it.newest().chain.name));
+        refusal(format_args!("{why}{}", String::from_iter(lines)))
+    }
+}
+
+impl Display for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ((revision, time), end) = (self.chains[0].start(), self.newest().end);
+        write!(
+            f,
+            "{time} to {}  revisions {revision} to {}  cluster {:x}",
+            end.time, end.revision, end.cluster_id
+        )?;
+        self.label()
+            .id
+            .map_or(Ok(()), |id| write!(f, "  history {id:016x}"))?;
+        f.write_str(if self.is_rejected() {
+            "  (rejected)"
+        } else {
+            ""
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_decision_has_these_bytes() {
+        let golden = "{\"format\":1,\"rejected\":{\"chain-0002-0123abcd\":7}}\n";
+        let rejected = Rejected::from([("chain-0002-0123abcd".to_owned(), 7)]);
+        assert_eq!(
+            (&*encode(&rejected), decode(golden.as_bytes())),
+            (golden, Some(rejected.clone()))
+        );
+        assert_eq!(decode(golden.replace(":1,", ":2,").as_bytes()), None);
+    }
+}

@@ -1,0 +1,110 @@
+//! Decides whether a server continues a chain.
+//!
+//! The id of its history does not show that: older servers have none, and a copy of a data directory keeps it.
+
+use super::shared::while_alive;
+use crate::archive::place::Place;
+use crate::archive::proof::{self, Proof};
+use crate::archive::replay::Replay;
+use crate::archive::segment::{Kind, file_error};
+use crate::archive::span::Span;
+use crate::commands::changes::History;
+use crate::error::CommandError;
+use crate::remote::watch::each_event;
+use quoin_etcd::hash::Hasher;
+use quoin_state::apply::hashed_change;
+use quoin_storage::mvcc::{Event, Revision};
+use std::collections::BTreeMap;
+use std::io::Write as _;
+
+/// Up to this many bytes are replayed to compare hashes, which then takes less than a second.
+const REPLAY_BYTES: u64 = 8 << 20;
+/// Of a larger archive, the newest revisions are compared: at most these many,
+const TAIL_MAX: i64 = 4_096;
+/// and at least these many, or else it is replayed nevertheless.
+const TAIL_MIN: usize = 256;
+
+/// Whether a server's next change may be appended to an interval, or the reason why not.
+pub enum Continuity {
+    Continues,
+    /// It cannot be shown.
+    Gap(String),
+    /// The server has another history.
+    Differs(String),
+}
+
+/// Compares an interval with a server that has reached its revision.
+pub fn judge(server: &History<'_>, span: &Span) -> Result<Continuity, CommandError> {
+    match while_alive(&server.connection, || compare(server, span)) {
+        // A new chain depends neither on the old files nor on temporary ones. But a full disk must not end a
+        // chain, which could go on later.
+        Err(CommandError::Damaged(what) | CommandError::Failed(what)) => {
+            check_space(&span.chain.dir).map(|()| Continuity::Gap(what))
+        }
+        compared => compared,
+    }
+}
+
+/// Fails if the disk cannot take a segment of some size.
+pub fn check_space(dir: &Place) -> Result<(), CommandError> {
+    let dir = dir.draft_dir();
+    let written =
+        tempfile::tempfile_in(&dir).and_then(|mut file| file.write_all(&vec![0; 1 << 20]));
+    written.map_err(|error| file_error(&dir, error))
+}
+
+fn compare(server: &History<'_>, span: &Span) -> Result<Continuity, CommandError> {
+    let replay = Replay::to_end(span, span.newest_base());
+    let (snapshot, segments) = span.chain.files().replay_bytes(replay.base.number);
+    if snapshot + segments > REPLAY_BYTES && has_same_tail(server, span)? {
+        return Ok(Continuity::Continues);
+    }
+    Ok(
+        match proof::compare(&server.connection, &replay, server.patience)? {
+            Proof::Same(_) => Continuity::Continues,
+            Proof::Different(how) => Continuity::Differs(how),
+            Proof::Compacted => Continuity::Gap(format!(
+                "the server has compacted revision {}, with which the archive ends",
+                replay.revision
+            )),
+        },
+    )
+}
+
+/// Returns whether the server has enough of the newest revisions of an interval, with the same changes.
+fn has_same_tail(history: &History<'_>, span: &Span) -> Result<bool, CommandError> {
+    let add = |hashes: &mut BTreeMap<i64, u32>, event: &Event<'_>| {
+        let hash = hashes.entry(event.revision.main).or_default();
+        let mut hasher = Hasher::resume(*hash);
+        hasher.add(&hashed_change(event));
+        *hash = hasher.hash();
+    };
+    let (mut ours, mut theirs, last) = (BTreeMap::new(), BTreeMap::new(), span.end.revision);
+    let mut bytes = 0;
+    for number in (span.bases[0].number..=span.end.number).rev() {
+        let (segment, mut position) = (span.chain.segment(number)?, Revision::NONE);
+        if segment.trailer.revision <= last - TAIL_MAX
+            || bytes > REPLAY_BYTES && ours.len() > TAIL_MIN
+        {
+            break;
+        }
+        bytes += segment.bytes();
+        segment.verify()?;
+        segment.read(Kind::Changes, |response| {
+            each_event(response, &mut position, |event| {
+                if event.revision.main > last - TAIL_MAX {
+                    add(&mut ours, event);
+                }
+                Ok(())
+            })
+        })?;
+    }
+    let first = ours.keys().next().copied().unwrap_or(last + 1);
+    let begins = history.read(first..=last, false, &mut |event| {
+        add(&mut theirs, event);
+        true
+    })?;
+    // The compacted revision may have lost some of its changes.
+    let [ours, theirs] = [ours, theirs].map(|mut hashes| hashes.split_off(&(begins + 1)));
+    Ok(ours.len() >= TAIL_MIN && ours == theirs)
+}

@@ -1,0 +1,73 @@
+//! Notices when a session should be begun again, because its server or its chain may be the wrong one.
+
+use super::shared::{Shared, say};
+use crate::archive::histories::{Position, decisions};
+use crate::archive::place::Place;
+use crate::archive::proof;
+use crate::remote::Remote;
+use std::thread;
+
+/// The intervals of segments between two rounds.
+const PAUSE_INTERVALS: u32 = 5;
+/// Without a reason, the servers are asked only in one of these many rounds.
+const ROUTINE_ROUNDS: u64 = 12;
+
+/// What was known when a session began.
+pub struct Lookout {
+    pub dir: Place,
+    pub decisions: Vec<String>,
+    pub remotes: Vec<Remote>,
+    /// The session's server.
+    pub endpoint: String,
+    pub archived: Position,
+    /// The followed history, if the session archives another one.
+    pub wanted: Option<Position>,
+}
+
+impl Lookout {
+    /// Looks until the session ends. Nothing waits for its thread, which a frozen server may hold up.
+    pub fn start(self, shared: &Shared<'_>) {
+        let (outdated, ended) = (shared.outdated.clone(), shared.ended.clone());
+        let pause = shared
+            .archiver
+            .arguments
+            .interval
+            .saturating_mul(PAUSE_INTERVALS);
+        thread::spawn(move || {
+            let mut rounds = (0..).take_while(|_| !ended.wait(pause));
+            if rounds.any(|round| self.has_news(round % ROUTINE_ROUNDS == 0)) {
+                outdated.set();
+            }
+        });
+    }
+
+    fn has_news(&self, is_routine: bool) -> bool {
+        for remote in &self.remotes {
+            let is_own = remote.endpoint == self.endpoint;
+            let lacks_id = is_own && self.archived.id.is_none();
+            if (lacks_id || is_routine && !is_own || self.wanted.is_some())
+                && let Ok(position) = remote.connect().and_then(|it| proof::position(&it))
+            {
+                if lacks_id && position.id.is_some()
+                    || self
+                        .wanted
+                        .is_some_and(|it| position.contradiction(&it).is_none())
+                {
+                    return true;
+                }
+                if is_routine && !position.agrees_with(&self.archived) {
+                    say(format_args!(
+                        "warning: {} has another history than {}, and is not archived",
+                        remote.endpoint, self.endpoint
+                    ));
+                }
+            }
+        }
+        // Only another server could have the history that an operator has accepted.
+        self.remotes.len() > 1
+            && self
+                .dir
+                .names()
+                .is_ok_and(|names| decisions(names) != self.decisions)
+    }
+}

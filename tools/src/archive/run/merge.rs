@@ -1,0 +1,171 @@
+//! Joins segments into packs, so that an archive has few files.
+//!
+//! A pack is complete, and read again, before the files that it covers are deleted. Readers prefer it to them.
+
+use super::shared::mark_damage;
+use crate::archive::chain::Chain;
+use crate::archive::listing::{Listing, Marker, PACK_SEGMENTS_MAX, SEGMENT, SegmentFile};
+use crate::archive::pack;
+use crate::archive::place::Place;
+use crate::archive::problems::FileError;
+use crate::error::{CommandError, refusal};
+use std::io::{self, BufWriter, Write as _};
+use std::os::unix::fs::FileExt as _;
+
+/// The segments of a pack that is merged again later.
+pub const SMALL_PACK: u64 = 32;
+/// Files above this size wait for a large pack, so that they are copied only once.
+const SMALL_FILE_BYTES: u64 = 1 << 20;
+/// The longest pack. A reader fetches all of it for any of its segments.
+const PACK_BYTES: u64 = 256 << 20;
+
+/// Merges in all chains.
+pub fn merge(dir: &Place) -> Result<(), CommandError> {
+    for chain in Chain::all(dir)? {
+        match merge_chain(&chain, &*chain.list()?) {
+            Err(error) if error.is_damage() => mark_damage(dir, &error.0, &error.1.to_string())?,
+            merged => merged?,
+        }
+    }
+    Ok(())
+}
+
+fn merge_chain(chain: &Chain, files: &Listing) -> Result<(), FileError> {
+    for covered in files
+        .covered
+        .chunk_by(|one, next| files.find(one.last) == files.find(next.last))
+    {
+        let pack = files
+            .find(covered[0].last)
+            .filter(|it| is_sound(files, it) && it.first <= covered[0].first);
+        pack.map_or(Ok(()), |pack| replace(chain, covered, pack))?;
+    }
+    groups(files)
+        .into_iter()
+        .try_for_each(|group| replace(chain, group, write(chain, group)?))
+}
+
+fn is_sound(files: &Listing, file: &SegmentFile) -> bool {
+    let [first, last] = [file.first, file.last].map(|number| Marker::Damaged(number, SEGMENT));
+    !files
+        .markers
+        .range(first..=last)
+        .any(|it| matches!(it, Marker::Damaged(_, SEGMENT)))
+}
+
+/// Returns the files for each new pack. Packs are aligned, so that every archiver makes the same ones.
+fn groups(files: &Listing) -> Vec<&[SegmentFile]> {
+    let (first, newest) = files.expected().into_inner();
+    let block = |file: &SegmentFile| {
+        let widths = [
+            (PACK_SEGMENTS_MAX, PACK_BYTES),
+            (SMALL_PACK, SMALL_FILE_BYTES),
+        ];
+        let fitting = widths
+            .into_iter()
+            .filter(|(_, bytes)| file.bytes <= *bytes && is_sound(files, file));
+        let mut ends = fitting.map(|(width, _)| (width, file.first.next_multiple_of(width)));
+        ends.find(|(_, end)| (file.last..newest).contains(end))
+    };
+    let mut bytes = 0;
+    let groups = files.from(first).chunk_by(|one, next| {
+        bytes += one.bytes;
+        let joins = one.last + 1 == next.first
+            && block(one).is_some()
+            && block(one) == block(next)
+            && bytes + next.bytes <= PACK_BYTES;
+        bytes *= u64::from(joins);
+        joins
+    });
+    groups.filter(|group| group.len() > 1).collect()
+}
+
+fn write(chain: &Chain, group: &[SegmentFile]) -> Result<SegmentFile, FileError> {
+    let mut pack = SegmentFile {
+        last: group[group.len() - 1].last,
+        ..group[0]
+    };
+    let place = chain.dir.join(&pack.name());
+    // This kind of error is not taken for damage of the segments.
+    let unwritten = |error| refusal(place.error(error));
+    let failed = |error| FileError(chain.id(group[0].first, SEGMENT), error);
+    let mut draft = place.draft().map_err(unwritten).map_err(failed)?;
+    let (mut out, mut lengths) = (
+        BufWriter::with_capacity(SMALL_FILE_BYTES as usize, draft.file()),
+        Vec::new(),
+    );
+    out.write_all(&vec![0; pack::index_bytes(&pack) as usize])
+        .map_err(unwritten)
+        .map_err(failed)?;
+    chain.each_segment(pack.numbers(), "merging", |segment| {
+        segment.verify()?;
+        lengths.push(
+            segment
+                .input(0, 0)
+                .and_then(|mut it| io::copy(&mut it, &mut out))
+                .map_err(unwritten)?,
+        );
+        Ok(true)
+    })?;
+    let file = out.into_inner().map_err(io::Error::from);
+    file.and_then(|it| it.write_all_at(&pack::index(&lengths), 0))
+        .map_err(unwritten)
+        .map_err(failed)?;
+    draft.complete().map_err(refusal).map_err(failed)?;
+    pack.bytes = pack::index_bytes(&pack) + lengths.iter().sum::<u64>();
+    Ok(pack)
+}
+
+/// Deletes files that a pack covers, if that is sound.
+fn replace(chain: &Chain, files: &[SegmentFile], pack: SegmentFile) -> Result<(), FileError> {
+    for number in pack.numbers() {
+        let read = chain.segment_in(pack, number).and_then(|it| it.verify());
+        read.map_err(|error| FileError(chain.id(number, SEGMENT), error))?;
+    }
+    let removed = chain
+        .dir
+        .remove(&Vec::from_iter(files.iter().map(SegmentFile::name)));
+    removed.map_err(|error| FileError(chain.id(pack.first, SEGMENT), refusal(error)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_busy_day_has_a_few_hundred_files() {
+        for (bytes, files_max) in [(220, 200), (500_000, 400)] {
+            let (mut files, mut copied) = (Listing::default(), 0);
+            for number in 1..=86_400 {
+                files.segments.push(SegmentFile {
+                    first: number,
+                    last: number,
+                    bytes,
+                });
+                if number % SMALL_PACK == 5 {
+                    let pack = |group: &[SegmentFile]| SegmentFile {
+                        first: group[0].first,
+                        last: group[group.len() - 1].last,
+                        bytes: group.iter().map(|it| it.bytes).sum(),
+                    };
+                    let packs = Vec::from_iter(groups(&files).into_iter().map(pack));
+                    copied += packs.iter().map(|it| it.bytes).sum::<u64>();
+                    files.segments.extend(packs);
+                    files.sort();
+                }
+                assert!(files.segments.len() <= files_max, "{number}");
+            }
+            assert!(
+                files
+                    .segments
+                    .iter()
+                    .flat_map(SegmentFile::numbers)
+                    .eq(1..=86_400)
+            );
+            assert!(
+                copied <= 2 * 86_400 * bytes
+                    && files.segments.iter().all(|it| it.bytes <= PACK_BYTES)
+            );
+        }
+    }
+}

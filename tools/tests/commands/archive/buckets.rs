@@ -1,0 +1,156 @@
+//! Archives in a real S3 server. Every command has credentials and an endpoint on the loopback interface,
+//! so none asks a cloud's metadata service.
+
+use crate::store::Store;
+use crate::workplace::assert_says;
+use quoin_testkit::programs::program;
+use quoin_testkit::server::ports::free_address;
+
+const ARCHIVE: &str = "s3://backups/quoin";
+/// Sends signed requests.
+const CURL: &str = "curl -sSf --aws-sigv4 aws:amz:us-east-1:s3 -u tester:password -H x-amz-content-sha256:UNSIGNED-PAYLOAD";
+
+/// Starts a server, and MinIO with an empty bucket, whose number is 1. Its objects are folders below `s3`.
+fn with_bucket(flags: &str) -> Option<Store> {
+    let (minio, mut store) = (program("minio")?, Store::start(flags));
+    let address = free_address();
+    store.exports += &format!(
+        "; unset ${{!AWS_@}}; minio={} s3={address}; export no_proxy=127.0.0.0/8 NO_PROXY=127.0.0.0/8 \
+         AWS_ENDPOINT_URL=http://$s3 AWS_ACCESS_KEY_ID=tester AWS_SECRET_ACCESS_KEY=password AWS_METADATA_ENDPOINT=http://$s3",
+        minio.display()
+    );
+    store.archive = ARCHIVE;
+    start_minio(&mut store);
+    store.wait_for(&format!("{CURL} -X PUT $s3/backups"), "");
+    Some(store)
+}
+
+fn start_minio(store: &mut Store) -> usize {
+    let settings = "HOME=$PWD MINIO_ROOT_USER=tester MINIO_ROOT_PASSWORD=password MINIO_UPDATE=off MINIO_BROWSER=off";
+    (**store).start(&format!(
+        "env {settings} $minio server --quiet --address $s3 s3"
+    ))
+}
+
+#[test]
+fn kills_of_both_sides_and_a_frozen_archiver_lose_nothing() {
+    let Some(mut store) = with_bucket("") else {
+        return;
+    };
+    let first = store.archive();
+    store.wait_for_archive();
+    let second = store.archive();
+    store.wait_for_log(second, "another archiver", 1);
+    store.ctl("put gone 1; del gone");
+    store.processes[first].freeze();
+    // The frozen one wakes up with the number of a segment that has moved into a pack.
+    store.wait_for(
+        "quoinctl put a 1; ! test -e s3/backups/quoin/*/*032.segment && ls s3/backups/quoin/*",
+        ".pack",
+    );
+    store.processes[first].resume();
+    let (mut minio, mut archivers) = (1, vec![first, second]);
+    for round in 0..3 {
+        store.ctl("put a 2; put a 3");
+        if round != 1 {
+            store.kill(minio);
+            store.ctl("put a 4");
+            minio = start_minio(&mut store);
+        }
+        if round != 0 {
+            archivers.drain(..).for_each(|at| store.kill(at));
+            archivers.push(store.archive());
+        }
+        store.ctl(&format!("put a round{round}"));
+        assert_eq!(store.wait_for_archive(), 1);
+    }
+    assert_says(
+        &store.ctl(&format!("archive check {ARCHIVE}")),
+        &["same hash"],
+    );
+    assert_says(
+        &store.ctl(&format!("compaction 5; history gone --from {ARCHIVE}/")),
+        &["revision 3: deleted"],
+    );
+    store.ctl(&format!("undo gone --from {ARCHIVE} -y"));
+    store.wait_for_archive();
+    store.ctl(&format!("archive restore {ARCHIVE} --data-dir new"));
+
+    store.kill(minio);
+    store.ctl("put a unsaved");
+    assert!(!store.processes[archivers[0]].terminate().success());
+    store.kill(0);
+    store.serve_dir("new");
+    assert_eq!(store.all(), "a round2 gone 1");
+}
+
+#[test]
+fn large_files_long_lists_and_unfinished_uploads_are_handled() {
+    let Some(mut store) = with_bucket("--snapshot-format etcd") else {
+        return;
+    };
+    (0..9).for_each(|at| store.fill(at..at + 1, &vec![1; 1 << 20]));
+    let archiver = store.archive();
+    store.wait_for_archive();
+    store.stop(archiver);
+    // These names fill the first page of the list. The upload is one that a kill has interrupted.
+    let chain = "c=$s3/backups/quoin/$(ls s3/backups/quoin | grep chain)";
+    store.run(&format!(
+        "{chain}; {CURL} -Z --parallel-max 4 -X PUT -d '' \"$c/0-other-[1-1001]\"
+         id=$({CURL} -X POST $c/000000000009.snapshot?uploads= | grep -oP '(?<=<UploadId>)[^<]+')
+         {CURL} -X PUT -d $id $c/000000000009.snapshot.1f.part"
+    ));
+    let uploads = "find s3/.minio.sys/multipart -name xl.meta; find s3/backups -name '*.part'";
+    assert_eq!(store.run(uploads).lines().count(), 2);
+    store.ctl("put a 1");
+    let archiver = store.archive();
+    assert_eq!(store.wait_for_archive(), 1);
+    store.stop(archiver);
+    assert_eq!(store.run(uploads), "");
+    assert_says(
+        &store.ctl(&format!("archive check {ARCHIVE}")),
+        &["same hash"],
+    );
+
+    store.run(&format!(
+        "{chain}; {CURL} -X PUT -d nonsense $c/000000000001.snapshot"
+    ));
+    store.refusal(
+        &format!("quoinctl archive check {ARCHIVE} >&2"),
+        &["damaged: s3://", "01.snapshot"],
+    );
+    store.ctl("del /k/ --prefix; compaction 12 --physical");
+    (*store).start(&format!(
+        "quoinctl archive run {ARCHIVE} --interval 100ms --keep 2s"
+    ));
+    store.wait_for(&format!("quoinctl archive status {ARCHIVE}"), "revision 12");
+}
+
+#[test]
+fn wrong_addresses_and_settings_are_refused() {
+    let Some(store) = with_bucket("") else { return };
+    for (variables, address, expected) in [
+        ("", "gs://backups/quoin", "s3://BUCKET"),
+        ("", "s3:/backups/quoin", "s3://BUCKET"),
+        ("", "s3://", "s3://BUCKET"),
+        ("", "s3://backups/a//b", "empty path segment"),
+        ("", "s3://missing/quoin", "NoSuchBucket"),
+        (
+            "AWS_SECRET_ACCESS_KEY=wrong",
+            ARCHIVE,
+            "SignatureDoesNotMatch",
+        ),
+        ("AWS_ENDPOINT_URL=$s3", ARCHIVE, "must be a URL"),
+        ("AWS_REGION='eu west'", ARCHIVE, "AWS_REGION"),
+        ("AWS_ACCESS_KEY_ID=$'tester\\r'", ARCHIVE, "single line"),
+        ("AWS_CA_BUNDLE=missing", ARCHIVE, "AWS_CA_BUNDLE"),
+    ] {
+        for command in ["archive run", "archive status", "undo a --from"] {
+            store.refusal(
+                &format!("{variables} quoinctl {command} {address}"),
+                &[expected],
+            );
+        }
+    }
+    assert!(!store.run("ls").contains(':'));
+}
