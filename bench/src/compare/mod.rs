@@ -9,6 +9,7 @@
 //! `--release`, another quoin is the peer of every row (`release`).
 
 pub mod background;
+mod bucket;
 pub mod chart;
 pub mod disk;
 mod echo;

@@ -17,6 +17,8 @@ pub struct Programs {
     /// The command lines of quoin and etcd.
     pub quoinctl: Option<PathBuf>,
     pub etcdctl: Option<PathBuf>,
+    /// An S3 server.
+    pub minio: Option<PathBuf>,
     pub redis: Option<PathBuf>,
     /// Redis' own load tool.
     pub redis_benchmark: Option<PathBuf>,
@@ -51,6 +53,7 @@ impl Programs {
             h2load: find("h2load"),
             quoinctl: find("quoinctl"),
             etcdctl: find("etcdctl"),
+            minio: find("minio"),
             redis: find("redis-server"),
             redis_benchmark: find("redis-benchmark"),
             go_load: find("quoin-go-load"),

@@ -454,9 +454,11 @@ const ROWS: &[Row] = {
         row("archive-put",            run(archive::PUT),        Rate,    Undisturbed("without it"),       Some(0.8)),
         row("archive-put-rss",        run(archive::PUT),        Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
         row("archive-lag",            run(archive::LAG),        Seconds, Limit("limit 2 s", 2.0),         Some(1.0)),
+        row("archive-bucket-lag",     run(archive::BUCKET_LAG), Seconds, Limit("limit 3 s", 3.0),         Some(1.0)),
         row("archive-restore",        run(archive::RESTORE),    Rate,    Limit("limit 150 000/s", 1.5e5), Some(1.0)),
         row("archive-restore-rss",    run(archive::RESTORE),    Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
         row("archive-large-rss",      run(archive::LARGE),      Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
+        row("archive-bucket-large-rss", run(archive::BUCKET_LARGE), Memory, Limit("limit 300 MB", 3e8),   Some(1.0)),
         row("undo-million",           run(undo::MILLION),       Seconds, Limit("limit 60 s", 60.0),       Some(1.0)),
         row("undo-million-rss",       run(undo::MILLION),       Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
         row("undo-large-rss",         run(undo::LARGE),         Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
@@ -532,7 +534,7 @@ mod tests {
         assert_eq!((count(&["steady"]), count(&["users"])), (2, 4));
         assert_eq!(count(&["new-member"]), 2);
         assert_eq!(count(&["neighbour"]), 14);
-        assert_eq!((count(&["archive"]), count(&["undo-million"])), (5, 2));
+        assert_eq!((count(&["archive"]), count(&["undo-million"])), (6, 2));
         assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 5));
         assert_eq!((count(&["sustained-3m"]), count(&["baseline"])), (7, 4));
         assert_eq!((count(&["go"]), count(&["python"])), (2 * 5, 2 * 2));

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::Experiment;
 use super::pair::Pair;
 use crate::compare::background::while_running;
+use crate::compare::bucket::Bucket;
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
 use crate::compare::load::DataSet;
@@ -23,12 +24,22 @@ use crate::options::{Stop, Target, Workload};
 const GROUP: &str = "archive";
 
 pub const PUT: Experiment = Experiment::alone("archive-put", put).in_group(GROUP);
-pub const LAG: Experiment = Experiment::alone("archive-lag", lag).in_group(GROUP);
-pub const RESTORE: Experiment =
-    Experiment::alone("archive-restore", |setup| restore(setup, 1_000_000)).in_group(GROUP);
+pub const LAG: Experiment =
+    Experiment::alone("archive-lag", |setup| lag(setup, Storage::Folder)).in_group(GROUP);
+pub const BUCKET_LAG: Experiment =
+    Experiment::alone("archive-bucket-lag", |setup| lag(setup, Storage::Bucket)).in_group(GROUP);
+pub const RESTORE: Experiment = Experiment::alone("archive-restore", |setup| {
+    restore(setup, Storage::Folder, 1_000_000)
+})
+.in_group(GROUP);
 
 /// Ten times the data. The archiver takes snapshots meanwhile, and the restore begins at the last.
-pub const LARGE: Experiment = Experiment::once("archive-large", |setup| restore(setup, 10_000_000));
+pub const LARGE: Experiment = Experiment::once("archive-large", |setup| {
+    restore(setup, Storage::Folder, 10_000_000)
+});
+pub const BUCKET_LARGE: Experiment = Experiment::once("archive-bucket-large", |setup| {
+    restore(setup, Storage::Bucket, 10_000_000)
+});
 
 /// The puts per second while the lag is measured.
 const LAG_RATE: f64 = 50_000.0;
@@ -41,16 +52,23 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// How long the archiver may take to reach the revision of an idle server.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(180);
 
+#[derive(PartialEq)]
+enum Storage {
+    Folder,
+    Bucket,
+}
+
 /// A running `archive run`; killed when this is dropped.
 struct Archiver<'a> {
     setup: &'a Setup,
     server: &'a Server,
     process: Process,
+    bucket: Option<Bucket>,
 }
 
 fn put(setup: &Setup) -> Result<Sample, String> {
     let pair = Pair::start(setup)?;
-    let archiver = Archiver::start(setup, &pair.disturbed)?;
+    let archiver = Archiver::start(setup, &pair.disturbed, Storage::Folder)?;
     let load = "puts 50x32 beside an archiver, and as many on a server without one, in turns";
     // A backlog would otherwise slow the other server's turn, and so improve the ratio.
     let catch_up = || archiver.catch_up();
@@ -59,9 +77,9 @@ fn put(setup: &Setup) -> Result<Sample, String> {
     Ok(sample.with(Figure::Memory, archiver.process.peak_memory()))
 }
 
-fn lag(setup: &Setup) -> Result<Sample, String> {
+fn lag(setup: &Setup, storage: Storage) -> Result<Sample, String> {
     let server = setup.start_with(Target::Quoin, Mode::Usual, DataSet::SMALL)?;
-    let archiver = Archiver::start(setup, &server)?;
+    let archiver = Archiver::start(setup, &server, storage)?;
     server.settle()?;
     let mut puts = server.puts(DataSet::SMALL, 50, 32);
     puts.rate = Some(LAG_RATE);
@@ -82,19 +100,20 @@ fn lag(setup: &Setup) -> Result<Sample, String> {
 }
 
 /// Archives the puts of new keys, and restores them. The memory is the larger of both commands'.
-fn restore(setup: &Setup, keys: u64) -> Result<Sample, String> {
+fn restore(setup: &Setup, storage: Storage, keys: u64) -> Result<Sample, String> {
     let mut server = setup.start(Target::Quoin, Mode::Usual)?;
-    let archiver = Archiver::start(setup, &server)?;
+    let archiver = Archiver::start(setup, &server, storage)?;
     let data = DataSet::new(keys, RESTORED_VALUE_SIZE);
     ours::write_data_set(Target::Quoin, server.address(), data)?;
     archiver.catch_up()?;
     let (revision, archiver_memory) = (server.revision()?, archiver.process.peak_memory());
-    drop(archiver);
+    drop(archiver.process);
+    let bucket = archiver.bucket;
     // Its checkpoints must not compete with the restore.
     server.kill();
     server.settle()?;
 
-    let mut command = archive_command(setup, &server, "restore")?;
+    let mut command = archive_command(setup, &server, bucket.as_ref(), "restore")?;
     command.arg("--data-dir").arg(server.folder().join("new"));
     let restored = quoinctl::measure(&mut command)?;
     let changes = number_after("replayed ", &restored.stdout)?;
@@ -122,22 +141,40 @@ fn number_after(start: &str, text: &str) -> Result<u64, String> {
 }
 
 /// Returns a command on a server's archive, which is in its folder so that both are removed together.
-fn archive_command(setup: &Setup, server: &Server, verb: &str) -> Result<Command, String> {
+fn archive_command(
+    setup: &Setup,
+    server: &Server,
+    bucket: Option<&Bucket>,
+    verb: &str,
+) -> Result<Command, String> {
     let mut command = quoinctl::command(setup, server)?;
     command.args(["archive", verb]);
-    command.arg(server.folder().join("archive"));
+    match bucket {
+        Some(bucket) => bucket.add_to(&mut command, server.folder()),
+        None => {
+            command.arg(server.folder().join("archive"));
+        }
+    }
     Ok(command)
 }
 
 impl<'a> Archiver<'a> {
     /// Starts an archiver, and waits for its first snapshot.
-    fn start(setup: &'a Setup, server: &'a Server) -> Result<Archiver<'a>, String> {
-        let mut command = archive_command(setup, server, "run")?;
+    fn start(
+        setup: &'a Setup,
+        server: &'a Server,
+        storage: Storage,
+    ) -> Result<Archiver<'a>, String> {
+        let bucket = (storage == Storage::Bucket)
+            .then(|| Bucket::start(setup, server.folder()))
+            .transpose()?;
+        let mut command = archive_command(setup, server, bucket.as_ref(), "run")?;
         let process = Process::spawn(command.stdout(Stdio::null()))?;
         let archiver = Archiver {
             setup,
             server,
             process,
+            bucket,
         };
         archiver.catch_up()?;
         Ok(archiver)
@@ -145,7 +182,7 @@ impl<'a> Archiver<'a> {
 
     /// Returns the newest revision that can be restored.
     fn revision(&self) -> Result<u64, String> {
-        let mut command = archive_command(self.setup, self.server, "status")?;
+        let mut command = archive_command(self.setup, self.server, self.bucket.as_ref(), "status")?;
         let text = output(command.args(["-w", "json"]))?;
         let status: Value = serde_json::from_str(&text).unwrap_or_default();
         let revision = status["revision"].as_u64();
