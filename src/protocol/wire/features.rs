@@ -32,6 +32,10 @@ impl Features {
     pub const LOGIN: Features = Features(1 << 4);
     /// A request or a watch stream may [require a leader](super::require_leader).
     pub const REQUIRE_LEADER: Features = Features(1 << 5);
+    /// The client may open a [session](super::encode_session).
+    pub const SESSIONS: Features = Features(1 << 6);
+    /// The client may name the [parent](super::TraceParent) of a request's span.
+    pub const TRACES: Features = Features(1 << 7);
     /// The features of clients and servers that do not negotiate. Each of them supports either all
     /// of these or none, so this set never changes.
     pub const IMPLIED: Features = Features::TIMEOUTS
@@ -41,7 +45,9 @@ impl Features {
     /// The features that this version supports.
     pub const SUPPORTED: Features = Features::IMPLIED
         .union(Features::LOGIN)
-        .union(Features::REQUIRE_LEADER);
+        .union(Features::REQUIRE_LEADER)
+        .union(Features::SESSIONS)
+        .union(Features::TRACES);
 
     /// Returns whether this set has every feature of `other`.
     pub const fn contains(self, other: Features) -> bool {

@@ -28,6 +28,8 @@ mod preamble;
 mod range_encoder;
 mod reply;
 mod request;
+mod session;
+mod trace;
 mod validator;
 mod view;
 mod watch;
@@ -62,6 +64,10 @@ pub use request::{
     body_bytes, decode_request, encode_body, encode_cancel, encode_leader, encode_ping,
     encode_request, encode_request_within, encode_status, request_kind, write_body,
 };
+pub use session::{
+    Ticket, decode_session, decode_session_reply, encode_session, encode_session_reply, renumber,
+};
+pub use trace::{TraceParent, decode_trace, encode_trace};
 pub use validator::decode_empty;
 pub use view::{Events, Kvs, Refusal, Reply, WatchIds};
 pub use watch::{

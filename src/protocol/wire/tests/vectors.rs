@@ -315,7 +315,33 @@ fn ours() -> BTreeMap<String, Vec<u8>> {
         wire::encode_malformed(&HEADER, Malformed::BadCrc, 0, out)
     });
     ours.extend(login_frames());
+    ours.extend(session_and_trace_frames());
     ours
+}
+
+fn session_and_trace_frames() -> [(String, Vec<u8>); 3] {
+    let mut frames =
+        ["session", "session-reply", "trace"].map(|name| (name.to_owned(), Vec::new()));
+    let [(_, request), (_, reply), (_, trace)] = &mut frames;
+    let (session, ticket) = (0x1122_3344_5566_7788, wire::Ticket::new(5, 5));
+    wire::encode_session(session, ticket, request);
+    assert_eq!(wire::decode_session(request), Ok(session));
+    assert_eq!(
+        wire::decode_session(&request[..27]),
+        Err(Malformed::BadArchive)
+    );
+    wire::encode_session_reply(&HEADER, session, ticket.id(), reply);
+    assert_eq!(wire::decode_session_reply(reply), Ok((HEADER, session)));
+    let parent = wire::TraceParent {
+        trace_id: [0x11; 16],
+        span_id: [0x22; 8],
+        is_sampled: true,
+        state: "a=b".into(),
+    };
+    wire::encode_trace(&parent, 1, trace);
+    assert_eq!(wire::decode_trace(trace), Ok(Some(parent)));
+    assert_eq!(wire::decode_trace(&trace[..44]), Ok(None));
+    frames
 }
 
 const LOGINS: [(&str, u64, Login<'static>); 2] = [
