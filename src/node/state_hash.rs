@@ -24,9 +24,9 @@ use quoin_storage::tree::{Interval, TreeId, TreeRead};
 /// between members.
 const PART_BYTES: usize = 1 << 18;
 
-/// The first key after all state that is compared. Older releases leave out the roster, users and
-/// the key of the tokens, but there are none as long as one of them is a member.
-const END: &[u8] = &[StateKind::TOKEN_KEY.0 + 1];
+/// The first key after all state that is compared. Older releases leave out the roster, users,
+/// the key of the tokens and sessions, but there are none as long as one of them is a member.
+const END: &[u8] = &[StateKind::SESSION_REPLY.0 + 1];
 
 /// The kinds of state that depend on the progress of the purge.
 const LOCAL: [u8; 2] = [StateKind::PURGE.0, StateKind::COMPACTION_HASH.0];

@@ -3,11 +3,13 @@
 use crate::programs::{ClientProcess, program};
 use crate::raw;
 use crate::server::ports::free_address;
-use crate::server::{ask, start_with};
-use quoin::api::PutRequest;
+use crate::server::{ask, open_tcp, start_with};
+use quoin::api::{PutRequest, Request};
+use quoin::wire;
 use quoin_state::limits::{QUEUED_TRACES, TRACE_FLUSH_MS};
 use quoin_testkit::{Cluster, retry, wait_for, wait_until};
 use serde_json::{Value, json};
+use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
@@ -71,6 +73,46 @@ fn traced_put(server: SocketAddr, key: &str, traceparent: &str) {
             .header("token", "secret");
         raw::expect_ok(&raw::ask(&client, head, raw::put(key.as_bytes(), b"secret")).await);
     });
+}
+
+#[test]
+fn a_native_client_names_the_parent_of_a_span() {
+    let address = free_address();
+    let Some(mut collector) = Collector::start(address) else {
+        return;
+    };
+    let (server, mut out) = (
+        start_with(flags(address, 0)),
+        wire::client_preamble().to_vec(),
+    );
+    wire::encode_negotiate(wire::Features::TRACES, 1, &mut out);
+    for (id, key, is_sampled) in [(2, "unwanted", false), (3, "chosen", true)] {
+        let parent = wire::TraceParent {
+            trace_id: [0xab; 16],
+            span_id: [0xcd; 8],
+            is_sampled,
+            state: "a=b".into(),
+        };
+        wire::encode_trace(&parent, id, &mut out);
+        wire::encode_request(
+            &Request::Put(PutRequest::new(key.as_bytes(), b"")),
+            id,
+            &mut out,
+        )
+        .unwrap();
+    }
+    let mut stream = open_tcp(server.address);
+    stream.write_all(&out).unwrap();
+    let (span, _) = collector.request("quoin.Native/Put", "chosen");
+    assert_eq!(
+        [&span["trace"], &span["parent"], &span["state"]],
+        [&*"ab".repeat(16), &*"cd".repeat(8), "a=b"]
+    );
+    assert!(
+        !Value::from(collector.spans())
+            .to_string()
+            .contains("unwanted")
+    );
 }
 
 #[test]

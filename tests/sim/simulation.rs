@@ -398,6 +398,7 @@ impl Simulation {
                 (OpState::Acked(revision), unchanged)
             }
             OutcomeKind::Failed(error) if error.has_unknown_outcome() => (OpState::Unknown, false),
+            OutcomeKind::Session(_) => panic!("nobody has asked for a session"),
             OutcomeKind::Failed(_) | OutcomeKind::Denied(_) => (OpState::Refused, false),
         };
         self.update_trace(number as u64);

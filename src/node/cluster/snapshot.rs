@@ -7,6 +7,7 @@
 use super::install::{INSTALL, PART, remove_parts};
 use crate::consensus::confchange::Membership;
 use quoin_etcd::pb::{Fields, put_element, put_u64};
+use quoin_state::apply::replicated_limits::SESSIONS_COST_MAX;
 use quoin_state::apply::{self, RestoreError, RestorePurpose};
 use quoin_storage::disk::Disk;
 use quoin_storage::mvcc::state::{self, StateKind};
@@ -20,15 +21,17 @@ const MAGIC: [u8; 8] = *b"quoincpy";
 const FORMAT_VERSION: u32 = 1;
 const HEADER_BYTES: usize = 20;
 
-/// The longest prefix. It has a few records for each member.
-const PREFIX_BYTES_MAX: usize = 4 << 20;
+/// The longest prefix. It has a few records for each member, and the sessions.
+const PREFIX_BYTES_MAX: usize = (4 << 20) + SESSIONS_COST_MAX as usize;
 
 /// The replicated state that a backup does not contain.
-const KINDS: [StateKind; 4] = [
+const KINDS: [StateKind; 6] = [
     StateKind::COMPACTION_HASH,
     StateKind::MEMBER,
     StateKind::ROSTER,
     StateKind::TOKEN_KEY,
+    StateKind::SESSION,
+    StateKind::SESSION_REPLY,
 ];
 
 /// The bytes, and the number of changes, of one step of the sender.
@@ -109,7 +112,7 @@ impl Prefix {
             && prefix
                 .state
                 .iter()
-                .all(|(key, _)| is_known(key) && key.len() <= 9);
+                .all(|(key, _)| is_known(key) && key.len() <= 17);
         is_valid.then_some(prefix)
     }
 }
@@ -149,7 +152,7 @@ impl SnapshotSource {
 
     /// Appends the next part of the stream.
     pub fn step(&mut self, reader: &Reader, out: &mut Vec<u8>) -> Result<(), mvcc::Error> {
-        out.append(&mut self.prefix);
+        out.append(&mut std::mem::take(&mut self.prefix));
         let tree = reader.pin();
         let meta = Meta::decode(tree.user_data())?;
         let view = View::new(&tree, meta.horizon());

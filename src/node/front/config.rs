@@ -42,7 +42,7 @@ pub struct FrontConfig {
     /// notifications. Clients can compute it from these, so it must have no other use.
     pub seed: u64,
     /// The secret seed for the hashes of watches, so that clients cannot cause collisions on
-    /// purpose.
+    /// purpose, and for the ids of sessions.
     pub hash_seed: u64,
     /// The product's version, for status responses.
     pub version: &'static str,

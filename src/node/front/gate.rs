@@ -10,13 +10,14 @@ use super::connections::clients::Client;
 use super::requests::admission::needs_no_store;
 use super::requests::operation::Operation;
 use super::requests::pending::{HeldKind, HeldRead, RequestInfo, Waiter};
+use super::requests::sessions;
 use super::router::Router;
 use super::turn::TurnContext;
 use quoin_etcd::Method;
 use quoin_etcd::election::election_denial;
 use quoin_protocol::api::{self, WatchRequest};
 use quoin_protocol::wire::{Frame, Login};
-use quoin_state::apply::Envelope;
+use quoin_state::apply::{Envelope, Turn};
 use quoin_state::auth::calls::{AuthCall, Query};
 use quoin_state::auth::{Change, Class};
 use quoin_storage::mvcc::Meta;
@@ -49,7 +50,7 @@ impl Router {
             timeout_ms: frame.timeout_ms,
             body: Some(frame.body),
             caller: caller.as_ref(),
-            envelope: Envelope::default(),
+            envelope: Envelope::default().with_turn(sessions::turn_of(client, frame.id)),
         };
         let served = match Operation::from_frame(frame) {
             Ok(operation) => self.serve(client, info, freshness, &operation, turn),
@@ -85,6 +86,20 @@ impl Router {
         let caller = (client.shared.access).caller(&mut client.connection.identity, credentials);
         let info = RequestInfo::new(number, 0, caller.as_ref());
         self.serve(client, info, freshness, &operation, turn)
+    }
+
+    /// Serves the frame with which a native client continues or opens a session.
+    pub fn serve_session(
+        &mut self,
+        client: &mut Client<'_>,
+        named: Turn,
+        freshness: Freshness,
+        turn: &mut TurnContext<'_>,
+    ) -> Served {
+        let caller = client.connection.identity.native_caller();
+        let mut info = RequestInfo::new(named.ticket.id(), size_of::<Turn>(), caller.as_ref());
+        info.envelope.turn = Some(named);
+        self.serve(client, info, freshness, &Operation::Session, turn)
     }
 
     /// Lets the next `bytes` of a native connection's frames wait for a barrier.
@@ -256,6 +271,17 @@ impl Router {
         {
             return (freshness == Freshness::Unconfirmed).then_some(Err(api::Error::NoLeader));
         }
+        if matches!(operation, Operation::Session)
+            && admitted.is_ok()
+            && !self.member.supports_sessions(turn.reader)
+        {
+            // A client that is refused gives up on its session, so this member must not be behind.
+            return match freshness {
+                Freshness::Unknown => None,
+                Freshness::Unconfirmed => Some(Err(api::Error::NoLeader)),
+                Freshness::Current => Some(Err(api::Error::Unimplemented)),
+            };
+        }
         if admitted.is_err() || freshness == Freshness::Current {
             return Some(admitted);
         }
@@ -302,7 +328,7 @@ impl Router {
             MoveLeader(_) => self.member.is_leader(),
             // These are checked again when they are applied, or by each newer root that they read.
             Store(_) | Lock(_) | Watch(_) | Auth(AuthCall::Change(..)) => false,
-            Snapshot { .. } | ListMembers(_) => false,
+            Snapshot { .. } | ListMembers(_) | Session => false,
             // These change nothing in the cluster, and this member answers them alone.
             ServerInfo(_) | WatchHealth(_) | Member(..) | Hash { .. } => false,
             Cancel | UseToken | Auth(AuthCall::Invalid(_)) => false,
@@ -319,13 +345,22 @@ fn observe(client: &mut Client<'_>, info: &RequestInfo<'_>, operation: &Operatio
             .prefix_counter
             .begin(client.id, number, operation, info.bytes, shared.now_ns);
     }
+    let parent = client
+        .connection
+        .trace
+        .take()
+        .and_then(|(id, parent)| (id == number).then_some(parent));
     if let Operation::Store(call) = operation
         && client.connection.calls.is_none()
-        && shared.timings.draw()
+        && parent
+            .as_ref()
+            .map_or_else(|| shared.timings.draw(), |it| it.is_sampled)
+        && let Some(timing) =
+            shared
+                .timings
+                .sample((client.id, number), Some(&call.request), shared.now_ns)
     {
-        shared
-            .timings
-            .sample((client.id, number), Some(&call.request), shared.now_ns);
+        timing.parent = parent;
     }
 }
 

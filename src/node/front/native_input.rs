@@ -9,8 +9,9 @@ use super::turn::TurnContext;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{
     self, Decoded, Features, FrameDecoder, HelloStatus, Kind, Malformed, ServerHello,
-    SniffedProtocol,
+    SniffedProtocol, Ticket,
 };
+use quoin_state::apply::Turn;
 use quoin_state::limits;
 use quoin_storage::tree::WARM_KEYS;
 
@@ -295,7 +296,7 @@ impl FrontConnection<'_> {
     }
 
     /// Answers a frame that the frame decoder refuses because of `what`, which includes the frames that
-    /// negotiate and log in.
+    /// have no [`Kind`].
     #[cold]
     fn serve_unsupported(
         &mut self,
@@ -307,6 +308,29 @@ impl FrontConnection<'_> {
         let (client, unknown) = (&mut self.client, |error| {
             matches!(error, Malformed::UnknownKind(_))
         });
+        if client.connection.has_feature(Features::TRACES)
+            && let Ok(parent) = wire::decode_trace(frame)
+        {
+            client.connection.trace = parent.map(|parent| (id, Box::new(parent)));
+            return Served::Yes;
+        }
+        let session = wire::decode_session(frame);
+        if client.connection.has_feature(Features::SESSIONS) && !session.is_err_and(unknown) {
+            let ticket = Ticket::from_id(id).ok_or(Malformed::BadValue("ticket"));
+            match session.and_then(|session| {
+                Ok(Turn {
+                    session,
+                    ticket: ticket?,
+                })
+            }) {
+                Ok(named) => {
+                    let freshness = client.connection.identity.freshness(frame.len());
+                    return self.router.serve_session(client, named, freshness, turn);
+                }
+                Err(malformed) => client.refuse_undecodable(id, malformed),
+            }
+            return Served::Yes;
+        }
         let may_log_in = client.connection.has_feature(Features::LOGIN);
         match (wire::decode_negotiate(frame), wire::decode_login(frame)) {
             (Ok(offered), _) => {

@@ -24,8 +24,8 @@ use super::requests::leases::LeaseCalls;
 use super::requests::operation::{Operation, StoreCall};
 use super::requests::pending::{HeldKind, HeldRead, Pending, RequestInfo, Waiter};
 use super::requests::reads::Reads;
-use super::requests::response_size;
 use super::requests::writes::Writes;
+use super::requests::{response_size, sessions};
 use super::timings::Part;
 use super::turn::TurnContext;
 use super::watches::writer::{self as watch_writer, EventBuffers};
@@ -157,6 +157,9 @@ impl Router {
             }
             Operation::SearchAudit(query) => {
                 return (self.audit_searches).add(client, &mut self.pending, info, query);
+            }
+            Operation::Session => {
+                return self.writes.propose_session(client, &mut self.pending, info);
             }
             Operation::UseToken => {
                 let header = client.shared.header;
@@ -389,7 +392,7 @@ impl Router {
                 OutcomeKind::Done(response) => LockEvent::Done(revision, *response),
                 OutcomeKind::Failed(error) => LockEvent::Failed(error),
                 OutcomeKind::Denied(error) => LockEvent::Denied(error),
-                OutcomeKind::NoResponse => {
+                OutcomeKind::NoResponse | OutcomeKind::Session(_) => {
                     LockEvent::Done(revision, api::Response::Put(Default::default()))
                 }
             };
@@ -413,6 +416,7 @@ impl Router {
             OutcomeKind::Failed(error) => {
                 client.write(|connection| respond::refusal(connection, &header, error, request));
             }
+            OutcomeKind::Session(reply) => sessions::answer(client, request, revision, &reply),
             OutcomeKind::Denied(error) => {
                 // If the token has ended meanwhile, say that: more clients log in again after this error.
                 let caller = waiter.caller.as_ref();

@@ -7,6 +7,7 @@ use super::ids::ConnectionId;
 use crate::messages::BatchTimes;
 use quoin_etcd::request_summary;
 use quoin_protocol::api::Request;
+use quoin_protocol::wire::TraceParent;
 use quoin_state::audit::request_name;
 use quoin_state::limits;
 use quoin_state::rng::Rng;
@@ -66,6 +67,8 @@ pub struct Timing {
     pub name: &'static str,
     /// The keys and sizes of such a request, without its values.
     pub request: String,
+    /// The span that its client has named.
+    pub parent: Option<Box<TraceParent>>,
     /// Why the request has failed, if it has.
     pub error: Option<&'static str>,
     parts: BTreeMap<Part, u64>,
@@ -160,15 +163,19 @@ impl Timings {
 
     /// Records all parts of a request. A native one is described here.
     #[cold]
-    pub fn sample(&mut self, key: Key, native: Option<&Request<'_>>, now_ns: u64) {
-        let Some(timing) = self.open_below(limits::TIMED_REQUESTS, key, now_ns) else {
-            return;
-        };
+    pub fn sample(
+        &mut self,
+        key: Key,
+        native: Option<&Request<'_>>,
+        now_ns: u64,
+    ) -> Option<&mut Timing> {
+        let timing = self.open_below(limits::TIMED_REQUESTS, key, now_ns)?;
         timing.is_sampled = true;
         if let Some(request) = native {
             (timing.name, timing.request) = (request_name(request), String::new());
             request_summary::describe(&mut timing.request, request);
         }
+        Some(timing)
     }
 
     /// Returns the record of a request whose wait has ended, if it has or deserves one.

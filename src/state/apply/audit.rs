@@ -30,7 +30,7 @@ pub(super) fn record<W>(
         },
     };
     match (&command.action, outcome.map(|outcome| &outcome.kind)) {
-        (Action::Auth(_), None) => {}
+        (Action::Auth(_), None) | (Action::Session(_), _) => {}
         (Action::Auth(change), Some(OutcomeKind::Denied(error))) => {
             recorder.users(author, change, Some(*error))
         }

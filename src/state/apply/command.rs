@@ -25,6 +25,8 @@ pub enum Action<'e> {
     Store(Request<'e>, TxnBound),
     /// It changes users or roles.
     Auth(Box<Change>),
+    /// It continues the session of its envelope, or else opens one with this id.
+    Session(u64),
 }
 
 impl<'e> Action<'e> {
@@ -35,16 +37,21 @@ impl<'e> Action<'e> {
             CommandKind::Auth => Change::decode(command.body)
                 .map(|change| Action::Auth(Box::new(change)))
                 .ok_or(Malformed::BadValue("change of users")),
+            CommandKind::Session => command
+                .body
+                .try_into()
+                .map(|id| Action::Session(u64::from_le_bytes(id)))
+                .map_err(|_| Malformed::BadValue("session")),
             kind => Ok(Action::Store(command.request()?, kind.txn_bound())),
         }
     }
 
-    /// Returns the request, unless the command changes users or roles.
+    /// Returns the request, if the command executes one.
     #[inline]
     pub fn request(&self) -> Option<&Request<'e>> {
         match self {
             Action::Store(request, _) => Some(request),
-            Action::Auth(_) => None,
+            Action::Auth(_) | Action::Session(_) => None,
         }
     }
 
@@ -53,6 +60,8 @@ impl<'e> Action<'e> {
         match self {
             Action::Store(request, _) => validate::adds_data(request),
             Action::Auth(change) => change.adds_data(),
+            // The deletes that free space need a session, too, and all sessions together are small.
+            Action::Session(_) => false,
         }
     }
 

@@ -5,8 +5,13 @@
 //! constructs one: the code between the two passes it on whole.
 
 use crate::auth::Stamp;
-use crate::command::{BatchId, Command, INTERNAL_FRONT};
-use quoin_protocol::wire::Malformed;
+use crate::command::{BatchId, Command, INTERNAL_FRONT, stamped_bytes};
+use quoin_protocol::wire::{Malformed, Ticket};
+
+/// The first byte of an envelope that has a turn. A stamp begins with 0 or 1.
+const WITH_TURN: u8 = 2;
+/// The bytes of that mark and a turn.
+const TURN_BYTES: usize = 17;
 
 /// What a command carries beside its request; see the module.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -14,6 +19,34 @@ use quoin_protocol::wire::Malformed;
 pub struct Envelope<'e> {
     /// Who has asked for the command.
     pub origin: Origin<'e>,
+    /// Its place in a session, if it has one.
+    pub turn: Option<Turn>,
+}
+
+/// The place of a command in a session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Turn {
+    /// The id of the session.
+    pub session: u64,
+    /// The id of the client's frame.
+    pub ticket: Ticket,
+}
+
+impl Turn {
+    /// Returns the turn at the start of `bytes`, and the rest.
+    #[inline]
+    fn decode(bytes: &[u8]) -> Option<(Turn, &[u8])> {
+        let (session, rest) = bytes.split_first_chunk()?;
+        let (id, rest) = rest.split_first_chunk()?;
+        let ticket = Ticket::from_id(u64::from_le_bytes(*id))?;
+        Some((
+            Turn {
+                session: u64::from_le_bytes(*session),
+                ticket,
+            },
+            rest,
+        ))
+    }
 }
 
 /// Who has asked for a command.
@@ -40,7 +73,21 @@ impl<'e> Envelope<'e> {
     #[inline]
     pub fn new(origin: impl Into<Origin<'e>>) -> Envelope<'e> {
         let origin = origin.into();
-        Envelope { origin }
+        Envelope { origin, turn: None }
+    }
+
+    /// Returns the same envelope with this turn.
+    #[inline]
+    pub fn with_turn(self, turn: Option<Turn>) -> Envelope<'e> {
+        Envelope { turn, ..self }
+    }
+
+    /// Returns the user whose permissions the front has checked; empty if it has checked none.
+    #[inline]
+    pub fn checked_user(&self) -> &'e str {
+        self.stamp()
+            .filter(|stamp| stamp.revision != 0)
+            .map_or("", |stamp| stamp.user)
     }
 
     /// Returns the stamp, if there is one.
@@ -56,11 +103,17 @@ impl<'e> Envelope<'e> {
     #[inline]
     pub fn command_bytes(&self) -> usize {
         self.stamp().map_or(0, |stamp| stamp.command_bytes())
+            + self.turn.map_or(0, |_| stamped_bytes(&[0; TURN_BYTES]))
     }
 
     /// Appends the bytes that the log stores as the command's stamp; none if the envelope is empty.
     #[inline]
     pub fn encode(&self, out: &mut Vec<u8>) {
+        if let Some(Turn { session, ticket }) = self.turn {
+            out.push(WITH_TURN);
+            out.extend(session.to_le_bytes());
+            out.extend(ticket.id().to_le_bytes());
+        }
         if let Some(stamp) = self.stamp() {
             stamp.encode(out);
         }
@@ -69,10 +122,18 @@ impl<'e> Envelope<'e> {
     /// Decodes the envelope of a command in the batch with this id.
     #[inline]
     pub fn decode(batch: BatchId, command: &Command<'e>) -> Result<Envelope<'e>, Malformed> {
-        Ok(Envelope::new(match command.stamp {
+        let (turn, stamp) = match command.stamp {
+            [WITH_TURN, rest @ ..] => {
+                let (turn, stamp) = Turn::decode(rest).ok_or(Malformed::BadValue("turn"))?;
+                (Some(turn), stamp)
+            }
+            stamp => (None, stamp),
+        };
+        let origin = match stamp {
             [] if batch.front == INTERNAL_FRONT => Origin::Replica,
             [] => Origin::Unstamped,
             stamp => Origin::Stamped(Stamp::decode(stamp).ok_or(Malformed::BadValue("stamp"))?),
-        }))
+        };
+        Ok(Envelope { origin, turn })
     }
 }

@@ -48,13 +48,11 @@ pub fn execute<T: TreeWrite>(
             if let Err(error) = allowed {
                 return Ok(Some(OutcomeKind::Failed(error).at(meta.revision)));
             }
-            let large = budget.saturating_sub(limits::RESPONSE_BYTES_KEPT);
-            let small = (*budget).min(limits::RESPONSE_BYTES_SMALL);
             let most = match request {
                 Request::Txn(_) => limits::TXN_RESPONSE_BYTES_MAX,
                 _ => limits::RESPONSE_BYTES_MAX,
             };
-            CommandProgress::new(ResponseLimit::new(large.max(small).min(most)))
+            CommandProgress::new(ResponseLimit::new(allowance(*budget).min(most)))
         }
     };
     let reads = ReadLimit::replicated(bound);
@@ -78,6 +76,13 @@ pub fn execute<T: TreeWrite>(
         Err(failure) => return Err(failure),
     };
     Ok(Some(kind.at(meta.revision)))
+}
+
+/// Returns how much of a budget one response may take.
+#[inline]
+pub(super) fn allowance(budget: usize) -> usize {
+    let large = budget.saturating_sub(limits::RESPONSE_BYTES_KEPT);
+    large.max(budget.min(limits::RESPONSE_BYTES_SMALL))
 }
 
 /// Checks how a command has moved the store from its earlier revision and compacted revision.

@@ -1,6 +1,7 @@
 //! The records of members: those that they publish about themselves, and those that changes of the
 //! membership write.
 
+use super::envelope::Origin;
 use super::failure::Failure;
 use super::progress::CommandStatus;
 use quoin_protocol::api::{PublishMemberRequest, Request};
@@ -33,6 +34,12 @@ pub fn set_history_id(record: &[u8; 8]) -> Request<'_> {
         member_id: HISTORY,
         record,
     })
+}
+
+/// Returns whether a command is the one of `--force-new-cluster`. Fronts name a history only when it has no id.
+#[inline]
+pub(super) fn renews_history(request: &Request<'_>, origin: &Origin<'_>) -> bool {
+    matches!((request, origin), (Request::PublishMember(it), Origin::Replica) if it.member_id == HISTORY)
 }
 
 /// Returns the id of the store's history, if a command has set it.

@@ -33,6 +33,7 @@ mod range;
 pub mod replicated_limits;
 mod response_limit;
 mod restore;
+mod sessions;
 mod space_estimate;
 mod state_machine;
 mod store;
@@ -49,7 +50,7 @@ pub use command::{Action, Command};
 pub use compaction_hash::CompactionHash;
 pub use counts::Counts;
 pub use damage::Damage;
-pub use envelope::{Envelope, Origin};
+pub use envelope::{Envelope, Origin, Turn};
 pub use execute::execute;
 pub use failure::Failure;
 pub use history_hash::{HistoryHash, hashed_change};
@@ -59,7 +60,7 @@ pub use look_ahead::changed_keys;
 pub use member::{
     RosterChange, history_id, member_record, roster_record, set_history_id, version_floor,
 };
-pub use outcome::{Outcome, OutcomeKind};
+pub use outcome::{Outcome, OutcomeKind, SessionReply};
 pub use progress::{CommandProgress, RemainingKeys};
 pub use purge::{Purge, PurgeWork};
 pub use range::{PairSize, RangeReader, RangeWalk, StopReason, key_only, range};
@@ -67,6 +68,7 @@ pub use restore::{
     RestoreError, RestorePurpose, check_state, check_store, finish_restore, restore_batch,
     set_restored_revision,
 };
+pub use sessions::Sessions;
 pub use space_estimate::{LargeChange, SpaceEstimate, large_changes};
 pub use state_machine::{BatchLimits, Entry, ResponseBudget, StateMachine};
 pub use store::{Store, StoreTxn};

@@ -5,6 +5,7 @@
 //! constructs one: the code between the two passes it on whole.
 
 use quoin_protocol::api::{AuthError, Error, Response};
+use quoin_protocol::wire::Ticket;
 
 /// The result of a command; see the module.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +30,17 @@ pub enum OutcomeKind {
     Failed(Error),
     /// The command was refused for its user, or a change of users or roles was refused.
     Denied(AuthError),
+    /// A session was continued or opened.
+    Session(Box<SessionReply>),
+}
+
+/// The result of a session request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SessionReply {
+    /// The session that was named, or a new one.
+    pub session: u64,
+    /// The kept results of its writes, in order.
+    pub results: Vec<(Ticket, Outcome)>,
 }
 
 impl OutcomeKind {

@@ -25,3 +25,18 @@ pub const AUTH_NAME_BYTES_MAX: usize = 1024;
 
 /// The size beyond which no user, role or permission is added; see `auth::records::cost`.
 pub const AUTH_BYTES_MAX: usize = 16 << 20;
+
+/// The longest reply that a session keeps.
+pub const RESULT_BYTES_MAX: usize = 256 << 10;
+/// The length of a session's results beyond which it keeps only short replies.
+pub const SESSION_BYTES_MAX: usize = 2 << 20;
+/// What a session costs besides the bytes of its results and its user.
+pub const SESSION_COST: u64 = 256;
+/// The cost of all sessions above which some are evicted.
+pub const SESSIONS_COST_MAX: u64 = 16 << 20;
+/// The cost that an eviction leaves. It reads all sessions, so it must not happen often.
+pub const SESSIONS_COST_KEPT: u64 = 15 << 20;
+/// A session counts as short-lived up to this number.
+pub const BRIEF_SESSION_NUMBERS: u64 = 4;
+/// A session counts as large if its results are longer than this.
+pub const HEAVY_SESSION_BYTES: u32 = 4096;

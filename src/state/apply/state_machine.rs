@@ -11,8 +11,9 @@ use super::lease::{LeaseChange, append_changes, append_failures};
 use super::look_ahead::prefetch;
 use super::member::{self, RosterChange};
 use super::outcome::{Outcome, OutcomeKind};
-use super::progress::{CommandProgress, RemainingKeys};
+use super::progress::{BYTES_PER_STEP, CommandProgress, RemainingKeys};
 use super::purge::Purge;
+use super::sessions::Sessions;
 use super::space_estimate::{LargeChange, SpaceEstimate};
 use super::store::{Store, StoreTxn};
 use super::users::change_users;
@@ -129,6 +130,7 @@ struct OpenTxn<W> {
     commands: usize,
     /// The progress of the next command, if it has begun.
     unfinished: Option<CommandProgress>,
+    sessions: Sessions,
     /// The results of the completed commands; see the fields of [`StateMachine`].
     outcomes: Vec<(W, Outcome)>,
     purging: Vec<(W, Outcome)>,
@@ -142,6 +144,7 @@ impl<W: Copy> OpenTxn<W> {
             is_committed: false,
             commands: 0,
             unfinished: None,
+            sessions: Sessions::default(),
             outcomes: Vec::new(),
             purging: Vec::new(),
             lease_changes: Vec::new(),
@@ -403,6 +406,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
                 member::change(&mut txn, change)?;
             }
         }
+        open.sessions.store(&mut txn)?;
         let committed = match self.damage.has_failed_commands() {
             true => txn.commit_when_durable(&open.meta.encode()),
             false => txn.commit(&open.meta.encode()),
@@ -584,12 +588,25 @@ fn run_command<W>(
         refusal = access::refusal(tree, meta, rights, action, &command.envelope.origin)?;
     }
     let revision = meta.revision;
+    let (sessions, envelope) = (&mut open.sessions, &command.envelope);
     let outcome = match (action, refusal) {
         _ if *steps == 0 => None,
         (_, Some(error)) => Some(OutcomeKind::Denied(error).at(revision)),
         (Action::Auth(change), None) => Some(change_users(tree, meta, change)?),
         (Action::Store(request, bound), None) => {
-            execute(tree, meta, request, *bound, budget, unfinished, steps)?
+            if member::renews_history(request, &envelope.origin) {
+                // Writes that were answered may be lost, so no session can say what has become of one.
+                sessions.clear(tree)?;
+            }
+            sessions.write(tree, meta, envelope, budget, |tree, meta, budget| {
+                execute(tree, meta, request, *bound, budget, unfinished, steps)
+            })?
+        }
+        (Action::Session(fresh), None) => {
+            let before = *budget;
+            let outcome = sessions.resume(tree, meta, envelope, *fresh, budget)?;
+            *steps = steps.saturating_sub(((before - *budget) / BYTES_PER_STEP) as u64);
+            Some(outcome)
         }
     };
     if let Some(recorder) = recorder {
@@ -603,7 +620,7 @@ fn may_fail<W>(entries: &[Entry<'_, W>], id: CommandId) -> bool {
     let entry = entries.iter().find(|entry| entry.index == id.index);
     let command = entry.and_then(|entry| entry.commands.get(id.at));
     let is_dispensable = |command: &Command<'_, W>| match &command.action {
-        Action::Auth(_) => true,
+        Action::Auth(_) | Action::Session(_) => true,
         Action::Store(request, _) => match request {
             // If the table of leases is damaged, the server cannot tell which keys have to expire.
             Request::LeaseCheckpoint(_) => false,

@@ -45,6 +45,8 @@ macro_rules! command_kinds {
             $($(#[$doc])* $kind = $code,)*
             /// Change users or roles. No frame has such a body.
             Auth = 13,
+            /// Continue or open a session. The body is the id for a new one.
+            Session = 14,
         }
 
         impl CommandKind {
@@ -53,6 +55,7 @@ macro_rules! command_kinds {
                 match code {
                     $($code => Some(CommandKind::$kind),)*
                     13 => Some(CommandKind::Auth),
+                    14 => Some(CommandKind::Session),
                     _ => None,
                 }
             }
@@ -61,7 +64,7 @@ macro_rules! command_kinds {
             pub fn wire_kind(self) -> Option<Kind> {
                 match self {
                     $(CommandKind::$kind => Some($wire),)*
-                    CommandKind::Auth => None,
+                    CommandKind::Auth | CommandKind::Session => None,
                 }
             }
 

@@ -30,6 +30,10 @@ impl StateKind {
     pub const AUTH: StateKind = StateKind(8);
     /// Under the empty name, the key that signs tokens. Backups leave it out.
     pub const TOKEN_KEY: StateKind = StateKind(9);
+    /// The sessions of clients by id, and under the empty name their cost. Backups leave them out.
+    pub const SESSION: StateKind = StateKind(10);
+    /// The long replies that sessions keep, by session and number.
+    pub const SESSION_REPLY: StateKind = StateKind(11);
 
     pub(super) fn key(self, name: &[u8]) -> Vec<u8> {
         let mut key = Vec::with_capacity(1 + name.len());

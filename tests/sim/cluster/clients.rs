@@ -381,6 +381,7 @@ impl Clients {
                 other => panic!("nobody has asked for {other:?}"),
             },
             OutcomeKind::Failed(error) if error.has_unknown_outcome() => Outcome::Unknown,
+            OutcomeKind::Session(_) => panic!("nobody has asked for a session"),
             OutcomeKind::Failed(_) | OutcomeKind::Denied(_) => Outcome::Refused,
         };
         self.end(number, outcome);

@@ -7,7 +7,7 @@ use crate::front::access::identity::{Caller, Identity};
 use crate::front::ids::LockWorkflowId;
 use crate::front::response_streams::task::ConnectionStreams;
 use crate::watch::StreamId;
-use quoin_protocol::wire::Features;
+use quoin_protocol::wire::{Features, TraceParent};
 use quoin_state::limits;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -104,6 +104,10 @@ pub struct Connection {
     /// The features of the native protocol that the connection may use; `None` until the client has
     /// negotiated them, or has used one of [`Features::IMPLIED`].
     pub features: Option<Features>,
+    /// The session that the last session reply has named.
+    pub session: Option<u64>,
+    /// The id of the next request, and the parent that the client has named for its span.
+    pub trace: Option<(u64, Box<TraceParent>)>,
     /// Received and unprocessed bytes: the beginning of a frame, or whole frames while `held`.
     pub input: Vec<u8>,
     pub flow: FlowState,
@@ -152,6 +156,8 @@ impl Connection {
             phase: Phase::Preamble,
             identity: Identity::default(),
             features: None,
+            session: None,
+            trace: None,
             input: Vec::new(),
             flow: FlowState::default(),
             since_ns: now_ns,

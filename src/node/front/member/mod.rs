@@ -12,7 +12,7 @@ use super::requests::pending::Pending;
 use super::turn::TurnContext;
 use crate::cluster::roster::Roster;
 use crate::messages::{FrontId, RaftStatus};
-use crate::peer::cluster_version::USERS;
+use crate::peer::cluster_version::{SESSIONS, USERS};
 use crate::propose::waiters::WaiterId;
 use quoin_etcd::http::MemberMetrics;
 use quoin_etcd::maintenance::{self, MemberContext};
@@ -95,6 +95,12 @@ impl MemberState {
         let users = AuthState::of_root(reader.pin().user_data());
         users.is_ok_and(|users| users != AuthState::default())
             || (self.roster(reader)).is_ok_and(|roster| roster.version >= USERS)
+    }
+
+    /// Returns whether all members understand sessions.
+    pub fn supports_sessions(&self, reader: &Reader) -> bool {
+        self.roster(reader)
+            .is_ok_and(|roster| roster.version >= SESSIONS)
     }
 
     /// Returns whether the store has the entry of a first leader, so that the cluster exists.

@@ -9,4 +9,5 @@ pub mod prefix_counts;
 pub mod quota;
 pub mod reads;
 pub mod response_size;
+pub mod sessions;
 pub mod writes;

@@ -39,6 +39,8 @@ pub enum Operation<'a> {
     Auth(AuthCall<'a>),
     /// A native login with a token, which is the request's caller.
     UseToken,
+    /// A native request that continues or opens a session; its envelope names that.
+    Session,
     /// A step of a search of the audit log.
     SearchAudit(Query),
     /// Another call about the member or its cluster, with its message.
@@ -81,7 +83,7 @@ impl<'a> Operation<'a> {
             | Operation::Watch(
                 WatchRequest::Cancel { .. } | WatchRequest::Progress | WatchRequest::Close,
             ) => Class::Public,
-            Operation::ListMembers(_) | Operation::UseToken => Class::User,
+            Operation::ListMembers(_) | Operation::UseToken | Operation::Session => Class::User,
             Operation::MoveLeader(_)
             | Operation::Snapshot { .. }
             | Operation::Hash { .. }
@@ -100,7 +102,7 @@ impl<'a> Operation<'a> {
                 Request::Txn(txn) => !(apply::is_read_only(txn) && apply::is_serializable(txn)),
                 _ => true,
             },
-            Lock(_) | Auth(_) => true,
+            Lock(_) | Auth(_) | Session => true,
             ServerInfo(_) | Cancel | Watch(_) | WatchHealth(_) | UseToken | Member(..) => false,
             MoveLeader(_) | ListMembers(_) | ChangeMembers(_) | SearchAudit(_) => false,
             Snapshot { .. } | Hash { .. } => false,

@@ -166,7 +166,7 @@ impl Waiter {
         timing.error = match &outcome.kind {
             OutcomeKind::Failed(error) => Some(error.message()),
             OutcomeKind::Denied(error) => Some(error.message()),
-            OutcomeKind::Done(_) | OutcomeKind::NoResponse => None,
+            OutcomeKind::Done(_) | OutcomeKind::NoResponse | OutcomeKind::Session(_) => None,
         };
     }
 
@@ -481,6 +481,20 @@ impl Pending {
     pub fn propose_change(&mut self, waiter: WaiterId, envelope: &[u8], change: &Change) {
         let body = change.encode();
         self.push(|batch| batch.push_stamped(waiter.0, envelope, CommandKind::Auth, &body));
+    }
+
+    /// Adds a session request to the batch of this turn, with the id for a new session.
+    pub fn propose_session(&mut self, waiter: WaiterId, envelope: &Envelope<'_>, fresh: u64) {
+        let mut encoded = Vec::new();
+        envelope.encode(&mut encoded);
+        self.push(|batch| {
+            batch.push_stamped(
+                waiter.0,
+                &encoded,
+                CommandKind::Session,
+                &fresh.to_le_bytes(),
+            )
+        });
     }
 
     #[inline]

@@ -78,6 +78,7 @@ impl Quota {
             member_id: self.member_id,
             alarm: Some(AlarmKind::NoSpace),
         });
-        pending.propose(waiter, envelope, &request, None);
+        // A session must not keep the result of the alarm as that of the write.
+        pending.propose(waiter, &envelope.with_turn(None), &request, None);
     }
 }

@@ -9,6 +9,7 @@ use crate::front::connections::clients::Client;
 use crate::front::turn::TurnContext;
 use crate::loading::{PageWait, probes};
 use crate::peer::cluster_version::LONG_DELETES;
+use aws_lc_rs::hmac;
 use quoin_etcd::Member;
 use quoin_protocol::api::{self, LeaseGrantRequest, Request, TxnRequest};
 use quoin_protocol::wire;
@@ -24,6 +25,8 @@ pub struct Writes {
     /// The shortest TTL of a lease in seconds.
     lease_ttl_min: i64,
     rng: Rng,
+    /// Clients can compute the numbers of `rng` from lease ids, and must not guess the id of a session.
+    session_key: hmac::Key,
     /// This member, and all members at its start.
     member_id: u64,
     members: Vec<Member>,
@@ -35,6 +38,7 @@ impl Writes {
             quota: Quota::new(config),
             lease_ttl_min: config.limits.lease_ttl_min,
             rng: Rng::new(config.seed.wrapping_add(u64::from(config.front.0))),
+            session_key: hmac::Key::new(hmac::HMAC_SHA256, &config.hash_seed.to_le_bytes()),
             member_id: config.member_id,
             members: config.members.to_vec(),
         }
@@ -61,6 +65,22 @@ impl Writes {
             true => CommandKind::DeletingTxn,
             false => CommandKind::Txn,
         })
+    }
+
+    /// Proposes a session request. The id for a new session is chosen here, so that no late or repeated
+    /// request can bring back one that the store has forgotten.
+    pub fn propose_session(
+        &mut self,
+        client: &mut Client<'_>,
+        pending: &mut Pending,
+        info: &RequestInfo<'_>,
+    ) -> Result<(), api::Error> {
+        let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
+        let waiter = pending.add(client, Waiter::new(client, info), deadline_ns)?;
+        let drawn = hmac::sign(&self.session_key, &self.rng.next_u64().to_le_bytes());
+        let fresh = drawn.as_ref().first_chunk().expect("a hash has 32 bytes");
+        pending.propose_session(waiter, &info.envelope, u64::from_le_bytes(*fresh) | 1);
+        Ok(())
     }
 
     /// Proposes a client's write, or refuses it.

@@ -3,8 +3,12 @@
 use super::reply_target::TreeStateMachine;
 use crate::fatal::Fatal;
 use bytes::Bytes;
-use quoin_state::apply::{Action, Failure, Store, change_users, execute};
+use quoin_state::apply::{
+    Action, Envelope, Failure, Outcome, Sessions, Store, change_users, execute,
+};
 use quoin_state::command::Batch;
+use quoin_storage::mvcc::Meta;
+use quoin_storage::tree::TreeWrite;
 
 /// How many commands fit in the space that is left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -39,15 +43,12 @@ pub fn count_fitting<'b>(
         // A command that cannot be decoded is reported when it is applied.
         let commands = Batch::decode(batch).ok();
         for command in commands.iter().flat_map(Batch::commands) {
-            if let Ok(action) = Action::decode(&command) {
-                let (txn, meta, mut left) = (&mut txn, &mut meta, steps_max);
-                let outcome = match &action {
-                    Action::Store(request, bound) => {
-                        execute(txn, meta, request, *bound, &mut 0, &mut None, &mut left)
-                    }
-                    Action::Auth(change) => change_users(txn, meta, change).map(Some),
-                };
-                match outcome {
+            if let Ok(action) = Action::decode(&command)
+                && let Some(Ok(envelope)) =
+                    commands.map(|batch| Envelope::decode(batch.id(), &command))
+            {
+                let mut left = steps_max;
+                match run(&mut txn, &mut meta, &action, &envelope, &mut left) {
                     Ok(Some(_)) => steps += steps_max - left,
                     // `None`: the command takes too many steps for a trial. `Refused`: there is not
                     // enough space for it.
@@ -67,6 +68,27 @@ pub fn count_fitting<'b>(
         }
     }
     Ok(fit)
+}
+
+fn run(
+    tree: &mut impl TreeWrite,
+    meta: &mut Meta,
+    action: &Action<'_>,
+    envelope: &Envelope<'_>,
+    steps: &mut u64,
+) -> Result<Option<Outcome>, Failure> {
+    let mut sessions = Sessions::default();
+    let outcome = match action {
+        Action::Store(request, bound) => {
+            sessions.write(tree, meta, envelope, &mut 0, |tree, meta, budget| {
+                execute(tree, meta, request, *bound, budget, &mut None, steps)
+            })?
+        }
+        Action::Auth(change) => Some(change_users(tree, meta, change)?),
+        Action::Session(fresh) => Some(sessions.resume(tree, meta, envelope, *fresh, &mut 0)?),
+    };
+    sessions.store(tree)?;
+    Ok(outcome)
 }
 
 #[cfg(test)]

@@ -72,7 +72,8 @@ fn revoked_leases(batch: &[u8]) -> Vec<i64> {
         | CommandKind::LeaseCheckpoint
         | CommandKind::Alarm
         | CommandKind::PublishMember
-        | CommandKind::Auth => false,
+        | CommandKind::Auth
+        | CommandKind::Session => false,
     });
     let leases = revocations.filter_map(|command| match command.request() {
         Ok(Request::LeaseRevoke(revoke)) => Some(revoke.id),

@@ -3,7 +3,9 @@
 use crate::runtime::network::connection::ConnectionHandle;
 use crate::runtime::network::front_context::FrontContext;
 use crate::runtime::observability::slow_requests::{LoggedRequest, NATIVE_SERVICE, SlowCall};
-use crate::runtime::observability::tracing::spans::{Ending, Parent, Trace, read_parent};
+use crate::runtime::observability::tracing::spans::{
+    Ending, Parent, Trace, native_parent, read_parent,
+};
 use http::HeaderMap;
 use quoin_etcd::{Code, Method};
 use quoin_node::front::{ConnectionId, Timing};
@@ -151,9 +153,9 @@ impl NativeReporter {
                 self.next_line_ns = now_ns + 1_000_000_000;
                 SlowCall::native(remote, timing.parts(began_ns, now_ns)).warn(took_ns);
             }
-            if timing.is_sampled {
+            if timing.is_sampled && settings.traces.settings.is_enabled {
                 settings.traces.push(Trace {
-                    parent: Parent::NONE,
+                    parent: timing.parent.as_deref().map_or(Parent::NONE, native_parent),
                     service: NATIVE_SERVICE,
                     method: timing.name,
                     parts: timing.parts(began_ns, now_ns),

@@ -52,7 +52,7 @@ impl Server {
         match outcomes.remove(0).1.kind {
             OutcomeKind::Denied(error) => Err(error),
             OutcomeKind::Failed(error) => panic!("{error}"),
-            OutcomeKind::Done(_) | OutcomeKind::NoResponse => Ok(()),
+            _ => Ok(()),
         }
     }
 

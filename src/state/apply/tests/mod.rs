@@ -15,6 +15,7 @@ mod random;
 mod reads;
 mod restored;
 mod restored_users;
+mod sessions;
 mod space;
 mod tree_file;
 mod writes;
@@ -254,7 +255,7 @@ impl Server {
             }
             OutcomeKind::Done(response) => (Ok(*response), outcome.revision),
             OutcomeKind::Failed(error) => (Err(error), outcome.revision),
-            OutcomeKind::Denied(error) => panic!("{error}"),
+            other => panic!("{other:?}"),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use opentelemetry::propagation::{Extractor, TextMapPropagator as _};
-use opentelemetry::trace::{SpanContext, TraceContextExt as _};
+use opentelemetry::trace::{SpanContext, SpanId, TraceContextExt as _, TraceFlags, TraceId};
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_proto::tonic::trace::v1::{Span, Status, span::SpanKind, status::StatusCode};
 use opentelemetry_proto::transform::common::tonic::Attributes;
@@ -10,6 +10,7 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{IdGenerator as _, RandomIdGenerator};
 use quoin_etcd::Code;
 use quoin_node::front::Part;
+use quoin_protocol::wire::TraceParent;
 use std::net::SocketAddr;
 
 /// The longest `traceparent` or `tracestate` that is read. The standard asks for at least this.
@@ -41,6 +42,21 @@ pub fn read_parent(headers: &HeaderMap) -> Parent {
     let context =
         TraceContextPropagator::new().extract_with_context(&Context::new(), &Headers(headers));
     context.span().span_context().clone()
+}
+
+/// Returns the span that a native client has named.
+pub fn native_parent(parent: &TraceParent) -> Parent {
+    let (trace, span) = (
+        TraceId::from_bytes(parent.trace_id),
+        SpanId::from_bytes(parent.span_id),
+    );
+    SpanContext::new(
+        trace,
+        span,
+        TraceFlags::SAMPLED,
+        true,
+        parent.state.parse().unwrap_or_default(),
+    )
 }
 
 /// How a request has ended.

@@ -1,0 +1,47 @@
+//! A front's part in sessions: it remembers which one a connection has, and repeats the kept results.
+
+use super::response_size;
+use crate::front::connections::clients::Client;
+use crate::front::connections::respond;
+use quoin_protocol::api::Error;
+use quoin_protocol::wire::{self, Ticket};
+use quoin_state::apply::{OutcomeKind, SessionReply, Turn};
+
+/// About the length of a reply without pairs.
+const SHORT_REPLY_BYTES: usize = 64;
+
+/// Returns the place of a frame in the session of its connection, if it has one.
+#[inline]
+pub fn turn_of(client: &Client<'_>, id: u64) -> Option<Turn> {
+    Some(Turn {
+        session: client.connection.session?,
+        ticket: Ticket::from_id(id)?,
+    })
+}
+
+/// Answers a session request that was applied at this revision.
+pub fn answer(client: &mut Client<'_>, request: u64, revision: i64, reply: &SessionReply) {
+    if reply.results.len() * SHORT_REPLY_BYTES > client.response_budget() {
+        return client.refuse(request, Error::TooManyRequests);
+    }
+    for (ticket, outcome) in &reply.results {
+        let (header, id) = (&client.shared.header_at(outcome.revision), ticket.id());
+        // The client may have this result already, and cannot say so before the session request succeeds.
+        let is_too_long =
+            matches!(&outcome.kind, OutcomeKind::Done(it) if !response_size::fits(client, it));
+        client.write(|connection| match &outcome.kind {
+            _ if is_too_long => respond::refusal(connection, header, Error::ResponseTooLarge, id),
+            OutcomeKind::NoResponse => respond::put(connection, header, id),
+            OutcomeKind::Done(response) => respond::response(connection, header, response, id),
+            OutcomeKind::Failed(error) => respond::refusal(connection, header, *error, id),
+            OutcomeKind::Denied(_) | OutcomeKind::Session(_) => {
+                unreachable!("only executed writes are kept")
+            }
+        });
+    }
+    let header = client.shared.header_at(revision);
+    client.write(|connection| {
+        connection.session = Some(reply.session);
+        wire::encode_session_reply(&header, reply.session, request, &mut connection.output);
+    });
+}

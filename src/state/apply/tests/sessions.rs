@@ -1,0 +1,221 @@
+//! The rules of sessions, their bounds, and their bytes.
+
+use super::*;
+use crate::apply::replicated_limits::{RESULT_BYTES_MAX, SESSION_BYTES_MAX, SESSIONS_COST_MAX};
+use crate::auth::Stamp;
+use crate::rng::Rng;
+use quoin_protocol::wire::Ticket;
+use quoin_storage::mvcc::state::{self, StateKind};
+use std::collections::BTreeMap;
+
+const OUT_OF_TURN: OutcomeKind = OutcomeKind::Failed(Error::LeaderChanged);
+const NOT_KEPT: OutcomeKind = OutcomeKind::Failed(Error::ResponseTooLarge);
+
+fn command(session: u64, ticket: Ticket, action: Action<'_>) -> Command<'_, u64> {
+    Command {
+        waiter: 0,
+        action,
+        envelope: Envelope::default().with_turn(Some(Turn { session, ticket })),
+    }
+}
+
+fn request(session: u64, number: u64, fresh: u64) -> Command<'static, u64> {
+    command(session, Ticket::new(number, number), Action::Session(fresh))
+}
+
+fn put(session: u64, number: u64, oldest: u64, value: &[u8]) -> Command<'_, u64> {
+    let put = PutRequest {
+        prev_kv: !value.is_empty(),
+        ..PutRequest::new(b"k", value)
+    };
+    command(
+        session,
+        Ticket::new(number, oldest),
+        Action::Store(Request::Put(put), TxnBound::Reads),
+    )
+}
+
+fn by<'c>(user: &'c str, mut command: Command<'c, u64>) -> Command<'c, u64> {
+    command.envelope.origin = Origin::Stamped(Stamp {
+        user,
+        revision: 1,
+        ..Stamp::default()
+    });
+    command
+}
+
+impl Server {
+    fn run_all(&mut self, commands: Vec<Command<'_, u64>>, mut budget: usize) -> Vec<Outcome> {
+        let (entries, mut outcomes) = (
+            [Entry {
+                commands,
+                ..self.next_entry([])
+            }],
+            Vec::new(),
+        );
+        while !self
+            .machine
+            .apply(&entries, &mut budget, &mut outcomes)
+            .unwrap()
+        {}
+        outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+    }
+
+    fn run_one(&mut self, command: Command<'_, u64>) -> OutcomeKind {
+        self.run_all(vec![command], usize::MAX).remove(0).kind
+    }
+
+    fn resume(&mut self, command: Command<'_, u64>) -> SessionReply {
+        match self.run_one(command) {
+            OutcomeKind::Session(reply) => *reply,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn session_records(&self) -> Vec<Vec<u8>> {
+        let mut found = Vec::new();
+        for kind in [StateKind::SESSION, StateKind::SESSION_REPLY] {
+            let visit = &mut |name: &[u8], value: &[u8]| {
+                found.push([&[kind.0], name, value].concat());
+                true
+            };
+            state::scan(&self.machine.store().tree, kind, b"", visit).unwrap();
+        }
+        found
+    }
+}
+
+#[test]
+fn sessions_agree_with_a_model_whatever_a_member_s_budget_is() {
+    for seed in 0..20 {
+        let (mut rng, mut server, mut poor) = (Rng::new(seed), Server::new(), Server::new());
+        let (mut last, mut kept) = (1, BTreeMap::new());
+        server.resume(request(0, 1, 7));
+        poor.resume(request(0, 1, 7));
+        for _ in 0..100 {
+            let number = last + [0, 1, 1, 1, 2][rng.below(5) as usize];
+            let (oldest, value) = (
+                number - rng.below(number.min(6)),
+                vec![1; 150 * rng.below(3) as usize],
+            );
+            let is_request = rng.one_in(6);
+            let command = if is_request {
+                request(7, number, 8)
+            } else {
+                put(7, number, oldest, &value)
+            };
+            let revision = server.revision();
+            poor.run_all(vec![command.clone()], 0);
+            let outcome = server.run_all(vec![command], usize::MAX).remove(0);
+            assert_eq!(
+                poor.session_records(),
+                server.session_records(),
+                "members keep different results"
+            );
+            if number == last || number > last + 1 && oldest < number && !is_request {
+                assert_eq!(outcome, OUT_OF_TURN.at(revision));
+                continue;
+            }
+            last = number;
+            if let OutcomeKind::Session(reply) = outcome.kind {
+                assert_eq!(
+                    BTreeMap::from_iter(
+                        reply
+                            .results
+                            .into_iter()
+                            .map(|(ticket, it)| (ticket.number(), it))
+                    ),
+                    kept
+                );
+            } else {
+                assert_eq!(outcome.revision, revision + 1);
+                kept = kept.split_off(&oldest);
+                kept.insert(number, outcome);
+            }
+        }
+        server.run_one(put(7, last + 1, last + 1, b""));
+        assert_eq!(
+            server.session_records().len(),
+            2,
+            "a long reply was left behind"
+        );
+    }
+}
+
+#[test]
+fn no_user_gets_the_results_of_another_or_disturbs_its_session() {
+    let mut server = Server::new();
+    server.resume(request(0, 1, 7));
+    server.run_one(by("alice", put(7, 2, 2, b"secret")));
+    assert_eq!(server.run_one(by("bob", put(7, 3, 3, b""))), OUT_OF_TURN);
+    let other = server.resume(by("bob", request(7, 9, 8)));
+    assert_eq!((other.session, other.results.len()), (8, 0));
+    assert_eq!(server.run_one(by("bob", request(0, 9, 7))), OUT_OF_TURN);
+    assert_eq!(
+        server.resume(by("alice", request(7, 3, 9))).results.len(),
+        1
+    );
+}
+
+#[test]
+fn results_beyond_the_bounds_are_applied_but_not_kept() {
+    let mut server = Server::new();
+    server.resume(request(0, 1, 7));
+    let value = vec![1; RESULT_BYTES_MAX];
+    for number in 2..14 {
+        let value = &value[if number == 2 { 0 } else { 1000 }..];
+        assert!(matches!(
+            server.run_one(put(7, number, 2, value)),
+            OutcomeKind::Done(_)
+        ));
+    }
+    let reply = server.resume(request(7, 14, 8));
+    let lost = reply.results.iter().filter(|(_, it)| it.kind == NOT_KEPT);
+    assert_eq!(
+        Vec::from_iter(lost.map(|(ticket, _)| ticket.number())),
+        [3, 12, 13]
+    );
+    let poor = server.run_all(vec![request(7, 15, 8)], SESSION_BYTES_MAX);
+    assert_eq!(poor[0].kind, OutcomeKind::Failed(Error::TooManyRequests));
+}
+
+#[test]
+fn floods_stay_bounded_and_push_out_only_their_own_kind() {
+    let value = vec![1; RESULT_BYTES_MAX / 2];
+    for (count, value) in [(70_000, &value[..0]), (200, &value[..])] {
+        let mut server = Server::new();
+        server.resume(request(0, 9, 1));
+        server.run_one(put(1, 10, 10, b""));
+        let flood = (10..count).flat_map(|id| [request(0, 1, id), put(id, 2, 2, value)]);
+        server.run_all(flood.collect(), 0);
+        assert!(server.session_records().concat().len() as u64 <= SESSIONS_COST_MAX);
+        assert_eq!(
+            server.resume(request(1, 11, 2)).results.len(),
+            1,
+            "a flood has pushed out a session"
+        );
+        assert_eq!(server.resume(request(count - 1, 3, 3)).session, count - 1);
+        // What a frozen member still holds must not bring an evicted session back.
+        assert_eq!(server.run_one(put(11, 2, 2, b"")), OUT_OF_TURN);
+        assert_eq!(server.resume(request(11, 3, 4)).session, 4);
+    }
+}
+
+#[test]
+fn golden_bytes() {
+    let mut server = Server::new();
+    server.resume(request(0, 1, 7));
+    let (write, mut stamp) = (put(7, 2, 1, b""), Vec::new());
+    write.envelope.encode(&mut stamp);
+    assert_eq!(stamp, b"\x02\x07\0\0\0\0\0\0\0\x01\x20\0\0\0\0\0\x80");
+    server.run_one(by("al", write));
+    let record = [
+        &b"\x0a\0\0\0\0\0\0\0\x07"[..],
+        b"\x02\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x16\0\0\0\x02\0al",
+        b"\x01\x20\0\0\0\0\0\x80\x02\0\0\0\0\0\0\0\0\0\0\0\0\0",
+    ];
+    assert_eq!(
+        server.session_records(),
+        [b"\x0a\x18\x01\0\0\0\0\0\0".to_vec(), record.concat()]
+    );
+}
