@@ -54,6 +54,7 @@ mod replaced_entries;
 
 mod rights;
 mod scenarios;
+mod sessions;
 
 mod transfers;
 
@@ -79,6 +80,7 @@ use quoin_state::limits;
 use quoin_state::rng::Rng;
 use quoin_testkit::history;
 use rights::RightsClients;
+use sessions::SessionClients;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -105,6 +107,8 @@ struct Cluster {
     watches: Option<Watches>,
     /// Clients whose rights change, in place of those that watch.
     rights: Option<RightsClients>,
+    /// Clients whose writes happen once; only in random runs.
+    sessions: Option<SessionClients>,
     /// Changes of the members, and snapshots; only in some runs.
     changes: Option<(Operator, Transfers)>,
     /// The loads of pages for which entries have waited; pages are evicted only in some runs.
@@ -128,6 +132,8 @@ struct Totals {
     comparisons: u64,
     /// The events that watches have received.
     events: u64,
+    /// The results that sessions have kept for lost replies.
+    results: u64,
     loads: u64,
     merges: u64,
     /// Acknowledged changes of the members, stored snapshots, repairs, and disasters.
@@ -144,6 +150,7 @@ impl Totals {
         self.leases += other.leases;
         self.comparisons += other.comparisons;
         self.events += other.events;
+        self.results += other.results;
         self.loads += other.loads;
         self.merges += other.merges;
         self.changes = [0, 1, 2, 3].map(|at| self.changes[at] + other.changes[at]);
@@ -166,6 +173,7 @@ impl Cluster {
             history: StoreHistory::default(),
             watches: None,
             rights: None,
+            sessions: None,
             changes: None,
             now_ns: SECOND,
             loads: 0,
@@ -181,6 +189,9 @@ impl Cluster {
         self.now_ns += passed_ns;
         let Cluster { rng, now_ns, .. } = self;
         (self.faults).inject(&mut self.members, &mut self.network, *now_ns, rng);
+        if let Some(sessions) = &mut self.sessions {
+            sessions.act(&mut self.members, *now_ns);
+        }
         self.clients.act(&mut self.members, *now_ns, rng);
         if let Some((operator, transfers)) = &mut self.changes {
             operator.act(&mut self.members, *now_ns, rng);
@@ -220,7 +231,7 @@ impl Cluster {
             self.leaders.restarted(member.id);
             self.history.restarted(member.id);
         }
-        let outputs = member.run(self.now_ns, passed_ns, &mut self.rng);
+        let mut outputs = member.run(self.now_ns, passed_ns, &mut self.rng);
         self.loads += outputs.loads;
         if let Some(node) = &member.node {
             let store = node.replica.state_machine().store();
@@ -255,6 +266,13 @@ impl Cluster {
         } else if let Some(rights) = &mut self.rights {
             rights.run(member, outputs.watch_inputs, self.now_ns, &mut self.rng);
         }
+        if let Some(sessions) = &mut self.sessions {
+            let disasters = self
+                .changes
+                .as_ref()
+                .map_or(0, |(operator, _)| operator.disasters);
+            sessions.receive(member, &mut outputs.inputs, disasters);
+        }
         self.clients.receive(member, outputs.inputs);
         if let Some((operator, _)) = &mut self.changes {
             operator.observe(&self.members, at, &outputs.changes);
@@ -266,6 +284,9 @@ impl Cluster {
         self.faults.end(&mut self.members, &mut self.network);
         if let Some((operator, _)) = &mut self.changes {
             operator.has_left = true;
+        }
+        if let Some(sessions) = &mut self.sessions {
+            sessions.is_paused = true;
         }
         let deadline_ns = self.now_ns + RECOVERY;
         let begun_ns = self.now_ns;
@@ -327,6 +348,10 @@ impl Cluster {
                 .as_ref()
                 .is_none_or(|(operator, _)| operator.is_settled(&self.members))
             && self.watches.as_ref().is_none_or(Watches::are_complete)
+            && self
+                .sessions
+                .as_ref()
+                .is_none_or(SessionClients::are_served)
     }
 
     /// Returns the position of the member that leads the newest term.
@@ -406,6 +431,7 @@ impl Cluster {
 fn run(seed: u64) -> (u64, Totals) {
     let seconds = number("QUOIN_SIM_STEPS").unwrap_or(60);
     let mut cluster = Cluster::varied(seed);
+    cluster.sessions = Some(SessionClients::new(seed));
     let end_ns = cluster.now_ns + seconds * SECOND;
     let mut disaster_ns =
         (seed % 6 == 3).then(|| cluster.now_ns + cluster.rng.below(seconds * SECOND));
@@ -466,6 +492,7 @@ fn run(seed: u64) -> (u64, Totals) {
         leases: ended.len(),
         comparisons: cluster.members.iter().map(Member::comparisons).sum(),
         events: cluster.watches.as_ref().map_or(0, Watches::events),
+        results: cluster.sessions.as_ref().map_or(0, SessionClients::check),
     };
     (cluster.trace, totals)
 }
@@ -540,6 +567,6 @@ fn clusters_keep_their_promises() {
         begun.elapsed().as_secs_f64()
     );
     assert!(all.acknowledged > all.operations / 4, "{all:?}");
-    assert!(all.leases > 0, "{all:?}");
+    assert!(all.leases > 0 && all.results > 0, "{all:?}");
     assert!(all.changes.iter().all(|count| *count > 0), "{all:?}");
 }

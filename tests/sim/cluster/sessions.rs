@@ -1,0 +1,268 @@
+//! Clients with sessions: each sends puts of its own key without waiting, and turns to another member
+//! when one fails or is slow. The previous pair in each result shows what has taken place, and in which order.
+
+use super::clients::send_batch;
+use super::history::LEASED;
+use super::member::Member;
+use super::order::Front;
+use super::{MS, SECOND};
+use crate::values::{value, writer_of};
+use quoin_node::messages::{FrontId, FrontInput, Outcome, OutcomeKind, ReplicaInput};
+use quoin_node::peer::cluster_version::SESSIONS;
+use quoin_node::propose::waiters::WaiterId;
+use quoin_protocol::api::{Error, PutRequest, Request, Response};
+use quoin_protocol::wire::{self, Ticket};
+use quoin_state::apply::{Envelope, Turn};
+use quoin_state::command::CommandKind;
+use quoin_state::rng::Rng;
+use std::collections::{BTreeMap, VecDeque};
+
+/// The waiters of these clients begin here. Each has its client in the lowest byte, and its number above.
+const FIRST_WAITER: u64 = 1 << 40;
+const CLIENTS: u8 = 3;
+const WINDOW: usize = 6;
+
+/// How a call has ended.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Ending {
+    /// With the call that wrote the previous pair, and its version.
+    Done(Option<(usize, i64)>),
+    Refused,
+    Unknown,
+}
+
+#[derive(Default)]
+struct Client {
+    id: u8,
+    session: u64,
+    /// How many disasters there had been when the session was requested.
+    disasters: u64,
+    number: u64,
+    /// Its connection, and whether that has the session.
+    front: Option<(Front, bool)>,
+    /// When it turns to another member.
+    leaves_ns: u64,
+    /// The calls without a result, by their numbers, and those that wait for one.
+    sent: BTreeMap<u64, usize>,
+    held: VecDeque<usize>,
+    calls: Vec<Ending>,
+    /// How many results it has got from a session request.
+    recovered: u64,
+}
+
+impl Client {
+    fn waiter(&self, number: u64) -> u64 {
+        FIRST_WAITER | number << 8 | u64::from(self.id)
+    }
+
+    fn send(&self, member: &mut Member, oldest: u64, kind: CommandKind, body: &[u8]) {
+        let (turn, mut stamp) = (
+            Turn {
+                session: self.session,
+                ticket: Ticket::new(self.number, oldest),
+            },
+            Vec::new(),
+        );
+        Envelope::default().with_turn(Some(turn)).encode(&mut stamp);
+        while member
+            .builder
+            .push_stamped(self.waiter(self.number), &stamp, kind, body)
+            .is_err()
+        {
+            send_batch(member);
+        }
+    }
+
+    fn act(&mut self, members: &mut [Member], now_ns: u64, rng: &mut Rng) {
+        let is_open =
+            |it: &Member| it.is_up() && Some(it.front()) == self.front.map(|(front, _)| front);
+        let is_late = now_ns > self.leaves_ns || rng.one_in(100);
+        let Some(at) = members.iter().position(is_open).filter(|_| !is_late) else {
+            self.front = None;
+            let member = &mut members[rng.below(members.len() as u64) as usize];
+            if rng.one_in(4) && member.roster().is_some_and(|it| it.version >= SESSIONS) {
+                (self.front, self.leaves_ns) = (
+                    Some((member.front(), false)),
+                    now_ns + 100 * MS + rng.below(3 * SECOND),
+                );
+                self.number += 1;
+                self.send(
+                    member,
+                    self.number,
+                    CommandKind::Session,
+                    &rng.next_u64().to_le_bytes(),
+                );
+            }
+            return;
+        };
+        let member = &mut members[at];
+        if rng.one_in(100)
+            && let Some(&number) = self.sent.keys().nth(rng.below(WINDOW as u64) as usize)
+        {
+            // Its caller gives up.
+            self.sent.remove(&number);
+            member.send(ReplicaInput::Withdraw {
+                front: FrontId(0),
+                waiters: vec![WaiterId(self.waiter(number))],
+            });
+        }
+        while self.front.is_some_and(|(_, has_session)| has_session)
+            && let Some(call) = self.held.pop_front()
+        {
+            self.number += 1;
+            self.sent.insert(self.number, call);
+            let (key, value, mut body) = ([LEASED + 50 + self.id], value(call), Vec::new());
+            let put = PutRequest {
+                prev_kv: true,
+                ..PutRequest::new(&key, &value)
+            };
+            wire::encode_body(&Request::Put(put), &mut body).expect("it is short");
+            // A front may refuse a write before the log, and the refusal may be lost.
+            if !rng.one_in(50) {
+                self.send(
+                    member,
+                    *self.sent.keys().next().expect("it has one"),
+                    CommandKind::Put,
+                    &body,
+                );
+            }
+        }
+    }
+
+    fn receive(&mut self, number: u64, outcome: &Outcome, disasters: u64) {
+        let is_request =
+            self.front.is_some_and(|(_, has_session)| !has_session) && number == self.number;
+        let ending = match &outcome.kind {
+            OutcomeKind::Session(reply) if is_request => {
+                let before = self.sent.len();
+                for (ticket, outcome) in &reply.results {
+                    self.receive(ticket.number(), outcome, disasters);
+                }
+                self.recovered += (before - self.sent.len()) as u64;
+                let rest = std::mem::take(&mut self.sent).into_values();
+                assert_eq!(
+                    reply.session == self.session,
+                    self.session != 0 && disasters == self.disasters,
+                    "a session ends with its history, and only then"
+                );
+                if reply.session == self.session {
+                    rest.rev().for_each(|call| self.held.push_front(call));
+                }
+                (self.session, self.disasters) = (reply.session, disasters);
+                self.front = self.front.map(|(front, _)| (front, true));
+                return;
+            }
+            _ if !is_request && !self.sent.contains_key(&number) => return,
+            OutcomeKind::Done(response) => match &**response {
+                Response::Put(put) => Ending::Done(
+                    put.prev_kv
+                        .as_ref()
+                        .map(|it| (writer_of(&it.value), it.version)),
+                ),
+                other => panic!("nobody has asked for {other:?}"),
+            },
+            OutcomeKind::Failed(Error::NoSpace) if !is_request => Ending::Refused,
+            _ => return self.front = None,
+        };
+        self.calls[self.sent.remove(&number).expect("it waits")] = ending;
+    }
+
+    /// Checks that the calls have taken place once and in order, and no others but those that are unknown.
+    fn check(&self) {
+        let (mut last, mut version, mut unknown) = (None, 0, Vec::new());
+        for (call, ending) in self.calls.iter().enumerate() {
+            match *ending {
+                Ending::Refused => {}
+                Ending::Unknown => unknown.push(call),
+                Ending::Done(previous) => {
+                    let (writer, found) = (previous.map(|it| it.0), previous.map_or(0, |it| it.1));
+                    let is_possible = match unknown.iter().position(|it| Some(*it) == writer) {
+                        Some(at) => (1..=at as i64 + 1).contains(&(found - version)),
+                        None => (writer, found) == (last, version),
+                    };
+                    assert!(
+                        is_possible,
+                        "write {call} of a session follows {previous:?}, not {last:?} with version {version}"
+                    );
+                    (last, version, unknown) = (Some(call), found + 1, Vec::new());
+                }
+            }
+        }
+    }
+}
+
+/// The clients; see the module.
+pub struct SessionClients {
+    clients: Vec<Client>,
+    rng: Rng,
+    /// Whether they begin no more calls.
+    pub is_paused: bool,
+}
+
+impl SessionClients {
+    pub fn new(seed: u64) -> SessionClients {
+        let clients = (0..CLIENTS)
+            .map(|id| Client {
+                id,
+                ..Client::default()
+            })
+            .collect();
+        SessionClients {
+            clients,
+            rng: Rng::new(seed),
+            is_paused: false,
+        }
+    }
+
+    /// Begins calls, and sends what is due.
+    pub fn act(&mut self, members: &mut [Member], now_ns: u64) {
+        for client in &mut self.clients {
+            let is_due = !self.is_paused && self.rng.one_in(20);
+            while is_due && client.sent.len() + client.held.len() < WINDOW && !self.rng.one_in(4) {
+                client.held.push_back(client.calls.len());
+                client.calls.push(Ending::Unknown);
+            }
+            if client.sent.len() + client.held.len() > 0 {
+                client.act(members, now_ns, &mut self.rng);
+            }
+        }
+    }
+
+    /// Takes their replies from what a member sends to its front. Those on connections that they have left are lost.
+    pub fn receive(&mut self, member: &Member, inputs: &mut [FrontInput], disasters: u64) {
+        for input in inputs {
+            let FrontInput::Replies(replies) = input else {
+                continue;
+            };
+            for reply in replies
+                .list
+                .extract_if(.., |it| it.waiter.0 / FIRST_WAITER == 1)
+            {
+                let client = &mut self.clients[usize::from(reply.waiter.0 as u8)];
+                if client
+                    .front
+                    .is_some_and(|(front, _)| front == member.front())
+                {
+                    client.receive(
+                        (reply.waiter.0 - FIRST_WAITER) >> 8,
+                        &reply.outcome,
+                        disasters,
+                    );
+                }
+            }
+        }
+    }
+
+    /// Returns whether no call waits.
+    pub fn are_served(&self) -> bool {
+        self.clients
+            .iter()
+            .all(|it| it.sent.is_empty() && it.held.is_empty())
+    }
+
+    /// Checks all results; returns how many of them a session has kept for a lost reply.
+    pub fn check(&self) -> u64 {
+        self.clients.iter().for_each(Client::check);
+        self.clients.iter().map(|client| client.recovered).sum()
+    }
+}
