@@ -24,8 +24,10 @@ pub enum ClientError {
         /// The reason.
         message: String,
     },
-    /// A write was sent and no response arrived: it may have taken effect, or may still do so. The
-    /// client never repeats it; only the application can decide whether that is safe.
+    /// A write was sent and no response arrived: it may have taken effect, or may still do so. This
+    /// happens if the deadline comes first, if the cluster no longer knows the client, or if a connection to
+    /// a cluster with a member of release 0.3.0 or older breaks. With the cause
+    /// [`ResponseTooLarge`](api::Error::ResponseTooLarge), the write was applied, but its result was not kept.
     OutcomeUnknown {
         /// The error that occurred instead of a response.
         cause: Box<ClientError>,
@@ -246,6 +248,14 @@ impl fmt::Display for ClientError {
                 f.write_str(message)
             }
             ClientError::RefusedOther { code, message } => write!(f, "{message} ({code:#06x})"),
+            ClientError::OutcomeUnknown { cause }
+                if matches!(**cause, ClientError::Refused(api::Error::ResponseTooLarge)) =>
+            {
+                write!(
+                    f,
+                    "the write was applied, but its result was not kept: {cause}"
+                )
+            }
             ClientError::OutcomeUnknown { cause } => {
                 write!(f, "it is unknown whether the write took place: {cause}")
             }

@@ -47,8 +47,8 @@
 //! tries again a minute later. Reads do not wait. Those in flight are answered on the old connection,
 //! which is closed afterwards.
 //!
-//! The client never resends a write that the server may have executed: its outcome is unknown, and
-//! the call returns [`ClientError::OutcomeUnknown`].
+//! If a server fails, the client completes its writes on another one: each takes effect once, and its call
+//! gets the result. [`ClientError::OutcomeUnknown`] lists the exceptions.
 
 #![forbid(unsafe_code)]
 

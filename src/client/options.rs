@@ -10,7 +10,7 @@ use super::raw;
 pub struct ClientOptions {
     /// The number of connections that requests are spread over. One connection carries many
     /// requests at a time; more connections help when one core cannot read all the replies. Requests
-    /// on different connections may take effect in any order.
+    /// on different connections may take effect in any order. Lists have as many connections of their own.
     pub connections: usize,
     /// The time limit of a request, including the wait for a connection. If a request gets no reply
     /// within a limit of a second or more, later requests use another connection, because the
@@ -21,7 +21,7 @@ pub struct ClientOptions {
     /// and the server has sent nothing, the client uses another connection.
     pub connect_timeout: Duration,
     /// Whether a read is sent again on another connection, within its deadline, if its connection
-    /// broke or its server lost the leader. A write that may have taken effect is never sent again.
+    /// broke or its server lost the leader.
     pub retry_reads: bool,
     /// The pause after the first failed connection attempt; it doubles with each further failure.
     pub backoff_min: Duration,

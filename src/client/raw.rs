@@ -136,6 +136,8 @@ pub struct Receiver {
     wanted: usize,
     /// The token in the last reply to a login.
     token: Vec<u8>,
+    /// The session that the last reply has named, until it is taken.
+    pub(super) session: Option<u64>,
 }
 
 impl fmt::Debug for Receiver {
@@ -162,6 +164,7 @@ impl Receiver {
             filled: 0,
             wanted: SERVER_PREAMBLE_BYTES,
             token: Vec::new(),
+            session: None,
         }
     }
 
@@ -310,8 +313,13 @@ impl Receiver {
                 } => self.read += consumed,
                 Decoded::Unsupported { id, consumed, what } => {
                     let frame = &self.input[self.read..][..consumed];
-                    let header = wire::decode_login_reply_header(frame).map_err(|_| what)?;
-                    self.token = wire::decode_login_reply(frame)?.to_vec();
+                    let header = if let Ok((header, session)) = wire::decode_session_reply(frame) {
+                        self.session = Some(session);
+                        header
+                    } else {
+                        self.token = wire::decode_login_reply(frame).map_err(|_| what)?.to_vec();
+                        wire::decode_login_reply_header(frame)?
+                    };
                     self.read += consumed;
                     self.wanted = FRAME_HEADER_BYTES;
                     return Ok(Some(RawReply {

@@ -47,7 +47,16 @@ impl Peer {
         self.read_preamble();
         let (id, offered) = self.read_offer();
         let mut out = wire::server_preamble(hello).to_vec();
-        wire::encode_negotiate_reply(&Header::default(), offered, id, &mut out);
+        // These servers have the features of release 0.3.0; `once.rs` tests sessions.
+        let known = wire::Features::IMPLIED
+            .union(wire::Features::LOGIN)
+            .union(wire::Features::REQUIRE_LEADER);
+        wire::encode_negotiate_reply(
+            &Header::default(),
+            offered.intersection(known),
+            id,
+            &mut out,
+        );
         self.send(&out);
     }
 

@@ -2,6 +2,7 @@
 
 mod faults;
 mod native;
+mod once;
 mod recipes;
 mod users;
 mod watch;

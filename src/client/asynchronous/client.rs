@@ -1,16 +1,17 @@
 //! The client for tokio programs.
 
+use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
 
-use super::connection::Connection;
+use super::connection::{Connection, Sent};
 use super::watch::WatchStream;
 use crate::shared::{
-    Call, ClientResponse, Dialer, Pool, RangePages, ResponseBody, Slot, Step, client_methods,
-    content, time_after,
+    Call, ClientResponse, Dialer, Pool, PooledConnection, RangePages, ResponseBody, Slot, Step,
+    TICK, client_methods, content, time_after,
 };
 use crate::{ClientError, ClientOptions, Security};
 use quoin_protocol::api;
@@ -21,9 +22,9 @@ use quoin_transport::sync::lock;
 /// the same time may take effect in any order, even if the same task has started them.
 ///
 /// The client opens connections when they are first needed and reopens broken ones, with growing
-/// pauses. A read whose connection broke is sent again (see [`ClientOptions::retry_reads`]). A
-/// write that may have been sent is never repeated; its call returns
-/// [`ClientError::OutcomeUnknown`]. A call whose future is dropped is cancelled, but may still take
+/// pauses. A read whose connection broke is sent again (see [`ClientOptions::retry_reads`]). So is a
+/// write, which takes effect once; see [`ClientError::OutcomeUnknown`] for the exceptions.
+/// A call whose future is dropped is cancelled, but may still take
 /// effect.
 #[derive(Debug, Clone)]
 pub struct Client {
@@ -34,6 +35,16 @@ pub struct Client {
 
 impl Client {
     client_methods!(Client, WatchStream, [async] [.await]);
+
+    async fn queue(
+        &self,
+        _: &SharedSlot,
+        connection: Arc<Connection>,
+        call: &Call<'_>,
+        deadline: Instant,
+    ) -> Result<Sent, ClientError> {
+        connection.submit(call, deadline).await
+    }
 
     pub(crate) fn deadline(&self) -> Duration {
         self.deadline
@@ -77,42 +88,50 @@ impl Drop for Opening<'_> {
 }
 
 impl Pool<SharedSlot> {
-    /// Returns a connection for a call that appears to work, and opens one if necessary. For
-    /// `refused` see [`Slot::next_step`].
-    async fn connection(
+    /// Takes one step towards a connection for a call; returns it if there is one. Without a `call` it does
+    /// not wait for others. For `refused` see [`Slot::next_step`].
+    async fn step(
         self: &Arc<Self>,
-        call: &Call<'_>,
+        shared: &Arc<SharedSlot>,
+        call: Option<&Call<'_>>,
         refused: bool,
         deadline: Instant,
-    ) -> Result<Arc<Connection>, ClientError> {
-        let shared = self.next_slot();
-        loop {
-            // Created before the slot is examined, so that no notification is missed.
-            let opened = shared.opened.notified();
-            let now = Instant::now();
-            let step = lock(&shared.slot).next_step(call, refused, deadline, now, &self.options)?;
-            let (address, limit) = match step {
-                Step::Use(connection) => return Ok(connection),
-                Step::UseAndSearch(connection, search) => {
-                    let (pool, slot) = (Arc::clone(self), Arc::clone(shared));
-                    let used = connection.clone();
-                    tokio::spawn(Client::search_leader(pool, slot, used, search));
-                    return Ok(connection);
-                }
-                Step::WaitUntil(time) => {
-                    // Whatever ended the wait, the loop checks again.
+    ) -> Result<Option<Arc<Connection>>, ClientError> {
+        // Created before the slot is examined, so that no notification is missed.
+        let opened = shared.opened.notified();
+        let write = call.is_some_and(Call::is_write);
+        let step = lock(&shared.slot).next_step(
+            write,
+            refused,
+            deadline,
+            Instant::now(),
+            &self.options,
+        )?;
+        match step {
+            Step::Use(connection) => Ok(Some(connection)),
+            Step::UseAndSearch(connection, search) => {
+                let (pool, slot) = (Arc::clone(self), Arc::clone(shared));
+                tokio::spawn(Client::search_leader(
+                    pool,
+                    slot,
+                    connection.clone(),
+                    search,
+                ));
+                Ok(Some(connection))
+            }
+            Step::WaitUntil(time) => {
+                if call.is_some() {
+                    // Whatever ends the wait, the next step checks again.
                     let _ = timeout_at(time.into(), opened).await;
-                    continue;
                 }
-                Step::Connect(address, limit) => (address, limit),
-            };
-            let _opening = Opening(shared);
-            let opened = Connection::open(&address, self, limit)
-                .await
-                .map_err(|error| error.at(&address));
-            let mut slot = lock(&shared.slot);
-            if let Some(connection) = slot.record_attempt(opened, Instant::now(), &self.options)? {
-                return Ok(connection);
+                Ok(None)
+            }
+            Step::Connect(address, limit) => {
+                let _opening = Opening(shared);
+                let opened = Connection::open(&address, self, limit)
+                    .await
+                    .map_err(|error| error.at(&address));
+                lock(&shared.slot).record_attempt(opened, Instant::now(), &self.options)
             }
         }
     }

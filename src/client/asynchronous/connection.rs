@@ -10,8 +10,8 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 
 use crate::shared::{
-    Call, ClientResponse, Pool, PooledConnection, ReceivedReply, Requests, ResponseBody, Waiter,
-    cannot_negotiate,
+    Call, ClientResponse, Pool, PooledConnection, ReceivedReply, Requests, ResponseBody,
+    Unanswered, Waiter, cannot_negotiate,
 };
 use crate::{ClientError, ClientOptions, raw::Receiver};
 use quoin_transport::sync::lock;
@@ -21,13 +21,13 @@ use quoin_transport::{AsyncStream, Connector, Protocol};
 #[derive(Debug)]
 pub struct Connection {
     shared: Arc<Shared>,
-    permits: Arc<Semaphore>,
     tasks: [JoinHandle<()>; 2],
 }
 
 #[derive(Debug)]
 struct Shared {
     requests: Requests<WaitingTask>,
+    permits: Arc<Semaphore>,
     /// Notified when there is something to write.
     wake_writer: Notify,
     /// Notified when replies have arrived or the connection has failed.
@@ -44,6 +44,10 @@ pub struct WaitingTask {
 impl Waiter for WaitingTask {
     fn resolve(self, result: Result<ReceivedReply, ClientError>) {
         let _ = self.result_sender.send(result);
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.result_sender.is_closed()
     }
 }
 
@@ -102,6 +106,7 @@ impl Connection {
         let permits = requests.in_flight_max.min(Semaphore::MAX_PERMITS);
         let shared = Arc::new(Shared {
             requests,
+            permits: Arc::new(Semaphore::new(permits)),
             wake_writer: Notify::new(),
             replied: Notify::new(),
         });
@@ -110,59 +115,64 @@ impl Connection {
             tokio::spawn(read(FailOnDrop(shared.clone()), input, receiver)),
             tokio::spawn(write(FailOnDrop(shared.clone()), output)),
         ];
-        Ok(Connection {
-            shared,
-            permits: Arc::new(Semaphore::new(permits)),
-            tasks,
-        })
+        Ok(Connection { shared, tasks })
     }
 
-    /// Sends a request and waits for the reply.
+    /// Sends a request and waits for the reply on this connection.
     pub async fn call(
-        &self,
+        self: Arc<Self>,
         call: &Call<'_>,
         deadline: Instant,
     ) -> Result<ClientResponse<ResponseBody>, ClientError> {
-        let requests = &self.shared.requests;
-        let permit = match self.permits.clone().try_acquire_owned() {
+        let mut sent = self.submit(call, deadline).await?;
+        sent.result_by(deadline)
+            .await
+            .unwrap_or_else(|| Err(sent.time_out(ClientError::Deadline)))
+    }
+
+    /// Queues a request. If the maximum number of requests is in flight, waits for a reply first.
+    pub async fn submit(
+        self: Arc<Self>,
+        call: &Call<'_>,
+        deadline: Instant,
+    ) -> Result<Sent, ClientError> {
+        let Shared {
+            requests, permits, ..
+        } = &*self.shared;
+        let not_sent = |cause: ClientError| cause.at(&requests.address).not_sent();
+        let permit = match permits.clone().try_acquire_owned() {
             Ok(permit) => permit,
-            Err(_) => match timeout_at(deadline.into(), self.permits.clone().acquire_owned()).await
-            {
-                Ok(Ok(permit)) => permit,
-                // The semaphore is never closed.
-                Ok(Err(_)) | Err(_) => {
-                    return Err(ClientError::Deadline.at(&requests.address).not_sent());
-                }
-            },
+            Err(_) => timeout_at(deadline.into(), permits.clone().acquire_owned())
+                .await
+                .map_err(|_| not_sent(ClientError::Deadline))?
+                .map_err(|_| not_sent(ClientError::io(io::ErrorKind::ConnectionAborted)))?,
         };
         let (result_sender, results) = oneshot::channel();
-        let queued_at = Instant::now();
         let waiter = WaitingTask {
             result_sender,
             _permit: permit,
         };
-        let id = lock(&requests.pending).push(call, queued_at, deadline, waiter)?;
+        let request = Requests::push(
+            &mut lock(&requests.pending),
+            call,
+            Instant::now(),
+            deadline,
+            waiter,
+        )?;
         self.shared.wake_writer.notify_one();
-        let write = call.is_write();
-        let unanswered = CancelOnDrop(&self.shared, id);
-        let result = timeout_at(deadline.into(), results).await;
-        if result.is_ok() {
-            std::mem::forget(unanswered);
-        }
-        match result {
-            Ok(Ok(reply)) => reply?.result(write),
-            // The tasks ended without a result: their runtime was shut down.
-            Ok(Err(_)) => {
-                let aborted = ClientError::io(io::ErrorKind::ConnectionAborted);
-                Err(requests.unanswered(aborted, write))
-            }
-            Err(_) => {
-                if requests.record_timeout(queued_at, Instant::now()) {
-                    self.shared.fail(ClientError::io(io::ErrorKind::TimedOut));
-                }
-                Err(requests.unanswered(ClientError::Deadline, write))
-            }
-        }
+        Ok(Sent {
+            request,
+            connection: self,
+            results,
+            has_ended: false,
+        })
+    }
+
+    /// See [`Requests::tend`].
+    pub fn tend(&self, since: Instant, has_choice: bool) -> bool {
+        let is_silent = self.shared.requests.tend(since, has_choice, Instant::now());
+        self.shared.wake_writer.notify_one();
+        is_silent
     }
 
     /// Waits until all writes on this connection have their replies, but not beyond the limit.
@@ -198,19 +208,64 @@ impl Drop for Connection {
 impl Shared {
     fn fail(&self, error: ClientError) {
         self.requests.fail(error);
+        self.permits.close();
         self.wake_writer.notify_one();
         self.replied.notify_waiters();
     }
 }
 
-/// Cancels a request when its caller stops waiting: at the deadline, or because the future of the
-/// call is dropped.
-struct CancelOnDrop<'s>(&'s Shared, u64);
+/// A request that is queued or sent. It is cancelled if this is dropped, as with the future of its call.
+pub struct Sent {
+    pub request: Unanswered,
+    pub connection: Arc<Connection>,
+    results: oneshot::Receiver<Result<ReceivedReply, ClientError>>,
+    has_ended: bool,
+}
 
-impl Drop for CancelOnDrop<'_> {
+impl Sent {
+    /// Waits for the result, but not beyond the limit.
+    pub async fn result_by(
+        &mut self,
+        limit: Instant,
+    ) -> Option<Result<ClientResponse<ResponseBody>, ClientError>> {
+        let result = timeout_at(limit.into(), &mut self.results).await.ok()?;
+        self.has_ended = true;
+        Some(match result {
+            Ok(reply) => reply.and_then(|reply| reply.result(self.request.write)),
+            // The tasks ended without a result: their runtime was shut down.
+            Err(_) => Err(self.give_up(ClientError::io(io::ErrorKind::ConnectionAborted))),
+        })
+    }
+
+    /// See [`Requests::give_up`].
+    pub fn give_up(&mut self, cause: ClientError) -> ClientError {
+        self.has_ended = true;
+        let error = self
+            .connection
+            .shared
+            .requests
+            .give_up(&self.request, cause);
+        self.connection.shared.wake_writer.notify_one();
+        error
+    }
+
+    /// Gives up at the deadline.
+    pub fn time_out(&mut self, cause: ClientError) -> ClientError {
+        let shared = &self.connection.shared;
+        if shared
+            .requests
+            .record_timeout(&self.request, Instant::now())
+        {
+            shared.fail(ClientError::io(io::ErrorKind::TimedOut));
+        }
+        self.give_up(cause)
+    }
+}
+
+impl Drop for Sent {
     fn drop(&mut self) {
-        if lock(&self.0.requests.pending).cancel(self.1) {
-            self.0.wake_writer.notify_one();
+        if !self.has_ended {
+            self.give_up(ClientError::Deadline);
         }
     }
 }
@@ -233,8 +288,10 @@ async fn read(guard: FailOnDrop, mut input: ReadHalf<AsyncStream>, mut receiver:
             Ok(bytes) => receiver.received(bytes),
             Err(error) => break error.into(),
         }
-        if let Err(error) = shared.requests.receive(&mut receiver, Instant::now()) {
-            break error;
+        match shared.requests.receive(&mut receiver, Instant::now()) {
+            Ok(true) => shared.wake_writer.notify_one(),
+            Ok(false) => {}
+            Err(error) => break error,
         }
         shared.replied.notify_waiters();
     };

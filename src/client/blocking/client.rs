@@ -1,14 +1,15 @@
 //! The client for threaded programs.
 
+use std::io;
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::connection::{Connection, PendingRequest};
+use super::connection::{Connection, Sent};
 use super::watch::BlockingWatchStream;
 use crate::shared::{
     Call, ClientResponse, Dialer, Pool, PooledConnection, RangePages, ResponseBody, Slot, Step,
-    client_methods, content, time_after,
+    TICK, client_methods, content, time_after,
 };
 use crate::{ClientError, ClientOptions, Security};
 use quoin_protocol::api;
@@ -32,28 +33,50 @@ impl BlockingClient {
     /// Queues a request and returns at once, unless the connection has reached its limit of
     /// requests in flight, or the client is changing to the leader. Queued requests are sent when
     /// enough have accumulated, when a thread waits for one of them, or before the client changes
-    /// to the leader. A submitted request is never sent again: if the server stops before it
-    /// executes the request, [`PendingRequest::wait`] returns [`ClientError::NotSent`].
+    /// to the leader. On one connection, writes take effect once and in the order of their submission, even
+    /// if servers fail.
     ///
-    /// A client with a password checks its token before the first request after a pause, which takes a round
-    /// trip. A token that is in use can still end, for example a JWT. The requests in flight then fail with
-    /// an error that [needs a login](api::AuthError::needs_login), and the client logs in before the next one.
-    ///
-    /// If the client leaves a server that fails, a request may take effect before those that were
-    /// submitted earlier and are still in flight.
+    /// A submitted read is never sent again; nor is a write if the cluster has a member of release 0.3.0 or
+    /// older. If the server stops before it executes such a request, [`PendingRequest::wait`] returns
+    /// [`ClientError::NotSent`]. If the token ends, it returns an error that
+    /// [needs a login](api::AuthError::needs_login), and the client logs in before the next request. To make
+    /// that rare, a client with a password checks its token before the first request after a pause.
     pub fn submit(&self, request: &api::Request<'_>) -> Result<PendingRequest, ClientError> {
         let call = self.call_for(request);
         let deadline = time_after(Instant::now(), self.deadline);
+        let slot = self.pool.next_slot(&call);
         loop {
-            // A submitted request has only one attempt, so it avoids a server that has refused
+            // A submitted request may have only one attempt, so it avoids a server that has refused
             // others for lack of a leader.
-            let connection = self.pool.connection(&call, true, deadline)?;
+            let connection = self.connection(slot, &call, true, deadline)?;
             self.renew_idle_token(&connection, deadline);
-            match connection.submit(&call, deadline) {
+            match self.queue(slot, connection, &call, deadline) {
                 Err(error) if self.pool.may_retry(&call, &error) && Instant::now() < deadline => {}
-                result => return result,
+                sent => {
+                    return Ok(PendingRequest {
+                        sent: sent?,
+                        client: self.clone(),
+                        slot: Arc::clone(slot),
+                    });
+                }
             }
         }
+    }
+
+    /// Queues a request. While the connection is full of submitted ones, no other thread may be there to
+    /// notice that its server has failed.
+    fn queue(
+        &self,
+        slot: &Arc<SharedSlot>,
+        connection: Arc<Connection>,
+        call: &Call<'_>,
+        deadline: Instant,
+    ) -> Result<Sent, ClientError> {
+        Arc::clone(&connection).submit(call, deadline, |since| {
+            connection.tend(since, self.pool.addresses.len() > 1);
+            // The call meets the same error when it needs another connection.
+            let _ = self.pool.step(slot, None, call.is_write(), deadline);
+        })
     }
 
     /// Replaces the token if it has expired while nothing was submitted. A submitted request cannot be
@@ -76,6 +99,31 @@ impl BlockingClient {
         {
             logins += 1;
         }
+    }
+}
+
+/// A submitted request; see [`BlockingClient::submit`]. If this is dropped, the request may still take
+/// effect.
+#[derive(Debug)]
+#[must_use = "the answer comes from `wait`"]
+pub struct PendingRequest {
+    sent: Sent,
+    client: BlockingClient,
+    slot: Arc<SharedSlot>,
+}
+
+impl PendingRequest {
+    /// Waits for the response, at most until the deadline, which counts from the submission.
+    pub fn wait(self) -> Result<ClientResponse<api::Response>, ClientError> {
+        self.client
+            .wait(&self.slot, self.sent, false)?
+            .convert(content!(ResponseBody::Response))
+    }
+
+    /// Sends this request, and those submitted before it, now. The first write of a connection waits for
+    /// the server to open the client's session.
+    pub fn flush(&self) {
+        self.sent.connection.send_held(self.sent.request.deadline);
     }
 }
 
@@ -105,44 +153,42 @@ impl SharedSlot {
 }
 
 impl Pool<SharedSlot> {
-    /// Returns a connection for a call that appears to work, and opens one if necessary. For
-    /// `refused` see [`Slot::next_step`].
-    fn connection(
+    /// Takes one step towards a connection for a call; returns it if there is one. Without a `call` it does
+    /// not wait for others. For `refused` see [`Slot::next_step`].
+    fn step(
         self: &Arc<Self>,
-        call: &Call<'_>,
+        shared: &Arc<SharedSlot>,
+        call: Option<&Call<'_>>,
         refused: bool,
         deadline: Instant,
-    ) -> Result<Arc<Connection>, ClientError> {
-        let shared = self.next_slot();
-        loop {
-            let mut slot = lock(&shared.slot);
-            let now = Instant::now();
-            let step = slot.next_step(call, refused, deadline, now, &self.options)?;
-            let (address, limit) = match step {
-                Step::Use(connection) => return Ok(connection),
-                Step::UseAndSearch(connection, search) => {
-                    let (pool, slot) = (Arc::clone(self), Arc::clone(shared));
-                    let used = connection.clone();
-                    let run = || BlockingClient::search_leader(pool, slot, used, search);
-                    // If no thread can be started, the client keeps its connection.
-                    let _ = thread::Builder::new().spawn(run);
-                    return Ok(connection);
-                }
-                Step::WaitUntil(time) => {
-                    // Whatever ended the wait, the loop checks again.
+    ) -> Result<Option<Arc<Connection>>, ClientError> {
+        let mut slot = lock(&shared.slot);
+        let (write, now) = (call.is_some_and(Call::is_write), Instant::now());
+        match slot.next_step(write, refused, deadline, now, &self.options)? {
+            Step::Use(connection) => Ok(Some(connection)),
+            Step::UseAndSearch(connection, search) => {
+                let (pool, slot) = (Arc::clone(self), Arc::clone(shared));
+                let used = connection.clone();
+                let run = || BlockingClient::search_leader(pool, slot, used, search);
+                // If no thread can be started, the client keeps its connection.
+                let _ = thread::Builder::new().spawn(run);
+                Ok(Some(connection))
+            }
+            Step::WaitUntil(time) => {
+                if call.is_some() {
+                    // Whatever ends the wait, the next step checks again.
                     drop(shared.opened.wait_timeout(slot, time - now));
-                    continue;
                 }
-                Step::Connect(address, limit) => (address, limit),
-            };
-            drop(slot);
-            let opened =
-                Connection::open(&address, self, limit).map_err(|error| error.at(&address));
-            let mut slot = lock(&shared.slot);
-            slot.opening = false;
-            shared.opened.notify_all();
-            if let Some(connection) = slot.record_attempt(opened, Instant::now(), &self.options)? {
-                return Ok(connection);
+                Ok(None)
+            }
+            Step::Connect(address, limit) => {
+                drop(slot);
+                let opened =
+                    Connection::open(&address, self, limit).map_err(|error| error.at(&address));
+                let mut slot = lock(&shared.slot);
+                slot.opening = false;
+                shared.opened.notify_all();
+                slot.record_attempt(opened, Instant::now(), &self.options)
             }
         }
     }

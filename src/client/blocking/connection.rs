@@ -9,11 +9,10 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::shared::{
-    Call, ClientResponse, Pool, PooledConnection, ReceivedReply, Requests, ResponseBody, Waiter,
-    cannot_negotiate, content,
+    Call, ClientResponse, Pool, PooledConnection, ReceivedReply, Requests, ResponseBody, TICK,
+    Unanswered, Waiter, cannot_negotiate,
 };
 use crate::{ClientError, ClientOptions, raw::Receiver};
-use quoin_protocol::api::Response;
 use quoin_transport::sync::lock;
 use quoin_transport::{BlockingStream, Connector, Protocol};
 
@@ -56,55 +55,53 @@ impl Waiter for WaitingThread {
     }
 }
 
-/// A submitted request; see [`crate::BlockingClient::submit`]. If this is dropped, the
-/// request may still take effect.
+/// A request that is queued or sent.
 #[derive(Debug)]
-#[must_use = "the answer comes from `wait`"]
-pub struct PendingRequest {
-    id: u64,
-    connection: Arc<Connection>,
+pub struct Sent {
+    pub request: Unanswered,
+    pub connection: Arc<Connection>,
     results: ResultReceiver<Result<ReceivedReply, ClientError>>,
-    write: bool,
-    queued_at: Instant,
-    deadline: Instant,
 }
 
-impl PendingRequest {
-    /// Waits for the response, at most until the deadline, which counts from the submission.
-    pub fn wait(self) -> Result<ClientResponse<Response>, ClientError> {
-        self.wait_for_reply()?
-            .convert(content!(ResponseBody::Response))
-    }
-
-    /// Sends this request, and those submitted before it, now.
-    pub fn flush(&self) {
+impl Sent {
+    /// Sends what is queued, and waits for the result, but not beyond the limit.
+    pub fn result_by(
+        &self,
+        limit: Instant,
+    ) -> Option<Result<ClientResponse<ResponseBody>, ClientError>> {
         self.connection.flush();
-    }
-
-    fn wait_for_reply(self) -> Result<ClientResponse<ResponseBody>, ClientError> {
-        self.connection.flush();
-        let shared = &self.connection.shared;
-        let left = self.deadline.saturating_duration_since(Instant::now());
-        match self.results.recv_timeout(left) {
-            Ok(reply) => reply?.result(self.write),
+        match self
+            .results
+            .recv_timeout(limit.saturating_duration_since(Instant::now()))
+        {
+            Ok(reply) => Some(reply.and_then(|reply| reply.result(self.request.write))),
             // This should not happen: each waiter receives its result before its channel is
             // dropped.
-            Err(RecvTimeoutError::Disconnected) => {
-                let aborted = ClientError::io(io::ErrorKind::ConnectionAborted);
-                Err(shared.requests.unanswered(aborted, self.write))
-            }
-            Err(RecvTimeoutError::Timeout) => {
-                // The cancellation is sent together with the next request.
-                lock(&shared.requests.pending).cancel(self.id);
-                let now = Instant::now();
-                if shared.requests.record_timeout(self.queued_at, now) {
-                    shared.fail(ClientError::io(io::ErrorKind::TimedOut));
-                }
-                Err(shared
-                    .requests
-                    .unanswered(ClientError::Deadline, self.write))
-            }
+            Err(RecvTimeoutError::Disconnected) => Some(Err(
+                self.give_up(ClientError::io(io::ErrorKind::ConnectionAborted))
+            )),
+            Err(RecvTimeoutError::Timeout) => None,
         }
+    }
+
+    /// See [`Requests::give_up`]. The cancellation is sent together with the next request.
+    pub fn give_up(&self, cause: ClientError) -> ClientError {
+        self.connection
+            .shared
+            .requests
+            .give_up(&self.request, cause)
+    }
+
+    /// Gives up at the deadline.
+    pub fn time_out(&self, cause: ClientError) -> ClientError {
+        let shared = &self.connection.shared;
+        if shared
+            .requests
+            .record_timeout(&self.request, Instant::now())
+        {
+            shared.fail(ClientError::io(io::ErrorKind::TimedOut));
+        }
+        self.give_up(cause)
     }
 }
 
@@ -170,27 +167,30 @@ impl Connection {
         })
     }
 
-    /// Sends a request and waits for the reply.
+    /// Sends a request and waits for the reply on this connection.
     pub fn call(
         self: Arc<Self>,
         call: &Call<'_>,
         deadline: Instant,
     ) -> Result<ClientResponse<ResponseBody>, ClientError> {
-        self.submit(call, deadline)?.wait_for_reply()
+        let sent = self.submit(call, deadline, |_| {})?;
+        sent.result_by(deadline)
+            .unwrap_or_else(|| Err(sent.time_out(ClientError::Deadline)))
     }
 
-    /// Queues a request. If the maximum number of requests is in flight, waits for a reply first.
+    /// Queues a request. If the maximum number of requests is in flight, waits for a reply first, and
+    /// calls `tend` now and then with the time at which it began.
     pub fn submit(
         self: Arc<Self>,
         call: &Call<'_>,
         deadline: Instant,
-    ) -> Result<PendingRequest, ClientError> {
+        tend: impl Fn(Instant),
+    ) -> Result<Sent, ClientError> {
         let queued_at = Instant::now();
         let (result_sender, results) = sync_channel(1);
         let requests = &self.shared.requests;
         let mut pending = lock(&requests.pending);
-        // This also ends after a failure, because then nothing is in flight.
-        while pending.in_flight() >= requests.in_flight_max {
+        while pending.in_flight() >= requests.in_flight_max && pending.refusal().is_none() {
             if pending.queued() > 0 {
                 drop(pending);
                 self.flush();
@@ -201,23 +201,33 @@ impl Connection {
             if left.is_zero() {
                 return Err(ClientError::Deadline.at(&requests.address).not_sent());
             }
-            let waited = self.shared.capacity_freed.wait_timeout(pending, left);
-            pending = waited.unwrap_or_else(PoisonError::into_inner).0;
+            let waited = self
+                .shared
+                .capacity_freed
+                .wait_timeout(pending, left.min(TICK));
+            if waited.unwrap_or_else(PoisonError::into_inner).1.timed_out() {
+                tend(queued_at);
+            }
+            pending = lock(&requests.pending);
         }
-        let id = pending.push(call, queued_at, deadline, result_sender)?;
-        let gathered = pending.queued() >= GATHERED_BYTES;
+        let request = Requests::push(&mut pending, call, Instant::now(), deadline, result_sender)?;
+        let gathered = pending.queued() >= GATHERED_BYTES || pending.has_held_writes();
         drop(pending);
         if gathered {
             self.flush();
         }
-        Ok(PendingRequest {
-            id,
+        Ok(Sent {
+            request,
             connection: self,
             results,
-            write: call.is_write(),
-            queued_at,
-            deadline,
         })
+    }
+
+    /// See [`Requests::tend`].
+    pub fn tend(&self, since: Instant, has_choice: bool) -> bool {
+        let is_silent = self.shared.requests.tend(since, has_choice, Instant::now());
+        self.flush();
+        is_silent
     }
 
     /// Sends what is queued, and waits until all writes on this connection have their replies, but
@@ -240,25 +250,32 @@ impl Connection {
         }
     }
 
-    /// Makes sure that everything queued is sent, by this thread or by the one that is writing now.
-    fn flush(&self) {
-        let shared = &self.shared;
-        loop {
-            let Ok(mut batch) = shared.writing.try_lock() else {
-                // The thread that holds the lock checks the queue again after releasing it.
-                return;
-            };
-            while shared.requests.take_batch(&mut batch, Instant::now()) {
-                if let Err(error) = shared.stream.send(&batch) {
-                    return shared.fail(error.into());
-                }
-            }
-            drop(batch);
-            // While this thread held the lock, others may have left requests for it to send.
-            if lock(&shared.requests.pending).queued() == 0 {
-                return;
-            }
+    /// Like [`Connection::flush`], but also for the writes that wait for the session.
+    pub fn send_held(&self, deadline: Instant) {
+        self.flush();
+        // A caller that waits for its result looks after a connection that takes longer.
+        let left = deadline
+            .saturating_duration_since(Instant::now())
+            .min(Duration::from_secs(1));
+        let pending = lock(&self.shared.requests.pending);
+        if pending.has_held_writes() {
+            drop(
+                self.shared
+                    .capacity_freed
+                    .wait_timeout_while(pending, left, |it| {
+                        it.has_held_writes() && it.refusal().is_none()
+                    }),
+            );
+            self.flush();
+            // Another thread may have taken them.
+            drop(lock(&self.shared.writing));
+            self.flush();
         }
+    }
+
+    /// Makes sure that everything queued is sent, by this thread or by the one that is writing now.
+    pub fn flush(&self) {
+        self.shared.flush();
     }
 }
 
@@ -282,6 +299,25 @@ impl Drop for Connection {
 }
 
 impl Shared {
+    fn flush(&self) {
+        loop {
+            let Ok(mut batch) = self.writing.try_lock() else {
+                // The thread that holds the lock checks the queue again after releasing it.
+                return;
+            };
+            while self.requests.take_batch(&mut batch, Instant::now()) {
+                if let Err(error) = self.stream.send(&batch) {
+                    return self.fail(error.into());
+                }
+            }
+            drop(batch);
+            // While this thread held the lock, others may have left requests for it to send.
+            if lock(&self.requests.pending).queued() == 0 {
+                return;
+            }
+        }
+    }
+
     fn fail(&self, error: ClientError) {
         self.requests.fail(error);
         // An error only means that the peer closed first.
@@ -289,7 +325,7 @@ impl Shared {
         self.capacity_freed.notify_all();
     }
 
-    fn read(&self, mut receiver: Receiver) {
+    fn read(self: Arc<Self>, mut receiver: Receiver) {
         let error = loop {
             match (&self.stream).read(receiver.space()) {
                 Ok(0) => break ClientError::io(io::ErrorKind::UnexpectedEof),
@@ -299,8 +335,15 @@ impl Shared {
             }
             let received = self.requests.receive(&mut receiver, Instant::now());
             self.capacity_freed.notify_all();
-            if let Err(error) = received {
-                break error;
+            match received {
+                Ok(true) => {
+                    // This thread must go on reading, or the server may stop to. Without another thread, the
+                    // calls that wait send the writes a little later.
+                    let shared = Arc::clone(&self);
+                    let _ = thread::Builder::new().spawn(move || shared.flush());
+                }
+                Ok(false) => {}
+                Err(error) => break error,
             }
         };
         self.fail(error);

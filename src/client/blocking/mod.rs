@@ -6,6 +6,6 @@ mod lease_keeper;
 mod watch;
 
 pub use client::BlockingClient;
-pub use connection::PendingRequest;
+pub use client::PendingRequest;
 pub use lease_keeper::BlockingLeaseKeeper;
 pub use watch::BlockingWatchStream;

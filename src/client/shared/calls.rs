@@ -2,7 +2,7 @@
 
 use crate::{ClientError, raw::RawReply};
 use quoin_protocol::api::{
-    AlarmAction, AuthError, Error, Header, Request, RequestOp, Response, TxnRequest,
+    AlarmAction, AuthError, Error, Header, RangeRequest, Request, RequestOp, Response, TxnRequest,
 };
 use quoin_protocol::wire::{self, Reply, Unencodable};
 
@@ -26,6 +26,17 @@ impl<T> ClientResponse<T> {
             Some(body) => Ok(ClientResponse { header, body }),
             None => Err(ClientError::WrongReply),
         }
+    }
+}
+
+/// The task or thread that waits for the reply to a request.
+pub trait Waiter {
+    /// Passes the result to the task or thread, unless that has stopped waiting.
+    fn resolve(self, result: Result<ReceivedReply, ClientError>);
+
+    /// Returns whether the call was cancelled before its deadline.
+    fn is_abandoned(&self) -> bool {
+        false
     }
 }
 
@@ -54,8 +65,30 @@ impl Call<'_> {
         Ok(())
     }
 
-    /// Whether the call may change the store. The client never repeats such a call if it may have
-    /// been executed.
+    /// Returns the request, unless the call only asks about the server.
+    pub fn request(&self) -> Option<&Request<'_>> {
+        match self {
+            Call::Request(request) | Call::RequiringLeader(request) => Some(request),
+            Call::Ping | Call::Status | Call::Leader => None,
+        }
+    }
+
+    /// Whether the call only reads, and has a range that may be long and satisfies `which`.
+    pub fn lists(&self, which: impl Fn(&RangeRequest<'_>) -> bool) -> bool {
+        let is_list = |range: &RangeRequest<'_>| {
+            !range.range_end.is_empty() && !range.count_only && range.limit != 1 && which(range)
+        };
+        match self.request() {
+            Some(Request::Range(range)) => is_list(range),
+            Some(Request::Txn(txn)) => {
+                !txn_writes(txn)
+                    && any_op(txn, &|op| matches!(op, RequestOp::Range(it) if is_list(it)))
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether the call may change the store.
     pub fn is_write(&self) -> bool {
         match self {
             Call::Request(Request::Range(_)) | Call::Ping | Call::Status | Call::Leader => false,
@@ -72,10 +105,13 @@ impl Call<'_> {
 }
 
 fn txn_writes(txn: &TxnRequest<'_>) -> bool {
+    any_op(txn, &|op| !matches!(op, RequestOp::Range(_)))
+}
+
+fn any_op(txn: &TxnRequest<'_>, holds: &dyn Fn(&RequestOp<'_>) -> bool) -> bool {
     txn.success.iter().chain(&txn.failure).any(|op| match op {
-        RequestOp::Range(_) => false,
-        RequestOp::Put(_) | RequestOp::DeleteRange(_) => true,
-        RequestOp::Txn(txn) => txn_writes(txn),
+        RequestOp::Txn(txn) => any_op(txn, holds),
+        op => holds(op),
     })
 }
 
@@ -87,6 +123,8 @@ pub enum ResponseBody {
     Status(String),
     /// The id of the member that leads; 0 if there is none.
     Leader(u64),
+    /// The id of the session that the connection has.
+    Session(u64),
 }
 
 /// A reply in the form in which its waiter receives it.
@@ -114,6 +152,27 @@ impl ReceivedReply {
         }
     }
 
+    /// Creates the reply to a session request.
+    pub fn of_session(header: Header, id: u64) -> ReceivedReply {
+        ReceivedReply {
+            header,
+            body: Ok(ResponseBody::Session(id)),
+        }
+    }
+
+    /// Returns the session that the reply names, if it does.
+    pub fn session(&self) -> Option<u64> {
+        match self.body {
+            Ok(ResponseBody::Session(id)) => Some(id),
+            _ => None,
+        }
+    }
+
+    /// Returns the error, if the reply is one.
+    pub fn error(&self) -> Option<&ClientError> {
+        self.body.as_ref().err()
+    }
+
     /// Returns why the server has refused the request, if it has.
     pub fn refusal(&self) -> Option<Error> {
         match self.body {
@@ -124,7 +183,7 @@ impl ReceivedReply {
 
     /// Returns whether the request was refused for lack of a valid token.
     pub fn needs_login(&self) -> bool {
-        let error = self.body.as_ref().err().and_then(ClientError::auth_error);
+        let error = self.error().and_then(ClientError::auth_error);
         error.is_some_and(AuthError::needs_login)
     }
 

@@ -10,6 +10,9 @@ use crate::{ClientError, ClientOptions, Unreachable};
 /// Programs filter their logs by this name, so it does not follow the path of the module.
 const LOG_TARGET: &str = "quoin::client::shared::dialer";
 
+/// A deadline does not shorten a pause below this.
+const HURRIED_PAUSE: Duration = Duration::from_millis(200);
+
 /// The servers of a client, tried in turn, with pauses that grow while none of them works.
 ///
 /// The first failure after a success is logged at once, because the calls that wait for a
@@ -29,6 +32,8 @@ pub struct Dialer {
     /// last, because [`ClientError::root`] returns the last one.
     errors: Vec<ClientError>,
     pause: Option<Instant>,
+    /// When the pause began.
+    paused_at: Option<Instant>,
 }
 
 impl Dialer {
@@ -41,12 +46,23 @@ impl Dialer {
             failing_since: None,
             errors: Vec::new(),
             pause: None,
+            paused_at: None,
         }
     }
 
     /// The time before which no server should be tried.
     pub fn pause(&self) -> Option<Instant> {
         self.pause
+    }
+
+    /// Like [`Dialer::pause`], but short enough to try each server a few times before a deadline.
+    pub fn pause_before(&self, deadline: Instant, options: &ClientOptions) -> Option<Instant> {
+        let (began, attempts) = (self.paused_at?, 4 * self.addresses.len().max(1) as u32);
+        let share = deadline.saturating_duration_since(began) / attempts;
+        Some(self.pause?.min(time_after(
+            began,
+            share.max(HURRIED_PAUSE).max(options.backoff_min),
+        )))
     }
 
     /// Returns the time limit of the next attempt. In the first round, all servers share the time
@@ -87,6 +103,7 @@ impl Dialer {
                 }
                 // The pause before the next attempt, in case the new connection breaks at once.
                 let pause = options.backoff(self.attempts.saturating_add(1));
+                self.paused_at = Some(now);
                 self.pause = Some(time_after(now, pause));
             }
         }
@@ -101,6 +118,10 @@ impl Dialer {
         now: Instant,
         options: &ClientOptions,
     ) {
+        // After a search for the leader, the next address may be the one that has just failed.
+        if self.addresses.get(self.next).map(|next| &**next) == error.address() {
+            self.next = (self.next + 1) % self.addresses.len();
+        }
         match served {
             false => self.record_failure(error, now, options),
             true => {
@@ -114,6 +135,7 @@ impl Dialer {
     fn record_failure(&mut self, error: &ClientError, now: Instant, options: &ClientOptions) {
         self.failing_since.get_or_insert(now);
         self.attempts = self.attempts.saturating_add(1);
+        self.paused_at = Some(now);
         self.pause = Some(time_after(now, options.backoff(self.attempts)));
         self.errors
             .retain(|before| before.address() != error.address());

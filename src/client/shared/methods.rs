@@ -89,9 +89,14 @@ macro_rules! client_methods {
             // refused others for lack of a leader.
             let mut refused = !call.is_write() && !self.pool.options.retry_reads;
             let mut logins = 0;
+            let slot = self.pool.next_slot(&call);
             loop {
-                let connection = self.pool.connection(&call, refused, deadline)$($await)*?;
-                match connection.call(&call, deadline)$($await)* {
+                let connection = self.connection(slot, &call, refused, deadline)$($await)*?;
+                let result = match self.queue(slot, connection, &call, deadline)$($await)* {
+                    Ok(sent) => self.wait(slot, sent, self.pool.options.retry_reads)$($await)*,
+                    Err(error) => Err(error),
+                };
+                match result {
                     Err(error)
                         if self.pool.may_retry(&call, &error) && Instant::now() < deadline =>
                     {
@@ -103,6 +108,61 @@ macro_rules! client_methods {
                         logins += 1;
                     }
                     result => return result,
+                }
+            }
+        }
+
+        /// Returns a connection for a call that appears to work, and opens one if necessary. For
+        /// `refused` see [`Slot::next_step`].
+        $($async)? fn connection(
+            &self,
+            slot: &Arc<SharedSlot>,
+            call: &Call<'_>,
+            refused: bool,
+            deadline: Instant,
+        ) -> Result<Arc<Connection>, ClientError> {
+            loop {
+                let step = self.pool.step(slot, Some(call), refused, deadline)$($await)*?;
+                if let Some(connection) = step {
+                    return Ok(connection);
+                }
+            }
+        }
+
+        /// Waits for the result of a request. No task or thread watches over the connections, so the calls
+        /// that wait do. A read that `may_repeat` fails when a silent server has been replaced.
+        $($async)? fn wait(
+            &self,
+            slot: &Arc<SharedSlot>,
+            mut sent: Sent,
+            may_repeat: bool,
+        ) -> Result<ClientResponse<ResponseBody>, ClientError> {
+            let (request, has_choice) = (sent.request, self.pool.addresses.len() > 1);
+            loop {
+                let limit = request.deadline.min(Instant::now() + TICK);
+                if let Some(result) = sent.result_by(limit)$($await)* {
+                    return result;
+                }
+                let is_silent = sent.connection.tend(request.queued_at, has_choice);
+                let mut cause = ClientError::Deadline;
+                let may_move = sent.connection.requests().may_move(&request);
+                if may_move || is_silent && may_repeat && !request.write {
+                    match self.pool.step(slot, None, request.write, request.deadline)$($await)* {
+                        Ok(Some(current)) if request.write => {
+                            current.tend(request.queued_at, has_choice);
+                            if sent.connection.requests().may_move(&request) {
+                                sent.connection = current;
+                            }
+                        }
+                        Ok(Some(_)) => {
+                            return Err(sent.give_up(ClientError::io(io::ErrorKind::TimedOut)));
+                        }
+                        Err(error) if request.write => cause = error,
+                        Ok(None) | Err(_) => {}
+                    }
+                }
+                if limit == request.deadline {
+                    return Err(sent.time_out(cause));
                 }
             }
         }

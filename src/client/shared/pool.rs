@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use super::calls::Call;
+use super::calls::{Call, Waiter};
 use super::dialer::Dialer;
 use super::login::Account;
-use super::requests::{Failure, Requests, Waiter};
+use super::requests::{Failure, Requests};
 use super::time_after::time_after;
 use crate::{ClientError, ClientOptions};
 use quoin_protocol::api::Error;
@@ -35,6 +35,8 @@ pub struct Pool<S> {
     /// `None` if the client never logs in.
     pub account: Option<Arc<Account>>,
     slots: Vec<Arc<S>>,
+    /// As many for lists, because all later replies of a connection wait until a long one has arrived.
+    list_slots: Vec<Arc<S>>,
     next: AtomicUsize,
 }
 
@@ -52,6 +54,7 @@ impl<S: From<Dialer>> Pool<S> {
         let slot = |_| Arc::new(S::from(Dialer::new(&addresses)));
         Pool {
             slots: (0..options.connections.max(1)).map(slot).collect(),
+            list_slots: (0..options.connections.max(1)).map(slot).collect(),
             next: AtomicUsize::new(0),
             addresses,
             options,
@@ -60,9 +63,14 @@ impl<S: From<Dialer>> Pool<S> {
         }
     }
 
-    /// Returns the slots in turn.
-    pub fn next_slot(&self) -> &Arc<S> {
-        &self.slots[self.next.fetch_add(1, Ordering::Relaxed) % self.slots.len()]
+    /// Returns the slots for such a call in turn.
+    pub fn next_slot(&self, call: &Call<'_>) -> &Arc<S> {
+        // On another member, a serializable read could miss the client's own writes.
+        let slots = match call.lists(|range| !range.serializable || self.addresses.len() == 1) {
+            true => &self.list_slots,
+            false => &self.slots,
+        };
+        &slots[self.next.fetch_add(1, Ordering::Relaxed) % slots.len()]
     }
 
     /// Whether a call that has been repeated `repetitions` times for lack of a valid token may be sent
@@ -98,6 +106,7 @@ pub trait PooledConnection {
 /// One connection, open or not.
 #[derive(Debug)]
 pub struct Slot<C> {
+    /// Even if it has failed, it keeps the session until the next connection is open.
     current: Option<Arc<C>>,
     /// Whether the failure of `current` was reported to the dialer.
     is_failure_recorded: bool,
@@ -150,7 +159,7 @@ impl<C: PooledConnection> Slot<C> {
     /// from the leader. Other calls use such a server until another connection is open.
     pub fn next_step(
         &mut self,
-        call: &Call<'_>,
+        write: bool,
         refused: bool,
         deadline: Instant,
         now: Instant,
@@ -161,7 +170,7 @@ impl<C: PooledConnection> Slot<C> {
             let Some(failure) = requests.failure(refused, now) else {
                 if let Some(resume_at) = self.writes_resume_at
                     && now < resume_at
-                    && call.is_write()
+                    && write
                 {
                     return match now < deadline {
                         true => Ok(Step::WaitUntil(resume_at.min(deadline))),
@@ -174,12 +183,12 @@ impl<C: PooledConnection> Slot<C> {
                     None => Step::Use(connection),
                 });
             };
-            if !std::mem::replace(&mut self.is_failure_recorded, true) {
-                let Failure { error, served, .. } = &failure;
-                (self.dialer).record_disconnect(*served, error, now, options);
+            if now < deadline && requests.is_finishing(now) {
+                return Ok(Step::WaitUntil(now + Duration::from_millis(2)));
             }
-            if !failure.serves_others {
-                self.current = None;
+            if !std::mem::replace(&mut self.is_failure_recorded, true) {
+                let Failure { error, served } = &failure;
+                (self.dialer).record_disconnect(*served, error, now, options);
             }
         }
         let unreachable = || Err(self.dialer.error(now).not_sent());
@@ -189,7 +198,7 @@ impl<C: PooledConnection> Slot<C> {
         if self.opening {
             return Ok(Step::WaitUntil(deadline));
         }
-        match self.dialer.pause() {
+        match self.dialer.pause_before(deadline, options) {
             Some(pause) if pause >= deadline => return unreachable(),
             Some(pause) if pause > now => return Ok(Step::WaitUntil(pause)),
             _ => {}
@@ -241,12 +250,18 @@ impl<C: PooledConnection> Slot<C> {
             && !self.opening
             && current.requests().retire_for(leader.requests())
         {
-            self.current = Some(Arc::clone(leader));
-            self.is_failure_recorded = false;
+            self.replace(Arc::clone(leader), now);
         } else {
             let retry_at = time_after(now, RETRY_INTERVAL);
             self.search_at = self.search_at.map(|at| at.min(retry_at));
         }
+    }
+
+    fn replace(&mut self, connection: Arc<C>, now: Instant) {
+        if let Some(earlier) = &self.current {
+            connection.requests().succeed(earlier.requests(), now);
+        }
+        (self.current, self.is_failure_recorded) = (Some(connection), false);
     }
 
     /// Records the result of [`Step::Connect`]. Returns the new connection, `None` if the call
@@ -260,8 +275,7 @@ impl<C: PooledConnection> Slot<C> {
         self.dialer.record_attempt(&opened, now, options);
         match opened {
             Ok(connection) => {
-                self.current = Some(Arc::new(connection));
-                self.is_failure_recorded = false;
+                self.replace(Arc::new(connection), now);
                 Ok(self.current.clone())
             }
             Err(error) if self.dialer.is_hopeless() => Err(error.not_sent()),

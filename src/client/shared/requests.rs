@@ -1,17 +1,17 @@
 //! The requests of one connection that wait to be sent or answered.
 
-use std::collections::BTreeSet;
-use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use super::calls::{Call, ReceivedReply};
-use super::login::{Account, ConnectionLogin, LOGIN_ID};
+use super::calls::{Call, ReceivedReply, Waiter};
+use super::login::{Account, LOGIN_ID};
+use super::pending::{Pending, Queued};
+use super::probe::{PATIENCE, PATIENCE_PER_BYTE, PROBE_INTERVAL};
 use crate::{ClientError, ClientOptions, raw::Receiver};
 use quoin_protocol::api::Error;
-use quoin_protocol::wire::{self, Features, Reply};
+use quoin_protocol::wire::{Features, Reply};
 use quoin_transport::sync::lock;
 
 /// If a request has no reply after this time, its server may be cut off from the leader, even if it
@@ -21,24 +21,6 @@ const ANSWER_TIME_MAX: Duration = Duration::from_millis(900);
 /// Larger buffers are freed after their bytes have been sent.
 const SPARE_BYTES_MAX: usize = 1 << 20;
 
-/// What a server's longest frame has beyond its `--max-request-bytes`.
-const FRAME_ALLOWANCE: usize = wire::FRAME_HEADER_BYTES + (512 << 10);
-
-/// Logs the numbers for which the errors of a request that is too large have no field.
-fn log_too_large(bytes: usize, frame_bytes_max: usize) {
-    let limit = frame_bytes_max.saturating_sub(FRAME_ALLOWANCE);
-    log::warn!(
-        target: "quoin::sizes",
-        "a request of {bytes} bytes is too large; the server's --max-request-bytes is {limit}"
-    );
-}
-
-/// The task or thread that waits for the reply to a request.
-pub trait Waiter {
-    /// Passes the result to the task or thread, unless that has stopped waiting.
-    fn resolve(self, result: Result<ReceivedReply, ClientError>);
-}
-
 /// Why a request should use another connection.
 #[derive(Debug)]
 pub struct Failure {
@@ -46,9 +28,15 @@ pub struct Failure {
     /// Whether the connection has served requests. If not, its failure counts as a failed attempt
     /// to connect.
     pub served: bool,
-    /// Whether the connection stays in use for other requests. Without a leader, the server still
-    /// serves those that need none.
-    pub serves_others: bool,
+}
+
+/// A request for whose result a call waits.
+#[derive(Debug, Clone, Copy)]
+pub struct Unanswered {
+    queued: Queued,
+    pub queued_at: Instant,
+    pub deadline: Instant,
+    pub write: bool,
 }
 
 /// The requests of an open connection, shared by the calls and the reader of the socket.
@@ -76,27 +64,12 @@ impl<W: Waiter> Requests<W> {
     ) -> Requests<W> {
         let hello = receiver.hello();
         let in_flight_max = hello.map_or(1, |hello| hello.in_flight_max as usize);
-        let pending = Pending {
-            out: Vec::new(),
-            frame_bytes_max: hello.map_or(0, |hello| hello.frame_bytes_max as usize),
-            features: receiver.features(),
-            login: ConnectionLogin::new(account, receiver.features()),
-            batch: 0,
-            slots: Vec::new(),
-            free: Vec::new(),
-            failure: None,
-            retirement: None,
-            last_received: now,
-            silent_since: None,
-            served: false,
-            no_leader: None,
-        };
         Requests {
             address: Arc::clone(address),
             term: AtomicU64::new(0),
             in_flight_max: in_flight_max.min(options.in_flight_max).max(1),
             silence_max: options.connect_timeout,
-            pending: Mutex::new(pending),
+            pending: Mutex::new(Pending::new(receiver, account, now)),
         }
     }
 
@@ -119,13 +92,23 @@ impl<W: Waiter> Requests<W> {
             // A server without a leader still answers pings. If they counted as served requests,
             // the client would reconnect without pauses.
             served: pending.served && no_leader.is_none(),
-            serves_others: pending.refusal().is_none(),
         })
+    }
+
+    /// Whether a server that stops is still answering writes. Their results may be too long for the session to keep.
+    pub fn is_finishing(&self, now: Instant) -> bool {
+        let pending = lock(&self.pending);
+        let is_alive = |at: Instant| now < at.max(pending.last_received) + PATIENCE;
+        pending.going_away_at.is_some_and(is_alive)
+            && pending.failure.is_none()
+            && pending.session.unanswered_bytes().next().is_some()
     }
 
     /// Whether the server has sent nothing for too long while requests waited.
     fn is_gone(&self, pending: &Pending<W>, now: Instant) -> bool {
-        let is_too_long = |since| now.saturating_duration_since(since) >= self.silence_max;
+        let is_too_long = |since| {
+            now.saturating_duration_since(since) >= pending.probe.patience(self.silence_max)
+        };
         pending.silent_since.is_some_and(is_too_long)
     }
 
@@ -162,15 +145,22 @@ impl<W: Waiter> Requests<W> {
         }
     }
 
-    /// Passes every complete reply to its waiter.
-    pub fn receive(&self, receiver: &mut Receiver, now: Instant) -> Result<(), ClientError> {
+    /// Passes every complete reply to its waiter; returns whether that has left something to send.
+    pub fn receive(&self, receiver: &mut Receiver, now: Instant) -> Result<bool, ClientError> {
         let mut replies = Vec::new();
         let mut going_away = None;
         let ended: Result<(), ClientError> = loop {
             match receiver.next_reply() {
                 Ok(Some(reply)) => match &reply.body {
                     Reply::GoingAway { unanswered } => going_away = Some(unanswered.clone()),
-                    _ => replies.push((reply.id, ReceivedReply::new(&reply))),
+                    _ => {
+                        let (id, reply) = (reply.id, ReceivedReply::new(&reply));
+                        let session = receiver
+                            .session
+                            .take()
+                            .map(|it| ReceivedReply::of_session(reply.header, it));
+                        replies.push((id, session.unwrap_or(reply)));
+                    }
                 },
                 Ok(None) => break Ok(()),
                 Err(fault) => break Err(fault.into()),
@@ -180,7 +170,7 @@ impl<W: Waiter> Requests<W> {
             self.term.store(last.header.raft_term, Ordering::Relaxed);
         }
         let mut results = Vec::with_capacity(replies.len());
-        {
+        let has_queued = {
             let mut pending = lock(&self.pending);
             pending.last_received = now;
             pending.silent_since = None;
@@ -189,43 +179,93 @@ impl<W: Waiter> Requests<W> {
                     login.record_reply(reply.result(false).map(|_| receiver.take_token()), now);
                     continue;
                 }
-                let Some(waiting) = pending.take(id) else {
-                    continue;
-                };
-                pending.record_denial(&mut reply);
-                if reply.refusal() == Some(Error::RequestTooLarge) {
-                    log_too_large(waiting.bytes, pending.frame_bytes_max);
-                }
-                let error = |refusal| Some(ClientError::Refused(refusal).at(&self.address));
-                match reply.refusal() {
-                    // The caller stopped waiting, so the request may have failed only because its
-                    // time was short.
-                    Some(_) if waiting.cancelled => {}
-                    // The server already has another leader, and can execute the write if it is
-                    // sent again.
-                    Some(Error::LeaderChanged) if waiting.write => {}
-                    Some(refusal @ (Error::NoLeader | Error::LeaderChanged)) => {
-                        pending.no_leader = error(refusal);
-                    }
-                    Some(refusal @ (Error::Stopped | Error::Timeout)) => {
-                        pending.retirement = error(refusal);
-                    }
-                    _ => pending.served = true,
-                }
-                results.push((waiting.waiter, reply));
+                let waiter = pending.receive(id, &mut reply, &self.address, now);
+                results.extend(waiter.map(|waiter| (waiter, reply)));
             }
-        }
+            pending.send_writes(now)
+        };
         for (waiter, reply) in results {
             waiter.resolve(Ok(reply));
         }
         if let Some(unanswered) = going_away {
             let error = ClientError::stopping().at(&self.address);
+            lock(&self.pending).going_away_at = Some(now);
             let waiters = lock(&self.pending).retire(&unanswered, &error);
             for waiter in waiters {
                 waiter.resolve(Err(error.clone().not_sent()));
             }
         }
-        ended
+        ended.map(|()| has_queued)
+    }
+
+    /// Takes over the session, with its writes, from the connection that this one replaces.
+    pub fn succeed(&self, earlier: &Requests<W>, now: Instant) {
+        let (mut old, mut new) = (lock(&earlier.pending), lock(&self.pending));
+        old.retirement
+            .get_or_insert_with(|| ClientError::Refused(Error::NoLeader).at(&earlier.address));
+        new.probe = old
+            .probe
+            .successor(old.has_written || old.served && old.session.len() == 0);
+        new.session = old.session.take(now);
+        if !new.features.contains(Features::SESSIONS) {
+            new.session.refuse(
+                &ClientError::Refused(Error::Unimplemented).at(&self.address),
+                now,
+            );
+        }
+        new.send_writes(now);
+    }
+
+    /// Queues what is due while a call has been waiting `since` a time. Returns whether the server has fallen silent; then later
+    /// requests use another connection. `has_choice` says whether the client knows other servers.
+    pub fn tend(&self, since: Instant, has_choice: bool, now: Instant) -> bool {
+        let pending = &mut *lock(&self.pending);
+        pending.send_writes(now);
+        if pending.features.contains(Features::SESSIONS)
+            && pending.failure.is_none()
+            && now >= since + PROBE_INTERVAL
+        {
+            pending.probe.send(now, &mut pending.out);
+        }
+        let patience = if has_choice {
+            PATIENCE
+        } else {
+            self.silence_max
+        };
+        let is_overdue = |patience| {
+            pending
+                .probe
+                .is_overdue(pending.last_received, patience, now)
+        };
+        let upload =
+            || PATIENCE_PER_BYTE * pending.session.unanswered_bytes().max().unwrap_or(0) as u32;
+        let is_silent = is_overdue(patience) && is_overdue(patience.saturating_add(upload()));
+        if is_silent {
+            self.retire_timed_out(pending);
+        }
+        is_silent
+    }
+
+    /// Whether a request is a write that another connection can complete.
+    pub fn may_move(&self, request: &Unanswered) -> bool {
+        matches!(request.queued, Queued::InSession(key) if lock(&self.pending).plain_id(key).is_none())
+    }
+
+    /// Queues a request; see [`Pending::push`].
+    pub fn push(
+        pending: &mut Pending<W>,
+        call: &Call<'_>,
+        now: Instant,
+        deadline: Instant,
+        waiter: W,
+    ) -> Result<Unanswered, ClientError> {
+        let queued = pending.push(call, now, deadline, waiter)?;
+        Ok(Unanswered {
+            queued,
+            queued_at: now,
+            deadline,
+            write: call.is_write(),
+        })
     }
 
     /// Replaces the content of `batch` by the queued requests. From now on they count as possibly
@@ -249,11 +289,12 @@ impl<W: Waiter> Requests<W> {
         true
     }
 
-    /// Records that a request queued at `queued_at` was not answered in time. If nothing has been
-    /// received since then, or the request has waited for [`ANSWER_TIME_MAX`], later requests use
+    /// Records that a request was not answered in time. If nothing has been
+    /// received since it was queued, or the request has waited for [`ANSWER_TIME_MAX`], later requests use
     /// another connection. Those in flight keep waiting, because their deadlines may be later.
     /// Returns whether the connection should be closed, because the server counts as gone.
-    pub fn record_timeout(&self, queued_at: Instant, now: Instant) -> bool {
+    pub fn record_timeout(&self, request: &Unanswered, now: Instant) -> bool {
+        let queued_at = request.queued_at;
         let mut pending = lock(&self.pending);
         let was_patient = now.saturating_duration_since(queued_at) >= ANSWER_TIME_MAX;
         if pending.last_received >= queued_at && !was_patient {
@@ -263,248 +304,14 @@ impl<W: Waiter> Requests<W> {
         self.is_gone(&pending, now)
     }
 
-    /// Returns the error of a request that was sent and has no reply because of `cause`.
-    pub fn unanswered(&self, cause: ClientError, write: bool) -> ClientError {
-        cause.at(&self.address).for_request(write, true)
-    }
-}
-
-/// The queued and the unanswered requests. Each has a waiter `W`, which receives the outcome.
-pub struct Pending<W> {
-    /// Encoded requests that have not been passed to the system yet.
-    out: Vec<u8>,
-    /// The longest frame that the server accepts.
-    frame_bytes_max: usize,
-    /// The features of the protocol that the server supports.
-    features: Features,
-    /// `None` if the connection never logs in.
-    pub login: Option<ConnectionLogin>,
-    /// The number of the batch that is being collected in `out`; all earlier batches may have been
-    /// sent.
-    batch: u64,
-    slots: Vec<Slot<W>>,
-    free: Vec<u32>,
-    /// The error that ended the connection, if one did.
-    failure: Option<ClientError>,
-    /// Why no more requests should be sent, although replies may still arrive.
-    retirement: Option<ClientError>,
-    /// When bytes were last received.
-    last_received: Instant,
-    /// When requests were sent for the first time after bytes were last received.
-    silent_since: Option<Instant>,
-    /// Whether any request was served.
-    served: bool,
-    /// The last refusal for lack of a leader.
-    no_leader: Option<ClientError>,
-}
-
-impl<W> fmt::Debug for Pending<W> {
-    /// Leaves out the queued bytes, which may contain a password.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pending")
-            .field("in_flight", &self.in_flight())
-            .field("refusal", &self.refusal())
-            .finish_non_exhaustive()
-    }
-}
-
-struct Slot<W> {
-    /// Part of the id, so that a late or repeated reply never matches another request.
-    generation: u32,
-    waiting: Option<Waiting<W>>,
-}
-
-struct Waiting<W> {
-    waiter: W,
-    write: bool,
-    batch: u64,
-    /// The length of the request's frame.
-    bytes: usize,
-    /// Whether nobody waits for the reply any more.
-    cancelled: bool,
-}
-
-fn request_id(generation: u32, slot: u32) -> u64 {
-    u64::from(generation) << 32 | u64::from(slot)
-}
-
-/// Returns the timeout for a frame's header. 0 stands for no timeout, and is also sent if the time is too
-/// long for the field.
-fn timeout_field(features: Features, time: Duration) -> u16 {
-    match features.contains(Features::TIMEOUTS) {
-        true => u16::try_from(time.as_millis() + 1).unwrap_or(0),
-        false => 0,
-    }
-}
-
-impl<W> Pending<W> {
-    /// The number of requests without a response.
-    pub fn in_flight(&self) -> usize {
-        self.slots.len() - self.free.len()
-    }
-
-    /// Whether there is a write without a response, sent or not.
-    pub fn has_writes(&self) -> bool {
-        let mut waiting = self.slots.iter().filter_map(|slot| slot.waiting.as_ref());
-        waiting.any(|waiting| waiting.write)
-    }
-
-    /// The number of bytes that wait to be sent.
-    pub fn queued(&self) -> usize {
-        self.out.len()
-    }
-
-    /// Why no more requests are accepted.
-    fn refusal(&self) -> Option<&ClientError> {
-        self.failure.as_ref().or(self.retirement.as_ref())
-    }
-
-    /// Accepts no more requests, because the server stops. The server still answers the requests
-    /// with the given ids. Returns the waiters of all others, which it will never execute.
-    fn retire(&mut self, unanswered: &[u64], error: &ClientError) -> Vec<W> {
-        self.retirement = Some(error.clone());
-        self.out.clear();
-        let unanswered: BTreeSet<u64> = unanswered.iter().copied().collect();
-        let mut waiters = Vec::new();
-        for (slot, entry) in (0..).zip(&mut self.slots) {
-            if !unanswered.contains(&request_id(entry.generation, slot))
-                && let Some(waiting) = entry.waiting.take()
-            {
-                self.free.push(slot);
-                waiters.push(waiting.waiter);
-            }
-        }
-        waiters
-    }
-
-    /// If a request was refused for lack of a valid token, prepares the next login. If that is because a
-    /// login has failed, its error replaces the reply.
-    fn record_denial(&mut self, reply: &mut ReceivedReply) {
-        if let Some(login) = &mut self.login
-            && reply.needs_login()
-            && let Some(error) = login.record_refusal()
-        {
-            reply.fail(error);
-        }
-    }
-
-    /// Queues a request whose reply is expected by `deadline`, after a login if it needs one. Returns its id.
-    pub fn push(
-        &mut self,
-        call: &Call<'_>,
-        now: Instant,
-        deadline: Instant,
-        waiter: W,
-    ) -> Result<u64, ClientError> {
-        if let Some(refusal) = self.refusal() {
-            return Err(refusal.clone().not_sent());
-        }
-        if matches!(call, Call::Leader) && !self.features.contains(Features::LEADER) {
-            return Err(ClientError::Refused(Error::Unimplemented));
-        }
-        if let (Call::Request(_) | Call::RequiringLeader(_), Some(login)) = (call, &mut self.login)
-        {
-            login.send_if_due(now, |login| {
-                wire::encode_login(login, LOGIN_ID, &mut self.out)
-            })?;
-        }
-        let slot = match self.free.pop() {
-            Some(slot) => slot,
-            None => {
-                // The cast below is safe: there are at most as many slots as the server's in-flight
-                // limit, a u32.
-                self.slots.push(Slot {
-                    generation: 0,
-                    waiting: None,
-                });
-                (self.slots.len() - 1) as u32
-            }
+    /// Cancels a request that has no reply because of `cause`, and returns its error.
+    pub fn give_up(&self, request: &Unanswered, cause: ClientError) -> ClientError {
+        let is_void = lock(&self.pending).cancel(request.queued);
+        let cause = match cause {
+            ClientError::NotSent { cause } => *cause,
+            cause => cause.at(&self.address),
         };
-        let entry = &mut self.slots[slot as usize];
-        // Never 0, so that no request id is 0 either.
-        entry.generation = entry.generation.wrapping_add(1).max(1);
-        let id = request_id(entry.generation, slot);
-        let start = self.out.len();
-        let timeout_ms = timeout_field(self.features, deadline.saturating_duration_since(now));
-        let encoded = call.encode(id, timeout_ms, &mut self.out).and_then(|()| {
-            match self.out.len() - start <= self.frame_bytes_max {
-                true => Ok(()),
-                false => {
-                    log_too_large(self.out.len() - start, self.frame_bytes_max);
-                    Err(wire::Unencodable::TooLong)
-                }
-            }
-        });
-        match encoded {
-            Ok(()) => {
-                if matches!(call, Call::RequiringLeader(_))
-                    && self.features.contains(Features::REQUIRE_LEADER)
-                {
-                    wire::require_leader(&mut self.out[start..]);
-                }
-                entry.waiting = Some(Waiting {
-                    waiter,
-                    write: call.is_write(),
-                    batch: self.batch,
-                    bytes: self.out.len() - start,
-                    cancelled: false,
-                });
-                Ok(id)
-            }
-            Err(unencodable) => {
-                self.out.truncate(start);
-                self.free.push(slot);
-                Err(unencodable.into())
-            }
-        }
-    }
-
-    /// Queues the cancellation of a request for which nobody waits any more; returns whether there
-    /// is something to send. The server still answers the request.
-    pub fn cancel(&mut self, id: u64) -> bool {
-        let slot = self.slots.get_mut((id & u64::from(u32::MAX)) as usize);
-        let slot = slot.filter(|slot| u64::from(slot.generation) == id >> 32);
-        let Some(waiting) = slot.and_then(|slot| slot.waiting.as_mut()) else {
-            return false;
-        };
-        waiting.cancelled = true;
-        let may_cancel = self.features.contains(Features::CANCEL);
-        if may_cancel {
-            wire::encode_cancel(id, &mut self.out);
-        }
-        may_cancel
-    }
-
-    /// Removes and returns the request that a reply belongs to; `None` if the id is unknown or was
-    /// already answered.
-    fn take(&mut self, id: u64) -> Option<Waiting<W>> {
-        let slot = (id & u64::from(u32::MAX)) as u32;
-        let entry = self.slots.get_mut(slot as usize)?;
-        if u64::from(entry.generation) != id >> 32 {
-            return None;
-        }
-        let waiting = entry.waiting.take()?;
-        self.free.push(slot);
-        Some(waiting)
-    }
-
-    /// Ends the connection and returns each waiter with its error. Later calls change nothing.
-    fn fail(&mut self, error: &ClientError) -> Vec<(W, ClientError)> {
-        if self.failure.is_some() {
-            return Vec::new();
-        }
-        self.failure = Some(error.clone());
-        self.out = Vec::new();
-        let mut waiters = Vec::new();
-        for slot in &mut self.slots {
-            if let Some(waiting) = slot.waiting.take() {
-                let left = waiting.batch < self.batch;
-                waiters.push((waiting.waiter, error.for_request(waiting.write, left)));
-            }
-        }
-        self.slots.clear();
-        self.free.clear();
-        waiters
+        cause.for_request(request.write, !is_void)
     }
 }
 
@@ -545,9 +352,14 @@ mod tests {
         let send = |call: &Call<'_>| lock(&busy.pending).push(call, now, now, ());
         send(&Call::Ping).expect("it is short");
         let grant = Request::LeaseGrant(LeaseGrantRequest { ttl: 1, id: 0 });
-        let write = send(&Call::Request(&grant)).expect("it is short");
+        let Ok(Queued::Plain(write)) = send(&Call::Request(&grant)) else {
+            panic!("it is short, and the server has no sessions")
+        };
         assert!(!busy.retire_for(&leader), "a write is in flight");
-        lock(&busy.pending).take(write).expect("it is in flight");
+        let reply = &mut ReceivedReply::of_session(Default::default(), 0);
+        lock(&busy.pending)
+            .receive(write, reply, &busy.address, now)
+            .expect("it is in flight");
         assert!(busy.retire_for(&leader));
         send(&Call::Ping).expect_err("new requests use the other connection");
     }

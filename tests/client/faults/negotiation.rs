@@ -152,8 +152,11 @@ fn a_server_without_users_receives_no_login() {
 
 #[test]
 fn a_leader_is_required_only_of_servers_that_support_it() {
-    for features in [Features::IMPLIED, Features::SUPPORTED] {
-        let is_supported = features == Features::SUPPORTED;
+    for features in [
+        Features::IMPLIED,
+        Features::IMPLIED.union(Features::REQUIRE_LEADER),
+    ] {
+        let is_supported = features != Features::IMPLIED;
         // Reports in the revision whether the first request has the flag: 1 if so, and 0 if not.
         let report_flag = move |peer: &mut Peer| {
             answer_offer(peer, |header, id, out| {

@@ -1,0 +1,435 @@
+//! What a connection has queued, and the requests that wait for their replies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::calls::{Call, ReceivedReply, Waiter};
+use super::login::{Account, ConnectionLogin, LOGIN_ID};
+use super::probe::{PROBE_ID, Probe};
+use super::session::{Outgoing, Session};
+use crate::{ClientError, raw::Receiver};
+use quoin_protocol::api::{Error, Request};
+use quoin_protocol::wire::{self, Features, Ticket};
+
+/// What a server's longest frame has beyond its `--max-request-bytes`.
+const FRAME_ALLOWANCE: usize = wire::FRAME_HEADER_BYTES + (512 << 10);
+
+/// Logs the numbers for which the errors of a request that is too large have no field.
+fn log_too_large(bytes: usize, frame_bytes_max: usize) {
+    let limit = frame_bytes_max.saturating_sub(FRAME_ALLOWANCE);
+    log::warn!(
+        target: "quoin::sizes",
+        "a request of {bytes} bytes is too large; the server's --max-request-bytes is {limit}"
+    );
+}
+
+/// A request that is queued.
+#[derive(Debug, Clone, Copy)]
+pub enum Queued {
+    /// It has this id, and ends with its connection.
+    Plain(u64),
+    /// It has this key in the session, which outlives the connection.
+    InSession(u64),
+}
+
+/// The queued and the unanswered requests. Each has a waiter `W`, which receives the outcome.
+pub struct Pending<W> {
+    /// Encoded requests that have not been passed to the system yet.
+    pub(super) out: Vec<u8>,
+    /// The longest frame that the server accepts.
+    pub(super) frame_bytes_max: usize,
+    /// The features of the protocol that the server supports.
+    pub(super) features: Features,
+    /// `None` if the connection never logs in.
+    pub login: Option<ConnectionLogin>,
+    /// The number of the batch that is being collected in `out`; all earlier batches may have been
+    /// sent.
+    pub(super) batch: u64,
+    pub(super) session: Session<W>,
+    /// The ids of the writes that the session has left to this connection, by their keys.
+    plain_writes: BTreeMap<u64, u64>,
+    pub(super) probe: Probe,
+    slots: Vec<Slot<W>>,
+    free: Vec<u32>,
+    /// The error that ended the connection, if one did.
+    pub(super) failure: Option<ClientError>,
+    /// Why no more requests should be sent, although replies may still arrive.
+    pub(super) retirement: Option<ClientError>,
+    /// When bytes were last received.
+    pub(super) last_received: Instant,
+    /// When requests were sent for the first time after bytes were last received.
+    pub(super) silent_since: Option<Instant>,
+    /// Whether any request was served.
+    pub(super) served: bool,
+    /// Whether a write of the session was served.
+    pub(super) has_written: bool,
+    /// When the server announced that it stops.
+    pub(super) going_away_at: Option<Instant>,
+    /// The last refusal for lack of a leader.
+    pub(super) no_leader: Option<ClientError>,
+}
+
+impl<W> fmt::Debug for Pending<W> {
+    /// Leaves out the queued bytes, which may contain a password.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pending")
+            .field("in_flight", &self.in_flight())
+            .field("refusal", &self.refusal())
+            .finish_non_exhaustive()
+    }
+}
+
+struct Slot<W> {
+    /// Part of the id, so that a late or repeated reply never matches another request.
+    generation: u32,
+    waiting: Option<Waiting<W>>,
+}
+
+struct Waiting<W> {
+    waiter: W,
+    write: bool,
+    batch: u64,
+    /// The length of the request's frame.
+    bytes: usize,
+    /// The key that the write had in the session.
+    key: Option<u64>,
+    /// Whether nobody waits for the reply any more.
+    cancelled: bool,
+}
+
+fn request_id(generation: u32, slot: u32) -> u64 {
+    u64::from(generation) << 32 | u64::from(slot)
+}
+
+/// Returns the timeout for a frame's header. 0 stands for no timeout, and is also sent if the time is too
+/// long for the field.
+fn timeout_field(features: Features, time: Duration) -> u16 {
+    match features.contains(Features::TIMEOUTS) {
+        true => u16::try_from(time.as_millis() + 1).unwrap_or(0),
+        false => 0,
+    }
+}
+
+/// Appends a login if the next request needs one.
+fn log_in(
+    login: &mut Option<ConnectionLogin>,
+    now: Instant,
+    out: &mut Vec<u8>,
+) -> Result<(), wire::Unencodable> {
+    login.as_mut().map_or(Ok(()), |it| {
+        it.send_if_due(now, |login| wire::encode_login(login, LOGIN_ID, out))
+    })
+}
+
+impl<W> Pending<W> {
+    /// Creates the state of a connection whose receiver has read the server's preamble.
+    pub fn new(receiver: &Receiver, account: Option<&Arc<Account>>, now: Instant) -> Pending<W> {
+        Pending {
+            out: Vec::new(),
+            frame_bytes_max: receiver
+                .hello()
+                .map_or(0, |hello| hello.frame_bytes_max as usize),
+            features: receiver.features(),
+            login: ConnectionLogin::new(account, receiver.features()),
+            batch: 0,
+            session: Session::new(now),
+            plain_writes: BTreeMap::new(),
+            probe: Probe::default(),
+            slots: Vec::new(),
+            free: Vec::new(),
+            failure: None,
+            retirement: None,
+            last_received: now,
+            silent_since: None,
+            served: false,
+            has_written: false,
+            going_away_at: None,
+            no_leader: None,
+        }
+    }
+
+    /// The number of requests without a response.
+    pub fn in_flight(&self) -> usize {
+        self.slots.len() - self.free.len() + self.session.len()
+    }
+
+    /// Whether there is a write without a response, sent or not.
+    pub fn has_writes(&self) -> bool {
+        let mut waiting = self.slots.iter().filter_map(|slot| slot.waiting.as_ref());
+        self.session.len() > 0 || waiting.any(|waiting| waiting.write)
+    }
+
+    /// Whether writes wait for the replies to what is queued.
+    pub fn has_held_writes(&self) -> bool {
+        self.session.has_held()
+    }
+
+    /// The number of bytes that wait to be sent.
+    pub fn queued(&self) -> usize {
+        self.out.len()
+    }
+
+    /// Why no more requests are accepted.
+    pub fn refusal(&self) -> Option<&ClientError> {
+        self.failure.as_ref().or(self.retirement.as_ref())
+    }
+
+    /// Accepts no more requests, because the server stops. The server still answers the requests
+    /// with the given ids. Returns the waiters of all others, which it will never execute.
+    pub(super) fn retire(&mut self, unanswered: &[u64], error: &ClientError) -> Vec<W> {
+        self.retirement = Some(error.clone());
+        self.out.clear();
+        let unanswered: BTreeSet<u64> = unanswered.iter().copied().collect();
+        self.session.record_void(|id, _| !unanswered.contains(&id));
+        let mut waiters = Vec::new();
+        for (slot, entry) in (0..).zip(&mut self.slots) {
+            if !unanswered.contains(&request_id(entry.generation, slot))
+                && let Some(waiting) = entry.waiting.take()
+            {
+                self.free.push(slot);
+                waiters.push(waiting.waiter);
+            }
+        }
+        waiters
+    }
+
+    /// If a request was refused for lack of a valid token, prepares the next login. If that is because a
+    /// login has failed, its error replaces the reply.
+    fn record_denial(&mut self, reply: &mut ReceivedReply) {
+        if let Some(login) = &mut self.login
+            && reply.needs_login()
+            && let Some(error) = login.record_refusal()
+        {
+            reply.fail(error);
+        }
+    }
+}
+
+impl<W: Waiter> Pending<W> {
+    /// Processes a reply from the server at this address; returns the waiter whose result it is.
+    pub(super) fn receive(
+        &mut self,
+        id: u64,
+        reply: &mut ReceivedReply,
+        address: &Arc<str>,
+        now: Instant,
+    ) -> Option<W> {
+        if id == PROBE_ID {
+            self.probe.is_unanswered = false;
+            self.record_refusal(reply, false, address);
+            return None;
+        }
+        let (waiter, bytes) = if let Some(ticket) = Ticket::from_id(id) {
+            self.record_denial(reply);
+            let bytes = self.session.awaits(ticket, now);
+            let is_answer = bytes.is_some() && !self.record_refusal(reply, true, address);
+            let account = self.login.as_ref().map(ConnectionLogin::account);
+            let waiter = self.session.receive(ticket, reply, account, now)?;
+            self.served |= is_answer;
+            self.has_written |= is_answer;
+            (waiter, bytes)
+        } else {
+            let waiting = self.take(id)?;
+            self.record_denial(reply);
+            // If the caller stopped waiting, the request may have failed only because its time was short.
+            let is_telling = !waiting.cancelled || reply.refusal().is_none();
+            self.served |= is_telling && !self.record_refusal(reply, waiting.write, address);
+            (waiting.waiter, Some(waiting.bytes))
+        };
+        if let (Some(Error::RequestTooLarge), Some(bytes)) = (reply.refusal(), bytes) {
+            log_too_large(bytes, self.frame_bytes_max);
+        }
+        Some(waiter)
+    }
+
+    /// Records a refusal that is due to the state of the server; returns whether the reply is one.
+    fn record_refusal(&mut self, reply: &ReceivedReply, write: bool, address: &Arc<str>) -> bool {
+        let error = |refusal| Some(ClientError::Refused(refusal).at(address));
+        match reply.refusal() {
+            // The server can execute the write if it is sent again.
+            Some(Error::LeaderChanged) if write => {}
+            Some(refusal @ (Error::NoLeader | Error::LeaderChanged)) => {
+                self.no_leader = error(refusal)
+            }
+            Some(refusal @ (Error::Stopped | Error::Timeout)) => self.retirement = error(refusal),
+            _ => return false,
+        }
+        true
+    }
+
+    /// Queues a request whose reply is expected by `deadline`, after a login if it needs one.
+    pub(super) fn push(
+        &mut self,
+        call: &Call<'_>,
+        now: Instant,
+        deadline: Instant,
+        waiter: W,
+    ) -> Result<Queued, ClientError> {
+        if let Some(refusal) = self.refusal() {
+            return Err(refusal.clone().not_sent());
+        }
+        if matches!(call, Call::Leader) && !self.features.contains(Features::LEADER) {
+            return Err(ClientError::Refused(Error::Unimplemented));
+        }
+        if call.request().is_some() {
+            log_in(&mut self.login, now, &mut self.out)?;
+        }
+        let (id, start, write) = (self.next_id(), self.out.len(), call.is_write());
+        let timeout_ms = timeout_field(self.features, deadline.saturating_duration_since(now));
+        call.encode(id, timeout_ms, &mut self.out)
+            .inspect_err(|_| self.out.truncate(start))?;
+        let bytes = self.out.len() - start;
+        if bytes > self.frame_bytes_max {
+            log_too_large(bytes, self.frame_bytes_max);
+            self.out.truncate(start);
+            return Err(wire::Unencodable::TooLong.into());
+        }
+        if matches!(call, Call::RequiringLeader(_))
+            && self.features.contains(Features::REQUIRE_LEADER)
+        {
+            wire::require_leader(&mut self.out[start..]);
+        }
+        if !write || !self.features.contains(Features::SESSIONS) {
+            self.occupy(waiter, write, bytes);
+            return Ok(Queued::Plain(id));
+        }
+        let is_physical = matches!(call.request(), Some(Request::Compact(it)) if it.physical);
+        let key = self
+            .session
+            .hold(self.out[start..].to_vec(), waiter, deadline, !is_physical);
+        self.out.truncate(start);
+        self.send_writes(now);
+        Ok(Queued::InSession(key))
+    }
+
+    /// Queues what the session can send; returns whether there was anything.
+    pub(super) fn send_writes(&mut self, now: Instant) -> bool {
+        let (before, features) = (self.out.len(), self.features);
+        let timeout_ms =
+            |deadline: Instant| timeout_field(features, deadline.saturating_duration_since(now));
+        while self.refusal().is_none()
+            && let Some(next) = self.session.next(self.batch, now)
+        {
+            // A login that cannot be encoded has failed the call before its write was held.
+            let _ = log_in(&mut self.login, now, &mut self.out);
+            match next {
+                Outgoing::Request(session, ticket) => {
+                    wire::encode_session(session, ticket, &mut self.out)
+                }
+                Outgoing::Numbered(write, ticket) => {
+                    wire::renumber(&mut write.frame, ticket.id(), timeout_ms(write.deadline));
+                    self.out.extend_from_slice(&write.frame);
+                }
+                Outgoing::Plain(mut write) => {
+                    let id = self.next_id();
+                    self.plain_writes.insert(write.key, id);
+                    wire::renumber(&mut write.frame, id, timeout_ms(write.deadline));
+                    self.out.extend_from_slice(&write.frame);
+                    self.occupy(write.waiter, true, write.frame.len()).key = Some(write.key);
+                }
+            }
+        }
+        self.out.len() > before
+    }
+
+    /// Returns the id of the request for which [`Pending::occupy`] is called next.
+    fn next_id(&mut self) -> u64 {
+        if self.free.is_empty() {
+            // There are at most as many slots as the server's in-flight limit, a u32.
+            self.free.push(self.slots.len() as u32);
+            self.slots.push(Slot {
+                generation: 0,
+                waiting: None,
+            });
+        }
+        let slot = self.free[self.free.len() - 1];
+        let entry = &mut self.slots[slot as usize];
+        // So the id is neither 0 nor a ticket.
+        entry.generation = entry.generation % (u32::MAX >> 1) + 1;
+        request_id(entry.generation, slot)
+    }
+
+    fn occupy(&mut self, waiter: W, write: bool, bytes: usize) -> &mut Waiting<W> {
+        let slot = self.free.pop().expect("the request has an id");
+        self.slots[slot as usize].waiting.insert(Waiting {
+            waiter,
+            write,
+            batch: self.batch,
+            bytes,
+            key: None,
+            cancelled: false,
+        })
+    }
+
+    /// Queues the cancellation of a request for which nobody waits any more; returns whether it is certain
+    /// to have no effect. Otherwise the server still answers it.
+    pub(super) fn cancel(&mut self, request: Queued) -> bool {
+        let id = match request {
+            Queued::InSession(key) if self.session.withdraw(key) => return true,
+            Queued::InSession(key) => self
+                .session
+                .cancel(key)
+                .map(Ticket::id)
+                .or_else(|| self.mark_cancelled(self.plain_id(key)?)),
+            Queued::Plain(id) => self.mark_cancelled(id),
+        };
+        if let Some(id) =
+            id.filter(|_| self.features.contains(Features::CANCEL) && self.failure.is_none())
+        {
+            wire::encode_cancel(id, &mut self.out);
+        }
+        false
+    }
+
+    /// Returns the id of a write that the session has left to this connection.
+    pub(super) fn plain_id(&self, key: u64) -> Option<u64> {
+        self.plain_writes.get(&key).copied()
+    }
+
+    fn mark_cancelled(&mut self, id: u64) -> Option<u64> {
+        let slot = self.slots.get_mut((id & u64::from(u32::MAX)) as usize);
+        slot.filter(|slot| u64::from(slot.generation) == id >> 32)?
+            .waiting
+            .as_mut()?
+            .cancelled = true;
+        Some(id)
+    }
+
+    /// Removes and returns the request that a reply belongs to; `None` if the id is unknown or was
+    /// already answered.
+    fn take(&mut self, id: u64) -> Option<Waiting<W>> {
+        let slot = (id & u64::from(u32::MAX)) as u32;
+        let entry = self.slots.get_mut(slot as usize)?;
+        if u64::from(entry.generation) != id >> 32 {
+            return None;
+        }
+        let waiting = entry.waiting.take()?;
+        if let Some(key) = waiting.key {
+            self.plain_writes.remove(&key);
+        }
+        self.free.push(slot);
+        Some(waiting)
+    }
+
+    /// Ends the connection and returns each waiter outside the session with its error. Later calls change nothing.
+    pub(super) fn fail(&mut self, error: &ClientError) -> Vec<(W, ClientError)> {
+        if self.failure.is_some() {
+            return Vec::new();
+        }
+        self.failure = Some(error.clone());
+        self.out = Vec::new();
+        self.session.record_void(|_, batch| batch == self.batch);
+        let mut waiters = Vec::new();
+        for slot in &mut self.slots {
+            if let Some(waiting) = slot.waiting.take() {
+                let left = waiting.batch < self.batch;
+                waiters.push((waiting.waiter, error.for_request(waiting.write, left)));
+            }
+        }
+        self.slots.clear();
+        self.free.clear();
+        waiters
+    }
+}
