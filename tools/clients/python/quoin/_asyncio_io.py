@@ -1,49 +1,46 @@
-"""The runtime of `AsyncClient`: all tasks share one connection, one timer and their writes."""
+"""The runtime of `AsyncClient`: all tasks on a connection share one timer and their writes."""
 
 import asyncio
 import math
 import os
+import socket
+from collections.abc import Coroutine
 from time import monotonic
-from typing import cast
+from typing import Any, TypeVar, cast
 
-from ._connection import Call, Connection
+from ._call import Call
+from ._connection import Connection
 from ._endpoints import Endpoint
 from ._runtime import Runtime
+
+T = TypeVar("T")
 
 # The timer examines all waiters, so it must not fire for each of them.
 _TIMER_STEP = 0.01
 
 
 class _TransportConnection(Connection, asyncio.Protocol):
-    def __init__(self, endpoint: Endpoint, silence_timeout: float) -> None:
-        super().__init__(endpoint, silence_timeout)
+    def __init__(self, endpoint: Endpoint, address: str, silence_timeout: float) -> None:
+        super().__init__(endpoint, address, silence_timeout)
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
         self._waiters: dict[Call, tuple[asyncio.Future[None], float]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
-        self._will_flush = self._is_paused = False
+        self._will_flush = False
 
     async def open(self, until: float) -> None:
         _, host, port, tls = self.endpoint
-        task = asyncio.create_task(self._loop.create_connection(lambda: self, host, port, ssl=tls))
-        try:
-            # Before Python 3.12, wait_for can swallow the caller's cancellation.
-            await asyncio.wait([task], timeout=until - monotonic())
-        finally:
-            is_late = task.cancel()
-        if is_late:
-            raise TimeoutError("timed out")
-        task.result()
+        opening = self._loop.create_connection(
+            lambda: self, self.address, port, ssl=tls, server_hostname=host if tls else None
+        )
+        await _within(opening, until)
 
     def wait(self, call: Call, until: float) -> asyncio.Future[None]:
         future = self._loop.create_future()
         self._waiters[call] = future, until
         if until < self._timer_at:
             self._set_timer(until)
-        if self._is_paused and self._transport:
-            self._is_paused = False
-            self._transport.resume_reading()
         self.flush_soon()
         return future
 
@@ -57,8 +54,10 @@ class _TransportConnection(Connection, asyncio.Protocol):
             self._will_flush = True
             self._loop.call_soon(self._flush)
 
-    def is_inherited(self) -> bool:
-        return self._loop is not asyncio.get_running_loop() or self.pid != os.getpid()
+    def interrupt(self) -> None:
+        if self.news.connection and self.pid == os.getpid() and not self._loop.is_closed():
+            self.news.connection = None
+            self._loop.call_soon_threadsafe(self.wake, self.news)
 
     def shut(self) -> None:
         transport, self._transport = self._transport, None
@@ -79,10 +78,6 @@ class _TransportConnection(Connection, asyncio.Protocol):
         self.record_end(None)
 
     def data_received(self, data: bytes) -> None:
-        # The events of a slow consumer stay on the server.
-        if self.messages and self._transport and not self._is_paused:
-            self._is_paused = True
-            self._transport.pause_reading()
         self.feed(data)
 
     def _flush(self) -> None:
@@ -114,7 +109,8 @@ class _Signal:
     def set(self) -> None:
         self._is_set = True
         for future in self._waiters:
-            _resolve(future)
+            if not future.get_loop().is_closed():
+                _resolve(future)
 
     async def wait(self, until: float) -> None:
         if self._is_set:
@@ -135,4 +131,40 @@ def _resolve(future: asyncio.Future[None]) -> None:
         future.set_result(None)
 
 
-ASYNCIO = Runtime(_TransportConnection, _Signal, asyncio.create_task, shares_connections=True)
+async def _within(work: Coroutine[Any, Any, T], until: float) -> T:
+    task = asyncio.create_task(work)
+    try:
+        # Before Python 3.12, wait_for can swallow the caller's cancellation.
+        await asyncio.wait([task], timeout=until - monotonic())
+    finally:
+        is_late = task.cancel()
+    if is_late:
+        raise TimeoutError("timed out")
+    return task.result()
+
+
+async def _look_up(endpoint: Endpoint, until: float) -> list[str]:
+    loop = asyncio.get_running_loop()
+    query = loop.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
+    return [str(it[4][0]) for it in await _within(query, until)]
+
+
+def _spawn(work: Coroutine[Any, Any, None], tasks: set[asyncio.Task[None]]) -> None:
+    task = asyncio.create_task(work)
+    tasks.add(task)
+    task.add_done_callback(tasks.discard)
+
+
+async def _stop(tasks: set[asyncio.Task[None]]) -> None:
+    loop = asyncio.get_running_loop()
+    if cancelled := [it for it in tasks if it.get_loop() is loop and it.cancel()]:
+        await asyncio.wait(cancelled)
+
+
+def _owner() -> object:
+    return os.getpid(), asyncio.get_running_loop()
+
+
+ASYNCIO = Runtime(
+    _TransportConnection, _look_up, _Signal, _spawn, _stop, _owner, shares_connections=True
+)

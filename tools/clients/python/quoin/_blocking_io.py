@@ -1,16 +1,22 @@
 """The runtime of `Client`: each thread does its own I/O, on a connection that it has borrowed."""
 
+import _socket
+import os
 import select
 import socket
 import ssl
 import threading
+import time
+import weakref
 from collections.abc import Coroutine
 from contextlib import suppress
 from time import monotonic
 from typing import Any, TypeVar
 
-from ._connection import Call, Connection
+from ._call import Call
+from ._connection import Connection
 from ._endpoints import Endpoint
+from ._errors import Unavailable
 from ._runtime import Runtime
 
 T = TypeVar("T")
@@ -37,34 +43,40 @@ def run(coroutine: Coroutine[Any, Any, T]) -> T:
 class _SelectPoll:
     """Replaces `select.poll` where it is missing. The module `selectors` would slow every call."""
 
+    def __init__(self) -> None:
+        self._events: dict[int, int] = {}
+
     def register(self, descriptor: int, events: int) -> None:
-        self._read, self._write = [descriptor], [] if events == _READ else [descriptor]
+        self._events[descriptor] = events
 
     def poll(self, timeout_ms: float) -> bool:
-        return any(select.select(self._read, self._write, [], timeout_ms / 1000))
+        writers = [it for it, events in self._events.items() if events != _READ]
+        return any(select.select(list(self._events), writers, [], timeout_ms / 1000))
 
 
 class _SocketConnection(Connection):
-    def __init__(self, endpoint: Endpoint, silence_timeout: float) -> None:
-        super().__init__(endpoint, silence_timeout)
+    def __init__(self, endpoint: Endpoint, address: str, silence_timeout: float) -> None:
+        super().__init__(endpoint, address, silence_timeout)
         self._socket: socket.socket | None = None
         # Unlike epoll, poll has no state in the kernel that a forked child would share.
         self._poller = getattr(select, "poll", _SelectPoll)()
         self._events = _READ
+        # A byte that is sent to the second socket ends a poll.
+        self._wakeup: tuple[socket.socket, socket.socket] | None = None
         self._is_shut = self._is_waiting = False
 
     async def open(self, until: float) -> None:
         _, host, port, tls = self.endpoint
-        timeout = min(max(until - monotonic(), 0.001), _WAIT_MAX)
-        self._socket = socket.create_connection((host, port), timeout)
+        self._socket = socket.create_connection((self.address, port), _time_left(until))
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls:
+            self._socket.settimeout(_time_left(until))
             self._socket = tls.wrap_socket(self._socket, server_hostname=host)
         self._socket.setblocking(False)
         self._poller.register(self._socket.fileno(), self._events)
 
     async def wait(self, call: Call, until: float) -> None:
-        while not call.done:
+        while call.connection is self:
             left = until - monotonic()
             if left <= 0:
                 return self.poll()
@@ -75,16 +87,40 @@ class _SocketConnection(Connection):
         while self._transfer(0) and not self.messages:
             pass
 
+    def allow_interrupts(self) -> None:
+        try:
+            self._wakeup = socket.socketpair()
+        except OSError as error:
+            raise Unavailable(f"this process cannot open a socket ({error})") from error
+        for end in self._wakeup:
+            end.setblocking(False)
+            # Until then, another thread may be about to use the descriptor.
+            weakref.finalize(self, end.close).atexit = False
+        self._poller.register(self._wakeup[0].fileno(), _READ)
+
+    def interrupt(self) -> None:
+        if self._wakeup and self.news.connection and self.pid == os.getpid():
+            self.news.connection = None
+            with suppress(OSError):
+                self._wakeup[1].send(b"!")
+
     def shut(self) -> None:
         self._is_shut = True
+        self.interrupt()
         if self._socket is None:
             return
-        if not self.is_inherited():
-            # This wakes a waiting thread. SSLSocket's own method would also turn encryption off.
+        is_inherited = self.pid != os.getpid()
+        if not is_inherited:
+            # This wakes a waiting thread.
             with suppress(OSError):
-                socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
+                if isinstance(self._socket, _socket.socket):
+                    # SSLSocket's own method would also turn encryption off.
+                    _socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
+                else:
+                    # The sockets of eventlet and gevent only wrap a real one.
+                    self._socket.shutdown(socket.SHUT_RDWR)
         # A waiting thread closes the descriptor itself, so that it never uses a reassigned one.
-        if not self._is_waiting or self.is_inherited():
+        if not self._is_waiting or is_inherited:
             self._socket.close()
 
     def _transfer(self, timeout: float) -> bool:
@@ -96,7 +132,15 @@ class _SocketConnection(Connection):
                 return False
             if self.output:
                 self._write(self._socket)
-            if self._poller.poll(timeout * 1000):
+            is_ready = self._poller.poll(timeout * 1000)
+            if self._wakeup:
+                # The greenlet of a feed also wakes in a forked child, and must not read there.
+                if self.pid != os.getpid():
+                    self.record_end(None)
+                    return False
+                with suppress(BlockingIOError):
+                    self._wakeup[0].recv(_READ_BYTES)
+            if is_ready and not self._is_shut:
                 if data := self._socket.recv(_READ_BYTES):
                     self.feed(data)
                     return True
@@ -137,11 +181,55 @@ class _Signal:
         self._event.set()
 
     async def wait(self, until: float) -> None:
-        self._event.wait(min(until - monotonic(), threading.TIMEOUT_MAX))
+        left = until - monotonic()
+        if left > 0:
+            self._event.wait(min(left, _WAIT_MAX))
+        else:
+            _yield()
 
 
-def _spawn(coroutine: Coroutine[Any, Any, None]) -> None:
-    threading.Thread(target=run, args=[coroutine], name="quoin-lease", daemon=True).start()
+def _yield() -> None:
+    """Lets other greenlets run, which a wait of no time does not."""
+    time.sleep(0)
 
 
-BLOCKING = Runtime(_SocketConnection, _Signal, _spawn, shares_connections=False)
+def _time_left(until: float) -> float:
+    return min(max(until - monotonic(), 0.001), _WAIT_MAX)
+
+
+async def _look_up(endpoint: Endpoint, until: float) -> list[str]:
+    outcome: list[str] | OSError = TimeoutError("timed out")
+    has_ended = _Signal()
+
+    async def query() -> None:
+        nonlocal outcome
+        try:
+            found = socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM)
+            outcome = [str(it[4][0]) for it in found]
+        except OSError as error:
+            outcome = error
+        has_ended.set()
+
+    try:
+        # getaddrinfo has no timeout.
+        threading.Thread(target=lambda: run(query()), name="quoin", daemon=True).start()
+    except RuntimeError:
+        # No thread can start while the interpreter exits.
+        await query()
+    await has_ended.wait(until)
+    if isinstance(result := outcome, OSError):
+        raise result
+    return result
+
+
+def _spawn(work: Coroutine[Any, Any, None], tasks: set[Any]) -> None:
+    threading.Thread(target=run, args=[work], name="quoin", daemon=True).start()
+
+
+async def _stop(tasks: set[Any]) -> None:
+    """Leaves the threads to end by themselves, which they do when the client is closed."""
+
+
+BLOCKING = Runtime(
+    _SocketConnection, _look_up, _Signal, _spawn, _stop, os.getpid, shares_connections=False
+)

@@ -46,7 +46,8 @@ class BaseClient:
         Args:
             endpoints: The addresses of all members, as HOST:PORT or as URLs.
             timeout: The seconds for a call with all its attempts, unless it has its own timeout.
-            silence_timeout: The seconds after which the client leaves a member that sends nothing.
+            silence_timeout: The seconds after which watches leave a member that sends nothing.
+                Calls leave it after a quarter of this time.
             tls: The settings for TLS; see `tls_context`.
             user: The name with which the client logs in, and renews its token.
             password: The password of that user.
@@ -162,8 +163,8 @@ class AsyncClient(BaseClient):
     ) -> list[T]:
         """Pipelines any number of operations, and returns their results, or raises `BatchError`.
 
-        Writes take effect in order, but not atomically; reads may miss them. The timeout applies to
-        each thousand operations.
+        Writes take effect in order, but not atomically; reads may miss them. `timeout` covers the
+        whole batch; without it, each thousand operations have the client's timeout.
         """
         operations = requests.list_of("operations", operations, Operation)
         results = await self._pool.batch(operations, timeout)
@@ -225,7 +226,7 @@ class AsyncClient(BaseClient):
 
     async def leases(self, *, timeout: float | None = None) -> list[int]:
         """Returns the ids of all leases."""
-        return await self._pool.call(Request(frames.LEASES), timeout)
+        return await self._pool.call(Request(frames.LEASES, bulky=True), timeout)
 
     async def compact(
         self, revision: int, *, physical: bool = False, timeout: float | None = None

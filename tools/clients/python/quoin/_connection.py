@@ -1,59 +1,58 @@
-"""The state of one connection: its requests in flight, its watch, and its member's health."""
+"""The state of one connection: its requests in flight, its streams, and its member's health."""
 
 import os
 from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
 from collections.abc import Awaitable
 from time import monotonic
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import _errors as errors
 from . import _frames as frames
+from ._call import Call
 from ._endpoints import Endpoint
 from ._errors import Error, Malformed, Mismatch, Refused, Unavailable
 from ._replies import decode
 from ._requests import Get, Request
 
-_STREAM_ID, _PROBE_ID = 1, 2
+if TYPE_CHECKING:
+    from ._session import Session
 
-
-class Call:
-    """One attempt of a request. Once it is `done`, it has an `error` or a `result`."""
-
-    __slots__ = ("deadline", "done", "error", "id", "request", "result")
-    result: Any
-
-    def __init__(self, request: Request[Any], call_id: int, deadline: float) -> None:
-        self.request, self.id, self.deadline = request, call_id, deadline
-        self.done = False
-        self.error: Error | None = None
+_PROBE_ID, _FIRST_STREAM_ID = 1, 1 << 62
+# A probe waits behind the requests before it. They get the time for this many bytes per second.
+_SLOW_UPLOAD = 250_000
 
 
 class Connection(ABC):
     """A connection without I/O. A subclass sends `output`, and passes what arrives to `feed`."""
 
-    def __init__(self, endpoint: Endpoint, silence_timeout: float) -> None:
-        self.endpoint = endpoint
+    def __init__(self, endpoint: Endpoint, address: str, silence_timeout: float) -> None:
+        self.endpoint, self.address = endpoint, address
         self.pid = os.getpid()
         self.output = bytearray(frames.CLIENT_PREAMBLE)
-        self.features = 0
+        self.features = self.member_id = self.leader_id = 0
         self.cluster_id: int | None = None
         self.token = b""
+        self.session: Session | None = None
+        # The number of calls that wait on this connection.
         self.users = 0
         # Why new requests must use another connection. Those in flight may still get replies.
         self.retired: Error | None = None
-        # The kinds and contents of the watch's frames; `stream` is done when there is a new one.
-        self.messages: deque[tuple[int, Any]] = deque()
-        self.stream: Call | None = None
-        self.probe_interval = silence_timeout / 3
+        # The ids, kinds and contents of the frames of streams. A new one ends the wait for `news`.
+        self.messages: deque[tuple[int, int, Any]] = deque()
+        self.news = Call(Request(frames.WATCH_CREATE), 0)
+        self.probe_interval, self.round_trip = silence_timeout / 3, 0.0
+        self.heard_at = self._probed_at = monotonic()
+        self.is_silent = self._is_probing = False
+        self._silence_timeout, self._upload_time = silence_timeout, 0.0
+        self._leaderless_replies = 0
         self._input = bytearray()
-        self._last_id = _PROBE_ID
+        self._last_id, self._next_stream_id = _PROBE_ID, _FIRST_STREAM_ID
+        # A request stays here until the server answers, even if its call has ended or moved.
         self._in_flight: dict[int, Call] = {}
-        self._queued: OrderedDict[int, Call] = OrderedDict()
+        self._queued: OrderedDict[Call, None] = OrderedDict()
         # Enough for the first request, which precedes the server's preamble.
         self._frame_bytes_max, self._in_flight_max = 64, 1
-        self._heard_at = self._probed_at = monotonic()
-        self._is_probing = self._lacks_leader = False
 
     @abstractmethod
     async def open(self, until: float) -> None:
@@ -61,11 +60,18 @@ class Connection(ABC):
 
     @abstractmethod
     def wait(self, call: Call, until: float) -> Awaitable[None]:
-        """Sends and receives until an unfinished call is done, or until the given time."""
+        """Sends and receives while a call waits on this connection, at most until a time."""
 
     @abstractmethod
     def shut(self) -> None:
         """Closes the socket, which fails all calls. Any thread or process may do this."""
+
+    @abstractmethod
+    def interrupt(self) -> None:
+        """Ends the wait for `news`. Any thread, process or finalizer may do this."""
+
+    def allow_interrupts(self) -> None:
+        """Prepares for `interrupt`; needed only if the waiter reads the socket itself."""
 
     def flush_soon(self) -> None:
         """Sends `output` even if nobody waits; needed only if the connection is shared."""
@@ -76,85 +82,113 @@ class Connection(ABC):
     def poll(self) -> None:
         """Reads what has arrived; needed only if nothing reads an idle connection."""
 
-    def is_inherited(self) -> bool:
-        """Returns whether the socket belongs to another process or event loop."""
-        return self.pid != os.getpid()
+    def is_receiving(self) -> bool:
+        """Returns whether a frame has been partially received."""
+        return bool(self._input)
 
-    def submit(self, request: Request[Any], deadline: float) -> Call:
-        """Queues a request."""
-        self._last_id += 1
-        call = Call(request, self._last_id, deadline)
-        size = len(request.body) + frames.HEADER_BYTES
+    def has_ticketless_writes(self) -> bool:
+        """Returns whether a write that cannot move to another connection waits for its reply."""
+        calls = [*self._in_flight.values(), *self._queued]
+        return any(it.connection and it.request.ticketed and not it.session for it in calls)
+
+    def submit(self, call: Call) -> None:
+        """Sends or queues a request."""
+        size = len(call.request.body) + frames.HEADER_BYTES
         if self.retired:
-            self._finish(call, Unavailable(str(self.retired)))
+            call.fail_attempt(Unavailable(str(self.retired)))
         elif size > self._frame_bytes_max:
             # The server would close the connection for all callers.
             reason = (
                 f"the request has {size} bytes, but {self.endpoint.name} accepts at most "
                 f"{self._frame_bytes_max}; split it, or raise the server's --max-request-bytes"
             )
-            self._finish(call, Refused(reason, errors.REQUEST_TOO_LARGE))
-        elif len(self._in_flight) < self._in_flight_max:
-            self._send(call)
+            call.finish(Refused(reason, errors.REQUEST_TOO_LARGE))
         else:
-            self._queued[call.id] = call
-        return call
+            call.connection = self
+            self.users += 1
+            if call.request.kind == frames.SESSION:
+                # Queued writes may be waiting for a held write, which only this request can end.
+                for write in [it for it in self._queued if it.session]:
+                    self.release(write)
+                self._send_queued()
+            if self._queued or not self._send(call):
+                self._queued[call] = None
 
-    def open_stream(self, body: bytes) -> Call:
-        """Requests the connection's only watch."""
+    def release(self, call: Call) -> None:
+        """Ends a call's wait on this connection."""
+        call.connection = None
+        self.users -= 1
+        if not call.id:
+            self._queued.pop(call, None)
+        self.wake(call)
+        if self.retired and not self.users:
+            self.shut()
+
+    def cancel(self, call: Call) -> None:
+        """Asks the server to drop a request that has been sent."""
+        if self.features & frames.HAS_CANCEL:
+            self.send_frame(frames.CANCEL, call.id)
+
+    def send_frame(self, kind: int, frame_id: int, body: bytes = b"", flags: int = 0) -> None:
+        """Sends a frame for whose reply no call waits."""
+        self.output += frames.frame(kind, frame_id, body, 0, flags)
+        self.flush_soon()
+
+    def open_stream(self, body: bytes) -> int:
+        """Requests a watch, and returns the id of its stream."""
         if len(body) + frames.HEADER_BYTES > self._frame_bytes_max:
             raise Refused("the key of the watch is too long", errors.REQUEST_TOO_LARGE)
-        self.stream = Call(Request(frames.WATCH_CREATE), _STREAM_ID, 0)
-        self.output += frames.frame(frames.WATCH_CREATE, _STREAM_ID, body)
-        return self.stream
+        stream, self._next_stream_id = self._next_stream_id, self._next_stream_id + 1
+        self.send_frame(frames.WATCH_CREATE, stream, body)
+        return stream
 
-    def abandon(self, call: Call, reason: str) -> None:
-        """Ends a call without its reply. It counts as in flight until the server answers."""
-        if call.done:
-            return
-        was_sent = self._queued.pop(call.id, None) is None
-        if was_sent and self.features & frames.HAS_CANCEL:
-            self.output += frames.frame(frames.CANCEL, call.id)
-            self.flush_soon()
-        self._finish(call, errors.unanswered(reason, was_sent and call.request.writes))
+    def expect_messages(self) -> None:
+        """Lets `news` wait until the next message, interrupt or failure."""
+        self.news.connection = self
 
-    def check_member(self) -> None:
-        """Probes the member, and retires the connection if it is silent. Waiters call this."""
+    def ask_for_leader(self) -> None:
+        """Requests a new `leader_id`."""
+        if self.features & frames.HAS_LEADER and not self._is_probing:
+            self._probe(frames.LEADER)
+
+    def check_member(self) -> Unavailable | None:
+        """Probes the member; returns an error if it is silent or has no leader."""
         now = monotonic()
         if self._is_probing:
-            if now - max(self._probed_at, self._heard_at) >= 2 * self.probe_interval:
-                self.retire(self.unavailable("the member does not answer"))
-        elif now - self._probed_at >= self.probe_interval and not self.retired:
-            self._is_probing, self._probed_at = True, now
-            if self.features & frames.HAS_LEADER:
-                self.output += frames.frame(frames.LEADER, _PROBE_ID)
+            silence = now - max(self._probed_at, self.heard_at)
+            self.is_silent = silence >= 2 * self.probe_interval + self._upload_time
+            if self.is_silent:
+                return self.unavailable("the member does not answer")
+        elif now - self._probed_at >= self.probe_interval:
+            if self.features & frames.HAS_SESSIONS:
+                self._probe(frames.PING, flags=frames.REQUIRE_LEADER)
+            elif self.features & frames.HAS_LEADER:
+                self._probe(frames.LEADER)
             else:
-                self.output += frames.frame(
-                    frames.RANGE, _PROBE_ID, Get(b"\0", count_only=True).body
-                )
-            if self.stream:
-                # Otherwise an idle watch would have to resume at a revision that is long compacted.
-                self.output += frames.frame(frames.WATCH_PROGRESS, _STREAM_ID)
-            self.flush_soon()
+                self._probe(frames.RANGE, Get(b"\0", count_only=True).body)
+        # One such reply may be due to a short election.
+        if self._leaderless_replies >= 2:
+            return self.unavailable("the member has no leader", errors.NO_LEADER)
+        return None
 
     def unavailable(self, reason: str, code: int = 0) -> Unavailable:
         """Returns an error that names the member."""
         return Unavailable(f"{self.endpoint.name}: {reason}", code)
 
     def retire(self, error: Error) -> None:
-        """Ends the watch and the unsent calls, so that they move to another connection."""
+        """Ends the streams and the unsent attempts, so that they move to another connection."""
         self.retired = self.retired or error
         while self._queued:
-            self._finish(self._queued.popitem(last=False)[1], Unavailable(str(error)))
-        if self.stream:
-            self._finish(self.stream, None)
+            self._queued.popitem(last=False)[0].fail_attempt(Unavailable(str(error)))
+        self._announce()
 
     def fail(self, error: Error) -> None:
-        """Closes the connection, and ends all calls."""
+        """Closes the connection, and ends all attempts."""
         self.retire(error)
         calls, self._in_flight = self._in_flight, {}
         for call in calls.values():
-            self._finish(call, errors.unanswered(str(error), call.request.writes))
+            if call.connection is self:
+                call.fail_attempt(errors.unanswered(str(error), call.request.writes))
         self._input.clear()
         self.shut()
 
@@ -176,13 +210,13 @@ class Connection(ABC):
 
     def feed(self, data: bytes) -> None:
         """Processes bytes from the server."""
-        self._heard_at = monotonic()
+        self.heard_at = monotonic()
         self._input += data
         try:
             if self.cluster_id is None:
                 if not (preamble := frames.take_preamble(self._input)):
                     return
-                self._frame_bytes_max, in_flight_max, self.cluster_id = preamble
+                self._frame_bytes_max, in_flight_max, self.cluster_id, self.member_id = preamble
                 # One request is reserved for the probe.
                 self._in_flight_max = max(1, in_flight_max - 1)
             while self._input and (frame := frames.take_frame(self._input)):
@@ -192,49 +226,93 @@ class Connection(ABC):
             self.fail(Mismatch(f"{self.endpoint.name}: {error}{self.advice()}"))
         except Error as error:
             self.fail(self.unavailable(str(error), error.code))
-        while self._queued and len(self._in_flight) < self._in_flight_max:
-            self._send(self._queued.popitem(last=False)[1])
+        if self._queued:
+            self._send_queued()
+
+    def _send_queued(self) -> None:
+        while self._queued and self._send(next(iter(self._queued))):
+            self._queued.popitem(last=False)
             self.flush_soon()
 
-    def _send(self, call: Call) -> None:
+    def _send(self, call: Call) -> bool:
+        """Sends a request, unless the connection or the session has too many without a reply."""
+        request = call.request
+        if len(self._in_flight) >= self._in_flight_max:
+            return False
+        if (call.session or request.kind == frames.SESSION) and self.session:
+            call.id = self.session.take_ticket(call)
+            if not call.id:
+                return False
+        else:
+            call.id = self._last_id = self._last_id + 1
         left = call.deadline - monotonic()
         has_timeout = left < 65 and self.features & frames.HAS_TIMEOUTS
         timeout_ms = (int(left * 1000) if left > 0.001 else 1) if has_timeout else 0
         self._in_flight[call.id] = call
-        self.output += frames.frame(call.request.kind, call.id, call.request.body, timeout_ms)
+        self.output += frames.frame(request.kind, call.id, request.body, timeout_ms)
+        return True
 
-    def _finish(self, call: Call, error: Error | None) -> None:
-        if not call.done:
-            call.done, call.error = True, error
-            self.wake(call)
+    def _probe(self, kind: int, body: bytes = b"", flags: int = 0) -> None:
+        self._is_probing, self._probed_at = True, monotonic()
+        # The reply to any request is a sign of life, so only the largest one matters.
+        size = max((len(it.request.body) for it in self._in_flight.values()), default=0)
+        self._upload_time = min(size / _SLOW_UPLOAD, self._silence_timeout)
+        self.send_frame(kind, _PROBE_ID, body, flags)
+
+    def _announce(self) -> None:
+        self.news.connection = None
+        self.wake(self.news)
 
     def _dispatch(self, kind: int, call_id: int, content: Any) -> None:
         call = self._in_flight.get(call_id)
-        if call and kind == call.request.kind | frames.REPLY:
-            call.result = content
-            self._finish(self._in_flight.pop(call_id), None)
-        elif call and kind == frames.ERROR:
-            message, code = content
-            error = errors.from_server(
-                f"{self.endpoint.name}: {message}", code, call.request.writes
-            )
-            self._finish(self._in_flight.pop(call_id), error)
-        elif call_id == _STREAM_ID and self.stream:
-            self.messages.append((kind, content))
-            self._finish(self.stream, None)
+        if not call and call_id >= frames.TICKET and self.session:
+            # The server repeats all results that it has kept, including those that have arrived.
+            call = self.session.sent.get(call_id)
+            if not call:
+                return
+        if call and (kind == call.request.kind | frames.REPLY or kind == frames.ERROR):
+            self._in_flight.pop(call_id, None)
+            if call.done or call.id != call_id:
+                return
+            if kind == frames.ERROR:
+                self._record_refusal(call, *content)
+            else:
+                call.result = content
+                call.finish(None)
+        elif _FIRST_STREAM_ID <= call_id < self._next_stream_id:
+            self.messages.append((call_id, kind, content))
+            self._announce()
         elif call_id == _PROBE_ID:
-            # An error 12 only means that the member is busy.
-            is_refused = kind == frames.ERROR and content[1] != errors.TOO_MANY_REQUESTS
-            lacks_leader = is_refused or content == 0
-            # One such reply may be due to a short election.
-            if lacks_leader and self._lacks_leader:
-                self.retire(self.unavailable("the member has no leader", errors.NO_LEADER))
-            self._is_probing, self._lacks_leader = False, lacks_leader
+            self._record_probe(kind, content)
         elif call_id == 0 and kind == frames.GOING_AWAY:
             self.retire(self.unavailable("the member is stopping"))
-            for dropped in sorted(self._in_flight.keys() - content):
-                self._finish(self._in_flight.pop(dropped), Unavailable(str(self.retired)))
+            # The decoder reads the ids as signed numbers.
+            for dropped in sorted(self._in_flight.keys() - {it % (1 << 64) for it in content}):
+                call = self._in_flight.pop(dropped)
+                if call.connection is self and call.id == dropped:
+                    call.fail_attempt(Unavailable(str(self.retired)))
         elif call_id == 0 and kind == frames.ERROR:
             raise Error(*content)
         else:
             raise Malformed(f"a reply of the kind {kind:#x} with the id {call_id} fits no request")
+
+    def _record_refusal(self, call: Call, message: str, code: int) -> None:
+        error = errors.from_server(f"{self.endpoint.name}: {message}", code, call.request.writes)
+        if call.id >= frames.TICKET:
+            # Unlike for a read, error 16 is no reason to leave the member.
+            error.code = code
+        if self.session:
+            self.session.record_refusal(call, self, error)
+        else:
+            call.finish(error)
+
+    def _record_probe(self, kind: int, content: Any) -> None:
+        self._is_probing = self.is_silent = False
+        if kind == frames.LEADER | frames.REPLY:
+            self.leader_id = content
+        # An error 12 only means that the member is busy.
+        if kind == frames.ERROR and content[1] != errors.TOO_MANY_REQUESTS:
+            # Before error 15, the server has already waited for an election.
+            self._leaderless_replies += 2 if content[1] == errors.NO_LEADER else 1
+        else:
+            self._leaderless_replies = self._leaderless_replies + 1 if content == 0 else 0

@@ -1,17 +1,21 @@
-"""Chooses a member, and opens connections that have negotiated and logged in.
+"""Chooses a member, and opens connections that have negotiated and logged in."""
 
-A connection logs in only once. When its token is refused, another connection replaces it.
-"""
-
+import errno
+import ipaddress
+import math
 import os
 import ssl
 import weakref
+from collections.abc import Coroutine
+from contextlib import suppress
+from random import SystemRandom
 from time import monotonic
-from typing import TypeVar, cast
+from typing import Any, TypeVar, cast
 
 from . import _errors as errors
 from . import _frames as frames
 from . import _requests as requests
+from ._call import Call
 from ._connection import Connection
 from ._endpoints import Endpoint
 from ._errors import AuthError, Closed, Error, Mismatch, Refused, Unavailable
@@ -21,6 +25,13 @@ T = TypeVar("T")
 
 # A caller that repeats a wrong password costs the server one check in this many seconds.
 _WRONG_PASSWORD_PAUSE = 1.0
+# For this many seconds, which cover an election, the client prefers others to a silent member.
+_SILENT_MEMBER_PAUSE = 3.0
+# OpenSSL's codes for a certificate of another host name, and of another IP address.
+_WRONG_HOST = (62, 64)
+
+# The global generator may be seeded by the application.
+RANDOM = SystemRandom()
 
 
 class SingleFlight:
@@ -61,90 +72,163 @@ class Dialer:
         self.is_closed = False
         # Why the last attempt to connect has failed, for each endpoint where it has.
         self.failures: dict[Endpoint, Error] = {}
-        self._silence_timeout = silence_timeout
+        self.silence_timeout = silence_timeout
         self._user, self._password, self._token = user, password, token
         self._password_check = SingleFlight(runtime)
         self._refusal = 0.0, "", 0
         # A WeakSet cannot be copied while other threads add to it.
         self._connections: set[weakref.ref[Connection]] = set()
+        # An event loop keeps only weak references to its tasks.
+        self._background: set[Any] = set()
+        self._silent_until: dict[Endpoint, float] = {}
+        self._failed_at: dict[tuple[Endpoint, str], float] = {}
 
-    def close(self) -> None:
+    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        """Runs work in the background, at most until `close`."""
+        self.runtime.spawn(work, self._background)
+
+    async def close(self) -> None:
         """Closes all connections, and refuses to open more."""
         self.is_closed = True
         for reference in self._connections.copy():
             if connection := reference():
                 connection.shut()
+        await self.runtime.stop(self._background)
 
     def check_open(self) -> None:
         """Raises `Closed` after `close`."""
         if self.is_closed:
             raise Closed("the client is closed; create another one")
 
-    def avoid(self, endpoint: Endpoint) -> None:
-        """Changes to the next member, unless another caller has already left this one."""
-        if endpoint is self.current:
-            following = self.endpoints.index(endpoint) + 1
-            self.current = self.endpoints[following % len(self.endpoints)]
+    def summarize(self, error: Error) -> Unavailable:
+        """Returns the error for a call that no member has served."""
+        heading = "no member is available: "
+        text = "\n".join(map(str, [error, *self.failures.copy().values()]))
+        causes = dict.fromkeys(text.removeprefix(heading).splitlines())
+        return Unavailable(heading + "\n".join(causes), error.code)
+
+    def alternatives(self) -> list[Endpoint]:
+        """Returns the endpoints after the current one, except those that were silent just now."""
+        now = monotonic()
+        return [it for it in self._following() if self._silent_until.get(it, now) <= now]
+
+    def avoid(self, connection: Connection) -> None:
+        """Prefers other addresses and members to those of a connection."""
+        self._record_failure(connection)
+        self._leave(connection.endpoint)
 
     def discard(self, connection: Connection) -> None:
         """Closes a connection after its last user, and avoids its member if that is at fault."""
         if isinstance(connection.retired, Unavailable):
-            self.avoid(connection.endpoint)
+            self.avoid(connection)
         if not connection.users:
             connection.shut()
+
+    def forget_token(self, token: bytes) -> None:
+        """Makes the next login use the password, unless another caller has replaced the token."""
+        if self._token == token:
+            self._token = b""
+
+    def may_repeat(self, error: Error) -> bool:
+        """Returns whether a request has had no effect, and another attempt may succeed."""
+        needs_login = error.code in errors.NEEDS_LOGIN and bool(self._user)
+        return needs_login or isinstance(error, Unavailable)
 
     def prepare_retry(self, connection: Connection, error: Error) -> bool:
         """Retires the connection if an error calls for it; returns whether to repeat the request."""
         if error.code in errors.NEEDS_LOGIN and self._user:
-            if self._token == connection.token:
-                self._token = b""
+            self.forget_token(connection.token)
             connection.retire(error)
-            return True
-        if error.code in errors.NEEDS_OTHER_MEMBER:
+        elif error.code in errors.NEEDS_OTHER_MEMBER:
             # The advice for this request does not apply to the others.
             connection.retire(Unavailable(str(error).partition(";")[0]))
-        return isinstance(error, Unavailable)
+        return self.may_repeat(error)
 
-    async def dial(self, deadline: float, negotiates: bool = True) -> Connection:
-        """Makes one attempt to connect to the current member."""
-        self.check_open()
-        endpoint = self.current
-        connection = self.runtime.connection(endpoint, self._silence_timeout)
-        self._connections.add(weakref.ref(connection, self._connections.discard))
+    async def dial(self, deadline: float) -> Connection:
+        """Makes one attempt to connect to the current member, and to log in."""
+        endpoint, connection = self.current, None
         try:
-            await self._greet(connection, deadline, negotiates)
+            has_more = bool(self.alternatives())
+            until = min(_share(deadline, has_more), monotonic() + self.silence_timeout)
+            connection = await self.open(endpoint, until)
             if connection.features & frames.HAS_LOGIN and (self._user or self._token):
-                await self._log_in(connection, deadline)
+                await self.log_in(connection, _share(deadline, has_more))
             self.check_open()
         except BaseException as error:
-            connection.shut()
-            if isinstance(error, Unavailable):
-                if negotiates and error.code == errors.UNKNOWN_KIND:
-                    return await self.dial(deadline, negotiates=False)
-                # An attempt that the deadline has cut short says less than the one before it.
-                if monotonic() < deadline or endpoint not in self.failures:
-                    self.failures[endpoint] = error
+            if connection:
+                connection.shut()
+            # An attempt that the deadline has cut short says less than the one before it.
+            is_telling = monotonic() < deadline or endpoint not in self.failures
+            if isinstance(error, Unavailable) and is_telling:
+                self.failures[endpoint] = error
             # Also after a cancellation, or an impatient caller would never leave a silent member.
             if not isinstance(error, AuthError):
-                self.avoid(endpoint)
+                self._leave(endpoint)
             raise
         self.failures.pop(endpoint, None)
         return connection
 
-    async def _greet(self, connection: Connection, deadline: float, negotiates: bool) -> None:
-        until = min(deadline, monotonic() + self._silence_timeout)
+    async def open(self, endpoint: Endpoint, until: float) -> Connection:
+        """Connects to the first address of an endpoint that answers, and negotiates."""
+        addresses = await self._resolve(endpoint, until)
+        addresses.sort(key=lambda it: self._failed_at.get((endpoint, it), -math.inf))
+        failures = []
+        for n, address in enumerate(addresses):
+            try:
+                end = _share(until, has_more=n + 1 < len(addresses))
+                return await self._open_address(endpoint, address, end)
+            except Mismatch:
+                raise
+            except Unavailable as error:
+                failures.append(error)
+                if monotonic() >= until:
+                    break
+        raise Unavailable("\n".join(dict.fromkeys(map(str, failures))), failures[-1].code)
+
+    def _following(self) -> list[Endpoint]:
+        at = self.endpoints.index(self.current)
+        return self.endpoints[at + 1 :] + self.endpoints[:at]
+
+    def _leave(self, endpoint: Endpoint) -> None:
+        # Another caller may have left this member already.
+        if endpoint is self.current:
+            self.current = (self.alternatives() or self._following() or [endpoint])[0]
+
+    def _record_failure(self, connection: Connection) -> None:
+        self._failed_at[connection.endpoint, connection.address] = monotonic()
+        if connection.is_silent:
+            self._silent_until[connection.endpoint] = monotonic() + _SILENT_MEMBER_PAUSE
+
+    async def _resolve(self, endpoint: Endpoint, until: float) -> list[str]:
+        with suppress(ValueError):
+            return [str(ipaddress.ip_address(endpoint.host))]
         try:
-            await connection.open(until)
-        except ssl.SSLCertVerificationError as error:
-            raise Mismatch(
-                f"{connection.endpoint.name}: the server's certificate is not accepted "
-                f"({error.verify_message}); check the host name, and tls_context(ca=...)"
-            ) from error
+            return await self.runtime.resolve(endpoint, until)
         except OSError as error:
-            is_handshake = isinstance(error, (ssl.SSLError, ConnectionResetError))
-            advice = connection.advice() if is_handshake else "; check that quoin runs there"
-            cause = str(error) or type(error).__name__
-            raise connection.unavailable(f"cannot connect ({cause}){advice}") from error
+            raise Unavailable(f"{endpoint.name}: cannot resolve the name ({error})") from error
+
+    async def _open_address(
+        self, endpoint: Endpoint, address: str, until: float, negotiates: bool = True
+    ) -> Connection:
+        self.check_open()
+        connection = self.runtime.connection(endpoint, address, self.silence_timeout)
+        self._connections.add(weakref.ref(connection, self._connections.discard))
+        try:
+            await _open_socket(connection, until)
+            began = monotonic()
+            await self._greet(connection, until, negotiates)
+            connection.round_trip = monotonic() - began
+        except BaseException as error:
+            connection.shut()
+            if negotiates and isinstance(error, Unavailable) and error.code == errors.UNKNOWN_KIND:
+                return await self._open_address(endpoint, address, until, negotiates=False)
+            connection.is_silent = monotonic() >= until
+            self._record_failure(connection)
+            raise
+        self._failed_at.pop((endpoint, address), None)
+        return connection
+
+    async def _greet(self, connection: Connection, until: float, negotiates: bool) -> None:
         if not negotiates:
             await _ask(connection, requests.Request(frames.PING), until)
             return
@@ -155,7 +239,8 @@ class Dialer:
                 raise
             connection.features = frames.FEATURES_WITHOUT_NEGOTIATION
 
-    async def _log_in(self, connection: Connection, deadline: float) -> None:
+    async def log_in(self, connection: Connection, deadline: float) -> None:
+        """Logs in with the client's token, or else with its password."""
         while monotonic() < deadline:
             if token := self._token:
                 try:
@@ -165,8 +250,7 @@ class Dialer:
                 except AuthError as error:
                     if not self._user or error.code not in errors.NEEDS_LOGIN:
                         raise
-                    if self._token == token:
-                        self._token = b""
+                    self.forget_token(token)
             elif await self._password_check.begin(deadline):
                 try:
                     return await self._send_password(connection, deadline)
@@ -190,9 +274,59 @@ class Dialer:
                 raise
 
 
+class Retry:
+    """The pauses between the attempts of one request."""
+
+    def __init__(self, dialer: Dialer) -> None:
+        self._dialer = dialer
+        self._failures = self._mismatches = 0
+
+    async def pause(self, error: Error, deadline: float) -> None:
+        """Waits before the next attempt, or raises the final error."""
+        dialer = self._dialer
+        dialer.check_open()
+        self._failures += 1
+        self._mismatches = self._mismatches + 1 if isinstance(error, Mismatch) else 0
+        if self._mismatches < len(dialer.endpoints):
+            rounds = min(self._failures // len(dialer.endpoints), 7)
+            pause = 0.004 * 2**rounds * RANDOM.uniform(0.5, 1)
+            await dialer.runtime.signal().wait(min(deadline, monotonic() + pause))
+            if monotonic() < deadline:
+                return
+        if not isinstance(error, Unavailable):
+            raise error
+        raise dialer.summarize(error) from None
+
+
+def _share(deadline: float, has_more: bool) -> float:
+    """Returns the end of an attempt, so that a silent address leaves time for any further ones."""
+    return (monotonic() + deadline) / 2 if has_more else deadline
+
+
+async def _open_socket(connection: Connection, until: float) -> None:
+    """Opens the socket, or raises an error that names the likely cause."""
+    try:
+        await connection.open(until)
+    except ssl.SSLCertVerificationError as error:
+        setting = "the host name" if error.verify_code in _WRONG_HOST else "tls_context(ca=...)"
+        raise Mismatch(
+            f"{connection.endpoint.name}: the server's certificate is not accepted "
+            f"({error.verify_message}); check the certificate, and {setting}"
+        ) from error
+    except OSError as error:
+        advice = "; check that quoin runs there"
+        if isinstance(error, (ssl.SSLError, ConnectionResetError)):
+            advice = connection.advice()
+        elif error.errno in (errno.EMFILE, errno.ENFILE):
+            advice = "; close files of this process, or raise its limit (ulimit -n)"
+        cause = str(error) or type(error).__name__
+        raise connection.unavailable(f"cannot connect ({cause}){advice}") from error
+
+
 async def _ask(connection: Connection, request: requests.Request[T], until: float) -> T:
-    """Returns the result of a request on a connection that nobody else uses yet."""
-    call = connection.submit(request, until)
+    """Returns the result of a request on a connection that nobody else uses."""
+    call = Call(request, until)
+    connection.submit(call)
     if not call.done:
         await connection.wait(call, until)
     if not call.done:

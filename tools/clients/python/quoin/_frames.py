@@ -6,7 +6,7 @@ from zlib import crc32
 from ._errors import Malformed, Mismatch, Unavailable
 
 RANGE, PUT, DELETE, TXN, COMPACT = range(0x01, 0x06)
-PING, STATUS, ALARM, CANCEL, NEGOTIATE, LOGIN = range(0x10, 0x16)
+PING, STATUS, ALARM, CANCEL, NEGOTIATE, LOGIN, SESSION = range(0x10, 0x17)
 WATCH_CREATE, WATCH_CANCEL, WATCH_PROGRESS, WATCH_CLOSE = range(0x20, 0x24)
 GRANT, REVOKE, KEEP_ALIVE, TIME_TO_LIVE, LEASES = range(0x30, 0x35)
 LEADER = 0x40
@@ -15,35 +15,42 @@ CREATED, CANCELLED, PROGRESS, CLOSED, EVENTS = range(0xA0, 0xA5)
 GOING_AWAY, ERROR = 0xFE, 0xFF
 
 HAS_TIMEOUTS, HAS_CANCEL, HAS_LEADER, HAS_GOING_AWAY, HAS_LOGIN = 1, 2, 4, 8, 16
+HAS_REQUIRE_LEADER, HAS_SESSIONS = 32, 64
 FEATURES_WITHOUT_NEGOTIATION = HAS_TIMEOUTS | HAS_CANCEL | HAS_LEADER | HAS_GOING_AWAY
-FEATURES = FEATURES_WITHOUT_NEGOTIATION | HAS_LOGIN
+FEATURES = FEATURES_WITHOUT_NEGOTIATION | HAS_LOGIN | HAS_REQUIRE_LEADER | HAS_SESSIONS
+
+REQUIRE_LEADER = 1
+# The bit that marks an id as a ticket, and the width of the ticket's field `open`.
+TICKET, OPEN_BITS = 1 << 63, 12
 
 HEADER_BYTES = 20
 REPLY_BYTES_MAX = 256 << 20
 
 _MAGIC = b"\x91quoin\r\n"
 _CRC = Struct("<I")
-_AFTER_CRC = Struct("<IBxHQ")
+_AFTER_CRC = Struct("<IBBHQ")
 _HEADER = Struct("<IIB3xQ")
-_SERVER_PREAMBLE = Struct("<8xHH4xIIQ12xI")
+_SERVER_PREAMBLE = Struct("<8xHH4xIIQQ4xI")
 _STATUSES = {2: "it has too many connections", 3: "it is stopping"}
 
 CLIENT_PREAMBLE = _MAGIC + b"\1\0\0\0" + _CRC.pack(crc32(_MAGIC + b"\1\0\0\0"))
 
 
-def frame(kind: int, request_id: int, body: bytes = b"", timeout_ms: int = 0) -> bytes:
+def frame(
+    kind: int, request_id: int, body: bytes = b"", timeout_ms: int = 0, flags: int = 0
+) -> bytes:
     """Returns the frame of a request."""
-    checked = _AFTER_CRC.pack(len(body), kind, timeout_ms, request_id) + body
+    checked = _AFTER_CRC.pack(len(body), kind, flags, timeout_ms, request_id) + body
     return _CRC.pack(crc32(checked)) + checked
 
 
-def take_preamble(buffer: bytearray) -> tuple[int, int, int] | None:
-    """Removes a complete preamble; returns frame_bytes_max, in_flight_max and the cluster's id."""
+def take_preamble(buffer: bytearray) -> tuple[int, ...] | None:
+    """Removes a complete preamble; returns frame_bytes_max, in_flight_max, cluster and member."""
     if not _MAGIC.startswith(buffer[:8]):
         raise Mismatch(f"the answer begins with {bytes(buffer[:12])!r}")
     if len(buffer) < _SERVER_PREAMBLE.size:
         return None
-    version, status, frame_max, in_flight_max, cluster, crc = _SERVER_PREAMBLE.unpack_from(buffer)
+    version, status, *fields, crc = _SERVER_PREAMBLE.unpack_from(buffer)
     if status in _STATUSES:
         raise Unavailable(f"the server has refused the connection, because {_STATUSES[status]}")
     if status or version != 1:
@@ -51,7 +58,7 @@ def take_preamble(buffer: bytearray) -> tuple[int, int, int] | None:
     if crc != crc32(buffer[:44]):
         raise Malformed("the preamble has a wrong checksum")
     del buffer[: _SERVER_PREAMBLE.size]
-    return frame_max, in_flight_max, cluster
+    return tuple(fields)
 
 
 def take_frame(buffer: bytearray) -> tuple[int, int, bytes] | None:

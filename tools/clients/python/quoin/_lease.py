@@ -1,5 +1,6 @@
 """A lease that renews itself, and reports its loss no later than the server expires it."""
 
+import math
 import os
 from collections.abc import Generator
 from contextlib import suppress
@@ -57,34 +58,11 @@ class AsyncLease:
 
     async def close(self) -> None:
         """Revokes the lease, which deletes its keys. If that fails, the lease expires instead."""
-        if self._is_released:
-            return
-        self._is_released = True
-        self._pool.on_close.discard(self.close)
-        if self._pid == os.getpid() and self._valid_until:
-            self._end("it has been released")
-            with suppress(Error):
-                timeout = min(self._pool.timeout, self._ttl)
-                await self._pool.call(requests.revoke(self._id).repeatable(), timeout)
+        if not self._is_released:
+            await self._revoke(math.inf)
 
     async def __aenter__(self) -> "Self":
-        if self._valid_until or self._is_released:
-            self.check()
-            return self
-        sent_at = monotonic()
-        # An unanswered attempt leaves at most a lease without keys, which expires. With an id of
-        # the client's choice, it could arrive late and revive the lease after its end.
-        self._id, ttl, _, _ = await self._pool.call(requests.grant(self._ttl).repeatable())
-        # A fail-over may have used up the time on which the holder can rely.
-        if monotonic() - sent_at >= ttl / 3:
-            sent_at = monotonic()
-            ttl = (await self._pool.call(requests.keep_alive(self._id))).ttl
-        self._ttl, self._valid_until = max(ttl, 1), sent_at + ttl
-        self.check()
-        self._pool.on_close.add(self.close)
-        # The event loop keeps only a weak reference to a task.
-        self._renewer = self._pool.dialer.runtime.spawn(self._keep_alive())
-        return self
+        return await self._grant(math.inf)
 
     async def __aexit__(self, *exception: object) -> None:
         try:
@@ -95,6 +73,46 @@ class AsyncLease:
 
     def __await__(self) -> Generator[Any, None, "AsyncLease"]:
         return self.__aenter__().__await__()
+
+    async def _revoke(self, until: float) -> None:
+        self._is_released = True
+        if self._pid == os.getpid() and self._valid_until:
+            self._end("it has been released")
+            with suppress(Error):
+                until = min(until, monotonic() + self._ttl)
+                await self._pool.call_until(requests.revoke(self._id).repeatable(), until)
+        self._pool.on_close.discard(self._revoke)
+
+    async def _abandon(self) -> None:
+        """Revokes the lease in the background, and waits only as long as a healthy member needs."""
+        dialer = self._pool.dialer
+        has_ended = dialer.runtime.signal()
+
+        async def revoke() -> None:
+            await self.close()
+            has_ended.set()
+
+        dialer.spawn(revoke())
+        await has_ended.wait(monotonic() + dialer.silence_timeout / 12)
+
+    async def _grant(self, until: float) -> "Self":
+        if self._valid_until or self._is_released:
+            self.check()
+            return self
+        sent_at = monotonic()
+        # Without a session, an unanswered attempt leaves a lease without keys, which expires. With
+        # an id of the client's choice, it could arrive late and revive the lease after its end.
+        grant = requests.grant(self._ttl).repeatable()
+        self._id, ttl, _, _ = await self._pool.call_until(grant, until)
+        # A fail-over may have used up the time on which the holder can rely.
+        if monotonic() - sent_at >= ttl / 3:
+            sent_at = monotonic()
+            ttl = (await self._pool.call_until(requests.keep_alive(self._id), until)).ttl
+        self._ttl, self._valid_until = max(ttl, 1), sent_at + ttl
+        self.check()
+        self._pool.on_close.add(self._revoke)
+        self._pool.dialer.spawn(self._keep_alive())
+        return self
 
     def _loss_reason(self) -> str:
         if self._pid != os.getpid():
@@ -127,7 +145,8 @@ class AsyncLease:
                     self._end("it has expired or was revoked")
                 elif not self.lost:
                     self._valid_until, self._last_failure = sent_at + ttl, ""
-        self._pool.on_close.discard(self.close)
+        if not self._is_released:
+            self._pool.on_close.discard(self._revoke)
 
     def _pause(self) -> float:
         """Returns the time until a third of the ttl has passed, or a short one after a failure."""

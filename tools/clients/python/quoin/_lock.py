@@ -54,20 +54,24 @@ class AsyncLock:
         return await self._holder_lease().wait_lost(timeout)
 
     async def acquire(self, timeout: float | None = None) -> bool:
-        """Acquires the lock. Returns false if others still precede it after `timeout` seconds."""
+        """Acquires the lock. Returns false if others still precede it after `timeout` seconds.
+
+        Raises `Unavailable` if no member has answered by then. Members get at least a second.
+        """
         until, lease = end_of_wait(timeout), AsyncLease(self._pool, self._ttl)
+        deadline = self._pool.at_least_one_try(until)
         if self._lease:
             raise RuntimeError("this lock object is in use; release it, or create another one")
         self._lease, self._fence, fence = lease, 0, 0
         try:
-            await lease
+            await lease._grant(deadline)
             self._key = self._prefix + b"%x" % lease.id
-            self._fence = fence = await self._wait_in_queue(lease, until)
+            self._fence = fence = await self._wait_in_queue(lease, until, deadline)
         finally:
             if not fence:
                 # Once the lease has ended, a delayed request cannot create the key any more.
                 self._lease = None
-                await lease.close()
+                await lease._abandon()
         return bool(fence)
 
     async def release(self) -> None:
@@ -93,13 +97,13 @@ class AsyncLock:
     def _deleted(self) -> LeaseLost:
         return LeaseLost(f"the key {self._key!r} is gone: its lease has ended, or it was deleted")
 
-    async def _wait_in_queue(self, lease: AsyncLease, until: float) -> int:
+    async def _wait_in_queue(self, lease: AsyncLease, until: float, deadline: float) -> int:
         """Returns the revision of the contender's key once it is the oldest, or 0 at `until`."""
-        created = 0
-        while True:
+        created, is_taken = 0, False
+        while not is_taken or monotonic() < until:
             lease.check()
             try:
-                created = created or await self._enqueue(lease)
+                created = created or await self._enqueue(lease, deadline)
                 last = Get(
                     self._prefix,
                     prefix=True,
@@ -109,25 +113,26 @@ class AsyncLock:
                     keys_only=True,
                     max_create_revision=created,
                 )
-                queue = await self._pool.call(last)
+                queue = await self._pool.call_until(last, deadline)
                 lease.check()
                 if not queue.pairs or queue.pairs[0].key != self._key:
                     raise self._deleted()
                 if len(queue.pairs) == 1:
                     return created
-                if monotonic() >= until:
-                    return 0
+                is_taken = True
                 await self._wait_for_delete(queue.pairs[1].key, queue.revision, lease, until)
             except Unavailable:
-                if monotonic() >= until:
+                left = max(until - monotonic(), 0)
+                if not left and not is_taken:
                     raise
-                await lease.wait_lost(_LEASE_CHECK_INTERVAL)
+                await lease.wait_lost(min(left, _LEASE_CHECK_INTERVAL))
+        return 0
 
-    async def _enqueue(self, lease: AsyncLease) -> int:
+    async def _enqueue(self, lease: AsyncLease, deadline: float) -> int:
         is_new = Compare(self._key, "create_revision", "==", 0)
         request = Txn([is_new], [Put(self._key, self._value, lease=lease.id)])
         try:
-            result = await self._pool.call(request.repeatable())
+            result = await self._pool.call_until(request.repeatable(), deadline)
         except Refused as error:
             if error.code == LEASE_NOT_FOUND:
                 raise self._deleted() from error
@@ -135,7 +140,7 @@ class AsyncLock:
         if result:
             return result.revision
         # An earlier attempt has created the key.
-        if pairs := (await self._pool.call(Get(self._key))).pairs:
+        if pairs := (await self._pool.call_until(Get(self._key), deadline)).pairs:
             return pairs[0].create_revision
         raise self._deleted()
 
@@ -143,11 +148,15 @@ class AsyncLock:
         self, key: bytes, revision: int, lease: AsyncLease, until: float
     ) -> None:
         # Each waiter watches only the one ahead of it, so a release wakes exactly one.
-        with suppress(Compacted):
-            async with AsyncWatch(self._pool, (key, b""), revision + 1, puts=False) as watch:
+        watch = AsyncWatch(self._pool, (key, b""), revision + 1, puts=False)
+        try:
+            with suppress(Compacted):
+                await watch._begin(until)
                 while not lease.lost and (left := until - monotonic()) > 0:
                     if await watch.next(min(left, _LEASE_CHECK_INTERVAL)):
                         return
+        finally:
+            await watch.close()
 
 
 class AsyncElection(AsyncLock):

@@ -1,114 +1,100 @@
-"""Runs requests on a client's connections, and repeats those for which that is safe."""
+"""Runs requests on a client's channels, and repeats those that have had no effect."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from random import SystemRandom
 from time import monotonic
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from ._connection import Call, Connection
-from ._dialer import Dialer, SingleFlight
-from ._errors import Error, Mismatch, NotExecuted, OutcomeUnknown, Unavailable
-from ._requests import Request
+from ._call import Call
+from ._channel import Channel
+from ._dialer import Dialer, Retry
+from ._errors import RESPONSE_TOO_LARGE, Error, NotExecuted, OutcomeUnknown
+from ._leader import LeaderSearch
+from ._requests import Request, are_bulky
 from ._runtime import seconds
+
+if TYPE_CHECKING:
+    from ._feed import Feed
 
 T = TypeVar("T")
 
-# The number of operations of a batch that are sent together, and share one timeout.
+# The number of operations of a batch that are sent together.
 _BATCH_STEP = 1000
-# The global generator may be seeded by the application.
-_RANDOM = SystemRandom()
-
-
-class Retry:
-    """The pauses between the attempts of one request."""
-
-    def __init__(self, dialer: Dialer) -> None:
-        self._dialer = dialer
-        self._failures = self._mismatches = 0
-
-    async def pause(self, error: Error, deadline: float) -> None:
-        """Waits before the next attempt, or raises the final error."""
-        dialer = self._dialer
-        dialer.check_open()
-        self._failures += 1
-        self._mismatches = self._mismatches + 1 if isinstance(error, Mismatch) else 0
-        if self._mismatches < len(dialer.endpoints):
-            rounds = min(self._failures // len(dialer.endpoints), 7)
-            pause = 0.004 * 2**rounds * _RANDOM.uniform(0.5, 1)
-            await dialer.runtime.signal().wait(min(deadline, monotonic() + pause))
-            if monotonic() < deadline:
-                return
-        if not isinstance(error, Unavailable):
-            raise error
-        causes = dict.fromkeys(map(str, [error, *dialer.failures.copy().values()]))
-        raise Unavailable("no member is available: " + "\n".join(causes), error.code) from None
 
 
 class Pool:
-    """The connections for requests: one that all tasks share, or one for each thread in a call.
+    """The channels: one for each thread in a call, or two that all tasks share.
 
     It has no lock, which a fork could leave held. Threads share only atomic operations on a list.
     """
 
     def __init__(self, dialer: Dialer, timeout: float) -> None:
         self.dialer, self.timeout = dialer, timeout
-        # Each revokes a lease that is being renewed.
-        self.on_close: set[Callable[[], Awaitable[None]]] = set()
-        self._shares = dialer.runtime.shares_connections
-        self._available: list[Connection] = []
-        self._dialing = SingleFlight(dialer.runtime)
+        # Each revokes a lease by the given time.
+        self.on_close: set[Callable[[float], Awaitable[None]]] = set()
+        self.feeds: set[Feed] = set()
+        self._shares, self._owner = dialer.runtime.shares_connections, dialer.runtime.owner
+        self._available: list[Channel] = []
+        # On a shared connection, a long reply would delay all that follow it.
+        self._for_bulk = [] if self._shares else self._available
+        self._leader = LeaderSearch(dialer)
 
-    def deadline(self, timeout: float | None = None) -> float:
+    def deadline(self) -> float:
         """Returns the end of a call that begins now."""
-        return monotonic() + (self.timeout if timeout is None else seconds("timeout", timeout))
+        return monotonic() + self.timeout
+
+    def at_least_one_try(self, until: float) -> float:
+        """Extends a wait, which may be 0, so that a healthy member can answer a few requests."""
+        return max(until, monotonic() + self.dialer.silence_timeout / 3)
 
     async def close(self) -> None:
         """Revokes the leases that are being renewed, and closes all connections."""
         deadline = self.deadline()
         try:
             for revoke in self.on_close.copy():
-                # Without a reachable member, each further lease would wait for its own timeout.
-                if monotonic() >= deadline:
-                    self.dialer.close()
-                await revoke()
+                await revoke(deadline)
         finally:
-            self.dialer.close()
+            await self.dialer.close()
+
+    async def call_until(self, request: Request[T], until: float) -> T:
+        """Returns the result of a request that is one step of a call with its own timeout."""
+        return await self.call(request, min(self.timeout, max(until - monotonic(), 0.001)))
 
     async def call(self, request: Request[T], timeout: float | None = None) -> T:
         """Returns the result of a request."""
-        deadline = self.deadline(timeout)
-        retry = None
-        while True:
-            connection = self._borrow(request.writes) or await self._connect(deadline)
-            try:
-                call = connection.submit(request, deadline)
-                await _complete(connection, call)
-                if call.error is None:
-                    result: T = call.result
-                    return result
-                if not self.dialer.prepare_retry(connection, call.error):
-                    raise call.error
-            except BaseException as error:
-                self._record_interruption(connection, error)
-                raise
-            finally:
-                self._give_back(connection)
-            retry = retry or Retry(self.dialer)
-            await retry.pause(call.error, deadline)
+        now = monotonic()
+        deadline = now + (self.timeout if timeout is None else seconds("timeout", timeout))
+        channel, retry = self._borrow(request.bulky, request.writes, now), None
+        try:
+            call = channel.start(request, now, deadline)
+            while await channel.complete(call) and call.error:
+                retry = retry or Retry(self.dialer)
+                await retry.pause(call.error, deadline)
+                call = channel.start(request, monotonic(), deadline)
+        except BaseException as error:
+            self._give_back(channel, error)
+            raise
+        self._give_back(channel)
+        if call.error:
+            raise call.error
+        result: T = call.result
+        return result
 
     async def batch(self, requests: Sequence[Request[Any]], timeout: float | None) -> list[Any]:
         """Pipelines requests so that they take effect in order; returns each result or error."""
         results: list[Any] = []
-        deadline, retry = self.deadline(timeout), Retry(self.dialer)
+        end = None if timeout is None else monotonic() + seconds("timeout", timeout)
+        deadline, retry = end or self.deadline(), Retry(self.dialer)
         try:
             while step := requests[len(results) : len(results) + _BATCH_STEP]:
+                if monotonic() >= deadline:
+                    raise NotExecuted("the batch has not ended within the timeout")
                 final, error = await self._pipeline(step, deadline)
                 results += final
                 # That write could still take place after those on another connection.
-                if any(isinstance(result, OutcomeUnknown) for result in final):
+                if any(_is_undecided(result) for result in final):
                     raise NotExecuted("an earlier write of the batch has an unknown outcome")
                 if final:
-                    deadline, retry = self.deadline(timeout), Retry(self.dialer)
+                    deadline, retry = end or self.deadline(), Retry(self.dialer)
                 if error:
                     await retry.pause(error, deadline)
         except NotExecuted as cause:
@@ -119,101 +105,55 @@ class Pool:
         self, requests: Sequence[Request[Any]], deadline: float
     ) -> tuple[list[Any], Error | None]:
         """Returns the final outcomes of the first requests, and why the rest must be repeated."""
-        connection = self._borrow(True) or await self._connect(deadline)
+        channel = self._borrow(are_bulky(requests), True, monotonic())
         calls: list[Call] = []
         try:
-            calls = [connection.submit(request, deadline) for request in requests]
-            for call in calls:
-                await _complete(connection, call)
-            # Repeating a request before an executed one would change their order.
-            final = 0
-            for count, call in enumerate(calls, 1):
-                if not (call.error and self.dialer.prepare_retry(connection, call.error)):
-                    final = count
-            outcomes = [call.error or call.result for call in calls[:final]]
-            return outcomes, calls[final].error if final < len(calls) else None
+            await channel.connect(deadline)
+            now = monotonic()
+            calls = [channel.start(request, now, deadline) for request in requests]
+            repeats = await channel.complete_all(calls)
         except BaseException as error:
-            self._record_interruption(connection, error)
-            for call in calls:
-                connection.abandon(call, "the batch was cancelled")
+            self._give_back(channel, error)
             raise
-        finally:
-            self._give_back(connection)
+        self._give_back(channel)
+        # Repeating a write before an executed one would change their order. Reads have none.
+        final = max((n + 1 for n, repeat in enumerate(repeats) if not repeat), default=0)
+        outcomes = [call.error or call.result for call in calls[:final]]
+        reads = [n for n in range(final) if repeats[n] and not requests[n].writes]
+        if reads and (left := deadline - monotonic()) > 0:
+            for n, outcome in zip(reads, await self.batch([requests[n] for n in reads], left)):
+                outcomes[n] = outcome
+        return outcomes, calls[final].error if final < len(calls) else None
 
-    def _record_interruption(self, connection: Connection, error: BaseException) -> None:
-        # Unlike a task, a thread can be interrupted anywhere, even with a write left in `output`.
-        if not self._shares and not isinstance(error, Error):
-            connection.retire(NotExecuted("a call was interrupted"))
-
-    def _borrow(self, writes: bool) -> Connection | None:
-        while not self.dialer.is_closed:
-            try:
-                connection = self._available.pop()
-            except IndexError:
-                break
-            if connection.is_inherited():
-                connection.shut()
-                continue
-            if writes:
-                # On a connection that has ended while idle, the outcome would be unknown.
-                connection.poll()
-            if connection.endpoint is not self.dialer.current:
-                connection.retire(NotExecuted("the client has changed to another member"))
-            if not connection.retired:
-                return self._lend(connection)
-            self.dialer.discard(connection)
-        return None
-
-    def _lend(self, connection: Connection) -> Connection:
-        connection.users += 1
-        if self._shares:
-            self._available.append(connection)
-        return connection
-
-    def _give_back(self, connection: Connection) -> None:
-        connection.users -= 1
-        if connection.retired:
-            self.dialer.discard(connection)
-        elif not self._shares:
-            self._available.append(connection)
-
-    async def _connect(self, deadline: float) -> Connection:
-        retry = Retry(self.dialer)
-        while not (connection := self._borrow(True)):
-            try:
-                if not self._shares:
-                    return self._lend(await self.dialer.dial(deadline))
-                if await self._dialing.begin(deadline):
-                    try:
-                        return self._lend(await self.dialer.dial(deadline))
-                    finally:
-                        self._dialing.end()
-                if not self._available:
-                    raise Unavailable("no connection was opened in time")
-            except Unavailable as error:
-                await retry.pause(error, deadline)
-        return connection
-
-
-async def _complete(connection: Connection, call: Call) -> None:
-    """Waits until a call is done, or gives it up."""
-    while not call.done:
+    def _borrow(self, bulky: bool, writes: bool, now: float) -> Channel:
+        self.dialer.check_open()
+        channels = self._for_bulk if bulky else self._available
         try:
-            await connection.wait(call, min(call.deadline, monotonic() + connection.probe_interval))
-        except GeneratorExit:
-            # The event loop has been closed with this task in it.
-            raise
-        except BaseException:
-            connection.abandon(call, "the call was cancelled")
-            # Callers that always cancel early must leave a silent member, too.
-            connection.check_member()
-            raise
-        if call.done:
+            channel = channels.pop()
+            while channel.owner != self._owner():
+                channel.close()
+                channel = channels.pop()
+        except IndexError:
+            channel = Channel(self.dialer)
+        if self._shares:
+            channels.append(channel)
+        if connection := channel.connection:
+            if writes and not self._shares:
+                # A write on a connection that has ended while idle would be in doubt.
+                connection.poll()
+            if now >= self._leader.due_at:
+                self._leader.check(connection, now)
+        return channel
+
+    def _give_back(self, channel: Channel, error: BaseException | None = None) -> None:
+        if self._shares:
             return
-        connection.check_member()
-        is_late = monotonic() >= call.deadline
-        if is_late:
-            connection.retire(connection.unavailable("there was no reply within the timeout"))
-        # A write waits as long as it may, because only this member can report its outcome.
-        if is_late or (isinstance(connection.retired, Unavailable) and not call.request.writes):
-            connection.abandon(call, str(connection.retired))
+        if error is None or isinstance(error, Error):
+            self._available.append(channel)
+        else:
+            # Unlike a task, a thread can be interrupted anywhere, even with a write half recorded.
+            channel.close()
+
+
+def _is_undecided(outcome: object) -> bool:
+    return isinstance(outcome, OutcomeUnknown) and outcome.code != RESPONSE_TOO_LARGE

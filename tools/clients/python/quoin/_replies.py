@@ -212,6 +212,7 @@ _LAYOUTS: dict[int, tuple[str, Callable[..., Any]]] = {
     frames.TIME_TO_LIVE: ("iIqqqx", _Reader.lease),
     frames.LEASES: ("iI", _Reader.numbers),
     frames.LEADER: ("Q", _Reader.number),
+    frames.SESSION: ("Q", _Reader.number),
     frames.CREATED: ("iI8x", _Reader.created),
     frames.CANCELLED: ("iI8xq", _Reader.reason),
     frames.PROGRESS: ("iI", _Reader.progress),

@@ -14,6 +14,9 @@ Data = str | bytes | bytearray | memoryview
 PAGE = -(1 << 63)
 """The limit with which the server ends a reply after about 1 MiB."""
 
+# The reads of locks and elections, which must not wait behind long ones, have at most this limit.
+_FEW_PAIRS = 2
+
 _RANGE = Struct("<iIiI6q3B")
 _PLAIN_RANGE = Struct("<iIi55x")
 _PUT = Struct("<iIiIqB")
@@ -111,16 +114,25 @@ def _append_structs(
 
 
 class Request(Generic[T_co]):
-    """An encoded request. If it `writes`, it is never sent again after an unknown outcome."""
+    """An encoded request.
 
-    __slots__ = ("body", "kind", "writes")
+    If it `writes`, it is never sent again after an unknown outcome. If it is `ticketed`, it belongs
+    to a session where the cluster has them. A `bulky` one is a read whose reply may be very long.
+    """
 
-    def __init__(self, kind: int, body: bytes = b"", writes: bool = False) -> None:
-        self.kind, self.body, self.writes = kind, body, writes
+    __slots__ = ("body", "bulky", "kind", "ticketed", "writes")
+
+    def __init__(
+        self, kind: int, body: bytes = b"", writes: bool = False, bulky: bool = False
+    ) -> None:
+        self.kind, self.body, self.bulky = kind, body, bulky
+        self.writes = self.ticketed = writes
 
     def repeatable(self) -> "Request[T_co]":
-        """Returns a copy that is repeated like a read, because a second execution is harmless."""
-        return Request(self.kind, self.body)
+        """Returns a copy that is repeated even without a session, because that is harmless."""
+        copy: Request[T_co] = Request(self.kind, self.body)
+        copy.ticketed = True
+        return copy
 
 
 class Operation(Request[T_co]):
@@ -170,7 +182,8 @@ class Get(Operation[GetResult]):
             integer("limit", limit)
         order = 2 if descending else 1 if target else 0
         options = (1 if serializable else 0) | (2 if keys_only else 0) | (4 if count_only else 0)
-        self.kind, self.writes = frames.RANGE, False
+        self.kind, self.writes, self.ticketed = frames.RANGE, False, False
+        self.bulky = bool(end) and not count_only and not 0 < limit <= _FEW_PAIRS
         self.body = _archive(_RANGE, key, end, limit, *numbers, order, target, options)
 
 
@@ -194,7 +207,8 @@ class Put(Operation[PutResult]):
     ) -> None:
         key, _ = interval(key, None, False)
         options = (1 if previous else 0) | (2 if keep_value else 0) | (4 if keep_lease else 0)
-        self.kind, self.writes = frames.PUT, True
+        self.kind, self.bulky = frames.PUT, False
+        self.writes = self.ticketed = True
         self.body = _archive(_PUT, key, to_bytes("value", value), _lease_id(lease), options)
 
 
@@ -259,7 +273,15 @@ class Txn(Operation[TxnResult]):
             vectors.append(_append_structs(body, [([op.body], bytes([op.kind])) for op in branch]))
         for start, count in vectors:
             body += _VECTOR.pack(start - len(body), count)
-        super().__init__(frames.TXN, bytes(body), any(op.writes for op in then + otherwise))
+        writes = any(op.writes for op in then + otherwise)
+        super().__init__(frames.TXN, bytes(body), writes, are_bulky(then + otherwise))
+
+
+def are_bulky(requests: Sequence[Request[Any]]) -> bool:
+    """Returns whether requests only read, and their replies together may be very long."""
+    if any(it.writes for it in requests):
+        return False
+    return len(requests) > _FEW_PAIRS or any(it.bulky for it in requests)
 
 
 def get(key: Data, revision: int, serializable: bool) -> Request[GetResult]:
@@ -272,7 +294,11 @@ def get(key: Data, revision: int, serializable: bool) -> Request[GetResult]:
 
 def compact(revision: int, physical: bool) -> Request[None]:
     """Discards the history before a revision."""
-    return Request(frames.COMPACT, _COMPACT.pack(integer("revision", revision), physical), True)
+    body = _COMPACT.pack(integer("revision", revision), physical)
+    request: Request[None] = Request(frames.COMPACT, body, True)
+    # That reply depends on the disk of one member, and may take minutes.
+    request.ticketed = not physical
+    return request
 
 
 def grant(ttl: int) -> Request[LeaseInfo]:
@@ -292,7 +318,7 @@ def keep_alive(lease: int) -> Request[LeaseInfo]:
 
 def time_to_live(lease: int, keys: bool) -> Request[LeaseInfo]:
     """Looks up a lease; the result has a granted_ttl of 0 if there is none."""
-    return Request(frames.TIME_TO_LIVE, _TIME_TO_LIVE.pack(_lease_id(lease), keys))
+    return Request(frames.TIME_TO_LIVE, _TIME_TO_LIVE.pack(_lease_id(lease), keys), bulky=keys)
 
 
 def alarms() -> Request[list[Alarm]]:
@@ -308,6 +334,11 @@ def negotiate(features: int) -> Request[int]:
 def login(user: bytes, secret: bytes) -> Request[bytes]:
     """Logs in with a password or, if `user` is empty, with a token."""
     return Request(frames.LOGIN, _LOGIN.pack(not user, len(user)) + user + secret)
+
+
+def session(session_id: int) -> Request[int]:
+    """Continues a session, or opens one if the id is 0; the result is the connection's session."""
+    return Request(frames.SESSION, session_id.to_bytes(8, "little"))
 
 
 def watch_body(key: bytes, end: bytes, start_revision: int, options: int) -> bytes:

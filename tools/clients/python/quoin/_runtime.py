@@ -6,7 +6,7 @@ step and needs no event loop. All points in time are those of `time.monotonic`.
 """
 
 import math
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from time import monotonic
 from typing import Any, NamedTuple, Protocol
 
@@ -27,9 +27,15 @@ class Signal(Protocol):
 class Runtime(NamedTuple):
     """Creates connections and signals, and runs coroutines in the background."""
 
-    connection: Callable[[Endpoint, float], Connection]
+    connection: Callable[[Endpoint, str, float], Connection]
+    # Returns the addresses of an endpoint by the given time, or raises `OSError`.
+    resolve: Callable[[Endpoint, float], Awaitable[list[str]]]
     signal: Callable[[], Signal]
-    spawn: Callable[[Coroutine[Any, Any, None]], object]
+    # A task is in the given set while it runs, and `stop` ends those. Threads end by themselves.
+    spawn: Callable[[Coroutine[Any, Any, None], set[Any]], None]
+    stop: Callable[[set[Any]], Awaitable[None]]
+    # Identifies the caller's process and event loop. No other may use its sockets and sessions.
+    owner: Callable[[], object]
     shares_connections: bool
 
 

@@ -91,12 +91,18 @@ class Cluster(ExitStack):
             self.members.append(Member(self.addresses[n], command, self.folder / f"m{n}.log"))
             self.callback(self.members[-1].stop)
 
-    def ctl(self, *arguments):
+    def ctl(self, *arguments, input=None):
         command = [*self.ctl_command, *arguments]
         done = subprocess.run(
-            command, cwd=self.folder, env=environment(), capture_output=True, check=False
+            command,
+            cwd=self.folder,
+            env=environment(),
+            input=input,
+            capture_output=True,
+            check=False,
         )
         assert done.returncode == 0, done
+        return done.stdout
 
     def enable_auth(self):
         """Lets the user `shop`, and that of the client's certificate, use the prefix /shop/."""

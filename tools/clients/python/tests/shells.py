@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import json
 import queue
 import threading
 import time
@@ -103,6 +104,19 @@ class Case(unittest.TestCase):
     def connect(self, endpoints, **options):
         options = {"timeout": PATIENCE, "silence_timeout": PATIENCE, **options}
         return self.closing(self.shell(endpoints, **options))
+
+    def wait_for_leader(self, cluster, client):
+        """Returns the leader as soon as the client uses it."""
+        members = {self.connect(it.address).status().member_id: it for it in cluster.members}
+        deadline = time.monotonic() + PATIENCE
+        while True:
+            leader = json.loads(cluster.ctl("endpoint", "status", "-w", "json"))[0]["Status"].get(
+                "leader"
+            )
+            if client.status().member_id == leader:
+                return members[leader]
+            self.assertLess(time.monotonic(), deadline, "the client has not gone to the leader")
+            time.sleep(0.2)
 
     def assert_eventually_raises(self, kind, pattern, call):
         """Passes growing timeouts to `call`, because a short one can end before the real cause."""

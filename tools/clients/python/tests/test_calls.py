@@ -119,8 +119,13 @@ class Calls(Case):
         self.assertEqual(caught.exception.revision, revision + 1)
 
     def test_a_slow_watcher_misses_nothing(self):
-        watch = self.client.watch("a")
-        self.client.batch([Put("a", bytes(20_000))] * 300)
+        watch, other = self.client.watch("a"), self.client.watch("b")
+        self.client.batch([Put("a", bytes(20_000))] * 250)
+        state = getattr(watch, "_core" if self.shell is quoin.Client else "_target")._state
+        wait_until(lambda: not state.stream)
+        self.client.batch([Put("a", "")] * 50 + [Put("b", "")])
+        self.assertEqual(next(other).key, b"b")
+        self.assertLessEqual(len(state.events), 250)
         self.assertEqual([next(watch).version for _ in range(300)], list(range(1, 301)))
 
     def test_closing_ends_iterations_and_leases(self):

@@ -31,6 +31,7 @@ class Codec(unittest.TestCase):
             "negotiate": requests.negotiate(15),
             "login": requests.login(b"app", b"secret"),
             "login-with-token": requests.login(b"", b"abc.def"),
+            "session": requests.session(0x1122334455667788),
             "range": Get(
                 "a",
                 "z",
@@ -65,7 +66,7 @@ class Codec(unittest.TestCase):
         preamble = bytearray(GOLDEN["server-preamble"])
         self.assertIsNone(frames.take_preamble(preamble[:47]))
         self.assertRaises(Malformed, frames.take_preamble, preamble[:47] + b"?")
-        self.assertEqual(frames.take_preamble(preamble), (2 << 20, 1024, CLUSTER))
+        self.assertEqual(frames.take_preamble(preamble), (2 << 20, 1024, CLUSTER, MEMBER))
 
     def test_golden_replies(self):
         pair, watched = (b"foo", b"bar", 2, 5, 3, 0), (b"foo", b"bar", 40, 41, 2, 0)
@@ -74,6 +75,7 @@ class Codec(unittest.TestCase):
         for name, expected in {
             "negotiate-reply": 15,
             "login-reply": b"abc.def",
+            "session-reply": 0x1122334455667788,
             "range-reply": get,
             "put-reply": put,
             "put-reply-with-pair": quoin.PutResult(42, pair),

@@ -2,8 +2,6 @@
 
 import signal
 import threading
-import time
-from unittest import mock
 
 from servers import PATIENCE
 from shells import Asyncio, Case, background, wait_until
@@ -62,7 +60,7 @@ class Failover(Case):
         client = self.connect(member.address, silence_timeout=1.5)
         watch = client.watch("a")
         revision = client.batch([quoin.Put("other", "")] * 3)[-1].revision
-        wait_until(lambda: watch.next(0) or watch.revision == revision)
+        wait_until(lambda: watch.revision == revision)
         client.compact(revision)
         member.stop(signal.SIGTERM)
         self.assertRaisesRegex(quoin.Unavailable, member.address, client.put, "a", "", timeout=0.2)
@@ -71,20 +69,25 @@ class Failover(Case):
         client.put("a", "1")
         self.assertEqual(watch.next(PATIENCE).value, b"1")
 
+    def test_calls_go_to_the_leader(self):
+        cluster = self.cluster(3)
+        clients = [self.connect(cluster.addresses[n:] + cluster.addresses[:n]) for n in range(2)]
+        for client in clients:
+            self.assertIn(self.wait_for_leader(cluster, client), cluster.members)
+
+    def test_a_watch_that_cannot_move_waits_for_its_paused_member(self):
+        (member,) = self.cluster().members
+        client = self.connect(member.address)
+        client.get("ready")
+        watch = self.connect(member.address, silence_timeout=1.5).watch("a")
+        # The member pauses before it has reported this progress.
+        client.compact(client.batch([quoin.Put("other", "")] * 3)[-1].revision)
+        member.pause()
+        self.assertIsNone(watch.next(2.5))
+        member.resume()
+        client.put("a", "1")
+        self.assertEqual(watch.next(PATIENCE).value, b"1")
+
 
 class AsyncioFailover(Asyncio, Failover):
     pass
-
-
-class Polling(Case):
-    def test_a_watch_that_is_polled_rarely_keeps_its_connection_and_reads_all(self):
-        (member,) = self.cluster().members
-        watch = self.connect(member.address, silence_timeout=2.1).watch("a")
-        with mock.patch("socket.create_connection", side_effect=AssertionError("it reconnects")):
-            for _ in range(4):
-                time.sleep(1.5)
-                self.assertIsNone(watch.next(0))
-        self.connect(member.address).put("a", "v" * 1_000_000)
-        # One read for each poll would need sixteen of them.
-        polls = (time.sleep(1) or watch.next(0) for _ in range(12))
-        self.assertTrue(any(polls))

@@ -8,7 +8,7 @@ import traceback
 import warnings
 
 from servers import PATIENCE
-from shells import Case
+from shells import Case, wait_until
 
 import quoin
 
@@ -43,6 +43,7 @@ class Interruptions(Case):
 
         def child():
             client.put("a", "child")
+            self.assertNotEqual(client._pool._available[0]._session.id, channel._session.id)
             self.assertEqual(next(watch).value, b"child")
             self.assertTrue(lock.lost and lease.wait_lost())
             self.assertFalse(client.lock("l", ttl=600).acquire(0))
@@ -50,11 +51,13 @@ class Interruptions(Case):
             client.close()
 
         with client.lock("l", ttl=600) as lock, client.lease(600) as lease:
-            watch, connections = client.watch("a"), list(client._pool._available)
+            watch, (channel,) = client.watch("a"), client._pool._available
+            wait_until(lambda: client.delete("a") and channel._session.id)
+            connection = channel.connection
             self.in_child(child)
             self.assertTrue(client.txn([lock.held()], [quoin.Put("a", "parent", lease=lease.id)]))
             self.assertEqual([next(watch).value, next(watch).value], [b"child", b"parent"])
-            self.assertEqual(client._pool._available, connections)
+            self.assertIs(channel.connection, connection)
 
     def test_a_fork_within_an_event_loop(self):
         client = quoin.AsyncClient(**self.tls_server())

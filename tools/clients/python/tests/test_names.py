@@ -14,7 +14,7 @@ import quoin
 RELEASES = Path(__file__).resolve().parents[4] / "tests/library/releases"
 PROTOCOLS = ("enter", "exit", "aenter", "aexit", "iter", "next", "aiter", "anext", "await", "bool")
 # The members that operations inherit from a private class.
-ENCODING = {"body", "kind", "repeatable", "writes"}
+ENCODING = {"body", "bulky", "kind", "repeatable", "ticketed", "writes"}
 
 
 def describe_call(name, function):

@@ -14,7 +14,7 @@ from shells import Asyncio, Case, background, wait_until
 
 import quoin
 from quoin import Put
-from quoin._frames import GRANT, KEEP_ALIVE, LEADER, NEGOTIATE, PUT, RANGE, WATCH_CREATE
+from quoin._frames import GRANT, KEEP_ALIVE, LEADER, NEGOTIATE, PING, PUT, RANGE, WATCH_CREATE
 
 Frame = namedtuple("Frame", "kind timeout id body")
 USUAL = {frame[8] - 0x80: name for name, frame in reversed(REPLIES.items())}
@@ -139,6 +139,24 @@ class Scripted(Case):
         expected = [quoin.OutcomeUnknown] * 2 + [quoin.NotExecuted] * 2
         self.assertEqual([type(it) for it in caught.exception.results], expected)
         wait_until(lambda: first.keys() == b"abcdefg")
+
+    def test_a_timeout_covers_the_whole_batch(self):
+        def slow_start(frame):
+            if frame.body[:1] == b"a":
+                time.sleep(0.4)
+            return usual(frame)
+
+        client, _, _ = self.start({PUT: slow_start})
+        operations = ([Put("a", "")] + [Put("b", "")] * 999) * 3
+        self.assertRaises(quoin.BatchError, client.batch, operations, timeout=1)
+
+    def test_an_idle_connection_is_tested_before_a_write_without_a_ticket(self):
+        client, first, second = self.start({})
+        client.put("a", "")
+        first.script = {PING: hang_up, PUT: hang_up}
+        time.sleep(1)
+        client.put("b", "")
+        self.assertEqual((first.keys(), second.keys()), (b"a", b"b"))
 
     def test_earlier_releases(self):
         for answer, has_timeouts in [(refuse(19), True), (lambda _: error_reply(0, 0x8006), False)]:
