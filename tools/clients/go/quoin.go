@@ -2,9 +2,9 @@
 //
 //	cli, err := quoin.New(clientv3.Config{Endpoints: []string{"127.0.0.1:2379"}})
 //
-// Keys, transactions, watches and leases travel over the native protocol. All other calls use gRPC,
-// and so does everything while no endpoint supports the native protocol. docs/guide/go.md has the
-// details.
+// Keys, transactions, watches and leases travel over the native protocol, on which a write takes
+// effect once even if members fail. All other calls use gRPC, and so does everything while no endpoint
+// supports the native protocol. docs/guide/go.md has the details.
 package quoin
 
 import (

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"net"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -16,8 +18,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.etcd.io/etcd/client/v3/namespace"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"quoin"
 )
@@ -112,12 +112,35 @@ func TestLimitsAndOddRequestsGiveTheResultsOfGRPC(t *testing.T) {
 	}
 }
 
-func TestAWriteWithoutAReplyIsNotRepeated(t *testing.T) {
-	ctx, p := begin(t), startProxy(t, startServer(t))
+func TestASlowListDelaysNoOtherCallAndEndsWithItsCaller(t *testing.T) {
+	ctx, s := begin(t), startServer(t)
+	p := startProxy(t, s)
 	client := connect(t, p.config, quoin.Native)
-	p.cutsPuts.Store(true)
-	equal(t, status.Code(errorOf(client.Put(ctx, "k", ""))), codes.Unavailable)
-	equal(t, must(client.Get(ctx, "k")).Kvs[0].Version, 1)
+	must(client.Put(ctx, "long/1", strings.Repeat("v", 1<<20)))
+	var transfers atomic.Int64
+	p.onReply(func(_ byte, frame []byte, to net.Conn) bool {
+		if len(frame) < 1<<20 {
+			return true
+		}
+		transfers.Add(1)
+		defer transfers.Add(-1)
+		for ; errorOf(to.Write(frame[:20])) == nil; frame = frame[20:] {
+			time.Sleep(10 * time.Millisecond)
+		}
+		return false
+	})
+	list := clientv3.OpGet("long/", clientv3.WithPrefix())
+	for _, op := range []clientv3.Op{list, clientv3.OpTxn(nil, []clientv3.Op{list}, nil),
+		clientv3.OpDelete("long/", clientv3.WithPrefix(), clientv3.WithPrevKV())} {
+		listing, cancel := context.WithCancel(ctx)
+		go client.Do(listing, op)
+		eventually(t, func() bool { return transfers.Load() > 0 })
+		equal(t, errorOf(client.Put(ctx, "k", "")), nil)
+		equal(t, must(client.Get(ctx, "k", clientv3.WithPrefix())).Count, 1)
+		cancel()
+		eventually(t, func() bool { return transfers.Load() == 0 })
+	}
+	equal(t, s.grpcMessages(), 0)
 }
 
 func TestDeadlinesAndCloseEndCallsToAPausedServer(t *testing.T) {
@@ -136,7 +159,7 @@ func TestDeadlinesAndCloseEndCallsToAPausedServer(t *testing.T) {
 	}
 	client.Close()
 	equal(t, clientv3.IsConnCanceled(<-waiting), true)
-	s.process.Process.Signal(syscall.SIGCONT)
+	s.resume()
 	eventually(t, func() bool { return p.open.Load() == 0 })
 }
 

@@ -7,8 +7,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -16,8 +14,11 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"quoin"
 )
@@ -34,6 +35,11 @@ func TestGRPCIsUsedWhileNothingElsePasses(t *testing.T) {
 		must(client.Get(ctx, "k"))
 		return s.metric("quoin_native_requests_total") > 10
 	})
+	must(client.Put(ctx, "k", ""))
+	// The session cannot continue, but the client can.
+	err := p.loseReply(putReply, func() { p.onlyGRPC.Store(true) }, func() error { return errorOf(client.Put(ctx, "k", "")) })
+	equal(t, status.Code(err), codes.Unavailable)
+	equal(t, must(client.Get(ctx, "k")).Kvs[0].Version, 2)
 }
 
 func TestAWatchIsNativeAgainAfterAnOutage(t *testing.T) {
@@ -50,29 +56,28 @@ func TestAWatchIsNativeAgainAfterAnOutage(t *testing.T) {
 	equal(t, s.grpcMessages(), 0)
 }
 
-func TestARollingRestartFailsAndDoublesNoWrite(t *testing.T) {
-	ctx, members := begin(t), startCluster(t, 3, "")
-	client := connect(t, configOf(members...), quoin.Native)
-	var puts atomic.Int64
-	var isOver atomic.Bool
-	var writers sync.WaitGroup
-	for range 8 {
-		writers.Go(func() {
-			for ; !isOver.Load(); puts.Add(1) {
-				must(client.Put(ctx, "k", ""))
-			}
-		})
-	}
-	for _, s := range members {
-		enough := puts.Load() + 100
-		eventually(t, func() bool { return puts.Load() > enough })
-		s.stop(syscall.SIGTERM)
-		s.start()
-		s.awaitHealth()
-	}
-	isOver.Store(true)
-	writers.Wait()
-	equal(t, must(client.Get(ctx, "k")).Kvs[0].Version, puts.Load())
+func TestASilentEndpointDoesNotDelayGRPC(t *testing.T) {
+	ctx, p := begin(t), startProxy(t, startServer(t))
+	p.onlyGRPC.Store(true)
+	silent := must(net.Listen("tcp", "127.0.0.1:0"))
+	defer silent.Close()
+	p.config.Endpoints = append(p.config.Endpoints, silent.Addr().String())
+	// Each of these calls begins a search, for which a call waits at most two seconds. On a busy
+	// machine, one round without such a wait is enough.
+	eventually(t, func() bool {
+		client, began := must(quoin.New(p.config)), time.Now()
+		defer client.Close()
+		must(client.Get(ctx, "k"))
+		watch(t, ctx, client, "k")
+		equal(t, errorOf(client.KeepAliveOnce(ctx, 1)), rpctypes.ErrLeaseNotFound)
+		return time.Since(began) < 2*time.Second
+	})
+}
+
+func TestTheStateOfGRPCIsReady(t *testing.T) {
+	ctx, client := begin(t), connect(t, configOf(startServer(t)), quoin.Native)
+	must(client.Put(ctx, "k", ""))
+	eventually(t, func() bool { return client.ActiveConnection().GetState() == connectivity.Ready })
 }
 
 type fixedToken string

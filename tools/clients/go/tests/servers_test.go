@@ -2,7 +2,6 @@
 package tests
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"io"
@@ -16,7 +15,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -58,6 +56,14 @@ func begin(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	t.Cleanup(cancel)
 	return ctx
+}
+
+// beginSlow is begin for a test that takes seconds, and runs with only one version of clientv3.
+func beginSlow(t *testing.T) context.Context {
+	if testing.Short() {
+		t.Skip()
+	}
+	return begin(t)
 }
 
 // freeAddress returns an address on a loopback host of its own, so that no other program takes it.
@@ -123,6 +129,8 @@ func (s *server) pause() {
 	must(syscall.Wait4(s.process.Process.Pid, nil, syscall.WUNTRACED, nil))
 }
 
+func (s *server) resume() { s.process.Process.Signal(syscall.SIGCONT) }
+
 func (s *server) page(path string) string {
 	response, err := http.Get("http://" + s.address + path)
 	if err != nil {
@@ -146,6 +154,16 @@ func (s *server) grpcMessages() int {
 	return s.metric(`grpc_server_msg_received_total.*etcdserverpb\.(?:KV|Watch|Lease)"`)
 }
 
+// memberWith waits for a member on which a metric is positive.
+func memberWith(t *testing.T, members []*server, metric string) (found *server) {
+	t.Helper()
+	eventually(t, func() bool {
+		found = members[rand.Intn(len(members))]
+		return found.metric(metric) > 0
+	})
+	return found
+}
+
 func configOf(members ...*server) clientv3.Config {
 	config := clientv3.Config{Logger: zap.NewNop()}
 	for _, s := range members {
@@ -160,50 +178,4 @@ func connect(t *testing.T, config clientv3.Config, protocol quoin.Protocol) *cli
 	t.Cleanup(func() { client.Close() })
 	eventually(t, func() bool { return quoin.ProtocolOf(client) == protocol })
 	return client
-}
-
-// proxy forwards connections to a server.
-type proxy struct {
-	config clientv3.Config
-	// With cutsPuts, a connection ends in place of the reply to a native put.
-	onlyGRPC, cutsPuts atomic.Bool
-	open               atomic.Int64
-}
-
-func startProxy(t *testing.T, to *server) *proxy {
-	listener := must(net.Listen("tcp", "127.0.0.1:0"))
-	t.Cleanup(func() { listener.Close() })
-	p := &proxy{config: configOf(&server{address: listener.Addr().String()})}
-	go func() {
-		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
-			go p.forward(client, to.address)
-		}
-	}()
-	return p
-}
-
-func (p *proxy) forward(client net.Conn, to string) {
-	p.open.Add(1)
-	defer p.open.Add(-1)
-	defer client.Close()
-	requests := bufio.NewReader(client)
-	if first, _ := requests.Peek(3); p.onlyGRPC.Load() && string(first) != "PRI" {
-		return
-	}
-	server, err := net.Dial("tcp", to)
-	if err != nil {
-		return
-	}
-	go func() {
-		io.Copy(server, requests)
-		server.Close()
-	}()
-	for data := make([]byte, 1<<16); ; {
-		n, err := server.Read(data)
-		// These are the length and the kind of that reply.
-		if err != nil || p.cutsPuts.Load() && strings.Contains(string(data[:n]), "\x28\x00\x00\x00\x82") {
-			return
-		}
-		client.Write(data[:n])
-	}
 }

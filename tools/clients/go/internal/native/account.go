@@ -7,6 +7,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"quoin/internal/wire"
 )
 
 // account follows the token that clientv3 uses, and keeps private.
@@ -54,9 +56,58 @@ func (a *account) observe(request, response interface{}) {
 	}
 }
 
-// renewToken logs in again, and reports whether that has succeeded.
-func (a *account) renewToken(ctx context.Context) bool {
-	client := a.client.Load().(*clientv3.Client)
-	_, err := client.Authenticate(ctx, client.Username, client.Password)
-	return err == nil
+// logIn makes a connection use the current token, and returns that. It waits for the reply, because
+// after some errors the next request would be that of the certificate's user.
+func (a *account) logIn(ctx context.Context, c *connection) (string, error) {
+	if used, _ := c.token.Load().(string); used == a.currentToken() {
+		return used, nil
+	}
+	return a.logInAlone(ctx, c, nil)
+}
+
+// renewToken logs in with the password, unless another caller has replaced the refused token.
+func (a *account) renewToken(ctx context.Context, c *connection, refused string) error {
+	_, err := a.logInAlone(ctx, c, &refused)
+	return err
+}
+
+func (a *account) logInAlone(ctx context.Context, c *connection, refused *string) (token string, err error) {
+	select {
+	case c.loggingIn <- struct{}{}:
+		defer func() { <-c.loggingIn }()
+	case <-ctx.Done():
+		return "", contextStatus(ctx)
+	}
+	var issued wire.Token
+	if token = a.currentToken(); refused != nil && *refused == token {
+		client := a.client.Load().(*clientv3.Client)
+		if err = c.ask(ctx, wire.Password{User: client.Username, Secret: client.Password}, &issued); err == nil {
+			token = string(issued)
+			a.token.Store(token)
+		}
+	} else if c.token.Load() != token {
+		err = c.ask(ctx, wire.Token(token), &issued)
+	}
+	if err != nil {
+		c.token.Store("")
+	} else {
+		c.token.Store(token)
+	}
+	return token, err
+}
+
+// asUser logs in and runs an action, and repeats it once with a new token if that may help. clientv3
+// would get the token over gRPC, and fail the call if that member failed.
+func (a *account) asUser(ctx context.Context, c *connection, action func() error) error {
+	token, err := a.logIn(ctx, c)
+	if err == nil {
+		err = action()
+	}
+	if !refusalOf(err).NeedsLogin() || !a.hasPassword() {
+		return err
+	}
+	if err = a.renewToken(ctx, c, token); err == nil || refusalOf(err).Code == wire.AuthNotEnabled {
+		err = action()
+	}
+	return err
 }

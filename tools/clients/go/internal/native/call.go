@@ -11,9 +11,13 @@ import (
 type call struct {
 	request wire.Request
 	id      uint64
-	// The number of the write to the socket that contains the request.
-	batch uint64
-	// done receives one value when the connection removes the call; nil if reply is set.
+	// The frame that names the parent of the request's span; nil if there is none.
+	trace *wire.Request
+	// For a write that the session has sent: whether it may have taken place.
+	isInDoubt bool
+	// The connection on which the request was sent last.
+	connection *connection
+	// done receives one value when the connection or the session removes the call; nil if reply is set.
 	done  chan error
 	reply wire.Frame
 }
@@ -25,7 +29,7 @@ func newCall() *call { return idleCalls.Get().(*call) }
 // recycle keeps the memory of a call that no connection refers to.
 func (k *call) recycle() {
 	if k.request.Len() <= bufferBytes {
-		k.reply = wire.Frame{}
+		*k = call{request: k.request, done: k.done}
 		idleCalls.Put(k)
 	}
 }
@@ -43,9 +47,13 @@ func (c *connection) begin(ctx context.Context, k *call) error {
 	return c.send(ctx, k.request.Seal(k.id), k)
 }
 
-// finish waits for the reply. Frames carry no timeout, because the server's error would race with
-// that of the context, which callers expect.
 func (c *connection) finish(ctx context.Context, k *call, response interface{}) error {
+	return k.await(ctx, c.cancel, response)
+}
+
+// await waits for the reply. cancel reports false if the call is done. Frames carry no timeout,
+// because the server's error would race with that of the context, which callers expect.
+func (k *call) await(ctx context.Context, cancel func(*call) bool, response interface{}) error {
 	var err error
 	if ended := ctx.Done(); ended == nil {
 		err = <-k.done
@@ -53,7 +61,7 @@ func (c *connection) finish(ctx context.Context, k *call, response interface{}) 
 		select {
 		case err = <-k.done:
 		case <-ended:
-			if c.cancel(k) {
+			if cancel(k) {
 				return contextStatus(ctx)
 			}
 			err = <-k.done
@@ -73,16 +81,15 @@ func (c *connection) ask(ctx context.Context, request, response interface{}) err
 	return c.roundTrip(ctx, k, response)
 }
 
-// logIn makes the connection use a token. It waits for the reply, because after some errors the
-// next request would be that of the certificate's user.
-func (c *connection) logIn(ctx context.Context, token string) error {
-	if used, _ := c.token.Load().(string); token == used {
+// checkLeader returns the refusal that a request gets if it requires a leader. It asks only a member
+// that has last reported none.
+func (c *connection) checkLeader(ctx context.Context) error {
+	if c.lastLeader.Load() != wire.LeaderID(0) {
 		return nil
 	}
-	err := c.ask(ctx, wire.Token(token), new(wire.Token))
-	if err != nil {
-		token = ""
-	}
-	c.token.Store(token)
-	return err
+	k := newCall()
+	defer k.recycle()
+	k.request.Encode(wire.Leader)
+	k.request.RequireLeader()
+	return c.roundTrip(ctx, k, new(wire.LeaderID))
 }

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/peer"
 
@@ -20,30 +21,48 @@ const (
 	queuedBytesMax = 1 << 20
 	// An empty socket accepts this much without blocking.
 	directBytesMax = 4 << 10
+	// A reply of this size gets the connection to itself if it takes this long to arrive.
+	longReplyBytes, longReplyTime = 256 << 10, 50 * time.Millisecond
 )
+
+// pending is a request in flight.
+type pending struct {
+	// The call is nil if it was cancelled, or belongs to the session.
+	call        *call
+	isOfSession bool
+	// The number of the write to the socket that contains the request.
+	batch uint64
+}
 
 // connection pipelines the requests of many goroutines to one server.
 type connection struct {
 	// These are atomic, and come first for their alignment. reads counts the reads from the socket.
 	lastID, reads uint64
 	token         atomic.Value // the string of the last successful login
+	// loggingIn holds a value during a login, so that an old token cannot overtake a new one.
+	loggingIn  chan struct{}
+	lastLeader atomic.Value // the wire.LeaderID that the member has last reported
 
 	address address
-	// The session is the socket, with TLS if that is used. Closing only the socket never blocks.
-	socket, session net.Conn
-	in              *bufio.Reader
-	peer            peer.Peer
-	server          wire.Preamble
-	features        wire.Features
-	firstLeader     wire.LeaderID
+	// conn is the socket, with TLS if that is used. Closing only the socket never blocks.
+	socket, conn net.Conn
+	in           *bufio.Reader
+	peer         peer.Peer
+	server       wire.Preamble
+	features     wire.Features
+	firstLeader  wire.LeaderID
+	// The session receives the replies to its writes.
+	session      *session
+	carriesLists bool
 
+	// A replaced connection serves only the watch streams that it has, and is retired after the last.
+	replaced   chan struct{}
 	wakeWriter chan struct{}
 	// A retired connection accepts no requests, and closes after its last reply.
 	retired, closed chan struct{}
 
-	mu sync.Mutex
-	// The requests in flight; nil for those that were cancelled.
-	calls   map[uint64]*call
+	mu      sync.Mutex
+	calls   map[uint64]pending
 	streams map[uint64]*stream
 	// The frames for the next write to the socket, and its number.
 	queued []byte
@@ -54,17 +73,20 @@ type connection struct {
 	hasRoom chan struct{}
 }
 
-func newConnection(to address, socket, session net.Conn) *connection {
+func newConnection(to address, socket, conn net.Conn) *connection {
 	c := &connection{
-		address: to, socket: socket, session: session, peer: peer.Peer{Addr: socket.RemoteAddr()},
+		address: to, socket: socket, conn: conn, peer: peer.Peer{Addr: socket.RemoteAddr()},
 		wakeWriter: make(chan struct{}, 1), retired: make(chan struct{}), closed: make(chan struct{}),
-		calls: map[uint64]*call{}, streams: map[uint64]*stream{},
+		calls: map[uint64]pending{}, streams: map[uint64]*stream{},
+		replaced: make(chan struct{}), loggingIn: make(chan struct{}, 1),
 	}
+	setField(&c.peer, "LocalAddr", socket.LocalAddr())
 	c.in = bufio.NewReaderSize(c, bufferBytes)
 	return c
 }
 
 func (c *connection) start() {
+	c.lastLeader.Store(c.firstLeader)
 	go c.writeFrames()
 	go func() { c.fail(c.readFrames()) }()
 }
@@ -72,7 +94,7 @@ func (c *connection) start() {
 // Read counts its calls, so that a long reply is not mistaken for silence.
 func (c *connection) Read(into []byte) (int, error) {
 	defer atomic.AddUint64(&c.reads, 1)
-	return c.session.Read(into)
+	return c.conn.Read(into)
 }
 
 func (c *connection) nextID() uint64 { return atomic.AddUint64(&c.lastID, 1) }
@@ -81,24 +103,81 @@ func (c *connection) supports(options callOptions) bool {
 	return !options.requiresLeader || c.features&wire.RequireLeaderFeature != 0
 }
 
+func (c *connection) hasSessions() bool { return c.features&wire.SessionsFeature != 0 }
+
 // send queues a frame. The call is nil for the frames of a watch stream.
 func (c *connection) send(ctx context.Context, frame []byte, k *call) error {
 	if err := c.lockWithRoom(ctx); err != nil {
 		return err
 	}
-	// A lone caller saves the switch to the writer. The server has read all that was sent before.
-	isAlone := k != nil && len(c.calls)+len(c.streams) == 0 && !c.isWriting && len(frame) <= directBytesMax
-	if k != nil {
-		c.calls[k.id], k.batch = k, c.batch
+	defer c.mu.Unlock()
+	if k == nil {
+		c.queue(frame)
+	} else {
+		c.sendCall(frame, k, pending{call: k})
 	}
+	return nil
+}
+
+// sendWrite sends a write of the session. If it cannot, it returns a channel that is closed when the
+// session should look again.
+func (c *connection) sendWrite(k *call) (retry <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if isClosed(c.retired) {
+		return c.retired
+	}
+	// Writes that wait for a slow disk leave room for the request that shows that the member is alive.
+	if c.isFull(c.server.InFlightMax / 128) {
+		return c.nextRoom()
+	}
+	c.nextID() // The monitor recognizes a connection in use by its ids.
+	c.sendCall(k.request.Seal(k.id), k, pending{isOfSession: true})
+	return nil
+}
+
+// sendCall needs mu.
+func (c *connection) sendCall(frame []byte, k *call, p pending) {
+	if k.trace != nil && c.features&wire.TracesFeature != 0 {
+		frame = append(k.trace.Seal(k.id), frame...)
+	}
+	// A lone caller saves the switch to the writer. The server has read all that was sent before.
+	isAlone := len(c.calls)+len(c.streams) == 0 && !c.isWriting && len(frame) <= directBytesMax
+	p.batch, k.connection = c.batch, c
+	c.calls[k.id] = p
 	if isAlone {
 		c.isWriting = true
 		c.writeBatch(frame)
 		c.isWriting, frame = false, nil
 	}
 	c.queue(frame)
-	c.mu.Unlock()
-	return nil
+}
+
+// isFull needs mu.
+func (c *connection) isFull(reserve int64) bool {
+	return int64(len(c.calls))+reserve >= c.server.InFlightMax || len(c.queued) >= queuedBytesMax
+}
+
+// nextRoom needs mu.
+func (c *connection) nextRoom() <-chan struct{} {
+	if c.hasRoom == nil {
+		c.hasRoom = make(chan struct{})
+	}
+	return c.hasRoom
+}
+
+// awaitWrites returns when the session can expect no more replies on this connection.
+func (c *connection) awaitWrites() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id := range c.calls {
+		for c.calls[id].isOfSession {
+			removed := c.nextRoom()
+			c.mu.Unlock()
+			<-removed
+			c.mu.Lock()
+		}
+	}
 }
 
 // lockWithRoom waits until the connection accepts a request. Unless it fails, it locks mu.
@@ -109,17 +188,13 @@ func (c *connection) lockWithRoom(ctx context.Context) error {
 			c.mu.Unlock()
 			return errNotExecuted
 		}
-		if int64(len(c.calls)) < c.server.InFlightMax && len(c.queued) < queuedBytesMax {
+		if !c.isFull(0) {
 			return nil
 		}
-		if c.hasRoom == nil {
-			c.hasRoom = make(chan struct{})
-		}
-		hasRoom := c.hasRoom
+		hasRoom := c.nextRoom()
 		c.mu.Unlock()
 		select {
 		case <-hasRoom:
-		case <-c.retired:
 		case <-ctx.Done():
 		}
 	}
@@ -147,7 +222,7 @@ func (c *connection) queue(frame []byte) {
 func (c *connection) writeBatch(frames []byte) {
 	c.batch++
 	c.mu.Unlock()
-	_, err := c.session.Write(frames)
+	_, err := c.conn.Write(frames)
 	c.mu.Lock()
 	if err != nil {
 		// The reader finds the error, too, after the replies that have arrived before it.
@@ -181,7 +256,7 @@ func (c *connection) writeFrames() {
 
 func (c *connection) readFrames() error {
 	for {
-		frame, err := wire.ReadFrame(c.in)
+		frame, err := c.readFrame()
 		if err == nil && frame.ID == 0 {
 			err = c.goAway(frame)
 		}
@@ -189,7 +264,7 @@ func (c *connection) readFrames() error {
 			return err
 		}
 		c.mu.Lock()
-		k, s := c.calls[frame.ID], c.streams[frame.ID]
+		k, s := c.calls[frame.ID].call, c.streams[frame.ID]
 		c.remove(frame.ID)
 		c.mu.Unlock()
 		if k != nil {
@@ -197,8 +272,27 @@ func (c *connection) readFrames() error {
 			k.done <- nil
 		} else if s != nil {
 			s.inbox.add(frame, s.ctx.Done())
+		} else if wire.IsTicket(frame.ID) {
+			c.session.receive(c, frame)
 		}
 	}
+}
+
+// readFrame moves the other reads away from a list that arrives slowly. If the caller of that list
+// gives up, the connection closes, which ends the transfer.
+func (c *connection) readFrame() (wire.Frame, error) {
+	if c.carriesLists {
+		long, length, err := wire.PeekFrame(c.in)
+		if err != nil {
+			return wire.Frame{}, err
+		}
+		if length >= longReplyBytes {
+			defer time.AfterFunc(longReplyTime, func() {
+				c.retire(func(id uint64) bool { return id != long && c.isRepeatable(id) })
+			}).Stop()
+		}
+	}
+	return wire.ReadFrame(c.in)
 }
 
 // goAway processes a frame about the whole connection.
@@ -211,7 +305,7 @@ func (c *connection) goAway(frame wire.Frame) error {
 	for _, id := range ids {
 		accepted[uint64(id)] = true
 	}
-	c.retire(func(k *call) bool { return !accepted[k.id] })
+	c.retire(func(id uint64) bool { return !accepted[id] })
 	return nil
 }
 
@@ -219,10 +313,10 @@ func (c *connection) goAway(frame wire.Frame) error {
 func (c *connection) cancel(k *call) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.calls[k.id] != k {
+	if p := c.calls[k.id]; p.call != k && !p.isOfSession {
 		return false
 	}
-	c.calls[k.id] = nil
+	c.calls[k.id] = pending{}
 	c.queue(wire.NewRequest(wire.Cancel).Seal(k.id))
 	if isClosed(c.retired) {
 		c.remove(k.id)
@@ -240,19 +334,39 @@ func (c *connection) remove(id uint64) {
 }
 
 // isRepeatable reports whether a call is harmless, or has not reached the socket. It needs mu.
-func (c *connection) isRepeatable(k *call) bool {
-	return k.request.Kind().IsRepeatable() || k.batch == c.batch
+func (c *connection) isRepeatable(id uint64) bool {
+	p := c.calls[id]
+	return p.batch == c.batch || p.call != nil && !p.call.request.IsWrite()
+}
+
+// isRecoverable reports whether another member can complete a call. It needs mu.
+func (c *connection) isRecoverable(id uint64) bool { return wire.IsTicket(id) || c.isRepeatable(id) }
+
+// replace retires a connection unless it has watches, which move only if they lose nothing by that.
+func (c *connection) replace(mayMove func(id uint64) bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !isClosed(c.replaced) {
+		close(c.replaced)
+	}
+	for _, s := range c.streams {
+		if s.kind == wire.WatchCreate {
+			c.free(mayMove)
+			return
+		}
+	}
+	c.retireLocked(mayMove)
 }
 
 // retire ends the streams, and frees the calls that may move to another connection. These must
 // include all that have not reached the socket. The others keep waiting for their replies.
-func (c *connection) retire(mayMove func(*call) bool) {
+func (c *connection) retire(mayMove func(id uint64) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.retireLocked(mayMove)
 }
 
-func (c *connection) retireLocked(mayMove func(*call) bool) {
+func (c *connection) retireLocked(mayMove func(id uint64) bool) {
 	if !isClosed(c.retired) {
 		close(c.retired)
 	}
@@ -260,20 +374,26 @@ func (c *connection) retireLocked(mayMove func(*call) bool) {
 	for _, s := range c.streams {
 		s.end(errNotExecuted)
 	}
-	for id, k := range c.calls {
-		if k == nil || mayMove(k) {
-			delete(c.calls, id)
-			if k != nil {
-				k.done <- errNotExecuted
-			}
-		}
-	}
+	c.free(mayMove)
 	if len(c.calls) == 0 {
 		c.socket.Close()
 	}
 }
 
-// fail closes the connection. The writes that wait have an unknown outcome.
+// free removes the calls that are cancelled or may move. It needs mu.
+func (c *connection) free(mayMove func(id uint64) bool) {
+	for id, p := range c.calls {
+		if p.call == nil && !p.isOfSession || mayMove(id) {
+			delete(c.calls, id)
+			if p.call != nil {
+				p.call.done <- errNotExecuted
+			}
+		}
+	}
+	c.announceRoom()
+}
+
+// fail closes the connection. The waiting writes without a ticket have an unknown outcome.
 func (c *connection) fail(cause error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -281,28 +401,11 @@ func (c *connection) fail(cause error) {
 		return
 	}
 	close(c.closed)
-	c.retireLocked(c.isRepeatable)
+	c.retireLocked(c.isRecoverable)
 	// The cause is not wrapped: an error of the connection is no refusal of these requests.
 	err := fmt.Errorf("the connection to %s has ended, and the request may have been executed: %v", c.address.name, cause)
-	for id, k := range c.calls {
+	for id, p := range c.calls {
 		c.remove(id)
-		k.done <- err
-	}
-}
-
-func isClosed(channel <-chan struct{}) bool {
-	select {
-	case <-channel:
-		return true
-	default:
-		return false
-	}
-}
-
-// signal wakes the receiver of a channel that has room for one value.
-func signal(channel chan<- struct{}) {
-	select {
-	case channel <- struct{}{}:
-	default:
+		p.call.done <- err
 	}
 }

@@ -10,10 +10,8 @@ import (
 	"path"
 	"reflect"
 	"strings"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -42,8 +40,6 @@ func addressOf(endpoint string) address {
 // dialer opens connections with the settings of a client.
 type dialer struct {
 	tls *tls.Config
-	// A connection that is in use ends after this time without a byte from the server; 0 means never.
-	silenceMax time.Duration
 }
 
 func newDialer(config clientv3.Config) dialer {
@@ -55,29 +51,13 @@ func newDialer(config clientv3.Config) dialer {
 	case d.tls == nil && (strings.HasPrefix(first, "https://") || strings.HasPrefix(first, "unixs:")):
 		d.tls = &tls.Config{}
 	}
-	if idle, timeout := config.DialKeepAliveTime, config.DialKeepAliveTimeout; idle > 0 {
-		// These are gRPC's minimum and default.
-		if idle < 10*time.Second {
-			idle = 10 * time.Second
-		}
-		if timeout == 0 {
-			timeout = 20 * time.Second
-		}
-		d.silenceMax = idle + timeout
-	}
 	return d
 }
 
-// canImitate reports whether gRPC connects as this dialer does. Otherwise a native connection might
-// reach another server, act as another user, or lack encryption. Dial options are opaque, so this
-// reads their effect from gRPC's private fields, and reports false if these are not as expected.
-func (d dialer) canImitate(cc *grpc.ClientConn, hasAccount bool) bool {
-	options := field(field(reflect.ValueOf(cc), "dopts"), "copts")
-	dial, tokens, security := field(options, "Dialer"), field(options, "PerRPCCredentials"), field(options, "TransportCredentials")
-	if dial.Kind() != reflect.Func || tokens.Kind() != reflect.Slice || security.Kind() != reflect.Interface {
-		return false
-	}
-	if !dial.IsNil() || tokens.Len() > 1 || tokens.Len() == 1 && !hasAccount {
+// adopt reports whether gRPC's transport credentials are those of Config.TLS. Otherwise a native
+// connection might act as another user, or lack encryption. It copies their versions and ciphers.
+func (d *dialer) adopt(security reflect.Value) bool {
+	if security.Kind() != reflect.Interface {
 		return false
 	}
 	if d.tls == nil {
@@ -96,19 +76,15 @@ func (d dialer) canImitate(cc *grpc.ClientConn, hasAccount bool) bool {
 			return false
 		}
 	}
-	return field(theirs, "ServerName").String() == d.tls.ServerName && field(theirs, "InsecureSkipVerify").Bool() == d.tls.InsecureSkipVerify
+	config, ok := valueOf(theirs).(*tls.Config)
+	if ok = ok && config.ServerName == d.tls.ServerName && config.InsecureSkipVerify == d.tls.InsecureSkipVerify; ok {
+		d.tls = config.Clone()
+	}
+	return ok
 }
 
-// field returns a field of the struct that a value is or points to; an invalid value if there is none.
-func field(value reflect.Value, name string) reflect.Value {
-	for value.Kind() == reflect.Ptr || value.Kind() == reflect.Interface {
-		value = value.Elem()
-	}
-	if value.Kind() != reflect.Struct {
-		return reflect.Value{}
-	}
-	return value.FieldByName(name)
-}
+// noAnswer is the error of an endpoint that is down or silent, so that its protocol is unknown.
+type noAnswer struct{ error }
 
 // dial returns a connection that is ready for start.
 func (d dialer) dial(ctx context.Context, to address) (*connection, error) {
@@ -119,7 +95,7 @@ func (d dialer) dial(ctx context.Context, to address) (*connection, error) {
 	}
 	socket, err := new(net.Dialer).DialContext(ctx, to.network, to.name)
 	if err != nil {
-		return nil, err
+		return nil, noAnswer{err}
 	}
 	c := newConnection(to, socket, d.encrypt(socket, to))
 	result := make(chan error, 1)
@@ -127,7 +103,7 @@ func (d dialer) dial(ctx context.Context, to address) (*connection, error) {
 	select {
 	case err = <-result:
 	case <-ctx.Done():
-		err = errors.New("the server does not answer")
+		err = noAnswer{errors.New("the server does not answer")}
 	}
 	if err != nil {
 		socket.Close()
@@ -161,8 +137,8 @@ func (c *connection) handshake() error {
 		}
 		return frame.Decode(reply)
 	}
-	offer := wire.NewRequest(wire.Features(wire.BaseFeatures | wire.RequireLeaderFeature))
-	_, err := c.session.Write(append(wire.ClientPreamble(), offer.Seal(c.nextID())...))
+	offer := wire.NewRequest(wire.Features(wire.BaseFeatures | wire.RequireLeaderFeature | wire.SessionsFeature | wire.TracesFeature))
+	_, err := c.conn.Write(append(wire.ClientPreamble(), offer.Seal(c.nextID())...))
 	if err != nil {
 		return err
 	}
@@ -176,10 +152,10 @@ func (c *connection) handshake() error {
 	if c.features&wire.BaseFeatures != wire.BaseFeatures {
 		return errors.New("the server is older than quoin 0.2.0")
 	}
-	if session, ok := c.session.(*tls.Conn); ok {
+	if session, ok := c.conn.(*tls.Conn); ok {
 		c.peer.AuthInfo = credentials.TLSInfo{State: session.ConnectionState()}
 	}
-	if _, err := c.session.Write(wire.NewRequest(wire.Leader).Seal(c.nextID())); err != nil {
+	if _, err := c.conn.Write(wire.NewRequest(wire.Leader).Seal(c.nextID())); err != nil {
 		return err
 	}
 	return receive(&c.firstLeader)

@@ -2,64 +2,56 @@ package native
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
 )
 
 const (
-	searchTimeout = 5 * time.Second
-	// After the first answer, a search waits this long for a better member.
-	searchGrace = 100 * time.Millisecond
 	// The longest wait of a call for a search.
 	searchWaitMax = 2 * time.Second
-	// The pause after a search without a result doubles between these bounds.
-	pauseMin, pauseMax = 25 * time.Millisecond, 30 * time.Second
+	// The longest pauses between searches, while the members are down and while gRPC is used.
+	outagePauseMax, fallbackPauseMax = 500 * time.Millisecond, 30 * time.Second
+	// A link that has had sessions changes to gRPC after this many searches in which only gRPC has
+	// worked. One such search may have met a member at the moment of its end.
+	rejectionsMax = 3
 )
 
-// rank orders members by how well they serve.
-type rank int
+// traffic is what a link carries. Calls are fastest through the leader, while streams should spread
+// over the members.
+type traffic int
 
 const (
-	unreachable rank = iota
-	failing
-	following
-	leading
+	shortCalls traffic = iota
+	lists
+	streams
 )
-
-func rankOf(c *connection) rank {
-	switch {
-	case c == nil:
-		return unreachable
-	case c.firstLeader == 0:
-		return failing
-	case uint64(c.firstLeader) != c.server.MemberID:
-		return following
-	}
-	return leading
-}
 
 // link keeps a connection to the best of a client's endpoints. It connects when it is first used.
 type link struct {
 	// open ends when the client is closed.
-	open   context.Context
-	client *clientv3.Client
-	dialer dialer
-	// Calls are fastest through the leader, while streams should spread over the members.
-	prefersLeader bool
-	current       atomic.Value // a *connection
+	open     context.Context
+	client   *clientv3.Client
+	settings *settings
+	carries  traffic
+	session  *session
+	// The atomic number of times that the tolerated silence has doubled.
+	doublings int32
+	current   atomic.Value // a *connection
 
 	mu sync.Mutex
-	// The running search closes this channel; nil if there is none.
+	// The running search closes this channel when callers should stop waiting; nil if there is none.
 	searched   chan struct{}
 	nextSearch time.Time
-	// The time between searches; 0 if the last one has reached a server.
-	pause time.Duration
+	// The number of searches in a row that have failed, and the error of the last.
+	failures int
+	cause    error
+	// The number of searches in a row that a server has rejected while gRPC was connected.
+	rejections int
 	// Whether the last search has failed although gRPC was connected, and still is.
 	onlyGRPCWorks bool
 }
@@ -67,7 +59,7 @@ type link struct {
 // usable returns the current connection, if it accepts requests.
 func (l *link) usable() *connection {
 	c, _ := l.current.Load().(*connection)
-	if c == nil || isClosed(c.retired) {
+	if c == nil || isClosed(c.retired) || isClosed(c.replaced) {
 		return nil
 	}
 	// Client.SetEndpoints gives no notice.
@@ -76,7 +68,7 @@ func (l *link) usable() *connection {
 			return c
 		}
 	}
-	c.retire(c.isRepeatable)
+	c.replace(c.isRepeatable)
 	return nil
 }
 
@@ -97,16 +89,51 @@ func (l *link) connection(ctx context.Context, isPatient bool) *connection {
 	l.mu.Lock()
 	isConnected := l.isGRPCConnected()
 	l.onlyGRPCWorks = l.onlyGRPCWorks && isConnected
-	isDue := l.pause == 0 || isConnected && !l.onlyGRPCWorks || time.Now().After(l.nextSearch)
+	isDue := l.failures == 0 || isConnected && !l.onlyGRPCWorks || time.Now().After(l.nextSearch)
 	if isDue && l.usable() == nil {
 		l.startSearch(unreachable)
 	}
-	searched, waits := l.searched, isPatient || l.pause == 0
+	searched, waits := l.searched, isPatient || l.failures == 0
 	l.mu.Unlock()
 	if waits {
 		await(ctx, searched)
 	}
 	return l.usable()
+}
+
+// connectionFor is like connection, but can wait for the end of an outage. gRPC would wait, too, but
+// then send a write without a session.
+func (l *link) connectionFor(ctx context.Context, waitsForReady, isPatient bool) *connection {
+	c := l.connection(ctx, isPatient)
+	for failures := 0; c == nil && waitsForReady && l.open.Err() == nil; failures++ {
+		l.mu.Lock()
+		isDown := l.isDown()
+		l.mu.Unlock()
+		if !isDown || !sleep(ctx, pauseAfter(failures, retryPauseMax)) {
+			return l.usable()
+		}
+		c = l.connection(ctx, true)
+	}
+	return c
+}
+
+// isDown reports whether a link lacks a connection because of an outage, and not because of the
+// servers' protocol. It needs mu.
+func (l *link) isDown() bool {
+	if last, _ := l.current.Load().(*connection); last != nil && last.hasSessions() {
+		return l.rejections < rejectionsMax
+	}
+	return isNoAnswer(l.cause) && !l.isGRPCConnected()
+}
+
+// outageStatus is the error of a call whose context has ended while it waited for a connection.
+func (l *link) outageStatus(ctx context.Context) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.cause == nil {
+		return contextStatus(ctx)
+	}
+	return status.Errorf(status.Code(contextStatus(ctx)), "%v; the last attempt to connect: %v", ctx.Err(), l.cause)
 }
 
 // await waits for a search, but leaves half of the caller's time to gRPC.
@@ -149,10 +176,16 @@ func (l *link) startSearch(actual rank) {
 	if l.searched != nil {
 		return
 	}
-	l.searched = make(chan struct{})
+	searched, once := make(chan struct{}), new(sync.Once)
+	release := func() { once.Do(func() { close(searched) }) }
+	l.searched = searched
 	wasConnected := l.isGRPCConnected()
 	go func() {
-		found, err := l.search()
+		l.settings.keepGRPCConnected()
+		found, err := l.search(release)
+		if found != nil && l.current.Load() == nil {
+			l.settings.awaitGRPC(l.open)
+		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		old := l.usable()
@@ -161,76 +194,48 @@ func (l *link) startSearch(actual rank) {
 		case found == nil && old == nil:
 			l.backOff(err, wasConnected && l.isGRPCConnected())
 		case old == nil, rankOf(found) > actual && (actual == unreachable || found.address != old.address):
-			l.pause, l.onlyGRPCWorks = 0, false
-			found.start()
-			l.current.Store(found)
-			go l.monitor(found)
-			if old != nil {
-				old.retire(old.isRepeatable)
-			}
+			l.change(old, found, actual)
 		case found != nil:
 			found.socket.Close()
 		}
-		close(l.searched)
+		release()
 		l.searched = nil
 	}()
 }
 
-// backOff needs mu.
-func (l *link) backOff(cause error, onlyGRPCWorks bool) {
-	if onlyGRPCWorks && !l.onlyGRPCWorks {
-		l.client.GetLogger().Info("quoin: using gRPC until an endpoint accepts the native protocol; " + cause.Error())
+// change replaces the current connection, which is nil or has the given rank. It needs mu.
+func (l *link) change(old, found *connection, actual rank) {
+	l.failures, l.rejections, l.cause, l.onlyGRPCWorks = 0, 0, nil, false
+	found.session, found.carriesLists = l.session, l.carries == lists
+	found.start()
+	l.current.Store(found)
+	go l.monitor(found)
+	switch {
+	case old == nil:
+	case actual == following:
+		old.replace(old.isRepeatable)
+	default:
+		// A large upload on a slow link is silent on each member, and must get through in the end.
+		if actual <= silent && atomic.LoadInt32(&l.doublings) < doublingsMax {
+			atomic.AddInt32(&l.doublings, 1)
+		}
+		old.replace(old.isRecoverable)
 	}
-	if l.pause = 2*l.pause + pauseMin; l.pause > pauseMax {
-		l.pause = pauseMax
-	}
-	// The clock's lowest digits are random enough to keep clients apart.
-	jitter := l.pause / 2000 * time.Duration(time.Now().Nanosecond()/1000%1000)
-	l.nextSearch, l.onlyGRPCWorks = time.Now().Add(l.pause-jitter), onlyGRPCWorks
 }
 
-// search connects to all endpoints at once, so that a silent one delays nobody, and keeps the best.
-func (l *link) search() (best *connection, err error) {
-	ctx, cancel := context.WithTimeout(l.open, searchTimeout)
-	defer cancel()
-	type result struct {
-		connection *connection
-		endpoint   string
-		err        error
+// backOff needs mu.
+func (l *link) backOff(cause error, onlyGRPCWorks bool) {
+	wasReported := l.onlyGRPCWorks && !l.isDown()
+	l.cause, l.onlyGRPCWorks = cause, onlyGRPCWorks
+	if l.rejections++; !onlyGRPCWorks || isNoAnswer(cause) {
+		l.rejections = 0
 	}
-	// The order of a map is random, which gives each member the chance to answer first.
-	endpoints, results := map[address]string{}, make(chan result)
-	for _, endpoint := range l.client.Endpoints() {
-		endpoints[addressOf(endpoint)] = endpoint
+	pause := pauseAfter(l.failures, fallbackPauseMax)
+	if l.isDown() {
+		pause = l.settings.reconnectPause(l.failures)
+	} else if onlyGRPCWorks && !wasReported {
+		l.client.GetLogger().Info("quoin: using gRPC until an endpoint accepts the native protocol; " + cause.Error())
 	}
-	for to, endpoint := range endpoints {
-		go func(to address, endpoint string) {
-			c, err := l.dialer.dial(ctx, to)
-			results <- result{c, endpoint, err}
-		}(to, endpoint)
-	}
-	err = errors.New("there are no endpoints")
-	for range endpoints {
-		next := <-results
-		if next.err != nil {
-			err = fmt.Errorf("%s: %w", next.endpoint, next.err)
-			continue
-		}
-		if best == nil || ctx.Err() == nil && rankOf(next.connection) > rankOf(best) {
-			best, next.connection = next.connection, best
-		}
-		if next.connection != nil {
-			next.connection.socket.Close()
-		}
-		switch rank := rankOf(best); {
-		case rank == failing:
-			// The members that have a leader may be far away.
-			time.AfterFunc(10*searchGrace, cancel)
-		case rank == following && l.prefersLeader:
-			time.AfterFunc(searchGrace, cancel)
-		default:
-			cancel()
-		}
-	}
-	return best, err
+	l.nextSearch = time.Now().Add(pause)
+	l.failures++
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"math"
+	"reflect"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
@@ -20,8 +22,10 @@ import (
 // callOptions are the options and metadata of a gRPC call that also apply to a native one.
 type callOptions struct {
 	sendBytesMax, receiveBytesMax int
-	requiresLeader                bool
-	peers                         [2]*peer.Peer // those of the program and of clientv3
+	requiresLeader, waitsForReady bool
+	peers                         []*peer.Peer
+	onFinish                      []func(error)
+	trace                         *wire.Request
 }
 
 // optionsOf reports false if the call asks for something that only gRPC has.
@@ -35,24 +39,60 @@ func optionsOf(ctx context.Context, given []grpc.CallOption) (callOptions, bool)
 		case grpc.MaxRecvMsgSizeCallOption:
 			options.receiveBytesMax = o.MaxRecvMsgSize
 		case grpc.PeerCallOption:
-			options.peers = [2]*peer.Peer{o.PeerAddr, options.peers[0]}
-		case grpc.PerRPCCredsCallOption, grpc.HeaderCallOption, grpc.TrailerCallOption,
-			grpc.CompressorCallOption, grpc.ForceCodecCallOption, grpc.ContentSubtypeCallOption:
-			return options, false
+			options.peers = append(options.peers, o.PeerAddr)
+		case grpc.FailFastCallOption:
+			options.waitsForReady = !o.FailFast
+		case grpc.EmptyCallOption, grpc.MaxRetryRPCBufferSizeCallOption:
+			// clientv3 gives gRPC no policy for retries.
+		default:
+			if !options.addByName(reflect.ValueOf(option)) {
+				return options, false
+			}
 		}
 	}
 	md, _ := metadata.FromOutgoingContext(ctx)
 	required := md[rpctypes.MetadataRequireLeaderKey]
 	options.requiresLeader = len(required) > 0 && required[0] == rpctypes.MetadataHasLeader
+	options.trace = traceOf(md)
 	// A native login covers the whole connection, so it cannot serve a call with its own token.
 	return options, md[rpctypes.TokenFieldNameGRPC] == nil && md[rpctypes.TokenFieldNameSwagger] == nil
 }
 
+// addByName handles the options that early versions of gRPC lack, and reports false for unknown ones.
+func (o *callOptions) addByName(option reflect.Value) bool {
+	switch option.Type().String() {
+	case "grpc.StaticMethodCallOption":
+		return true
+	case "grpc.OnFinishCallOption":
+		o.onFinish = append(o.onFinish, field(option, "OnFinish").Interface().(func(error)))
+		return true
+	}
+	// Other packages define such options for their interceptors, which have already run.
+	return option.Type().PkgPath() != "google.golang.org/grpc" && field(option, "EmptyCallOption").IsValid()
+}
+
+// traceOf returns the frame for W3C's headers; nil if they are absent or invalid.
+func traceOf(md metadata.MD) *wire.Request {
+	if parent := md["traceparent"]; len(parent) > 0 {
+		trace := &wire.Request{}
+		if trace.Encode(wire.TraceParent{Parent: parent[0], State: strings.Join(md["tracestate"], ",")}) {
+			return trace
+		}
+	}
+	return nil
+}
+
 func (o callOptions) reportPeer(c *connection) {
 	for _, p := range o.peers {
-		if p != nil {
+		if p != nil && c != nil {
 			*p = c.peer
 		}
+	}
+}
+
+func (o callOptions) reportFinish(err error) {
+	for _, onFinish := range o.onFinish {
+		onFinish(statusOf(err))
 	}
 }
 
@@ -79,6 +119,12 @@ func protobufBytes(message interface{}) int {
 
 // errNotExecuted means that a request has had no effect and will have none, so it may be sent again.
 var errNotExecuted = errors.New("the client has left this server")
+
+// refusalOf returns a refusal with the code 0 for all other errors.
+func refusalOf(err error) wire.Refusal {
+	refusal, _ := err.(wire.Refusal)
+	return refusal
+}
 
 // statusOf converts an error for clientv3. That repeats even a write after the codes Canceled and
 // DeadlineExceeded, so only the caller's own context may cause these.

@@ -26,6 +26,9 @@ func (s *renewalStream) SendMsg(message interface{}) error {
 	if !ok || s.isSendClosed {
 		return s.end(status.Errorf(codes.Internal, "quoin: the stream is closed for sending, or %T is no renewal", message))
 	}
+	if size := protobufBytes(request); size > s.options.sendBytesMax {
+		return s.end(status.Errorf(codes.ResourceExhausted, "trying to send message larger than max (%d vs. %d)", size, s.options.sendBytesMax))
+	}
 	k := newCall()
 	k.request.Encode(request)
 	isFirst := !s.hasSent
@@ -66,7 +69,11 @@ func (s *renewalStream) RecvMsg(message interface{}) error {
 			return s.end(io.EOF)
 		}
 		defer k.recycle()
-		if err := s.connection.finish(s.ctx, k, message); err != nil {
+		err := s.connection.finish(s.ctx, k, message)
+		if err == nil {
+			err = s.options.checkResponse(len(k.reply.Body), message)
+		}
+		if err != nil {
 			return s.end(err)
 		}
 		return nil

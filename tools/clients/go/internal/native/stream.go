@@ -39,6 +39,9 @@ func newStream(caller context.Context, c *connection, options callOptions, kind 
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		delete(c.streams, s.id)
+		if len(c.streams) == 0 && isClosed(c.replaced) {
+			c.retireLocked(c.isRepeatable)
+		}
 	}()
 	return s
 }

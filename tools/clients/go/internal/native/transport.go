@@ -1,8 +1,8 @@
 // Package native diverts the gRPC calls of a clientv3.Client to quoin's native protocol.
 //
-// A Transport intercepts the calls. Each of its links keeps one connection to a healthy member. A
-// call that has no native form, or finds no native connection, continues on gRPC, which then waits
-// or fails exactly as it does without this package.
+// A Transport intercepts the calls. Each of its links keeps one connection to a healthy member, and
+// has a session that makes writes take effect once. A call that has no native form, or whose servers
+// lack the native protocol, continues on gRPC exactly as it does without this package.
 package native
 
 import (
@@ -24,8 +24,9 @@ type Transport struct {
 	// isAttached becomes 1 when the fields below are set. clientv3.New makes calls before that.
 	isAttached int32
 	client     *clientv3.Client
+	settings   *settings
 	// A long frame delays those after it, so each kind of traffic has a connection of its own.
-	calls, watches, renewals *link
+	calls, lists, watches, renewals *link
 }
 
 // NewTransport returns a transport that diverts nothing until it is attached.
@@ -35,10 +36,11 @@ func NewTransport(config clientv3.Config) *Transport {
 
 // Attach begins to divert the calls of a client, until that is closed.
 func (t *Transport) Attach(client *clientv3.Client) {
-	cc, dialer := client.ActiveConnection(), newDialer(t.config)
+	cc := client.ActiveConnection()
 	t.account.attach(client)
-	if len(t.config.DialOptions) > 0 && !dialer.canImitate(cc, t.account.exists()) {
-		client.GetLogger().Info("quoin: using gRPC, because DialOptions set a dialer or credentials")
+	t.settings = settingsOf(t.config, cc)
+	if option := t.settings.unsupported(t.account.exists()); len(t.config.DialOptions) > 0 && option != "" {
+		client.GetLogger().Info("quoin: using gRPC, because DialOptions set " + option)
 		return
 	}
 	// The client's own context may end long before the client is closed.
@@ -50,9 +52,12 @@ func (t *Transport) Attach(client *clientv3.Client) {
 		closed()
 	}()
 	t.client = client
-	t.calls = &link{open: open, client: client, dialer: dialer, prefersLeader: true}
-	t.renewals = &link{open: open, client: client, dialer: dialer}
-	t.watches = &link{open: open, client: client, dialer: dialer}
+	newLink := func(carries traffic) *link {
+		l := &link{open: open, client: client, settings: t.settings, carries: carries}
+		l.session = &session{link: l, account: &t.account, wake: make(chan struct{}, 1)}
+		return l
+	}
+	t.calls, t.lists, t.watches, t.renewals = newLink(shortCalls), newLink(lists), newLink(streams), newLink(streams)
 	// Options may contain interceptors, which must see every call.
 	if len(t.config.DialOptions) == 0 {
 		client.KV = clientv3.NewKVFromKVClient(directKV{clientv3.RetryKVClient(client), t}, client)
@@ -116,63 +121,18 @@ func methodOf(response interface{}) string {
 	return ""
 }
 
-// attemptsMax is the number of connections that one call tries.
-const attemptsMax = 4
-
-// invoke makes a call, or returns errNotExecuted to leave it to gRPC.
-func (t *Transport) invoke(ctx context.Context, cc *grpc.ClientConn, request, response interface{}, given []grpc.CallOption) error {
-	options, ok := optionsOf(ctx, given)
-	if !ok || !t.diverts(cc) {
-		return errNotExecuted
-	}
-	call := newCall()
-	defer call.recycle()
-	if !call.request.Encode(request) || call.request.Len() > options.sendBytesMax {
-		return errNotExecuted
-	}
-	if options.requiresLeader {
-		call.request.RequireLeader()
-	}
-	for attempt := 0; attempt < attemptsMax; attempt++ {
-		c := t.calls.connection(ctx, false)
-		if c == nil || !c.supports(options) || int64(call.request.Len()) > c.server.FrameBytesMax {
-			break
-		}
-		options.reportPeer(c)
-		err := c.logIn(ctx, t.account.currentToken())
-		if err == nil {
-			err = c.roundTrip(ctx, call, response)
-		}
-		refusal, _ := err.(wire.Refusal)
-		switch code := refusal.Code; {
-		case err == nil:
-			return options.checkResponse(len(call.reply.Body), response)
-		case err == errNotExecuted, code == wire.NoLeader && t.calls.leave(ctx, c):
-			continue
-		case code == wire.Stopped || code == wire.TimedOut:
-			t.calls.reconsider(c, failing)
-		case code == wire.NotImplemented || code >= wire.FirstViolation:
-			return errNotExecuted
-		case call.request.Kind() == wire.Range && (code == wire.ResponseTooLarge || code == wire.TooManyRequests):
-			// Over gRPC, the server sends a long range without holding all of it in memory.
-			return errNotExecuted
-		}
-		return err
-	}
-	return errNotExecuted
-}
+const watchMethod, renewalMethod = "/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"
 
 // Stream is a grpc.StreamClientInterceptor.
 func (t *Transport) Stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string,
 	next grpc.Streamer, given ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
 	options, ok := optionsOf(ctx, given)
-	isWatch := method == "/etcdserverpb.Watch/Watch"
-	if !ok || !t.diverts(cc) || !isWatch && method != "/etcdserverpb.Lease/LeaseKeepAlive" {
+	if !ok || !t.diverts(cc) || method != watchMethod && method != renewalMethod {
 		return next(ctx, desc, cc, method, given...)
 	}
 	t.account.readFixedToken()
-	if stream := t.openStream(ctx, isWatch, options); stream != nil {
+	if stream := t.openStream(ctx, method, options); stream != nil {
 		return stream, nil
 	}
 	grpcCtx, cancel := context.WithCancel(ctx)
@@ -181,8 +141,12 @@ func (t *Transport) Stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.
 		cancel()
 		return nil, err
 	}
-	// gRPC may have waited for a server to start, and a stream keeps its protocol for long.
-	if stream := t.openStream(ctx, isWatch, options); stream != nil {
+	// The callbacks of OnFinish now belong to gRPC's stream, and may run only once.
+	if len(options.onFinish) > 0 {
+		return grpcStream{fallback, cancel}, nil
+	}
+	// gRPC may have waited for a server behind a proxy to start, and a stream keeps its protocol for long.
+	if stream := t.openStream(ctx, method, options); stream != nil {
 		cancel()
 		return stream, nil
 	}
@@ -190,20 +154,24 @@ func (t *Transport) Stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.
 }
 
 // openStream returns nil to leave the stream to gRPC.
-func (t *Transport) openStream(ctx context.Context, isWatch bool, options callOptions) grpc.ClientStream {
+func (t *Transport) openStream(ctx context.Context, method string, options callOptions) grpc.ClientStream {
 	link := t.renewals
-	if isWatch {
+	if method == watchMethod {
 		link = t.watches
 	}
-	c := link.connection(ctx, true)
-	if c == nil || !c.supports(options) || ctx.Err() != nil || c.logIn(ctx, t.account.currentToken()) != nil {
+	c := link.connectionFor(ctx, options.waitsForReady, true)
+	if c == nil || !c.supports(options) || ctx.Err() != nil {
+		return nil
+	}
+	if _, err := t.account.logIn(ctx, c); err != nil {
 		return nil
 	}
 	options.reportPeer(c)
-	if isWatch {
-		return newWatchStream(newStream(ctx, c, options, wire.WatchCreate), &t.account)
+	observer := t.settings.observe(ctx, method, options, c)
+	if method == watchMethod {
+		return observer.wrap(newMovingStream(ctx, link, c, options, &t.account))
 	}
-	return newRenewalStream(newStream(ctx, c, options, wire.LeaseKeepAlive))
+	return observer.wrap(newRenewalStream(newStream(ctx, c, options, wire.LeaseKeepAlive)))
 }
 
 // grpcStream releases its context when it ends.

@@ -23,7 +23,8 @@ const (
 	progressWait = time.Second
 )
 
-// watchStream is the call Watch. clientv3 resumes the watches when it ends with Unavailable.
+// watchStream is the call Watch on one connection. clientv3 resumes the watches when it ends with
+// Unavailable.
 type watchStream struct {
 	*stream
 	account *account
@@ -46,6 +47,8 @@ type watchStream struct {
 	hasRepeated bool
 	// The status with which the stream is about to end, because a watch has lost its user.
 	denial error
+	// Why the last creation was refused, if that concerns the user.
+	lastRefusal wire.Refusal
 	// The result of RecvMsg after an error. Later frames must stay unread.
 	failure error
 }
@@ -99,9 +102,6 @@ func (s *watchStream) send(frame []byte, creates bool) error {
 	return nil
 }
 
-// CloseSend does nothing, because watches outlive the last request.
-func (s *watchStream) CloseSend() error { return nil }
-
 func (s *watchStream) RecvMsg(message interface{}) error {
 	if s.failure == nil {
 		if err := s.receive(message); err != nil {
@@ -125,9 +125,7 @@ func (s *watchStream) receive(message interface{}) error {
 		}
 		s.followWatches(s.parts[0])
 	}
-	part := s.parts[s.nextPart]
-	m.WatchId, m.Header, m.Events, m.Fragment = s.receivers[0], part.Header, part.Events, part.Fragment
-	m.Created, m.Canceled, m.CancelReason, m.CompactRevision = part.Created, part.Canceled, part.CancelReason, part.CompactRevision
+	fill(m, s.parts[s.nextPart], s.receivers[0])
 	if len(s.receivers) > 1 {
 		unshare(m)
 	}
@@ -135,6 +133,12 @@ func (s *watchStream) receive(message interface{}) error {
 		s.receivers, s.nextPart = s.receivers[1:], 0
 	}
 	return s.options.checkResponse(s.partsBytes, m)
+}
+
+// fill makes m the given response for one watch.
+func fill(m, part *pb.WatchResponse, watch int64) {
+	m.WatchId, m.Header, m.Events, m.Fragment = watch, part.Header, part.Events, part.Fragment
+	m.Created, m.Canceled, m.CancelReason, m.CompactRevision = part.Created, part.Canceled, part.CancelReason, part.CompactRevision
 }
 
 // readParts reads one frame, or all fragments of a revision.
@@ -166,6 +170,7 @@ func (s *watchStream) followWatches(m *pb.WatchResponse) {
 	refusal, isDenied := wire.Denial(m.CancelReason)
 	switch {
 	case m.Created:
+		s.lastRefusal = refusal
 		if s.repeatCreation(refusal.NeedsLogin()) {
 			s.receivers = nil
 		} else if isDenied {
@@ -197,10 +202,8 @@ func (s *watchStream) repeatCreation(needsLogin bool) bool {
 	s.hasRepeated = needsLogin && !s.hasRepeated && len(s.creating) == 1 && s.account.hasPassword() && s.denial == nil
 	if s.hasRepeated {
 		go func(frame []byte) {
-			// If these fail, the second refusal reaches the caller.
-			if s.account.renewToken(s.ctx) {
-				_ = s.connection.logIn(s.ctx, s.account.currentToken())
-			}
+			// If this fails, the second refusal reaches the caller.
+			_ = s.account.renewToken(s.ctx, s.connection, s.account.currentToken())
 			_ = s.send(frame, false)
 		}(s.creating[0])
 	} else if len(s.creating) > 0 {

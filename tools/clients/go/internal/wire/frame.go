@@ -24,6 +24,8 @@ const (
 	Cancel          Kind = 0x13
 	Negotiate       Kind = 0x14
 	Login           Kind = 0x15
+	Session         Kind = 0x16
+	Trace           Kind = 0x17
 	WatchCreate     Kind = 0x20
 	WatchCancel     Kind = 0x21
 	WatchProgress   Kind = 0x22
@@ -44,10 +46,17 @@ const (
 	Error     Kind = 0xff
 )
 
-// IsRepeatable reports whether a request may be executed twice without harm.
-func (k Kind) IsRepeatable() bool {
-	return k == Range || k == Login || k == LeaseKeepAlive || k == LeaseTimeToLive || k == Leases || k == Leader
-}
+// OpenMax is the greatest distance between the numbers of two writes that wait for their replies.
+const OpenMax = 1<<12 - 1
+
+// Ticket returns the id of a session's request. open is its distance from the oldest waiting write.
+func Ticket(number uint64, open int) uint64 { return 1<<63 | number<<12 | uint64(open) }
+
+// IsTicket reports whether an id belongs to a session.
+func IsTicket(id uint64) bool { return id>>63 == 1 }
+
+// NumberOf returns the number in a ticket.
+func NumberOf(ticket uint64) uint64 { return ticket << 1 >> 13 }
 
 // The features of a connection.
 const (
@@ -55,6 +64,10 @@ const (
 	BaseFeatures = 0x1f
 	// RequireLeaderFeature allows Request.RequireLeader.
 	RequireLeaderFeature = 0x20
+	// SessionsFeature allows SessionID and tickets.
+	SessionsFeature = 0x40
+	// TracesFeature allows TraceParent.
+	TracesFeature = 0x80
 )
 
 const (
@@ -113,13 +126,21 @@ type Frame struct {
 	Body []byte
 }
 
+// PeekFrame waits for the header of the next frame. The id and the length are not verified yet.
+func PeekFrame(in *bufio.Reader) (id uint64, length uint32, err error) {
+	header, err := in.Peek(frameHeaderBytes)
+	if err != nil {
+		return 0, 0, err
+	}
+	return le.Uint64(header[12:]), le.Uint32(header[4:]), nil
+}
+
 // ReadFrame reads the next frame into new memory, and verifies its checksum.
 func ReadFrame(in *bufio.Reader) (Frame, error) {
-	header, err := in.Peek(frameHeaderBytes)
+	_, length, err := PeekFrame(in)
 	if err != nil {
 		return Frame{}, err
 	}
-	length := le.Uint32(header[4:])
 	if length > bodyBytesMax {
 		return Frame{}, ErrMalformed
 	}

@@ -13,12 +13,15 @@ type Refusal struct {
 
 // The codes on which the client acts.
 const (
+	FutureRevision   = 10
 	TooManyRequests  = 12
 	NoLeader         = 15
+	LeaderChanged    = 16
 	Stopped          = 17
 	TimedOut         = 18
 	NotImplemented   = 19
 	ResponseTooLarge = 20
+	AuthNotEnabled   = 261
 	// FirstViolation and all higher codes mean that the request has violated the specification.
 	FirstViolation = 0x8000
 )
@@ -30,7 +33,7 @@ func (r Refusal) Error() string { return r.Message }
 func (r Refusal) Status() error {
 	code := codes.Unknown
 	switch r.Code {
-	case 1, 2, 3, 4, 5, 6, 7, 8, 256, 258, 277:
+	case 1, 2, 3, 4, 5, 6, 7, 8, 256, 258, 260, 277:
 		code = codes.InvalidArgument
 	case 9, 10, 22, 24:
 		code = codes.OutOfRange
@@ -55,6 +58,12 @@ func (r Refusal) Status() error {
 	}
 	return status.Error(code, r.Message)
 }
+
+// IsTemporary reports whether the request may succeed later, or on another member.
+func (r Refusal) IsTemporary() bool { return NoLeader <= r.Code && r.Code <= TimedOut }
+
+// IsUncertain reports whether it is unknown if the refused write takes place.
+func (r Refusal) IsUncertain() bool { return r.Code == Stopped || r.Code == TimedOut }
 
 // NeedsLogin reports whether a new token may help.
 func (r Refusal) NeedsLogin() bool { return 256 <= r.Code && r.Code <= 258 }

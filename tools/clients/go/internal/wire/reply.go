@@ -10,7 +10,7 @@ var resultBytes = [256]int{
 	Reply + Range: 17, Reply + Put: 8, Reply + DeleteRange: 16, Reply + Txn: 9,
 	Reply + LeaseGrant: 16, Reply + LeaseKeepAlive: 16, Reply + LeaseTimeToLive: 33, Reply + Leases: 8,
 	Reply + WatchCreate: 16, Reply + WatchCancel: 24, Reply + WatchProgress: 8, Events: 17,
-	Reply + Leader: 8, GoingAway: 8, Error: 10,
+	Reply + Leader: 8, Reply + Session: 8, GoingAway: 8, Error: 10,
 }
 
 // LeaderID is the reply to Leader; 0 means none.
@@ -27,7 +27,7 @@ type WatchReply struct {
 	Watches []int64
 }
 
-// Decode fills a response of etcd's API, or a LeaderID, Unanswered, Features, Token or WatchReply.
+// Decode fills a response of etcd's API, or one of this package's types for replies.
 // It returns a Refusal if the frame is an error, and ErrMalformed if it is not such a message.
 func (f Frame) Decode(into interface{}) error {
 	a := archive{body: f.Body}
@@ -106,6 +106,10 @@ func (a *archive) result(kind Kind, at int, header *pb.ResponseHeader, into inte
 	case *LeaderID:
 		if ok = kind == Reply+Leader; ok {
 			*m = LeaderID(a.number(at))
+		}
+	case *SessionID:
+		if ok = kind == Reply+Session; ok {
+			*m = SessionID(a.number(at))
 		}
 	case *Unanswered:
 		if ok = kind == GoingAway; ok {

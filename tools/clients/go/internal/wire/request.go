@@ -11,8 +11,20 @@ import (
 type Request struct {
 	bytes []byte
 	// Whether the message has a part for which the protocol has no form.
-	isUnencodable bool
+	isUnencodable       bool
+	isWrite, isPhysical bool
+	// The most pairs that the reply can have. Each unbounded part counts as manyPairs.
+	pairs int64
 }
+
+// manyPairs is the number of pairs from which a reply counts as a list.
+const manyPairs = 8
+
+// SessionID is the message that continues a session, or with 0 opens one, and the reply to it.
+type SessionID uint64
+
+// Password is the message that logs in and gets a new Token.
+type Password struct{ User, Secret string }
 
 // Token is the message that logs in.
 type Token string
@@ -27,11 +39,11 @@ func NewRequest(message interface{}) *Request {
 	return r
 }
 
-// Encode replaces the request by a message of etcd's API, a Token, Features, or a Kind that has no
-// body. It reports whether the protocol can express the message.
+// Encode replaces the request by a message of etcd's API, one of this package, or a Kind that has
+// no body. It reports whether the protocol can express the message.
 func (r *Request) Encode(message interface{}) bool {
 	var header [frameHeaderBytes]byte
-	r.bytes, r.isUnencodable = append(r.bytes[:0], header[:]...), false
+	*r = Request{bytes: append(r.bytes[:0], header[:]...)}
 	kind := r.body(message)
 	r.bytes[8] = byte(kind)
 	return !r.isUnencodable
@@ -39,6 +51,18 @@ func (r *Request) Encode(message interface{}) bool {
 
 // Kind returns the kind of the frame.
 func (r *Request) Kind() Kind { return Kind(r.bytes[8]) }
+
+// IsWrite reports whether the request may change the store. All others may be executed twice.
+func (r *Request) IsWrite() bool { return r.isWrite }
+
+// TakesTicket reports whether the request is a write that a session can contain.
+func (r *Request) TakesTicket() bool { return r.isWrite && !r.isPhysical }
+
+// IsList reports whether the reply may have many keys or leases.
+func (r *Request) IsList() bool { return r.pairs >= manyPairs }
+
+// RequiresLeader reports whether RequireLeader was called.
+func (r *Request) RequiresLeader() bool { return r.bytes[9] == 1 }
 
 // Len returns the size of the frame in bytes.
 func (r *Request) Len() int { return len(r.bytes) }
@@ -62,22 +86,29 @@ func (r *Request) body(message interface{}) Kind {
 		r.vectors(r.elements(m.GetKey()), r.elements(m.GetValue()))
 		r.numbers(m.GetLease())
 		r.options(m.GetPrevKv(), m.GetIgnoreValue(), m.GetIgnoreLease())
+		r.expectPairs(m.GetPrevKv(), nil, 0)
+		r.isWrite = true
 		return Put
 	case *pb.DeleteRangeRequest:
 		r.vectors(r.elements(m.GetKey()), r.elements(m.GetRangeEnd()))
 		r.options(m.GetPrevKv())
+		r.expectPairs(m.GetPrevKv(), m.GetRangeEnd(), 0)
+		r.isWrite = true
 		return DeleteRange
 	case *pb.TxnRequest:
 		return r.txn(m, 1)
 	case *pb.CompactionRequest:
 		r.numbers(m.GetRevision())
 		r.options(m.GetPhysical())
+		r.isWrite, r.isPhysical = true, m.GetPhysical()
 		return Compact
 	case *pb.LeaseGrantRequest:
 		r.numbers(m.GetTTL(), m.GetID())
+		r.isWrite = true
 		return LeaseGrant
 	case *pb.LeaseRevokeRequest:
 		r.numbers(m.GetID())
+		r.isWrite = true
 		return LeaseRevoke
 	case *pb.LeaseKeepAliveRequest:
 		r.numbers(m.GetID())
@@ -86,14 +117,26 @@ func (r *Request) body(message interface{}) Kind {
 		r.vectors(r.elements(nil))
 		r.numbers(m.GetID(), 0)
 		r.options(m.GetKeys())
+		if m.GetKeys() {
+			r.pairs = manyPairs
+		}
 		return LeaseTimeToLive
 	case *pb.LeaseLeasesRequest:
+		r.pairs = manyPairs
 		return Leases
 	case *pb.WatchRequest:
 		return r.watch(m)
 	case Token:
 		r.bytes = append(append(r.bytes, 1, 0, 0), m...)
 		return Login
+	case Password:
+		r.bytes = append(append(r.bytes, 0, byte(len(m.User)), byte(len(m.User)>>8)), m.User+m.Secret...)
+		return Login
+	case SessionID:
+		r.numbers(int64(m))
+		return Session
+	case TraceParent:
+		return r.trace(m)
 	case Features:
 		r.numbers(int64(m))
 		return Negotiate
@@ -108,6 +151,19 @@ func (r *Request) unencodable() Kind {
 	return 0
 }
 
+// expectPairs adds the pairs that one operation may return.
+func (r *Request) expectPairs(returnsPairs bool, rangeEnd []byte, limit int64) {
+	switch {
+	case !returnsPairs:
+	case len(rangeEnd) == 0:
+		r.pairs++
+	case 0 < limit && limit < manyPairs:
+		r.pairs += limit
+	default:
+		r.pairs += manyPairs
+	}
+}
+
 func (r *Request) rangeOf(m *pb.RangeRequest) Kind {
 	// This limit would ask for one page.
 	if m == nil || m.Limit == math.MinInt64 {
@@ -118,6 +174,7 @@ func (r *Request) rangeOf(m *pb.RangeRequest) Kind {
 	r.enum(int32(m.SortOrder), int32(pb.RangeRequest_DESCEND))
 	r.enum(int32(m.SortTarget), int32(pb.RangeRequest_VALUE))
 	r.options(m.Serializable, m.KeysOnly, m.CountOnly)
+	r.expectPairs(!m.CountOnly, m.RangeEnd, m.Limit)
 	return Range
 }
 

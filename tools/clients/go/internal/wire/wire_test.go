@@ -41,6 +41,8 @@ func TestRequestsAreTheGoldenFrames(t *testing.T) {
 	remove := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: b("foo")}}}
 	for name, message := range map[string]interface{}{
 		"negotiate": Features(15), "login-with-token": Token("abc.def"), "put": put,
+		"login": Password{"app", "secret"}, "session": SessionID(0x1122334455667788),
+		"trace":  TraceParent{"00-11111111111111111111111111111111-2222222222222222-01", "a=b"},
 		"leader": Leader, "cancel": Cancel, "watch-close": WatchClose, "leases": &pb.LeaseLeasesRequest{},
 		"range": &pb.RangeRequest{Key: b("a"), RangeEnd: b("z"), Limit: 10, Revision: 3, MinModRevision: 2,
 			SortOrder: pb.RangeRequest_DESCEND, SortTarget: pb.RangeRequest_MOD, Serializable: true},
@@ -66,6 +68,9 @@ func TestRequestsAreTheGoldenFrames(t *testing.T) {
 			t.Errorf("%s: % x", name, encoded)
 		}
 	}
+	if id := le.Uint64(frames["session"][12:]); id != Ticket(5, 0) || NumberOf(id+OpenMax) != 5 {
+		t.Errorf("the ticket: %x", Ticket(5, 0))
+	}
 	ping, flagged := NewRequest(Kind(0x10)), frames["ping-requiring-leader"]
 	if ping.RequireLeader(); !bytes.Equal(ping.Seal(le.Uint64(flagged[12:])), flagged) {
 		t.Errorf("the flag: % x", ping.bytes)
@@ -82,7 +87,9 @@ func replies() map[string]interface{} {
 	kvs := []*mvccpb.KeyValue{{Key: b("foo"), Value: b("bar"), CreateRevision: 2, ModRevision: 5, Version: 3}}
 	changed := &mvccpb.KeyValue{Key: b("foo"), Value: b("bar"), CreateRevision: 40, ModRevision: 41, Version: 2}
 	features, token, leader := Features(15), Token("abc.def"), LeaderID(h.MemberId)
+	session := SessionID(0x1122334455667788)
 	return map[string]interface{}{
+		"session-reply":   &session,
 		"negotiate-reply": &features, "login-reply": &token, "leader-reply": &leader, "going-away": &Unanswered{2, 4},
 		"range-reply":         &pb.RangeResponse{Header: h, Kvs: kvs, Count: 7, More: true},
 		"put-reply":           &pb.PutResponse{Header: h},

@@ -1,0 +1,106 @@
+package native
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"quoin/internal/wire"
+)
+
+// movesMax is the number of connections that a call outside of a session tries before gRPC.
+const movesMax = 4
+
+// invoke makes a call, or returns errNotExecuted to leave it to gRPC.
+func (t *Transport) invoke(ctx context.Context, cc *grpc.ClientConn, request, response interface{}, given []grpc.CallOption) error {
+	options, ok := optionsOf(ctx, given)
+	if !ok || !t.diverts(cc) {
+		return errNotExecuted
+	}
+	k := newCall()
+	defer k.recycle()
+	if !k.request.Encode(request) || k.request.Len() > options.sendBytesMax && protobufBytes(request) > options.sendBytesMax {
+		return errNotExecuted
+	}
+	if options.requiresLeader {
+		k.request.RequireLeader()
+	}
+	l := t.calls
+	if k.request.IsList() {
+		l = t.lists
+	}
+	c, err := l.route(ctx, k, &options)
+	if err == errNotExecuted {
+		return err
+	}
+	k.trace = options.trace
+	observer := t.settings.observe(ctx, methodOf(response), options, c)
+	if err == nil {
+		if observer != nil {
+			k.trace = observer.trace
+			observer.sent(request)
+		}
+		err = t.complete(ctx, l, c, k, &options, response)
+		options.reportPeer(k.connection)
+	}
+	if observer != nil {
+		if err == nil {
+			observer.received(response)
+		}
+		observer.end(err)
+	}
+	return err
+}
+
+// route returns a connection that can carry a call, or errNotExecuted if only gRPC can.
+func (l *link) route(ctx context.Context, k *call, options *callOptions) (*connection, error) {
+	c := l.connectionFor(ctx, options.waitsForReady, false)
+	if c == nil && ctx.Err() != nil {
+		return nil, l.outageStatus(ctx)
+	}
+	if c == nil || !c.supports(*options) || int64(k.request.Len()) > c.server.FrameBytesMax {
+		return nil, errNotExecuted
+	}
+	return c, nil
+}
+
+// complete repeats a call, beginning on the given connection, for as long as that is safe and may help.
+func (t *Transport) complete(ctx context.Context, l *link, c *connection, k *call, options *callOptions, response interface{}) error {
+	for moves, failures := 0, 0; ; {
+		// The error of a login says nothing about the write.
+		isHarmless := true
+		err := t.account.asUser(ctx, c, func() error {
+			err := l.session.roundTrip(ctx, c, k, response)
+			isHarmless = !k.request.IsWrite() || refusalOf(err).NeedsLogin()
+			return err
+		})
+		refusal := refusalOf(err)
+		switch code := refusal.Code; {
+		case err == nil:
+			return options.checkResponse(len(k.reply.Body), response)
+		case err == errNotExecuted, code == wire.NoLeader && l.leave(ctx, c):
+			if moves++; moves >= movesMax && !(k.request.TakesTicket() && c.hasSessions()) {
+				return errNotExecuted
+			}
+		case refusal.IsTemporary():
+			if refusal.IsUncertain() {
+				l.reconsider(c, failing)
+			}
+			if !isHarmless || !c.hasSessions() || code == wire.NoLeader && options.requiresLeader {
+				return err
+			}
+			sleep(ctx, pauseAfter(failures, retryPauseMax))
+			failures++
+		case code == wire.NotImplemented || code >= wire.FirstViolation:
+			return errNotExecuted
+		case k.request.Kind() == wire.Range && (code == wire.ResponseTooLarge || code == wire.TooManyRequests):
+			// Over gRPC, the server sends a long range without holding all of it in memory.
+			return errNotExecuted
+		default:
+			return err
+		}
+		if c, err = l.route(ctx, k, options); err != nil {
+			return err
+		}
+	}
+}
