@@ -17,8 +17,20 @@ class Call:
     attempt. Only a write of a `session` gets several attempts.
     """
 
-    __slots__ = ("connection", "deadline", "done", "error", "id", "request", "result", "session")
+    __slots__ = (
+        "connection",
+        "deadline",
+        "done",
+        "error",
+        "id",
+        "number",
+        "request",
+        "result",
+        "session",
+    )
     result: Any
+    # The number in its ticket, if it has one.
+    number: int
 
     def __init__(self, request: Request[Any], deadline: float) -> None:
         self.request, self.deadline = request, deadline

@@ -14,7 +14,7 @@ from ._lease import AsyncLease
 from ._lock import AsyncElection, AsyncLock
 from ._pool import Pool
 from ._range import AsyncRange
-from ._requests import Compare, Data, Delete, Get, Operation, Put, Request, Txn, interval, to_bytes
+from ._requests import Compare, Data, Delete, Get, Operation, Request, Txn, interval, to_bytes
 from ._results import Alarm, DeleteResult, KeyValue, LeaseInfo, PutResult, Status, TxnResult
 from ._runtime import Runtime, seconds
 from ._watch import AsyncWatch
@@ -101,7 +101,7 @@ class AsyncClient(BaseClient):
         timeout: float | None = None,
     ) -> PutResult:
         """Sets a key. `lease` is a lease's id; `previous` requests the replaced pair."""
-        return await self._pool.call(Put(key, value, lease=lease, previous=previous), timeout)
+        return await self._pool.call(requests.put(key, value, lease, previous), timeout)
 
     async def delete(
         self,

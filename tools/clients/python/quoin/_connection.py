@@ -267,7 +267,7 @@ class Connection(ABC):
         call = self._in_flight.get(call_id)
         if not call and call_id >= frames.TICKET and self.session:
             # The server repeats all results that it has kept, including those that have arrived.
-            call = self.session.sent.get(call_id)
+            call = self.session.replayable.get(call_id)
             if not call:
                 return
         if call and (kind == call.request.kind | frames.REPLY or kind == frames.ERROR):

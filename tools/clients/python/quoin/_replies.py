@@ -31,11 +31,23 @@ _OP = Struct("<iIB")
 _VECTOR = Struct("<iI")
 _NUMBER = Struct("<q")
 _ALARM = Struct("<QB")
+# The most frequent replies need no reader: that to a plain put, and a range with one pair, which
+# ends with the pair, the header and the result.
+_PUT_REPLY, _NO_PAIR = frames.PUT | frames.REPLY, _VECTOR.pack(-32, 0)
+_RANGE_REPLY, _ONE_PAIR = frames.RANGE | frames.REPLY, Struct("<iIiI4q 16xq8x iIq?")
 _MISPLACED = "a reply has a vector in the wrong place"
 
 
 def decode(kind: int, body: bytes) -> Any:
     """Returns the result in a reply's body, or raises `Malformed`."""
+    if kind == _PUT_REPLY and len(body) == 40 and body.endswith(_NO_PAIR):
+        return PutResult(_REVISION.unpack_from(body, 16)[0], None)
+    if kind == _RANGE_REPLY and (at := len(body) - _ONE_PAIR.size) >= 0:
+        fields = _ONE_PAIR.unpack_from(body, at)
+        m, n = fields[1], fields[3]
+        if (m + n, fields[0], fields[2], fields[9], fields[10]) == (at, -at, -n - 8, -80, 1):
+            pair = tuple.__new__(KeyValue, (body[:m], body[m:at]) + fields[4:8])
+            return GetResult(fields[8], [pair], fields[11], fields[12])
     if kind not in _RESULTS:
         return _decode_other(kind, body)
     layout, read = _RESULTS[kind]
@@ -109,14 +121,6 @@ class _Reader:
         return tuple.__new__(KeyValue, (body[start:middle], body[middle:end]) + fields[4:8])
 
     def pairs(self, at: int, offset: int, count: int) -> list[KeyValue]:
-        start = at + offset
-        # The reply to a get needs no generator.
-        if count == 1 and 0 <= start <= at - _PAIR.size:
-            pair = self.pair(start, _PAIR.unpack_from(self.body, start))
-            if self.next != start:
-                raise Malformed(_MISPLACED)
-            self.next += _PAIR.size
-            return [pair]
         return [self.pair(*struct) for struct in self.structs(_PAIR, at, offset, count)]
 
     def previous(self, at: int, offset: int, count: int) -> KeyValue | None:

@@ -292,6 +292,16 @@ def get(key: Data, revision: int, serializable: bool) -> Request[GetResult]:
     return Request(frames.RANGE, key + _PLAIN_RANGE.pack(-len(key), len(key), -8))
 
 
+def put(key: Data, value: Data, lease: int, previous: bool) -> Request[PutResult]:
+    """Sets a key like `Put`, but skips the options in the usual case."""
+    key = to_bytes("key", key)
+    if lease != 0 or previous or not key:
+        return Put(key, value, lease=lease, previous=previous)
+    value = to_bytes("value", value)
+    m, n = len(key), len(value)
+    return Request(frames.PUT, key + value + _PUT.pack(-m - n, m, -n - 8, n, 0, 0), True)
+
+
 def compact(revision: int, physical: bool) -> Request[None]:
     """Discards the history before a revision."""
     body = _COMPACT.pack(integer("revision", revision), physical)

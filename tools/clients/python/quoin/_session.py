@@ -23,11 +23,12 @@ class Session:
         self.id = 0
         # The connection for new writes. Invariant: it is `None` while any write is held.
         self.connection: Connection | None = None
-        # The unfinished writes that have been sent, by their tickets, the oldest first.
-        self.sent: OrderedDict[int, Call] = OrderedDict()
+        # The writes whose replies a session request may bring, by their tickets.
+        self.replayable: dict[int, Call] = {}
         # Whether the writes can be sent again at once, because one has ended since the last time.
         self.has_advanced = True
-        self._writes: dict[Call, None] = {}
+        # The unfinished writes. They are sent in this order.
+        self._writes: OrderedDict[Call, None] = OrderedDict()
         self._prepare_retry = prepare_retry
         self._number = 0
         self._has_tickets = False
@@ -46,21 +47,20 @@ class Session:
     def remove(self, call: Call) -> None:
         """Forgets a write, so that the next ticket lets the cluster forget its result."""
         self._writes.pop(call, None)
-        self.sent.pop(call.id, None)
         self.has_advanced = True
 
     def take_ticket(self, call: Call) -> int:
         """Returns the id for a write or a session request, or 0 if too many writes are open."""
-        ticket = frames.TICKET | (self._number + 1) << frames.OPEN_BITS
-        if call.session:
-            if self.sent:
-                behind = (ticket >> frames.OPEN_BITS) - (next(iter(self.sent)) >> frames.OPEN_BITS)
-                if behind >> frames.OPEN_BITS:
-                    return 0
-                ticket |= behind
-            self.sent[ticket] = call
-        self._number += 1
-        return ticket
+        number = self._number + 1
+        behind = 0
+        if not call.session:
+            self.replayable = {it.id: it for it in self._writes}
+        elif (oldest := next(iter(self._writes))).id:
+            behind = number - oldest.number
+            if behind >> frames.OPEN_BITS:
+                return 0
+        call.number = self._number = number
+        return frames.TICKET | (number << frames.OPEN_BITS | behind)
 
     def record_refusal(self, call: Call, connection: Connection, error: Error) -> None:
         """Ends an attempt after an error reply, and the call if that is its result."""
@@ -77,8 +77,8 @@ class Session:
             cause = connection.unavailable("the cluster no longer knows the client's session")
             for call in list(self._writes):
                 call.give_up(cause)
-        writes, self._writes, now = self._writes, {}, monotonic()
-        self.sent.clear()
+        writes, self._writes, now = self._writes, OrderedDict(), monotonic()
+        self.replayable.clear()
         self.id, self._has_tickets = session_id or self.id, bool(session_id)
         self.connection, self.has_advanced = connection, not (writes and session_id)
         self._valid_until = now + (_IDLE_MAX if session_id else TICKETLESS_TRUST)

@@ -2,6 +2,7 @@
 
 import asyncio
 import struct
+import time
 
 from golden import HEADER, going_away, preamble, reply
 from servers import PATIENCE
@@ -58,6 +59,11 @@ class Tickets(Case):
             self.assertEqual(client.put("a", "").revision, 42)
             client, _, _ = self.start(script, {}, silence_timeout=1)
             self.assertEqual(client.get("a").value, b"bar")
+
+    def test_the_patience_grows_on_a_slow_link(self):
+        script = {PUT: lambda frame: time.sleep(0.6) or usual(frame)}
+        client, _ = self.start(script, silence_timeout=1)
+        self.assertEqual(client.put("a", "").revision, 42)
 
     def test_a_stopping_member_answers_what_it_has_begun(self):
         answers = in_turn(lambda frame: going_away(frame.id) + usual(frame), silence)
