@@ -31,7 +31,7 @@ type pending struct {
 	call        *call
 	isOfSession bool
 	// The number of the write to the socket that contains the request.
-	batch uint64
+	batch uint32
 }
 
 // connection pipelines the requests of many goroutines to one server.
@@ -66,7 +66,7 @@ type connection struct {
 	streams map[uint64]*stream
 	// The frames for the next write to the socket, and its number.
 	queued []byte
-	batch  uint64
+	batch  uint32
 	// Whether a goroutine writes to the socket, or has been woken for that.
 	isWriting bool
 	// If callers wait for a limit, this is closed when they should look again.
@@ -99,8 +99,8 @@ func (c *connection) Read(into []byte) (int, error) {
 
 func (c *connection) nextID() uint64 { return atomic.AddUint64(&c.lastID, 1) }
 
-func (c *connection) supports(options callOptions) bool {
-	return !options.requiresLeader || c.features&wire.RequireLeaderFeature != 0
+func (c *connection) supports(requiresLeader bool) bool {
+	return !requiresLeader || c.features&wire.RequireLeaderFeature != 0
 }
 
 func (c *connection) hasSessions() bool { return c.features&wire.SessionsFeature != 0 }

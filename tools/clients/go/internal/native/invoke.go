@@ -34,7 +34,7 @@ func (t *Transport) invoke(ctx context.Context, cc *grpc.ClientConn, request, re
 		return err
 	}
 	k.trace = options.trace
-	observer := t.settings.observe(ctx, methodOf(response), options, c)
+	observer := t.settings.observe(ctx, methodOf(response), &options, c)
 	if err == nil {
 		if observer != nil {
 			k.trace = observer.trace
@@ -58,7 +58,7 @@ func (l *link) route(ctx context.Context, k *call, options *callOptions) (*conne
 	if c == nil && ctx.Err() != nil {
 		return nil, l.outageStatus(ctx)
 	}
-	if c == nil || !c.supports(*options) || int64(k.request.Len()) > c.server.FrameBytesMax {
+	if c == nil || !c.supports(options.requiresLeader) || int64(k.request.Len()) > c.server.FrameBytesMax {
 		return nil, errNotExecuted
 	}
 	return c, nil

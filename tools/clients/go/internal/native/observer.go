@@ -29,7 +29,7 @@ type observer struct {
 
 // observe reports the beginning of a call, and returns nil if nobody listens. The connection is nil if
 // the call has found none.
-func (s *settings) observe(ctx context.Context, method string, options callOptions, c *connection) *observer {
+func (s *settings) observe(ctx context.Context, method string, options *callOptions, c *connection) *observer {
 	if len(s.handlers)+len(options.onFinish) == 0 {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (s *settings) observe(ctx context.Context, method string, options callOptio
 		ctx = handler.TagRPC(ctx, &stats.RPCTagInfo{FullMethodName: method, FailFast: !options.waitsForReady})
 	}
 	md, _ := metadata.FromOutgoingContext(ctx)
-	o := &observer{ctx: ctx, trace: traceOf(md), handlers: s.handlers, options: options, began: time.Now()}
+	o := &observer{ctx: ctx, trace: traceOf(md), handlers: s.handlers, options: *options, began: time.Now()}
 	begin := &stats.Begin{Client: true, BeginTime: o.began, FailFast: !options.waitsForReady}
 	if method == watchMethod || method == renewalMethod {
 		setField(begin, "IsClientStream", true)

@@ -82,7 +82,7 @@ func traceOf(md metadata.MD) *wire.Request {
 	return nil
 }
 
-func (o callOptions) reportPeer(c *connection) {
+func (o *callOptions) reportPeer(c *connection) {
 	for _, p := range o.peers {
 		if p != nil && c != nil {
 			*p = c.peer
@@ -90,7 +90,7 @@ func (o callOptions) reportPeer(c *connection) {
 	}
 }
 
-func (o callOptions) reportFinish(err error) {
+func (o *callOptions) reportFinish(err error) {
 	for _, onFinish := range o.onFinish {
 		onFinish(statusOf(err))
 	}
@@ -98,7 +98,7 @@ func (o callOptions) reportFinish(err error) {
 
 // checkResponse applies the limit to the size that the response has in gRPC, which is never twice its
 // native size.
-func (o callOptions) checkResponse(nativeBytes int, response interface{}) error {
+func (o *callOptions) checkResponse(nativeBytes int, response interface{}) error {
 	if nativeBytes <= o.receiveBytesMax/2 {
 		return nil
 	}

@@ -117,8 +117,8 @@ func (s *session) find(ticket uint64) *call {
 }
 
 // remove takes a write out of sent. It needs mu.
-func (s *session) remove(k *call) {
-	s.sent[wire.NumberOf(k.id)-s.oldest] = nil
+func (s *session) remove(ticket uint64) {
+	s.sent[wire.NumberOf(ticket)-s.oldest] = nil
 	if len(s.sent) == 1 {
 		// A lone caller reuses the memory.
 		s.sent = s.sent[:0]
@@ -149,7 +149,7 @@ func (s *session) receive(c *connection, reply wire.Frame) {
 		signal(s.wake)
 		k = nil
 	default:
-		s.remove(k)
+		s.remove(reply.ID)
 		s.attempts = 0
 	}
 	s.mu.Unlock()
@@ -164,7 +164,7 @@ func (s *session) cancel(k *call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.find(k.id) == k {
-		s.remove(k)
+		s.remove(k.id)
 		s.connection.cancel(k)
 		return true
 	}

@@ -160,14 +160,14 @@ func (t *Transport) openStream(ctx context.Context, method string, options callO
 		link = t.watches
 	}
 	c := link.connectionFor(ctx, options.waitsForReady, true)
-	if c == nil || !c.supports(options) || ctx.Err() != nil {
+	if c == nil || !c.supports(options.requiresLeader) || ctx.Err() != nil {
 		return nil
 	}
 	if _, err := t.account.logIn(ctx, c); err != nil {
 		return nil
 	}
 	options.reportPeer(c)
-	observer := t.settings.observe(ctx, method, options, c)
+	observer := t.settings.observe(ctx, method, &options, c)
 	if method == watchMethod {
 		return observer.wrap(newMovingStream(ctx, link, c, options, &t.account))
 	}
