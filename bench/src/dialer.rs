@@ -42,6 +42,8 @@ pub struct Dialer {
     pub user: Option<User>,
     /// The token that the native connections of a load share.
     pub account: Option<Arc<Account>>,
+    /// Whether native connections open sessions; only for puts without a user.
+    pub has_sessions: bool,
 }
 
 impl Dialer {

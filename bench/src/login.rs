@@ -131,7 +131,7 @@ pub fn read_reply(bytes: &[u8]) -> Result<Vec<u8>, ClientError> {
 }
 
 /// Sends a frame, and returns the next one that arrives.
-fn exchange(mut stream: &BlockingStream, request: &[u8]) -> Result<Vec<u8>, String> {
+pub fn exchange(mut stream: &BlockingStream, request: &[u8]) -> Result<Vec<u8>, String> {
     let failed = |error: io::Error| format!("the login was not answered: {error}");
     stream.send(request).map_err(failed)?;
     let (decoder, mut frame) = (FrameDecoder::replies(1 << 20), Vec::new());

@@ -26,13 +26,14 @@ import (
 const warmUp = 500 * time.Millisecond
 
 var (
-	endpoint   = flag.String("endpoint", "127.0.0.1:2379", "the server's address")
+	endpoint   = flag.String("endpoint", "127.0.0.1:2379", "the servers' addresses, with commas between them")
 	clientName = flag.String("client", "native", "native (quoin.New) or grpc (clientv3.New)")
 	callName   = flag.String("call", "get", "put or get")
 	callers    = flag.Int("callers", 1, "the number of goroutines")
 	keyCount   = flag.Int("keys", 100_000, "the number of different keys")
 	valueSize  = flag.Int("value-size", 256, "the bytes of each value")
 	seconds    = flag.Float64("seconds", 5, "the duration of the measurement")
+	faults     = flag.Bool("faults", false, "prints the number of failed calls, and the microseconds of the longest")
 	cpuProfile = flag.String("cpuprofile", "", "writes a CPU profile of the measurement to this file")
 )
 
@@ -57,6 +58,10 @@ func run() error {
 	if err != nil {
 		return err
 	}
+	if *faults {
+		fmt.Println(countFailures(call, duration))
+		return nil
+	}
 	measure(call, warmUp)
 	if *cpuProfile != "" {
 		file, err := os.Create(*cpuProfile)
@@ -78,7 +83,7 @@ func run() error {
 }
 
 func connect() (*clientv3.Client, error) {
-	cfg := clientv3.Config{Endpoints: []string{*endpoint}}
+	cfg := clientv3.Config{Endpoints: strings.Split(*endpoint, ",")}
 	switch *clientName {
 	case "native":
 		return quoin.New(cfg)
@@ -89,20 +94,20 @@ func connect() (*clientv3.Client, error) {
 }
 
 // newCall returns a function that puts or gets one random key.
-func newCall(cli *clientv3.Client) (func() error, error) {
+func newCall(cli *clientv3.Client) (func(ctx context.Context) error, error) {
 	keys := make([]string, *keyCount)
 	for number := range keys {
 		keys[number] = fmt.Sprintf("%024d", number)
 	}
-	ctx, value := context.Background(), strings.Repeat("v", *valueSize)
+	value := strings.Repeat("v", *valueSize)
 	switch *callName {
 	case "put":
-		return func() error {
+		return func(ctx context.Context) error {
 			_, err := cli.Put(ctx, keys[rand.IntN(len(keys))], value)
 			return err
 		}, nil
 	case "get":
-		return func() error {
+		return func(ctx context.Context) error {
 			key := keys[rand.IntN(len(keys))]
 			found, err := cli.Get(ctx, key)
 			if err == nil && (len(found.Kvs) != 1 || len(found.Kvs[0].Value) != len(value)) {
@@ -115,7 +120,7 @@ func newCall(cli *clientv3.Client) (func() error, error) {
 }
 
 // measure repeats the call in all goroutines, and returns the calls per second.
-func measure(call func() error, duration time.Duration) float64 {
+func measure(call func(ctx context.Context) error, duration time.Duration) float64 {
 	var (
 		group   sync.WaitGroup
 		stopped atomic.Bool
@@ -126,7 +131,7 @@ func measure(call func() error, duration time.Duration) float64 {
 		group.Go(func() {
 			var calls int64
 			for ; !stopped.Load(); calls++ {
-				if err := call(); err != nil {
+				if err := call(context.Background()); err != nil {
 					log.Fatalf("a %s failed: %v", *callName, err)
 				}
 			}
@@ -137,4 +142,23 @@ func measure(call func() error, duration time.Duration) float64 {
 	stopped.Store(true)
 	group.Wait()
 	return float64(total.Load()) / time.Since(began).Seconds()
+}
+
+// countFailures is like measure, but returns how many calls fail, and the microseconds of the longest.
+func countFailures(call func(ctx context.Context) error, duration time.Duration) (failures, longest int64) {
+	var mutex sync.Mutex
+	measure(func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		defer cancel()
+		began := time.Now()
+		err := call(ctx)
+		mutex.Lock()
+		defer mutex.Unlock()
+		longest = max(longest, time.Since(began).Microseconds())
+		if err != nil {
+			failures++
+		}
+		return nil
+	}, duration)
+	return failures, longest
 }

@@ -17,6 +17,8 @@ pub enum Figure {
     P99,
     /// The 99.9th percentile of the latency in microseconds.
     P999,
+    /// The number of calls that have failed.
+    Failures,
     /// The largest latency in microseconds.
     Max,
     /// The 99th percentile of synced writes to the same disk, in microseconds.
@@ -80,6 +82,7 @@ impl Figure {
             Figure::ByteRate => "bytes_per_second",
             Figure::DeviceBytes | Figure::FileRatio | Figure::FileGrowth => "bytes_per_byte",
             Figure::Seconds => "s",
+            Figure::Failures => "calls",
             Figure::Memory | Figure::MemoryEach | Figure::DiskSpace | Figure::BytesPerWrite => {
                 "bytes"
             }
@@ -97,6 +100,7 @@ impl Figure {
             Figure::DeviceBytes | Figure::FileRatio | Figure::FileGrowth => {
                 format!("{} B/B", digits(value))
             }
+            Figure::Failures => format_count(value),
             Figure::Seconds => format!("{} s", digits(value)),
             Figure::Memory | Figure::DiskSpace => {
                 format!("{} MiB", digits(value / f64::from(1 << 20)))

@@ -120,7 +120,7 @@ impl ResultRow {
             _ if self.invalid.is_some() => false,
             (None, _) => true,
             (Some(bar), Some(ratio)) => ratio.median >= bar || suffices,
-            (Some(_), None) => false,
+            (Some(_), None) => suffices,
         }
     }
 

@@ -12,9 +12,9 @@ use super::experiments::{
     kubernetes::KUBERNETES, kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM,
     listing::LISTING_UNARY, live_move::LIVE_MOVE, neighbour, new_member::NEW_MEMBER,
     new_member::NEW_MEMBER_LARGE, one_client, processor, ranges, restart::RESTART,
-    scraped::SCRAPED, stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE,
-    storage::STORAGE_LARGE, sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT,
-    tracing, undo, users,
+    scraped::SCRAPED, sessions, stalled_watches::STALLED_WATCHES, storage::OVERWRITE,
+    storage::STORAGE, storage::STORAGE_LARGE, sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS,
+    tls::TLS_PUT, tracing, undo, users,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
@@ -215,6 +215,8 @@ const ROWS: &[Row] = {
     const WRITTEN: Peer = Limit("limit 2.3 B/B", 2.3);
     const FIRST: Peer = Undisturbed("first 5 minutes");
     const USUAL: Peer = Undisturbed("usual p99");
+    /// With a bar of 1000, only the limit counts.
+    const NO_FAILURE: Peer = Peer::SideOrLimit("etcd or none", Side::Etcd, 0.0);
     const TAIL: Peer = Peer::SideOrLimit("release or 30 ms", Side::Release, 30_000.0);
     const WEAR: Peer = Limit("limit 2000 B", 2000.0);
     const FILE: Peer = Limit("limit 2.5 B/B", 2.5);
@@ -336,6 +338,12 @@ const ROWS: &[Row] = {
         row("logins",                 run(users::LOGINS),       P99,     ETCD,                         Some(2.0)),
 
         // quoin's clients against the usual ones. The names end with the number of concurrent callers.
+        row("failover-errors",        run(sessions::KILL),         Figure::Failures, NO_FAILURE, Some(1000.0)),
+        row("failover-write",         run(sessions::KILL),         Max,  ETCD,      None),
+        row("failover-write",         run(sessions::KILL),         Max,  Peer::Limit("limit 0.5 s", 500_000.0), Some(1.0)),
+        row("failover-freeze-errors", run(sessions::FREEZE),       Figure::Failures, NO_FAILURE, Some(1000.0)),
+        row("failover-freeze-write",  run(sessions::FREEZE),       Max,  ETCD,      None),
+        row("failover-freeze-write",  run(sessions::FREEZE),       Max,  Peer::Limit("limit 3 s", 3_000_000.0), Some(1.0)),
         row("go-put-1000",            run(clients::GO_PUT_1000),   Rate, OVER_GRPC, Some(3.0)),
         row("go-put-1000",            run(clients::GO_PUT_1000),   Rate, ETCD,      Some(8.0)),
         row("go-get-1000",            run(clients::GO_GET_1000),   Rate, OVER_GRPC, Some(3.0)),
@@ -447,6 +455,8 @@ const ROWS: &[Row] = {
         row("convert-large",          run(CONVERSION_LARGE),    Seconds, Undisturbed("8 times 1 GiB"),    Some(0.8)),
         row("convert-large-rss",      run(CONVERSION_LARGE),    Memory,  Limit("limit 300 MB", 3e8),      Some(1.0)),
 
+        row("once-put-50x32",         run(sessions::MANY),      Rate,    Undisturbed("without it"),       Some(0.95)),
+        row("once-put-1x1",           run(sessions::ONE),       Rate,    Undisturbed("without it"),       Some(0.95)),
         row("tracing-off",            run(tracing::OFF),        Rate,    Undisturbed("--baseline"),       Some(0.98)),
         row("tracing-put",            run(tracing::SAMPLED),    Rate,    Undisturbed("without it"),       Some(0.95)),
 

@@ -11,6 +11,7 @@ mod quoin;
 mod redis;
 mod renewal;
 mod stream;
+mod tickets;
 mod worker;
 
 use std::sync::Arc;

@@ -12,6 +12,7 @@ use quoin_transport::BlockingStream;
 
 use super::renewal::Renewal;
 use super::stream::{Codec, OnResponse};
+use super::tickets::Tickets;
 use crate::dialer::Dialer;
 use crate::login::{LOGIN_ID, log_in};
 use crate::stored_keys::ModRevisions;
@@ -26,6 +27,8 @@ pub struct NativeCodec {
     may_be_empty: bool,
     /// `None` without a user.
     renewal: Option<Renewal>,
+    /// `None` without a session.
+    tickets: Option<Tickets>,
     /// For each update in flight, by its id: where its revision is recorded.
     updates: Vec<Option<(ModRevisions, u64)>>,
 }
@@ -37,6 +40,7 @@ impl Default for NativeCodec {
             in_flight_max: usize::MAX,
             may_be_empty: false,
             renewal: None,
+            tickets: None,
             updates: Vec::new(),
         }
     }
@@ -103,7 +107,11 @@ impl NativeCodec {
             Op::Update(update) => self.begin_update(id as usize, update),
         };
         // Id 0 stands for the whole connection.
-        wire::encode_request(&request, u64::from(id) + 1, out)
+        let id = self
+            .tickets
+            .as_mut()
+            .map_or(u64::from(id) + 1, |tickets| tickets.issue(id));
+        wire::encode_request(&request, id, out)
             .map_err(|error| format!("the request cannot be encoded: {error}"))
     }
 }
@@ -136,6 +144,10 @@ impl Codec for NativeCodec {
 
     fn log_in(&mut self, stream: &BlockingStream, dialer: &Dialer) -> Result<(), String> {
         self.renewal = log_in(stream, dialer.account.as_ref())?.map(Renewal::new);
+        self.tickets = dialer
+            .has_sessions
+            .then(|| Tickets::open(stream))
+            .transpose()?;
         Ok(())
     }
 
@@ -213,7 +225,8 @@ impl Codec for NativeCodec {
             };
             // An id of more than 32 bits is invalid. It is replaced by the largest slot, which is
             // never used.
-            let id = u32::try_from(frame.id - 1).unwrap_or(u32::MAX);
+            let id = self.tickets.as_mut().and_then(|it| it.redeem(frame.id));
+            let id = id.or(u32::try_from(frame.id - 1).ok()).unwrap_or(u32::MAX);
             if let Some((revisions, number)) =
                 self.updates.get_mut(id as usize).and_then(Option::take)
             {

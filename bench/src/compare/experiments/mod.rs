@@ -26,6 +26,7 @@ pub mod processor;
 pub mod ranges;
 pub mod restart;
 pub mod scraped;
+pub mod sessions;
 pub mod stalled_watches;
 pub mod storage;
 pub mod sustained;
