@@ -192,6 +192,9 @@ func TestWhatRequiresALeaderEndsWithoutOne(t *testing.T) {
 	renewals := must(client.KeepAlive(required, must(client.Grant(ctx, 6000)).ID))
 	<-renewals
 	members[1].stop(syscall.SIGKILL)
+	// This one is sent before the member misses its leader.
+	equal(t, errorOf(client.Put(required, "other", "")) != nil, true)
+	equal(t, ctx.Err(), nil)
 	last := <-strict
 	equal(t, last.Err(), rpctypes.ErrNoLeader)
 	for range renewals {

@@ -287,12 +287,28 @@ func (c *connection) readFrame() (wire.Frame, error) {
 			return wire.Frame{}, err
 		}
 		if length >= longReplyBytes {
-			defer time.AfterFunc(longReplyTime, func() {
-				c.retire(func(id uint64) bool { return id != long && c.isRepeatable(id) })
-			}).Stop()
+			arrived := make(chan struct{})
+			defer close(arrived)
+			defer time.AfterFunc(longReplyTime, func() { c.makeWay(long, arrived) }).Stop()
 		}
 	}
 	return wire.ReadFrame(c.in)
+}
+
+// makeWay retires the connection once a long reply delays another call, or has lost its caller. A
+// program that reads one page after another keeps its connection.
+func (c *connection) makeWay(long uint64, arrived <-chan struct{}) {
+	for isInTheWay := false; !isInTheWay && !isClosed(arrived); time.Sleep(longReplyTime) {
+		c.mu.Lock()
+		for id, p := range c.calls {
+			isAwaited := p.isOfSession || p.call != nil && p.call.request.Kind() != wire.Leader
+			isInTheWay = isInTheWay || isAwaited != (id == long)
+		}
+		if isInTheWay {
+			c.retireLocked(func(id uint64) bool { return id != long && c.isRepeatable(id) })
+		}
+		c.mu.Unlock()
+	}
 }
 
 // goAway processes a frame about the whole connection.

@@ -16,6 +16,8 @@ const (
 	// with each such move, until a connection has had no long silence for calmMin.
 	silenceTolerated      = 750 * time.Millisecond
 	doublingsMax, calmMin = 6, 2 * time.Second
+	// A question waits behind the writes before it, so each byte of the longest adds this.
+	silencePerByte = 2 * time.Microsecond
 	// Three of the default election timeouts; after these, the server ends gRPC's streams of renewals.
 	leaderlessMax = 3 * time.Second
 )
@@ -93,6 +95,9 @@ func (l *link) measure(c *connection, h *health) bool {
 // react ends or replaces a connection if its health calls for that.
 func (l *link) react(c *connection, h *health) {
 	keepalive, tolerated := l.settings.keepalive, silenceTolerated<<atomic.LoadInt32(&l.doublings)
+	if h.silence >= tolerated {
+		tolerated += silencePerByte * time.Duration(l.session.longestWrite())
+	}
 	switch {
 	case keepalive.Time > 0 && h.silence-keepalive.Time > keepalive.Timeout:
 		c.fail(errors.New("the server has not answered within the keepalive's timeout"))

@@ -297,10 +297,22 @@ func (s *session) requeue(loss error) {
 	s.sent, s.unsent = nil, append(again, s.unsent...)
 }
 
-// endWritesThatRequireLeader acts for the server, which cannot refuse the writes that are unsent.
+// endWritesThatRequireLeader acts for the server, which cannot end the writes that the session holds.
 func (s *session) endWritesThatRequireLeader() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for _, k := range append([]*call(nil), s.sent...) {
+		if k == nil || !k.request.RequiresLeader() {
+			continue
+		}
+		s.remove(k.id)
+		s.connection.cancel(k)
+		if k.isInDoubt {
+			k.done <- unknownOutcome(k.request.Kind(), rpctypes.ErrGRPCNoLeader)
+		} else {
+			k.done <- rpctypes.ErrGRPCNoLeader
+		}
+	}
 	var patient []*call
 	for _, k := range s.unsent {
 		if k.request.RequiresLeader() {
@@ -310,6 +322,18 @@ func (s *session) endWritesThatRequireLeader() {
 		}
 	}
 	s.unsent = patient
+}
+
+// longestWrite returns the bytes of the longest write that waits for its reply.
+func (s *session) longestWrite() (bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, k := range s.sent {
+		if k != nil && k.request.Len() > bytes {
+			bytes = k.request.Len()
+		}
+	}
+	return bytes
 }
 
 // release returns the unsent writes to their callers. It needs mu.
