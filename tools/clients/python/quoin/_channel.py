@@ -14,6 +14,8 @@ from ._errors import Error, NotExecuted, OutcomeUnknown, Unavailable
 from ._requests import Request
 from ._session import TICKETLESS_TRUST, Session
 
+# How long the channel waits for writes with tickets on a connection that it leaves.
+_DRAIN_TIME = 0.25
 # How often the channel looks whether the writes on the connection that it leaves have ended.
 _DRAIN_STEP = 0.005
 
@@ -116,8 +118,10 @@ class Channel:
 
     async def _replace_connection(self, deadline: float) -> Connection:
         if old := self.connection:
-            # Without tickets, writes on different connections have no order.
-            while not old.retired and old.has_ticketless_writes():
+            # Without tickets, writes on different connections have no order. The others get a
+            # moment, because a session does not keep long results.
+            moment = min(deadline - _DRAIN_TIME, monotonic() + _DRAIN_TIME)
+            while not old.retired and old.has_writes(with_tickets=monotonic() < moment):
                 if monotonic() >= deadline:
                     raise old.unavailable("earlier writes have not ended in time")
                 await self._dialer.runtime.signal().wait(monotonic() + _DRAIN_STEP)

@@ -86,10 +86,11 @@ class Connection(ABC):
         """Returns whether a frame has been partially received."""
         return bool(self._input)
 
-    def has_ticketless_writes(self) -> bool:
-        """Returns whether a write that cannot move to another connection waits for its reply."""
+    def has_writes(self, with_tickets: bool) -> bool:
+        """Returns whether a write waits for its reply; those with tickets count only if asked."""
         calls = [*self._in_flight.values(), *self._queued]
-        return any(it.connection and it.request.ticketed and not it.session for it in calls)
+        writes = (it for it in calls if it.connection and it.request.ticketed)
+        return any(with_tickets or not it.session for it in writes)
 
     def submit(self, call: Call) -> None:
         """Sends or queues a request."""
