@@ -547,7 +547,7 @@ mod tests {
         assert_eq!((count(&["archive"]), count(&["undo-million"])), (6, 2));
         assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 5));
         assert_eq!((count(&["sustained-3m"]), count(&["baseline"])), (7, 4));
-        assert_eq!((count(&["go"]), count(&["python"])), (2 * 5, 2 * 2));
+        assert_eq!((count(&["go"]), count(&["python"])), (2 * 5 + 6, 2 * 2));
         assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
         let short = select(None).unwrap();
         let named = |name| short.iter().any(|row| row.name == name);

@@ -42,7 +42,7 @@ impl<W: Waiter> Write<W> {
 struct Attempt<W> {
     write: Write<W>,
     ticket: Ticket,
-    /// The batch of the connection that has it; `None` if it was sent on an earlier connection.
+    /// The batch of the connection that has it; `None` if it was answered, or sent on an earlier connection.
     batch: Option<u64>,
     /// Whether it is known that this attempt has had no effect.
     is_void: bool,
@@ -245,7 +245,13 @@ impl<W: Waiter> Session<W> {
             return None;
         }
         let at = self.position(ticket)?;
-        let Attempt { write, is_void, .. } = &mut self.sent[at];
+        let Attempt {
+            write,
+            is_void,
+            batch,
+            ..
+        } = &mut self.sent[at];
+        *batch = None;
         let error = reply.error().filter(|_| write.is_wanted(now));
         let Some(pause) = error.and_then(|error| pause_after(error, account, &mut write.logins))
         else {
@@ -313,5 +319,37 @@ fn pause_after(
     match error.root() {
         ClientError::Refused(Error::LeaderChanged) => Some(Duration::ZERO),
         error => error.needs_another_connection().then_some(PAUSE),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stopping_server_does_not_void_a_write_that_it_has_left_in_doubt() {
+        let (now, mut reply) = (
+            Instant::now(),
+            ReceivedReply::of_session(Default::default(), 7),
+        );
+        let mut session = Session::new(now);
+        let keys = [(); 3].map(|()| session.hold(Vec::new(), (), now + IDLE_MAX, true));
+        assert!(matches!(
+            session.next(0, now),
+            Some(Outgoing::Request(0, _))
+        ));
+        session.receive(Ticket::new(1, 1), &reply, None, now);
+        while session.next(0, now).is_some() {}
+        for (number, error) in [(2, Error::Stopped), (3, Error::NoLeader)] {
+            reply.fail(ClientError::Refused(error));
+            assert!(
+                session
+                    .receive(Ticket::new(number, 2), &reply, None, now)
+                    .is_none()
+            );
+        }
+        // Its notice lists only the writes that it has yet to answer.
+        session.record_void(|_, _| true);
+        assert_eq!(keys.map(|key| session.withdraw(key)), [false, true, true]);
     }
 }
