@@ -2,6 +2,7 @@
 
 use super::console::megabytes;
 use crate::error::{CommandError, failed, refusal};
+use quoin_data::data_dir::directory::RESTORING;
 use quoin_data::data_dir::layout::{MEMBER, has_store, is_marked};
 use quoin_data::data_dir::{IDENTITY, TREE};
 use rustix::fs::{FlockOperation, flock, statvfs};
@@ -145,6 +146,7 @@ impl Directory {
                     let _ = fs::remove_file(entry.path());
                 }
             }
+            let _ = fs::remove_file(self.path.join(MEMBER).join(RESTORING));
             let _ = fs::remove_dir(self.path.join(MEMBER));
         }
         let _ = fs::remove_file(self.path.join(SNAPSHOT));
