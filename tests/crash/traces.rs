@@ -87,12 +87,9 @@ fn a_native_client_names_the_parent_of_a_span() {
     );
     wire::encode_negotiate(wire::Features::TRACES, 1, &mut out);
     for (id, key, is_sampled) in [(2, "unwanted", false), (3, "chosen", true)] {
-        let parent = wire::TraceParent {
-            trace_id: [0xab; 16],
-            span_id: [0xcd; 8],
-            is_sampled,
-            state: "a=b".into(),
-        };
+        let mut parent = wire::TraceParent::default();
+        (parent.trace_id, parent.span_id) = ([0xab; 16], [0xcd; 8]);
+        (parent.is_sampled, parent.state) = (is_sampled, "a=b".into());
         wire::encode_trace(&parent, id, &mut out);
         wire::encode_request(
             &Request::Put(PutRequest::new(key.as_bytes(), b"")),

@@ -7,7 +7,8 @@ const TRACE: u8 = 0x17;
 const STATE_BYTES_MAX: usize = 512;
 
 /// The span of a client, as in W3C's trace context.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TraceParent {
     /// The trace.
     pub trace_id: [u8; 16],
