@@ -524,6 +524,10 @@ fn a_page_that_cannot_be_read_ends_the_process_by_name() {
     server.stop();
     let server = Server::start(&dir);
     let mut link = server.link();
+    // A page that the scrub meets first only fails the reads that need it.
+    wait_until("the first scrub", || {
+        server.metric("quoin_scrub_passes_total") > 0
+    });
     let tree = fs::OpenOptions::new()
         .write(true)
         .open(dir.join("member/tree"))

@@ -18,12 +18,15 @@ fn a_member_names_an_unreadable_page_and_repairs_itself() {
             cluster.member(0).log().contains("recovered revision 2")
         },
     );
+    wait_until("the first scrub", || {
+        cluster.member(0).metric("quoin_scrub_passes_total") > 0
+    });
     let store = cluster.data_dir(0).join("member");
     let tree = File::options().write(true).open(store.join("tree"));
     tree.and_then(|tree| tree.set_len(8_192))
         .expect("it is ours");
     retry(|| cluster.client(0).get("key"));
-    cluster.member(0).wait_until_logged("/tree at byte", 1);
+    cluster.member(0).wait_until_logged("cannot read", 1);
     cluster
         .member(0)
         .wait_until_logged("installed the snapshot", 1);
