@@ -17,7 +17,7 @@ use quoin_etcd::Method;
 use quoin_etcd::election::election_denial;
 use quoin_protocol::api::{self, WatchRequest};
 use quoin_protocol::wire::{Frame, Login};
-use quoin_state::apply::{Envelope, Turn};
+use quoin_state::apply::{Envelope, SessionTag};
 use quoin_state::auth::calls::{AuthCall, Query};
 use quoin_state::auth::{Change, Class};
 use quoin_storage::mvcc::Meta;
@@ -50,7 +50,7 @@ impl Router {
             timeout_ms: frame.timeout_ms,
             body: Some(frame.body),
             caller: caller.as_ref(),
-            envelope: Envelope::default().with_turn(sessions::turn_of(client, frame.id)),
+            envelope: Envelope::default().with_tag(sessions::tag_of(client, frame.id)),
         };
         let served = match Operation::from_frame(frame) {
             Ok(operation) => self.serve(client, info, freshness, &operation, turn),
@@ -92,13 +92,14 @@ impl Router {
     pub fn serve_session(
         &mut self,
         client: &mut Client<'_>,
-        named: Turn,
+        named: SessionTag,
         freshness: Freshness,
         turn: &mut TurnContext<'_>,
     ) -> Served {
         let caller = client.connection.identity.native_caller();
-        let mut info = RequestInfo::new(named.ticket.id(), size_of::<Turn>(), caller.as_ref());
-        info.envelope.turn = Some(named);
+        let mut info =
+            RequestInfo::new(named.ticket.id(), size_of::<SessionTag>(), caller.as_ref());
+        info.envelope.tag = Some(named);
         self.serve(client, info, freshness, &Operation::Session, turn)
     }
 

@@ -11,7 +11,7 @@ use quoin_protocol::wire::{
     self, Decoded, Features, FrameDecoder, HelloStatus, Kind, Malformed, ServerHello,
     SniffedProtocol, Ticket,
 };
-use quoin_state::apply::Turn;
+use quoin_state::apply::SessionTag;
 use quoin_state::limits;
 use quoin_storage::tree::WARM_KEYS;
 
@@ -318,7 +318,7 @@ impl FrontConnection<'_> {
         if client.connection.has_feature(Features::SESSIONS) && !session.is_err_and(unknown) {
             let ticket = Ticket::from_id(id).ok_or(Malformed::BadValue("ticket"));
             match session.and_then(|session| {
-                Ok(Turn {
+                Ok(SessionTag {
                     session,
                     ticket: ticket?,
                 })

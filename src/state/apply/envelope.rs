@@ -8,10 +8,10 @@ use crate::auth::Stamp;
 use crate::command::{BatchId, Command, INTERNAL_FRONT, stamped_bytes};
 use quoin_protocol::wire::{Malformed, Ticket};
 
-/// The first byte of an envelope that has a turn. A stamp begins with 0 or 1.
-const WITH_TURN: u8 = 2;
-/// The bytes of that mark and a turn.
-const TURN_BYTES: usize = 17;
+/// The first byte of an envelope that has a tag. A stamp begins with 0 or 1.
+const WITH_TAG: u8 = 2;
+/// The bytes of that mark and a tag.
+const TAG_BYTES: usize = 17;
 
 /// What a command carries beside its request; see the module.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -20,27 +20,27 @@ pub struct Envelope<'e> {
     /// Who has asked for the command.
     pub origin: Origin<'e>,
     /// Its place in a session, if it has one.
-    pub turn: Option<Turn>,
+    pub tag: Option<SessionTag>,
 }
 
 /// The place of a command in a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Turn {
+pub struct SessionTag {
     /// The id of the session.
     pub session: u64,
     /// The id of the client's frame.
     pub ticket: Ticket,
 }
 
-impl Turn {
-    /// Returns the turn at the start of `bytes`, and the rest.
+impl SessionTag {
+    /// Returns the tag at the start of `bytes`, and the rest.
     #[inline]
-    fn decode(bytes: &[u8]) -> Option<(Turn, &[u8])> {
+    fn decode(bytes: &[u8]) -> Option<(SessionTag, &[u8])> {
         let (session, rest) = bytes.split_first_chunk()?;
         let (id, rest) = rest.split_first_chunk()?;
         let ticket = Ticket::from_id(u64::from_le_bytes(*id))?;
         Some((
-            Turn {
+            SessionTag {
                 session: u64::from_le_bytes(*session),
                 ticket,
             },
@@ -73,13 +73,13 @@ impl<'e> Envelope<'e> {
     #[inline]
     pub fn new(origin: impl Into<Origin<'e>>) -> Envelope<'e> {
         let origin = origin.into();
-        Envelope { origin, turn: None }
+        Envelope { origin, tag: None }
     }
 
-    /// Returns the same envelope with this turn.
+    /// Returns the same envelope with this tag.
     #[inline]
-    pub fn with_turn(self, turn: Option<Turn>) -> Envelope<'e> {
-        Envelope { turn, ..self }
+    pub fn with_tag(self, tag: Option<SessionTag>) -> Envelope<'e> {
+        Envelope { tag, ..self }
     }
 
     /// Returns the user whose permissions the front has checked; empty if it has checked none.
@@ -103,14 +103,14 @@ impl<'e> Envelope<'e> {
     #[inline]
     pub fn command_bytes(&self) -> usize {
         self.stamp().map_or(0, |stamp| stamp.command_bytes())
-            + self.turn.map_or(0, |_| stamped_bytes(&[0; TURN_BYTES]))
+            + self.tag.map_or(0, |_| stamped_bytes(&[0; TAG_BYTES]))
     }
 
     /// Appends the bytes that the log stores as the command's stamp; none if the envelope is empty.
     #[inline]
     pub fn encode(&self, out: &mut Vec<u8>) {
-        if let Some(Turn { session, ticket }) = self.turn {
-            out.push(WITH_TURN);
+        if let Some(SessionTag { session, ticket }) = self.tag {
+            out.push(WITH_TAG);
             out.extend(session.to_le_bytes());
             out.extend(ticket.id().to_le_bytes());
         }
@@ -122,10 +122,10 @@ impl<'e> Envelope<'e> {
     /// Decodes the envelope of a command in the batch with this id.
     #[inline]
     pub fn decode(batch: BatchId, command: &Command<'e>) -> Result<Envelope<'e>, Malformed> {
-        let (turn, stamp) = match command.stamp {
-            [WITH_TURN, rest @ ..] => {
-                let (turn, stamp) = Turn::decode(rest).ok_or(Malformed::BadValue("turn"))?;
-                (Some(turn), stamp)
+        let (tag, stamp) = match command.stamp {
+            [WITH_TAG, rest @ ..] => {
+                let (tag, stamp) = SessionTag::decode(rest).ok_or(Malformed::BadValue("tag"))?;
+                (Some(tag), stamp)
             }
             stamp => (None, stamp),
         };
@@ -134,6 +134,6 @@ impl<'e> Envelope<'e> {
             [] => Origin::Unstamped,
             stamp => Origin::Stamped(Stamp::decode(stamp).ok_or(Malformed::BadValue("stamp"))?),
         };
-        Ok(Envelope { origin, turn })
+        Ok(Envelope { origin, tag })
     }
 }

@@ -50,7 +50,7 @@ pub use command::{Action, Command};
 pub use compaction_hash::CompactionHash;
 pub use counts::Counts;
 pub use damage::Damage;
-pub use envelope::{Envelope, Origin, Turn};
+pub use envelope::{Envelope, Origin, SessionTag};
 pub use execute::execute;
 pub use failure::Failure;
 pub use history_hash::{HistoryHash, hashed_change};

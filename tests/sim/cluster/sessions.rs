@@ -12,7 +12,7 @@ use quoin_node::peer::cluster_version::SESSIONS;
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{Error, PutRequest, Request, Response};
 use quoin_protocol::wire::{self, Ticket};
-use quoin_state::apply::{Envelope, Turn};
+use quoin_state::apply::{Envelope, SessionTag};
 use quoin_state::command::CommandKind;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, VecDeque};
@@ -56,14 +56,14 @@ impl Client {
     }
 
     fn send(&self, member: &mut Member, oldest: u64, kind: CommandKind, body: &[u8]) {
-        let (turn, mut stamp) = (
-            Turn {
+        let (tag, mut stamp) = (
+            SessionTag {
                 session: self.session,
                 ticket: Ticket::new(self.number, oldest),
             },
             Vec::new(),
         );
-        Envelope::default().with_turn(Some(turn)).encode(&mut stamp);
+        Envelope::default().with_tag(Some(tag)).encode(&mut stamp);
         while member
             .builder
             .push_stamped(self.waiter(self.number), &stamp, kind, body)

@@ -79,6 +79,6 @@ impl Quota {
             alarm: Some(AlarmKind::NoSpace),
         });
         // A session must not keep the result of the alarm as that of the write.
-        pending.propose(waiter, &envelope.with_turn(None), &request, None);
+        pending.propose(waiter, &envelope.with_tag(None), &request, None);
     }
 }

@@ -5,15 +5,15 @@ use crate::front::connections::clients::Client;
 use crate::front::connections::respond;
 use quoin_protocol::api::Error;
 use quoin_protocol::wire::{self, Ticket};
-use quoin_state::apply::{OutcomeKind, SessionReply, Turn};
+use quoin_state::apply::{OutcomeKind, SessionReply, SessionTag};
 
 /// About the length of a reply without pairs.
 const SHORT_REPLY_BYTES: usize = 64;
 
 /// Returns the place of a frame in the session of its connection, if it has one.
 #[inline]
-pub fn turn_of(client: &Client<'_>, id: u64) -> Option<Turn> {
-    Some(Turn {
+pub fn tag_of(client: &Client<'_>, id: u64) -> Option<SessionTag> {
+    Some(SessionTag {
         session: client.connection.session?,
         ticket: Ticket::from_id(id)?,
     })

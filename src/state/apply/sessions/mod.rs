@@ -4,7 +4,7 @@
 mod eviction;
 mod record;
 
-use super::envelope::{Envelope, Turn};
+use super::envelope::{Envelope, SessionTag};
 use super::execute::allowance;
 use super::failure::Failure;
 use super::outcome::{Outcome, OutcomeKind, SessionReply};
@@ -22,7 +22,7 @@ use std::collections::btree_map::Entry;
 const RESULT_BUDGET: usize = 8 * RESULT_BYTES_MAX;
 
 /// The error of a command whose number is not the next one. It tells clients to send the write again.
-const OUT_OF_TURN: Error = Error::LeaderChanged;
+const OUT_OF_ORDER: Error = Error::LeaderChanged;
 
 /// The sessions that one transaction of the tree uses. Each is read and written once, not for each write.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ pub struct Sessions {
 
 impl Sessions {
     /// Lets `execute` run or continue a write, with a budget as in [`super::execute()`]. A write of a session
-    /// runs only in its turn, and its result is kept.
+    /// runs only in order, and its result is kept.
     #[inline]
     pub fn write<T: TreeWrite>(
         &mut self,
@@ -46,7 +46,7 @@ impl Sessions {
         budget: &mut usize,
         execute: impl FnOnce(&mut T, &mut Meta, &mut usize) -> Result<Option<Outcome>, Failure>,
     ) -> Result<Option<Outcome>, Failure> {
-        let Some(Turn { session, ticket }) = envelope.turn else {
+        let Some(SessionTag { session, ticket }) = envelope.tag else {
             return execute(tree, meta, budget);
         };
         self.read_cost(tree)?;
@@ -54,7 +54,7 @@ impl Sessions {
         let is_next = |last: u64| number == last + 1 || number > last && ticket.oldest() == number;
         let found = find(&mut self.used, tree, session)?;
         let Some(record) = found.filter(|it| it.is_open_to(user) && is_next(it.head.last)) else {
-            return Ok(Some(OutcomeKind::Failed(OUT_OF_TURN).at(meta.revision)));
+            return Ok(Some(OutcomeKind::Failed(OUT_OF_ORDER).at(meta.revision)));
         };
         // Budgets differ between members, and what is kept must not.
         let granted = (*budget).max(limits::RESPONSE_BYTES_KEPT + RESULT_BUDGET);
@@ -94,18 +94,18 @@ impl Sessions {
         budget: &mut usize,
     ) -> Result<Outcome, Failure> {
         let refused = |error| Ok(OutcomeKind::Failed(error).at(meta.revision));
-        let Some(Turn {
+        let Some(SessionTag {
             mut session,
             ticket,
-        }) = envelope.turn.filter(|turn| turn.ticket.number() > 0)
+        }) = envelope.tag.filter(|tag| tag.ticket.number() > 0)
         else {
-            return refused(OUT_OF_TURN);
+            return refused(OUT_OF_ORDER);
         };
         self.read_cost(tree)?;
         let user = envelope.checked_user();
         if !find(&mut self.used, tree, session)?.is_some_and(|it| it.is_open_to(user)) {
             if find(&mut self.used, tree, fresh)?.is_some() {
-                return refused(OUT_OF_TURN);
+                return refused(OUT_OF_ORDER);
             }
             session = fresh;
             self.cost += self
@@ -121,12 +121,12 @@ impl Sessions {
             .get_mut(&session)
             .filter(|it| ticket.number() > it.head.last)
         else {
-            return refused(OUT_OF_TURN);
+            return refused(OUT_OF_ORDER);
         };
         self.cost -= record.head.cost();
         record.advance(ticket, meta.applied_index + 1, user);
         self.cost += record.head.cost();
-        // Decoded, they take about twice the space. Only work that is charged to the budget counts for the turn.
+        // The budget also bounds the work of a turn. Decoded results take about twice their stored size.
         let bytes = 2 * record.head.result_bytes as usize;
         let results = (bytes <= allowance(*budget))
             .then(|| record.results(tree))

@@ -205,14 +205,14 @@ impl Record {
         reply: &mut Vec<u8>,
     ) -> Result<(), Error> {
         reply.clear();
-        let room =
+        let bytes_max =
             RESULT_BYTES_MAX.min(SESSION_BYTES_MAX.saturating_sub(self.head.result_bytes as usize));
         let error = match &outcome.kind {
             OutcomeKind::NoResponse => 0,
             OutcomeKind::Done(response) => {
                 match wire::encode_response(&Header::default(), response, 1, reply) {
                     // The number of results bounds the short ones.
-                    Ok(()) if reply.len() <= room.max(INLINE_BYTES_MAX) => 0,
+                    Ok(()) if reply.len() <= bytes_max.max(INLINE_BYTES_MAX) => 0,
                     _ => {
                         reply.clear();
                         api::Error::ResponseTooLarge.code()

@@ -8,14 +8,14 @@ use quoin_protocol::wire::Ticket;
 use quoin_storage::mvcc::state::{self, StateKind};
 use std::collections::BTreeMap;
 
-const OUT_OF_TURN: OutcomeKind = OutcomeKind::Failed(Error::LeaderChanged);
+const OUT_OF_ORDER: OutcomeKind = OutcomeKind::Failed(Error::LeaderChanged);
 const NOT_KEPT: OutcomeKind = OutcomeKind::Failed(Error::ResponseTooLarge);
 
 fn command(session: u64, ticket: Ticket, action: Action<'_>) -> Command<'_, u64> {
     Command {
         waiter: 0,
         action,
-        envelope: Envelope::default().with_turn(Some(Turn { session, ticket })),
+        envelope: Envelope::default().with_tag(Some(SessionTag { session, ticket })),
     }
 }
 
@@ -113,7 +113,7 @@ fn sessions_agree_with_a_model_whatever_a_member_s_budget_is() {
                 "members keep different results"
             );
             if number == last || number > last + 1 && oldest < number && !is_request {
-                assert_eq!(outcome, OUT_OF_TURN.at(revision));
+                assert_eq!(outcome, OUT_OF_ORDER.at(revision));
                 continue;
             }
             last = number;
@@ -147,10 +147,10 @@ fn no_user_gets_the_results_of_another_or_disturbs_its_session() {
     let mut server = Server::new();
     server.resume(request(0, 1, 7));
     server.run_one(by("alice", put(7, 2, 2, b"secret")));
-    assert_eq!(server.run_one(by("bob", put(7, 3, 3, b""))), OUT_OF_TURN);
+    assert_eq!(server.run_one(by("bob", put(7, 3, 3, b""))), OUT_OF_ORDER);
     let other = server.resume(by("bob", request(7, 9, 8)));
     assert_eq!((other.session, other.results.len()), (8, 0));
-    assert_eq!(server.run_one(by("bob", request(0, 9, 7))), OUT_OF_TURN);
+    assert_eq!(server.run_one(by("bob", request(0, 9, 7))), OUT_OF_ORDER);
     assert_eq!(
         server.resume(by("alice", request(7, 3, 9))).results.len(),
         1
@@ -196,7 +196,7 @@ fn floods_stay_bounded_and_push_out_only_their_own_kind() {
         );
         assert_eq!(server.resume(request(count - 1, 3, 3)).session, count - 1);
         // What a frozen member still holds must not bring an evicted session back.
-        assert_eq!(server.run_one(put(11, 2, 2, b"")), OUT_OF_TURN);
+        assert_eq!(server.run_one(put(11, 2, 2, b"")), OUT_OF_ORDER);
         assert_eq!(server.resume(request(11, 3, 4)).session, 4);
     }
 }
