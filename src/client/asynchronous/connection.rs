@@ -168,9 +168,12 @@ impl Connection {
         })
     }
 
-    /// See [`Requests::tend`].
-    pub fn tend(&self, since: Instant, has_choice: bool) -> bool {
-        let is_silent = self.shared.requests.tend(since, has_choice, Instant::now());
+    /// See [`Requests::check_server`].
+    pub fn check_server(&self, since: Instant, has_choice: bool) -> bool {
+        let is_silent = self
+            .shared
+            .requests
+            .check_server(since, has_choice, Instant::now());
         self.shared.wake_writer.notify_one();
         is_silent
     }

@@ -73,7 +73,7 @@ impl BlockingClient {
         deadline: Instant,
     ) -> Result<Sent, ClientError> {
         Arc::clone(&connection).submit(call, deadline, |since| {
-            connection.tend(since, self.pool.addresses.len() > 1);
+            connection.check_server(since, self.pool.addresses.len() > 1);
             // The call meets the same error when it needs another connection.
             let _ = self.pool.step(slot, None, call.is_write(), deadline);
         })

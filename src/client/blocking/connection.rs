@@ -179,12 +179,12 @@ impl Connection {
     }
 
     /// Queues a request. If the maximum number of requests is in flight, waits for a reply first, and
-    /// calls `tend` now and then with the time at which it began.
+    /// calls `check_server` now and then with the time at which it began.
     pub fn submit(
         self: Arc<Self>,
         call: &Call<'_>,
         deadline: Instant,
-        tend: impl Fn(Instant),
+        check_server: impl Fn(Instant),
     ) -> Result<Sent, ClientError> {
         let queued_at = Instant::now();
         let (result_sender, results) = sync_channel(1);
@@ -206,7 +206,7 @@ impl Connection {
                 .capacity_freed
                 .wait_timeout(pending, left.min(TICK));
             if waited.unwrap_or_else(PoisonError::into_inner).1.timed_out() {
-                tend(queued_at);
+                check_server(queued_at);
             }
             pending = lock(&requests.pending);
         }
@@ -223,9 +223,12 @@ impl Connection {
         })
     }
 
-    /// See [`Requests::tend`].
-    pub fn tend(&self, since: Instant, has_choice: bool) -> bool {
-        let is_silent = self.shared.requests.tend(since, has_choice, Instant::now());
+    /// See [`Requests::check_server`].
+    pub fn check_server(&self, since: Instant, has_choice: bool) -> bool {
+        let is_silent = self
+            .shared
+            .requests
+            .check_server(since, has_choice, Instant::now());
         self.flush();
         is_silent
     }
@@ -250,7 +253,7 @@ impl Connection {
         }
     }
 
-    /// Like [`Connection::flush`], but also for the writes that wait for the session.
+    /// Like [`Connection::flush`], but also sends the writes that the session holds back.
     pub fn send_held(&self, deadline: Instant) {
         self.flush();
         // A caller that waits for its result looks after a connection that takes longer.
@@ -337,7 +340,7 @@ impl Shared {
             self.capacity_freed.notify_all();
             match received {
                 Ok(true) => {
-                    // This thread must go on reading, or the server may stop to. Without another thread, the
+                    // This thread must go on reading, or the server may stop reading. Without another thread, the
                     // calls that wait send the writes a little later.
                     let shared = Arc::clone(&self);
                     let _ = thread::Builder::new().spawn(move || shared.flush());

@@ -5,7 +5,6 @@ mod connection;
 mod lease_keeper;
 mod watch;
 
-pub use client::BlockingClient;
-pub use client::PendingRequest;
+pub use client::{BlockingClient, PendingRequest};
 pub use lease_keeper::BlockingLeaseKeeper;
 pub use watch::BlockingWatchStream;

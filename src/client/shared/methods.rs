@@ -143,13 +143,13 @@ macro_rules! client_methods {
                 if let Some(result) = sent.result_by(limit)$($await)* {
                     return result;
                 }
-                let is_silent = sent.connection.tend(request.queued_at, has_choice);
+                let is_silent = sent.connection.check_server(request.queued_at, has_choice);
                 let mut cause = ClientError::Deadline;
                 let may_move = sent.connection.requests().may_move(&request);
                 if may_move || is_silent && may_repeat && !request.write {
                     match self.pool.step(slot, None, request.write, request.deadline)$($await)* {
                         Ok(Some(current)) if request.write => {
-                            current.tend(request.queued_at, has_choice);
+                            current.check_server(request.queued_at, has_choice);
                             if sent.connection.requests().may_move(&request) {
                                 sent.connection = current;
                             }

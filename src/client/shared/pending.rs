@@ -161,7 +161,7 @@ impl<W> Pending<W> {
         self.session.len() > 0 || waiting.any(|waiting| waiting.write)
     }
 
-    /// Whether writes wait for the replies to what is queued.
+    /// Whether the session holds back writes until earlier requests are answered.
     pub fn has_held_writes(&self) -> bool {
         self.session.has_held()
     }
@@ -234,8 +234,8 @@ impl<W: Waiter> Pending<W> {
             let waiting = self.take(id)?;
             self.record_denial(reply);
             // If the caller stopped waiting, the request may have failed only because its time was short.
-            let is_telling = !waiting.cancelled || reply.refusal().is_none();
-            self.served |= is_telling && !self.record_refusal(reply, waiting.write, address);
+            let is_informative = !waiting.cancelled || reply.refusal().is_none();
+            self.served |= is_informative && !self.record_refusal(reply, waiting.write, address);
             (waiting.waiter, Some(waiting.bytes))
         };
         if let (Some(Error::RequestTooLarge), Some(bytes)) = (reply.refusal(), bytes) {
@@ -370,7 +370,7 @@ impl<W: Waiter> Pending<W> {
             Queued::InSession(key) if self.session.withdraw(key) => return true,
             Queued::InSession(key) => self
                 .session
-                .cancel(key)
+                .ticket_of(key)
                 .map(Ticket::id)
                 .or_else(|| self.mark_cancelled(self.plain_id(key)?)),
             Queued::Plain(id) => self.mark_cancelled(id),

@@ -259,7 +259,7 @@ impl<C: PooledConnection> Slot<C> {
 
     fn replace(&mut self, connection: Arc<C>, now: Instant) {
         if let Some(earlier) = &self.current {
-            connection.requests().succeed(earlier.requests(), now);
+            connection.requests().take_over(earlier.requests(), now);
         }
         (self.current, self.is_failure_recorded) = (Some(connection), false);
     }

@@ -199,7 +199,7 @@ impl<W: Waiter> Requests<W> {
     }
 
     /// Takes over the session, with its writes, from the connection that this one replaces.
-    pub fn succeed(&self, earlier: &Requests<W>, now: Instant) {
+    pub fn take_over(&self, earlier: &Requests<W>, now: Instant) {
         let (mut old, mut new) = (lock(&earlier.pending), lock(&self.pending));
         old.retirement
             .get_or_insert_with(|| ClientError::Refused(Error::NoLeader).at(&earlier.address));
@@ -216,9 +216,10 @@ impl<W: Waiter> Requests<W> {
         new.send_writes(now);
     }
 
-    /// Queues what is due while a call has been waiting `since` a time. Returns whether the server has fallen silent; then later
-    /// requests use another connection. `has_choice` says whether the client knows other servers.
-    pub fn tend(&self, since: Instant, has_choice: bool, now: Instant) -> bool {
+    /// Queues held writes that are due, and a ping if a call has waited long. Returns whether the server is silent; then
+    /// later requests use another connection. `since` is when the call was queued, and
+    /// `has_choice` says whether the client knows other servers.
+    pub fn check_server(&self, since: Instant, has_choice: bool, now: Instant) -> bool {
         let pending = &mut *lock(&self.pending);
         pending.send_writes(now);
         if pending.features.contains(Features::SESSIONS)

@@ -141,7 +141,7 @@ impl<W> Session<W> {
     }
 
     /// Returns the ticket with which a write can be cancelled on this connection.
-    pub fn cancel(&self, key: u64) -> Option<Ticket> {
+    pub fn ticket_of(&self, key: u64) -> Option<Ticket> {
         let attempt = &self.sent[self
             .sent
             .binary_search_by_key(&key, |it| it.write.key)

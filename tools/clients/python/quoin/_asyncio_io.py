@@ -45,8 +45,8 @@ class _TransportConnection(Connection, asyncio.Protocol):
         return future
 
     def wake(self, call: Call) -> None:
-        if (waiter := self._waiters.pop(call, None)) and not waiter[0].done():
-            waiter[0].set_result(None)
+        if waiter := self._waiters.pop(call, None):
+            _resolve(waiter[0])
 
     def flush_soon(self) -> None:
         # The other tasks that are ready add their requests first, so one system call sends all.

@@ -120,8 +120,8 @@ class Channel:
         if old := self.connection:
             # Without tickets, writes on different connections have no order. The others get a
             # moment, because a session does not keep long results.
-            moment = min(deadline - _DRAIN_TIME, monotonic() + _DRAIN_TIME)
-            while not old.retired and old.has_writes(with_tickets=monotonic() < moment):
+            drain_until = min(deadline - _DRAIN_TIME, monotonic() + _DRAIN_TIME)
+            while not old.retired and old.has_writes(with_tickets=monotonic() < drain_until):
                 if monotonic() >= deadline:
                     raise old.unavailable("earlier writes have not ended in time")
                 await self._dialer.runtime.signal().wait(monotonic() + _DRAIN_STEP)

@@ -158,8 +158,8 @@ class Dialer:
             if connection:
                 connection.shut()
             # An attempt that the deadline has cut short says less than the one before it.
-            is_telling = monotonic() < deadline or endpoint not in self.failures
-            if isinstance(error, Unavailable) and is_telling:
+            is_informative = monotonic() < deadline or endpoint not in self.failures
+            if isinstance(error, Unavailable) and is_informative:
                 self.failures[endpoint] = error
             # Also after a cancellation, or an impatient caller would never leave a silent member.
             if not isinstance(error, AuthError):

@@ -26,8 +26,8 @@ class LeaderSearch:
         self.due_at = now + _CHECK_INTERVAL * RANDOM.uniform(0.5, 1)
         leader = connection.leader_id
         connection.ask_for_leader()
-        is_news = leader != self._wanted or now >= self._next_search_at
-        if leader not in (0, connection.member_id) and is_news:
+        is_search_due = leader != self._wanted or now >= self._next_search_at
+        if leader not in (0, connection.member_id) and is_search_due:
             self._wanted, self._next_search_at = leader, now + _SEARCH_INTERVAL
             search = self._search(leader)
             try:

@@ -56,7 +56,8 @@ class AsyncLock:
     async def acquire(self, timeout: float | None = None) -> bool:
         """Acquires the lock. Returns false if others still precede it after `timeout` seconds.
 
-        Raises `Unavailable` if no member has answered by then. Members get at least a second.
+        Raises `Unavailable` if no member has answered by then.
+        Members get at least a third of `silence_timeout` to answer.
         """
         until, lease = end_of_wait(timeout), AsyncLease(self._pool, self._ttl)
         deadline = self._pool.at_least_one_try(until)

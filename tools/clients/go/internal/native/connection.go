@@ -302,7 +302,8 @@ func (c *connection) makeWay(long uint64, arrived <-chan struct{}) {
 		c.mu.Lock()
 		for id, p := range c.calls {
 			isAwaited := p.isOfSession || p.call != nil && p.call.request.Kind() != wire.Leader
-			isInTheWay = isInTheWay || isAwaited != (id == long)
+			isAbandoned, isDelayed := id == long && !isAwaited, id != long && isAwaited
+			isInTheWay = isInTheWay || isAbandoned || isDelayed
 		}
 		if isInTheWay {
 			c.retireLocked(func(id uint64) bool { return id != long && c.isRepeatable(id) })

@@ -152,8 +152,8 @@ func (c *connection) handshake() error {
 	if c.features&wire.BaseFeatures != wire.BaseFeatures {
 		return errors.New("the server is older than quoin 0.2.0")
 	}
-	if session, ok := c.conn.(*tls.Conn); ok {
-		c.peer.AuthInfo = credentials.TLSInfo{State: session.ConnectionState()}
+	if tlsConn, ok := c.conn.(*tls.Conn); ok {
+		c.peer.AuthInfo = credentials.TLSInfo{State: tlsConn.ConnectionState()}
 	}
 	if _, err := c.conn.Write(wire.NewRequest(wire.Leader).Seal(c.nextID())); err != nil {
 		return err

@@ -16,7 +16,6 @@ const (
 	FutureRevision   = 10
 	TooManyRequests  = 12
 	NoLeader         = 15
-	LeaderChanged    = 16
 	Stopped          = 17
 	TimedOut         = 18
 	NotImplemented   = 19
