@@ -63,7 +63,8 @@ impl Catalog {
     }
 
     fn once(dir: &Place, problems: Problems, markers: Markers) -> Result<Catalog, CommandError> {
-        let (names, chains) = (dir.names()?, Chain::all(dir)?);
+        let names = dir.names()?;
+        let chains = Chain::among(dir, names.clone());
         let mut catalog = Catalog {
             problems,
             checked: last_check(&names),

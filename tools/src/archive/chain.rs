@@ -9,6 +9,7 @@ use crate::data::backup_file::{read_changes, read_revisions};
 use crate::error::CommandError;
 use crate::remote::watch::Visit;
 use quoin_data::etcd_file::SupplementedFile;
+use quoin_transport::sync::lock;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::ErrorKind;
@@ -63,14 +64,15 @@ pub fn next_name(prefix: &str, names: &[String]) -> String {
 impl Chain {
     /// Returns the chains of an archive, in the order of their names.
     pub fn all(archive: &Place) -> Result<Vec<Chain>, CommandError> {
-        let mut chains = Vec::from_iter(
-            archive
-                .names()?
-                .into_iter()
-                .filter_map(|name| Chain::named(archive, name)),
-        );
+        Ok(Chain::among(archive, archive.names()?))
+    }
+
+    /// Like [`Chain::all`], for an archive whose names are listed already.
+    pub fn among(archive: &Place, names: Vec<String>) -> Vec<Chain> {
+        let named = |name| Chain::named(archive, name);
+        let mut chains = Vec::from_iter(names.into_iter().filter_map(named));
         chains.sort_by_key(|chain| (chain.sequence, chain.name.clone()));
-        Ok(chains)
+        chains
     }
 
     fn named(archive: &Place, name: String) -> Option<Chain> {
@@ -99,7 +101,7 @@ impl Chain {
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().expect("no thread panics")
+        lock(&self.cache)
     }
 
     /// Returns the place of a snapshot, or of a segment that is not in a pack.

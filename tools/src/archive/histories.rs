@@ -288,15 +288,19 @@ impl Histories {
         self.all.iter().min_by_key(|history| history.verdict)
     }
 
+    /// Returns whether this is the [followed](Histories::followed) history.
+    pub fn is_followed(&self, history: &History) -> bool {
+        self.followed().is_some_and(|it| std::ptr::eq(it, history))
+    }
+
     /// Returns what a time or a revision means, given what each history has for it.
     pub fn only<T>(
         &self,
         wanted: &str,
         mut found: Vec<(&History, T)>,
     ) -> Result<Option<T>, CommandError> {
-        let is_followed = |history| self.followed().is_some_and(|it| std::ptr::eq(it, history));
         let who = match found[..] {
-            [(history, _)] if !history.is_rejected() && !is_followed(history) => {
+            [(history, _)] if !history.is_rejected() && !self.is_followed(history) => {
                 "only a history that nobody has accepted has"
             }
             [] | [_] => return Ok(found.pop().map(|(_, it)| it)),

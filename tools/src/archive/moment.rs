@@ -99,7 +99,7 @@ impl Target {
                 found.extend((!moments.is_empty()).then_some((history, moments)));
             }
         }
-        // A clock that has jumped over the time and back gives no claim against a history that has seen it.
+        // If a history was archived at that time, those whose clock only jumped over it do not count.
         if found
             .iter()
             .any(|(_, all)| all.iter().any(Moment::is_watched))

@@ -10,6 +10,7 @@ use object_store::{
     Certificate, ClientOptions, Error, ObjectStore as _, ObjectStoreExt as _, PutMode, RetryConfig,
     UpdateVersion,
 };
+use quoin_transport::sync::lock;
 use std::env;
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
@@ -240,12 +241,12 @@ impl Bucket {
 
     /// Lets files be created and removed only until this time.
     pub fn set_fence(&self, until: Instant) {
-        *self.fence.lock().expect("no thread panics") = Some(until);
+        *lock(&self.fence) = Some(until);
     }
 
     /// Fails if that time has passed.
     pub fn check_fence(&self) -> io::Result<()> {
-        match *self.fence.lock().expect("no thread panics") {
+        match *lock(&self.fence) {
             Some(until) if until <= Instant::now() => {
                 Err(io::Error::other("the lock was not renewed in time"))
             }

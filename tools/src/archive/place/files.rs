@@ -5,6 +5,7 @@ use crate::data::part_file::{PartFile, sync_name};
 use crate::data::scratch::scratch_error;
 use crate::error::{CommandError, bad_arguments, failed, refusal};
 use crate::output::format_bytes;
+use quoin_transport::sync::lock;
 use std::fmt::{self, Display};
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -103,7 +104,7 @@ impl Place {
             }
             Progress::Until(_) => {}
             Progress::Shown(last) => {
-                let mut last = last.lock().expect("no thread panics");
+                let mut last = lock(last);
                 if last.elapsed() >= PROGRESS_PAUSE {
                     *last = Instant::now();
                     eprintln!("{text}");

@@ -35,13 +35,13 @@ impl Lookout {
             .saturating_mul(PAUSE_INTERVALS);
         thread::spawn(move || {
             let mut rounds = (0..).take_while(|_| !ended.wait(pause));
-            if rounds.any(|round| self.has_news(round % ROUTINE_ROUNDS == 0)) {
+            if rounds.any(|round| self.is_outdated(round % ROUTINE_ROUNDS == 0)) {
                 outdated.set();
             }
         });
     }
 
-    fn has_news(&self, is_routine: bool) -> bool {
+    fn is_outdated(&self, is_routine: bool) -> bool {
         for remote in &self.remotes {
             let is_own = remote.endpoint == self.endpoint;
             let lacks_id = is_own && self.archived.id.is_none();

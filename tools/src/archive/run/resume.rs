@@ -193,11 +193,6 @@ impl<'a, 'o> Resumer<'a, 'o> {
         histories: &'c Histories,
         candidate: &mut Candidate<'c, '_>,
     ) -> Result<(), CommandError> {
-        let is_followed = |history| {
-            histories
-                .followed()
-                .is_some_and(|it| std::ptr::eq(it, history))
-        };
         let (mut all, mut found) = (Vec::from_iter(&histories.all), None);
         all.sort_by_key(|it| (it.is_rejected(), Reverse(it.newest().end.time)));
         for history in all {
@@ -207,12 +202,12 @@ impl<'a, 'o> Resumer<'a, 'o> {
                     break;
                 }
                 Ok(gap) => found = found.or(Some((history, gap))),
-                Err(how) if is_followed(history) => candidate.difference = Some(how),
+                Err(how) if histories.is_followed(history) => candidate.difference = Some(how),
                 Err(_) => {}
             }
         }
         if let Some((history, start)) = found {
-            candidate.difference = (!is_followed(history))
+            candidate.difference = (!histories.is_followed(history))
                 .then(|| format!("it continues {}", history.newest().chain.name));
             candidate.start = Some(start);
         }

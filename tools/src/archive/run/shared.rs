@@ -10,6 +10,7 @@ use crate::archive::time::{Time, parse_period};
 use crate::error::CommandError;
 use crate::remote::Connection;
 use clap::Args;
+use quoin_transport::sync::lock;
 use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -121,20 +122,17 @@ impl<'a> Archiver<'a> {
 
     /// Returns the name of the chain of the last session.
     pub fn chain(&self) -> Option<String> {
-        self.chain.lock().expect("no thread panics").clone()
+        lock(&self.chain).clone()
     }
 
     /// Records the chain of a new session.
     pub fn set_chain(&self, chain: &Chain) {
-        *self.chain.lock().expect("no thread panics") = Some(chain.name.clone());
+        *lock(&self.chain) = Some(chain.name.clone());
     }
 
     /// Logs an error, but not the same one all the time.
     pub fn report(&self, text: impl Display) {
-        let (text, mut logged) = (
-            text.to_string().replace('\n', "; "),
-            self.logged.lock().expect("no thread panics"),
-        );
+        let (text, mut logged) = (text.to_string().replace('\n', "; "), lock(&self.logged));
         logged.retain(|(_, at)| at.elapsed() < QUIET);
         // The names of temporary files differ at each attempt.
         let kind = text.split(" at path ").next().unwrap_or_default();
