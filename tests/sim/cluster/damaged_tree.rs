@@ -27,11 +27,12 @@ fn a_member_that_meets_damage_skips_no_write_and_is_repaired_by_a_snapshot() {
         let member = &mut cluster.members[victim];
         let (file, revision) = (member.disk.bytes(TREE).unwrap(), member.revision());
         // In a leaf of the key tree, the key follows its length and that of its value.
-        let is_key = |at: &usize| {
-            file[*at..].starts_with(&key)
-                && file[at - 4..at - 2] == (key.len() as u16).to_le_bytes()
-        };
-        for at in (4..file.len()).filter(is_key) {
+        let is_key =
+            |&at: &usize| at >= 4 && file[at - 4..at - 2] == (key.len() as u16).to_le_bytes();
+        for at in crate::values::find_all(&file, &key)
+            .into_iter()
+            .filter(is_key)
+        {
             member.disk.flip_bit(
                 TREE,
                 at as u64 + cluster.rng.below(200),

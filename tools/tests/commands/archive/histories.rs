@@ -204,17 +204,17 @@ impl Test {
     }
 
     /// Causes a fault while the archiver is down, or a jump of its clock.
-    fn fault(&mut self, kind: u64) {
+    fn fault(&mut self, kind: Fault) {
         let (mut flags, mut skipped) = (String::new(), None);
         match kind {
-            0 => self.compact(),
-            1 => {
+            Fault::Compaction => self.compact(),
+            Fault::LostArchive => {
                 self.store.run("rm -r archive");
                 (self.archived, self.is_undecided) = (BTreeSet::new(), false);
             }
-            4 => flags = format!("--endpoints {},$a,$a", self.stray.address),
-            5 => self.replace_server(""),
-            6 => {
+            Fault::StrayServer => flags = format!("--endpoints {},$a,$a", self.stray.address),
+            Fault::Wipe => self.replace_server(""),
+            Fault::Restore => {
                 self.store.ctl("snapshot save backup.db");
                 self.replace_server("quoinctl snapshot restore backup.db --data-dir data --bump-revision 1000 --mark-compacted");
             }
@@ -222,9 +222,9 @@ impl Test {
         }
         self.start_archiver(&flags);
         self.write();
-        if let 2 | 3 = kind {
+        if let Fault::ClockJump(seconds) = kind {
             put(&self.store, "at the last right time");
-            set_clock(&self.store, [3600, -3600][kind as usize - 2]);
+            set_clock(&self.store, seconds);
             put(&self.store, "at a wrong time");
             skipped = Some(self.store.run("date +%FT%T.%N%:z"));
             put(&self.store, "after the time that is asked for");
@@ -238,7 +238,7 @@ impl Test {
             self.store
                 .refusal(&format!("{restore} --time {time}"), &["clock has jumped"]);
         }
-        if kind == 7 {
+        if let Fault::Accept = kind {
             self.store
                 .ctl("archive accept archive --chain $(ls archive | grep chain | tail -1)");
             self.is_undecided = false;
@@ -326,10 +326,11 @@ fn every_command_is_right_or_asks_after_random_faults() {
         is_undecided: false,
         writes: Vec::new(),
     };
-    test.fault(8);
+    test.fault(Fault::None);
     for round in 0..rounds {
         let kind = if round < 8 { round } else { test.rng.below(8) };
-        println!("fault {kind}");
+        let kind = FAULTS[kind as usize];
+        println!("fault {kind:?}");
         test.fault(kind);
         test.check();
     }
@@ -372,3 +373,26 @@ fn history_shows_the_times_that_undo_takes_also_after_a_gap() {
     store.ctl("undo gone --from archive -y");
     assert_eq!(store.all(), "a right b 3 gone old");
 }
+
+#[derive(Debug, Clone, Copy)]
+enum Fault {
+    None,
+    Compaction,
+    LostArchive,
+    ClockJump(i64),
+    StrayServer,
+    Wipe,
+    Restore,
+    Accept,
+}
+
+const FAULTS: [Fault; 8] = [
+    Fault::Compaction,
+    Fault::LostArchive,
+    Fault::ClockJump(3600),
+    Fault::ClockJump(-3600),
+    Fault::StrayServer,
+    Fault::Wipe,
+    Fault::Restore,
+    Fault::Accept,
+];
