@@ -15,7 +15,7 @@ spec:
       localhostProfile: quoin.json
   containers:
     - name: etcd
-      image: registry.example/quoin:0.4.0
+      image: registry.example/quoin:0.5.0
       command:
         - etcd
         - --name=node
