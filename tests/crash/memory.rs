@@ -12,30 +12,39 @@ use quoin::api::{
     Request, RequestOp, TxnRequest,
 };
 use quoin::client::{BlockingClient, PendingRequest};
+use quoin_testkit::wait_until;
+use tempfile::TempDir;
 
 /// Number of operations in a large transaction.
 const OPS: u64 = 100;
 /// The most by which the memory may vary without a cause.
 const NOISE_KIB: u64 = 2 << 10;
+/// Memory that grows by this much for each version, transaction or lease counts as a leak.
+const LEAK_BYTES: u64 = 32;
 
 struct Store {
     server: Server,
     client: BlockingClient,
     in_flight: VecDeque<PendingRequest>,
     compacted: i64,
+    _dir: TempDir,
 }
 
 impl Store {
     fn start() -> Store {
-        let server = server::start();
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let mut command = server::command(&dir.path().join("data"));
+        // Otherwise jemalloc returns freed pages only after a while.
+        let server = Server::start_as(command.env("_RJEM_MALLOC_CONF", "dirty_decay_ms:0"));
         let mut store = Store {
             client: server.client(),
             server,
             in_flight: VecDeque::new(),
             compacted: 1,
+            _dir: dir,
         };
         // Create revisions for the first compactions.
-        (0..8).for_each(|_| store.send(&Request::Put(put(b"key", 0))));
+        (0..32).for_each(|_| store.send(&Request::Put(put(b"key", 0))));
         store
     }
 
@@ -54,12 +63,16 @@ impl Store {
         }
     }
 
-    /// Returns the memory that the server uses when nothing is in flight and all pages are in the
-    /// file.
+    /// Returns the memory that the server uses when nothing is in flight, no change waits for the
+    /// merge, and all pages are in the file.
     fn memory_kib(&mut self) -> u64 {
         while !self.in_flight.is_empty() {
             self.finish_one();
         }
+        // A busy server would collect the changes of many rounds, up to tens of megabytes.
+        wait_until("the merge ends", || {
+            self.server.metric("quoin_waiting_changes_bytes") == 0
+        });
         // Each physical compaction waits for a checkpoint, and the second checkpoint frees the
         // pages that the first one replaced. The compactions themselves remove hardly anything.
         for _ in 0..2 {
@@ -73,22 +86,28 @@ impl Store {
         self.server.resident_kib()
     }
 
-    /// Runs `work` again and again until it takes no more memory. Buffers grow to the largest load so
-    /// far, which may come late; a leak would grow every time.
-    fn does_not_grow(&mut self, name: &str, mut work: impl FnMut(&mut Store)) {
-        const ROUNDS: usize = 4;
-        let mut sizes = Vec::new();
-        while sizes.len() <= ROUNDS {
-            (0..4).for_each(|_| work(self));
-            sizes.push(self.memory_kib());
-            if let [.., before, after] = sizes[..]
-                && after <= before + NOISE_KIB
-            {
-                println!("{name}: {sizes:?} KiB");
+    /// Fails if the memory grows with rounds of `work`, each of which handles this many `items`.
+    ///
+    /// The first round fills the buffers. Each measurement empties them, so no round needs more than
+    /// another. Then the number of rounds is doubled, so that even a leak into a hash table has to show. A
+    /// buffer may still take a step late, if the load on the machine changes. So the number is doubled again
+    /// after a growth; only a leak keeps up with that.
+    fn does_not_grow(&mut self, name: &str, items: u64, mut work: impl FnMut(&mut Store)) {
+        let mut round = || {
+            work(self);
+            self.memory_kib()
+        };
+        let mut sizes = vec![round()];
+        for rounds in [1, 2, 4] {
+            let before = sizes[rounds - 1];
+            sizes.extend((0..rounds).map(|_| round()));
+            let grown_bytes = sizes[2 * rounds - 1].saturating_sub(before) * 1024;
+            if grown_bytes < rounds as u64 * items * LEAK_BYTES {
+                println!("rounds of {items} {name}: {sizes:?} KiB");
                 return;
             }
         }
-        panic!("{name}: the memory grows in each of {ROUNDS} rounds: {sizes:?} KiB");
+        panic!("the memory grows with the rounds of {items} {name}: {sizes:?} KiB");
     }
 }
 
@@ -113,15 +132,15 @@ fn put_all(keys: &[([u8; 8], i64)]) -> Request<'_> {
 #[test]
 fn versions_and_large_transactions_take_no_memory() {
     let keys: Vec<_> = (0..OPS).map(|key| (key.to_be_bytes(), 0)).collect();
-    Store::start().does_not_grow("100 000 versions in transactions", |store| {
-        (0..1_000).for_each(|_| store.send(&put_all(&keys)));
+    Store::start().does_not_grow("versions", 4_000 * OPS, |store| {
+        (0..4_000).for_each(|_| store.send(&put_all(&keys)));
     });
 }
 
 #[test]
 fn small_transactions_take_no_memory() {
-    Store::start().does_not_grow("10 000 transactions", |store| {
-        for _ in 0..10_000 {
+    Store::start().does_not_grow("transactions", 40_000, |store| {
+        for _ in 0..40_000 {
             store.send(&Request::Txn(TxnRequest {
                 compare: vec![Compare::equal(b"absent", CompareTarget::Version(0))],
                 success: vec![RequestOp::Put(put(b"key", 0))],
@@ -148,12 +167,14 @@ fn a_lease_takes_little_memory_until_it_ends() {
     /// The most that a lease with one key may take.
     const LEASE_BYTES: u64 = 512;
     let (mut store, mut first) = (Store::start(), 1);
-    store.does_not_grow("5 000 leases with keys", |store| {
-        let leases = first..first + LEASES;
-        first = leases.end;
-        grant(store, leases.clone());
-        for id in leases {
-            store.send(&Request::LeaseRevoke(LeaseRevokeRequest { id }));
+    store.does_not_grow("leases with keys", 4 * LEASES as u64, |store| {
+        for _ in 0..4 {
+            let leases = first..first + LEASES;
+            first = leases.end;
+            grant(store, leases.clone());
+            for id in leases {
+                store.send(&Request::LeaseRevoke(LeaseRevokeRequest { id }));
+            }
         }
     });
     let before = store.memory_kib();
