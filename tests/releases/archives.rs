@@ -11,24 +11,22 @@ use crate::programs::{Programs, succeed};
 use crate::protected::{describe, root_client};
 use crate::server::Server;
 use crate::two_users::{CHEAP_HASHES, call, enable, log_in};
-use quoin_testkit::{Process, retry};
+use quoin_testkit::{Process, retry, wait_until};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
 const NAME: &str = "archive";
-const RESTORES: &str = "archive.txt";
-const STATUS: &str = "archive-status.txt";
 
 /// The folder `archive` in `dir`, and the programs that use it.
-struct Archive<'a> {
-    programs: &'a Programs,
-    dir: &'a Path,
+pub struct Archive<'a> {
+    pub programs: &'a Programs,
+    pub dir: &'a Path,
 }
 
 impl Archive<'_> {
-    fn command(&self, line: &str) -> Command {
+    pub fn command(&self, line: &str) -> Command {
         let mut command = self.programs.command("quoinctl");
         // The status has local times.
         command.env("TZ", "UTC0");
@@ -49,30 +47,51 @@ impl Archive<'_> {
         serde_json::from_slice(&output.expect("it starts").stdout).unwrap_or_default()
     }
 
-    /// Returns the metrics and the intervals. The other fields of the status depend on the time.
+    /// Returns the metrics, the intervals and the histories. The other fields of the status depend on the time.
     fn describe_status(&self) -> Lines {
         let metrics = succeed(&mut self.command("status archive --max-age=36500d --prometheus=-"));
         let metrics = metrics.lines().filter(|line| !line.starts_with("# HELP"));
         let mut lines: Lines = metrics.map(str::to_owned).collect();
-        for (number, interval) in (1..).zip(self.status()["intervals"].as_array().expect("a list"))
-        {
-            let fields = interval.as_object().expect("an object").iter();
-            lines.extend(fields.map(|(name, value)| format!("interval {number}: {name} {value}")));
+        let status = self.status();
+        for (kind, list) in [("interval", "intervals"), ("history", "histories")] {
+            // Release 0.3.0 lists no histories.
+            for (number, item) in (1..).zip(status[list].as_array().into_iter().flatten()) {
+                let fields = item.as_object().expect("an object").iter();
+                lines
+                    .extend(fields.map(|(name, value)| format!("{kind} {number}: {name} {value}")));
+            }
         }
         lines
     }
 
+    /// Waits until the archive ends with this revision.
+    pub fn wait_for(&self, revision: i64) {
+        retry(|| {
+            let status = self.status();
+            (status["revision"] == revision).then_some(()).ok_or(status)
+        });
+    }
+
+    pub fn archiver(&self, server: &Server, flags: &str) -> Command {
+        self.command_as_root(&format!("run archive {flags}"), server)
+    }
+
     /// Runs an archiver during `work`. Returns the newest interval.
-    fn run_during(&self, server: &Server, flags: &str, work: impl FnOnce()) -> Value {
-        let mut command = self.command_as_root(&format!("run archive {flags}"), server);
-        let mut archiver = Process::start(&mut command);
+    pub fn run_during(&self, server: &Server, flags: &str, work: impl FnOnce()) -> Value {
+        self.run_as_during(&mut self.archiver(server, flags), server, work)
+    }
+
+    /// Like `run_during`, for a command from `archiver`.
+    pub fn run_as_during(
+        &self,
+        command: &mut Command,
+        server: &Server,
+        work: impl FnOnce(),
+    ) -> Value {
+        let mut archiver = Process::start(command);
         let archive_a_write = || {
             let written = root_client(server.address).put("archived", "");
-            let revision = written.expect("a write").header.revision;
-            retry(|| {
-                let status = self.status();
-                (status["revision"] == revision).then_some(()).ok_or(status)
-            });
+            self.wait_for(written.expect("a write").header.revision);
         };
         archive_a_write();
         work();
@@ -93,13 +112,25 @@ impl Archive<'_> {
         [vec![format!("restore {flags}").trim().to_owned()], contents].concat()
     }
 
-    /// Returns whether a chain has a file with this extension.
-    fn has(&self, extension: &str) -> bool {
+    /// Returns the names of the files that match a pattern of the shell, in all chains and beside them.
+    pub fn find(&self, pattern: &str) -> Vec<String> {
         let mut find = Command::new("find");
-        find.args(["archive", "-name", &format!("*.{extension}")]);
-        find.args(["!", "-name", "000000000001.first"]);
+        find.args(["archive", "-name", pattern, "-printf", "%f\\n"]);
         let output = find.current_dir(self.dir).output().expect("it starts");
-        !output.stdout.is_empty()
+        let names = String::from_utf8_lossy(&output.stdout);
+        names.lines().map(str::to_owned).collect()
+    }
+
+    /// Writes the fixtures. Each moment has the flags of a restore, and what the server had then.
+    pub fn save(&self, fixtures: &Fixtures, name: &str, moments: &[(String, Vec<String>)]) {
+        fixtures.pack(name, self.dir);
+        fixtures.write(&format!("{name}-status.txt"), self.describe_status());
+        let restores = moments.iter().flat_map(|(flags, served)| {
+            let restored = self.restore(flags);
+            assert_restored(&restored, served);
+            restored
+        });
+        fixtures.write(&format!("{name}.txt"), restores);
     }
 }
 
@@ -119,7 +150,10 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     enable(server.address);
     let client = root_client(server.address);
     archive.run_during(&server, "--keep=2s", || {
-        retry(|| archive.has("first").then_some(()).ok_or("all is kept"));
+        let is_later = |marker: &String| marker != "000000000001.first";
+        wait_until("the beginning expires", || {
+            archive.find("*.first").iter().any(is_later)
+        });
     });
     let end = archive.run_during(&server, "", || contents::write_first_part(&client));
     let time = end["last_time"].as_str().expect("a time");
@@ -145,30 +179,31 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     assert_ne!(newest["chain"], end["chain"]);
     moments.push((String::new(), describe(server.address)));
     server.stop();
-
-    fixtures.pack(NAME, dir);
-    fixtures.write(STATUS, archive.describe_status());
-    let restores = moments.iter().flat_map(|(flags, served)| {
-        let restored = archive.restore(flags);
-        assert_restored(&restored, served);
-        restored
-    });
-    fixtures.write(RESTORES, restores);
+    archive.save(fixtures, NAME, &moments);
 }
 
 pub fn check_restores(fixtures: &Fixtures) {
-    let (programs, dir) = (&Programs::today(), fixtures.unpack(NAME));
+    check_restores_of(fixtures, NAME);
+}
+
+pub fn check_continuation(fixtures: &Fixtures) {
+    check_continuation_of(fixtures, NAME);
+}
+
+pub fn check_restores_of(fixtures: &Fixtures, name: &str) {
+    let (programs, dir) = (&Programs::today(), fixtures.unpack(name));
     let dir = dir.path();
     let archive = Archive { programs, dir };
-    fixtures.assert_kept(STATUS, &archive.describe_status());
-    let recorded = fixtures.read(RESTORES);
+    fixtures.assert_kept(&format!("{name}-status.txt"), &archive.describe_status());
+    let recorded = fixtures.read(&format!("{name}.txt"));
     let flags = recorded.iter().filter_map(|it| it.strip_prefix("restore"));
     let today: Vec<String> = flags.flat_map(|it| archive.restore(it.trim())).collect();
     assert_eq!(today, recorded);
 }
 
-pub fn check_continuation(fixtures: &Fixtures) {
-    let (programs, dir) = (&Programs::today(), fixtures.unpack(NAME));
+/// Checks that today's archiver continues the second chain.
+pub fn check_continuation_of(fixtures: &Fixtures, name: &str) {
+    let (programs, dir) = (&Programs::today(), fixtures.unpack(name));
     let dir = dir.path();
     let archive = Archive { programs, dir };
     let server = programs.serve(&dir.join("data"), &[]);
@@ -179,7 +214,8 @@ pub fn check_continuation(fixtures: &Fixtures) {
     check();
     let newest = archive.run_during(&server, "", || {});
     let same_chain = format!("interval 2: chain {}", newest["chain"]);
-    assert!(fixtures.read(STATUS).contains(&same_chain), "{newest}");
+    let recorded = fixtures.read(&format!("{name}-status.txt"));
+    assert!(recorded.contains(&same_chain), "{newest}");
     check();
     assert_restored(&archive.restore(""), &describe(server.address));
 }

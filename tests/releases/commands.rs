@@ -73,6 +73,9 @@ const CALLS: &str = "\
 0 quoinctl archive restore archive --data-dir f
 1 quoinctl archive restore archive --data-dir g --revision 1000
 1 quoinctl --endpoints SERVER archive check archive
+0 quoinctl archive restore archive --data-dir h --wal-dir h-log --mark-compacted
+1 quoinctl archive accept archive --chain no-such-chain
+0 quoinctl history config --from archive
 0 quoinctl data move data
 0 quoinctl --endpoints SERVER put key value
 0 quoinctl --endpoints SERVER get key --prefix=true -w json

@@ -17,9 +17,10 @@ mod commands;
 mod contents;
 mod fixtures;
 mod flags;
+mod histories;
 mod http;
+mod journal;
 mod live;
-
 mod loads;
 mod logins;
 mod members;
@@ -28,6 +29,7 @@ mod programs;
 mod protected;
 #[allow(dead_code, reason = "a program of its own; here it is only compiled")]
 mod release_client;
+mod sessions;
 mod stores;
 mod users;
 
@@ -92,6 +94,18 @@ macro_rules! since_0_3_0 {
     };
 }
 
+macro_rules! since_0_4_0 {
+    ($commit:literal) => {
+        checks! {
+            $commit,
+            its_journal_opens_whole: journal::check,
+            its_session_is_continued_and_repeats_no_write: sessions::check,
+            its_archive_with_packs_and_a_decision_is_restored_whole: histories::check_restores,
+            its_archive_with_packs_and_a_decision_is_continued: histories::check_continuation,
+        }
+    };
+}
+
 macro_rules! checks {
     ($commit:literal, $($name:ident: $module:ident::$check:ident,)*) => {$(
         #[test]
@@ -106,12 +120,15 @@ releases! {
     release_7a8a845a: "7a8a845a",
     release_0_2_0: "cf319b91" + since_0_2_0,
     release_0_3_0: "debe3eb2" + since_0_2_0 + since_0_3_0,
+    release_0_4_0: "1c5bc396" + since_0_2_0 + since_0_3_0 + since_0_4_0,
 }
 
 /// The releases that have neither users, nor changes of members, nor an audit log.
 const BEFORE_USERS: &[&str] = RELEASES.split_at(2).0;
 /// The releases that have neither archives, nor stop records, nor backups in etcd's format.
 const BEFORE_ARCHIVES: &[&str] = RELEASES.split_at(3).0;
+/// The releases that have neither a journal, nor sessions, nor packs and decisions in archives.
+const BEFORE_SESSIONS: &[&str] = RELEASES.split_at(4).0;
 
 #[test]
 fn every_folder_of_fixtures_is_checked() {
@@ -141,6 +158,11 @@ fn record_a_release() {
         // This comes first, because `commands` uses the archive.
         modules.insert(0, ("archives", archives::record));
         modules.push(("renewed", stores::record_renewed));
+    }
+    if !BEFORE_SESSIONS.contains(&&commit[..]) {
+        modules.push(("journal", journal::record));
+        modules.push(("sessions", sessions::record));
+        modules.push(("histories", histories::record));
     }
     let names = chosen.split_whitespace();
     modules.retain(|(name, _)| chosen.is_empty() || names.clone().any(|it| it == *name));

@@ -23,26 +23,27 @@ const CONVERSATION: &str = "native.txt";
 const CLIENT_PREAMBLE_BYTES: usize = 16;
 const SERVER_PREAMBLE_BYTES: usize = 48;
 const FRAME_HEADER_BYTES: usize = 20;
-const KIND_AT: usize = 8;
+pub const KIND_AT: usize = 8;
 const REPLY_HEADER_BYTES: usize = 32;
 /// A watching client asks for the leader at times of its own, so these frames have no fixed place.
 const LEADER_AND_REPLY: [u8; 2] = [0x40, 0xc0];
 const STATUS_REPLY: u8 = 0x91;
+const SESSION_REPLY: u8 = 0x96;
 const TIME_TO_LIVE_REPLY: u8 = 0xb3;
 
 type Conversation = Arc<Mutex<Vec<String>>>;
 
-fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn from_hex(text: &str) -> Vec<u8> {
+pub fn from_hex(text: &str) -> Vec<u8> {
     let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).expect("two hex digits");
     (0..text.len()).step_by(2).map(byte).collect()
 }
 
 /// Reads the preamble if `preamble_bytes` is still there, or else a frame; `None` at the end.
-fn read_message(mut stream: &TcpStream, preamble_bytes: &mut Option<usize>) -> Option<Vec<u8>> {
+pub fn read_message(mut stream: &TcpStream, preamble_bytes: &mut Option<usize>) -> Option<Vec<u8>> {
     let mut bytes = vec![0; preamble_bytes.unwrap_or(FRAME_HEADER_BYTES)];
     match stream.read_exact(&mut bytes) {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => return None,
@@ -103,19 +104,25 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
     let conversation = Conversation::default();
     let proxy = start_proxy(server.address, conversation.clone());
     let lines = || conversation.lock().expect("no panic");
-    let wait_for = |line: &str| retry(|| lines().iter().position(|it| it == line).ok_or(line));
     let mut client = programs.start_client(&["calls", &proxy.to_string()]);
     client.wait_until_ready();
-    // The connection of the watches has ended, and that of the other calls is still open.
-    wait_for("1 < end");
+    let wait_for_end = |connection: usize| {
+        let end = format!("{connection} < end");
+        retry(|| lines().iter().position(|it| *it == end).ok_or(&end))
+    };
+    // The watches had the last connection, which has ended. Those of the other calls are still open.
+    let connection_of = |line: &String| line.split(' ').next()?.parse().ok();
+    let last = lines().iter().filter_map(connection_of).max();
+    let watches = last.expect("a connection");
+    wait_for_end(watches);
     lines().push("stop".to_owned());
     server.stop();
-    let end = wait_for("0 < end");
+    let end = (0..watches).map(wait_for_end).max().expect("a connection");
     fixtures.write(CONVERSATION, lines()[..=end].to_vec());
     client.end();
 }
 
-/// Returns a message of the server as text, without what depends on the version or the time.
+/// Returns a message of the server as text, without what depends on the version, the time or chance.
 fn comparable(mut message: Vec<u8>) -> String {
     let (kind, end) = (message[KIND_AT], message.len());
     if kind == STATUS_REPLY {
@@ -125,6 +132,11 @@ fn comparable(mut message: Vec<u8>) -> String {
         assert_eq!(message[end - 4..], (text_bytes as u32).to_le_bytes());
         let header = &message[FRAME_HEADER_BYTES + text_bytes..end - 8];
         return hex(&[&message[KIND_AT..FRAME_HEADER_BYTES], header].concat());
+    }
+    if kind == SESSION_REPLY {
+        // The checksum, and the id of the new session.
+        message[..4].fill(0);
+        message[end - 8..].fill(0);
     }
     if kind == TIME_TO_LIVE_REPLY {
         // The checksum, and the lowest byte of the remaining seconds.

@@ -48,7 +48,7 @@ pub fn store_of(data_dir: &Path) -> PathBuf {
 }
 
 /// Fails unless a server can have the last writes only from its log.
-fn assert_tree_is_behind(data_dir: &Path) {
+pub fn assert_tree_is_behind(data_dir: &Path) {
     let tree = fs::read(store_of(data_dir).join("tree")).expect("the tree");
     let has_it = tree.windows(LATE_VALUE.len()).any(|it| it == LATE_VALUE);
     assert!(!has_it, "a checkpoint came before the kill; record again");
@@ -156,7 +156,7 @@ pub fn disarm(client: &BlockingClient) {
 
 /// Checks that today's server finds the `expected` contents in `dir`, and that they survive a stop,
 /// a new write and a kill. At last it deletes them, which visits every old page.
-fn check_store(dir: &Path, has_log_dir: bool, expected: &[String]) {
+pub fn check_store(dir: &Path, has_log_dir: bool, expected: &[String]) {
     let today = Programs::today();
     let check_files = || {
         let arguments = ["data", "check", "data", "--wal-dir=log"];
