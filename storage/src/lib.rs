@@ -2,7 +2,7 @@
 //!
 //! `disk` abstracts the machine, real or simulated. The log makes writes durable, and the tree
 //! keeps the data; `mvcc` adds revisions to the tree. `snapshot` encodes a whole store as a stream
-//! of bytes.
+//! of bytes, and `rebuild` repairs the pages that can be derived from others.
 
 #![deny(unsafe_code)]
 
@@ -16,5 +16,7 @@ pub mod page;
 pub mod tree;
 
 pub mod mvcc;
+
+pub mod rebuild;
 
 pub mod snapshot;

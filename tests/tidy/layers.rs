@@ -57,7 +57,7 @@ impl Layers {
 const LAYERS: &[Layers] = &[
     Layers::of_crate(
         "storage/src",
-        &["disk", "page", "log tree", "mvcc", "snapshot"],
+        &["disk", "page", "log tree", "mvcc", "rebuild snapshot"],
     ),
     Layers::of_crate("src/protocol", &["api pem", "wire"]),
     Layers::of_crate(

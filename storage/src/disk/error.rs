@@ -80,6 +80,16 @@ impl DiskError {
         has_no_maps || is_unsupported(error) && !(takes_name && is_about_name)
     }
 
+    /// Returns whether the device cannot deliver or store these bytes, while others may be fine.
+    ///
+    /// The page cache reports that as `EIO`, and so do file systems with checksums of their own. Direct
+    /// I/O passes on the device's reason: `ENODATA` for a fault of the medium, and `EILSEQ` for a failed
+    /// check of integrity.
+    pub fn is_bad_sector(&self) -> bool {
+        matches!(&self.kind, DiskErrorKind::Io(error)
+            if matches!(error.raw_os_error(), Some(libc::EIO | libc::ENODATA | libc::EILSEQ)))
+    }
+
     /// Returns whether the file does not exist.
     pub(crate) fn is_not_found(&self) -> bool {
         matches!(&self.kind, DiskErrorKind::Io(error) if error.kind() == io::ErrorKind::NotFound)

@@ -102,6 +102,15 @@ impl SimDisk {
         self.state().read_faults.insert(number);
     }
 
+    /// Makes reads of the block at `offset` of a page file fail with `errno`, until it is written. The map
+    /// still shows the block, and so does the disk that a crash or a kill leaves.
+    pub fn fail_block(&self, name: &str, offset: u64, errno: i32) {
+        assert_block_aligned(offset, BLOCK_SIZE as u64);
+        let mut state = self.state();
+        let id = *state.names.get(name).expect("the file to damage exists");
+        state.bad_blocks.insert((id, offset), errno);
+    }
+
     /// Cuts the power if it is still on, and returns the disk as a restarted machine finds it.
     /// Which unsynced writes survive is random, so two calls may return different disks.
     pub fn crash(&self) -> SimDisk {
@@ -384,7 +393,7 @@ impl PageFile for SimPageFile {
         if let Some(loaded) = &mut state.loaded {
             loaded.extend((offset..offset + len).step_by(super::BLOCK_SIZE));
         }
-        state.read_step(&self.name, Some(offset)).is_ok()
+        (state.read_pages_step(&self.name, self.id, offset, len)).is_ok()
     }
 
     fn map(&self) -> &MemoryMap {
@@ -426,7 +435,7 @@ impl PageFile for SimPageFile {
         self.mapping.assert_inside(offset, into.len() as u64);
         assert_block_aligned(offset, into.len() as u64);
         let mut state = self.disk.state();
-        state.read_step(&self.name, Some(offset))?;
+        state.read_pages_step(&self.name, self.id, offset, into.len() as u64)?;
         let file = state.file(self.id);
         let len = file.contents.len();
         if offset + into.len() as u64 > len {

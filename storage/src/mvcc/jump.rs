@@ -17,7 +17,7 @@ use super::revision::Revision;
 use super::varint::{FixedBuf, take_byte, take_u32, take_varint};
 
 /// The largest rank of a tree of events ([`Digit`]): a key has fewer than 2^63 events.
-const RANK_MAX: u8 = 62;
+pub(super) const RANK_MAX: u8 = 62;
 
 /// The maximum number of trees into which the events of a key are divided: each rank occurs once,
 /// except that the first two trees may have the same.

@@ -155,6 +155,8 @@ pub enum MetaPageError {
     Version(u32),
     /// The checksum does not match, or a field is out of range.
     Damaged,
+    /// The disk cannot read it.
+    Unreadable,
 }
 
 impl fmt::Display for MetaPageError {
@@ -163,6 +165,7 @@ impl fmt::Display for MetaPageError {
             MetaPageError::Foreign => f.write_str("not a meta page of a tree file"),
             MetaPageError::Version(v) => write!(f, "format version {v} is not known"),
             MetaPageError::Damaged => f.write_str("damaged meta page"),
+            MetaPageError::Unreadable => f.write_str("the disk cannot read it"),
         }
     }
 }

@@ -1,16 +1,18 @@
 //! The checker for a whole tree file.
 
 use super::api::{Interval, TREES, TreeError, TreeId};
-use super::memory::Frames;
-use super::open::{DurableState, OpenedFile, TreeHandle, load, open_shared};
+use super::live_pages::read_bitmap;
+use super::meta_pages::{MetaPages, OtherPage};
+use super::open::share;
 use super::page_source::{PageSource, child_page, key_of, root_page};
+use super::read_only::open_existing;
+use super::scrub::read_all;
 use super::space::PageSet;
 use super::writer::Writer;
-use crate::disk::{Disk, PageFile};
+use crate::disk::Disk;
 use crate::page::{
-    COUNTED, PAGE_HEADER, PAGE_SIZE, Page, PageId, PagePointer, PageRange, Root, Run, as_bytes,
+    COUNTED, MetaPage, PAGE_HEADER, Page, PageId, PagePointer, PageRange, Root, Run, as_bytes,
 };
-use std::sync::Arc;
 
 /// The numbers that the checker counted in an undamaged file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,31 +39,31 @@ pub struct CheckReport {
     pub live_pages: u64,
     /// Pages that no state reaches.
     pub free_pages: u64,
-    /// Whether both meta pages are valid.
+    /// Whether both meta pages are readable and valid.
     pub both_metas: bool,
 }
-
-/// Address space reserved for the file under check.
-const ADDRESS_SPACE: u64 = if cfg!(miri) { 1 << 22 } else { 1 << 40 };
 
 /// Checks the tree file `name`: both meta pages; every page and long value that the newest state
 /// reaches; the order of the keys, the levels and the counts; and that the bitmap marks exactly the
 /// pages reached as in use. If the other meta page names an older state, that state is checked in
 /// the same way. Changes nothing.
 pub fn check(disk: &dyn Disk, name: &str) -> Result<CheckReport, TreeError> {
-    let file = open_existing(disk, name)?;
+    let frames = open_existing(disk, name)?;
     // The page cache may hold good bytes of pages that are damaged on the device.
-    file.evict(0, file.len()?);
-    let OpenedFile { shared, loaded, .. } = open_shared(file)?;
+    frames.file().evict(0, frames.file().len()?);
+    let metas = MetaPages::read(&frames)?;
+    let (shared, _) = share(&frames, &metas.newest)?;
+    // The walk reads through the map, where a bad sector would end the process.
+    read_all(&shared)?;
     let reader = shared.reader().expect("the first reader");
     // The walk checks each page itself, and keeps nothing.
     let snapshot = reader.pin_in_place(0);
     let pages = snapshot.pages(TreeId::Key);
-    if let Some(older) = &loaded.older {
+    if let Some(older) = metas.older() {
         check_state(pages, older)?;
     }
-    let mut report = check_state(pages, &loaded.newest)?;
-    report.both_metas = loaded.both_valid;
+    let mut report = check_state(pages, &metas.newest)?;
+    report.both_metas = matches!(metas.other, OtherPage::Same | OtherPage::Older(_));
     report.waiting = snapshot
         .tree(TreeId::Key)
         .map
@@ -70,30 +72,10 @@ pub fn check(disk: &dyn Disk, name: &str) -> Result<CheckReport, TreeError> {
     Ok(report)
 }
 
-/// Opens the tree file `name` to read its newest durable state; changes nothing.
-pub fn open_read_only(disk: &dyn Disk, name: &str) -> Result<TreeHandle, TreeError> {
-    Ok(open_shared(open_existing(disk, name)?)?.shared)
-}
-
-/// Returns the user data of the newest durable state of the tree file `name`, without reading its journal.
-pub fn read_user_data(disk: &dyn Disk, name: &str) -> Result<Vec<u8>, TreeError> {
-    let file = open_existing(disk, name)?;
-    let end = PageId::new(file.len()? / PAGE_SIZE as u64);
-    Ok(load(&Frames::new(file, end))?.newest.meta.user_data)
-}
-
-/// Opens the file `name`, which must exist, for reading.
-pub(super) fn open_existing(disk: &dyn Disk, name: &str) -> Result<Arc<dyn PageFile>, TreeError> {
-    if !disk.list()?.iter().any(|present| present == name) {
-        return Err(TreeError::corrupt(PageId::META[0], "there is no such file"));
-    }
-    Ok(disk.open_pages(name, ADDRESS_SPACE)?)
-}
-
-fn check_state(source: &impl PageSource, state: &DurableState) -> Result<CheckReport, TreeError> {
-    let meta = &state.meta;
+fn check_state(source: &impl PageSource, meta: &MetaPage) -> Result<CheckReport, TreeError> {
+    let live = read_bitmap(source.frames(), meta)?;
     let bitmap = (meta.bitmap.len > 0).then(|| meta.bitmap.pages());
-    let mut report = check_pages(source, &meta.roots, bitmap, &state.live, meta.end)?;
+    let mut report = check_pages(source, &meta.roots, bitmap, &live, meta.end)?;
     report.generation = meta.generation;
     Ok(report)
 }

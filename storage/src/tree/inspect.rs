@@ -1,8 +1,9 @@
 //! Reads a tree file page by page, damaged pages included, for the offline inspector.
 
 use super::api::TreeError;
-use super::check::open_existing;
 use super::memory::Frames;
+use super::meta_pages::read_meta_page;
+use super::read_only::open_existing;
 use crate::disk::Disk;
 use crate::page::{
     COUNTED, Child, MetaPage, MetaPageError, PAGE_SIZE, PageId, RUN_BYTES, Run, as_bytes, verify,
@@ -55,11 +56,8 @@ pub struct CellDump {
 impl Inspector {
     /// Opens the tree file `name` for inspection; changes nothing.
     pub fn open(disk: &dyn Disk, name: &str) -> Result<Inspector, TreeError> {
-        let file = open_existing(disk, name)?;
-        let end = PageId::new(file.len()? / PAGE_SIZE as u64);
-        Ok(Inspector {
-            frames: Arc::new(Frames::new(file, end)),
-        })
+        let frames = open_existing(disk, name)?;
+        Ok(Inspector { frames })
     }
 
     /// Number of pages in the file.
@@ -70,8 +68,9 @@ impl Inspector {
     /// Returns both meta pages; `None` for one beyond the end of the file.
     pub fn metas(&self) -> [Option<Result<MetaPage, MetaPageError>>; 2] {
         PageId::META.map(|id| {
-            let bytes = self.frames.raw_page(id)?;
-            Some(MetaPage::decode(bytes))
+            let read =
+                || read_meta_page(&self.frames, id).unwrap_or(Err(MetaPageError::Unreadable));
+            (id < self.frames.file_end()).then(read)
         })
     }
 
@@ -80,13 +79,19 @@ impl Inspector {
         let bytes = self.frames.raw_page(id)?;
         let mut dump = PageDump {
             id,
-            crc: crc32fast::hash(bytes),
+            crc: 0,
             fault: None,
             level: 0,
             txn: 0,
             used: 0,
             cells: Vec::new(),
         };
+        // A read through the map would end the process.
+        if !self.frames.file().load(id.offset(), PAGE_SIZE as u64) {
+            dump.fault = Some("the disk cannot read it");
+            return Some(dump);
+        }
+        dump.crc = crc32fast::hash(bytes);
         let page = match verify(bytes, id) {
             Ok(page) => page,
             Err(fault) => {

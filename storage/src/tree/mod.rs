@@ -16,11 +16,13 @@ mod edit;
 mod entry_size;
 mod inspect;
 mod leaf_fill;
+mod live_pages;
 #[expect(unsafe_code, reason = "pages that threads share")]
 mod memory;
+mod meta_pages;
 #[cfg(any(test, feature = "sim"))]
 pub mod model;
-mod open;
+pub(crate) mod open;
 mod options;
 mod page_source;
 mod plan;
@@ -28,7 +30,8 @@ mod planner;
 mod prefetch;
 mod probe;
 mod read;
-mod scrub;
+mod read_only;
+pub(crate) mod scrub;
 mod space;
 mod txn;
 mod version;
@@ -38,7 +41,7 @@ mod writer;
 pub use api::{
     Interval, Removed, ScanMode, TREES, TreeError, TreeId, TreeRead, TreeWrite, WARM_KEYS,
 };
-pub use check::{CheckReport, check, open_read_only, read_user_data};
+pub use check::{CheckReport, check};
 pub use checkpoint::{CheckpointDone, CheckpointJob, CheckpointStep};
 pub use entry_size::{entry_bytes, leaf_bytes};
 pub use inspect::{CellDump, Inspector, PageDump};
@@ -47,6 +50,7 @@ pub use open::{TreeHandle, open};
 pub use options::TreeOptions;
 pub use plan::EditPlan;
 pub use probe::{Probe, SeenPages};
+pub use read_only::{open_read_only, open_without_keys, read_user_data};
 pub use scrub::{Scrub, ScrubReport};
 pub use txn::Txn;
 pub use waiting::finder::{Finder, FoundKeys};

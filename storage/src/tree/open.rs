@@ -1,17 +1,17 @@
 //! Creating and opening a tree file.
 
-use super::api::{TREES, TreeError};
+use super::api::{TREES, TreeError, TreeId};
 use super::edit::TreeEditor;
-use super::memory::{
-    FrameOwner, Frames, Medium, PublishedRoot, Publisher, Reader, ReaderTable, Stored,
-};
+use super::live_pages::{check_pages_of, live_pages, reached_pages, read_bitmap};
+use super::memory::{FrameOwner, Frames, PublishedRoot, Publisher, Reader, ReaderTable};
+use super::meta_pages::MetaPages;
 use super::options::TreeOptions;
 use super::space::{PageAllocator, PageSet, ReserveFile};
 use super::version::Version;
 use super::waiting::changes::WaitingChanges;
 use super::writer::{DurableMeta, Writer};
 use crate::disk::{Disk, PageFile};
-use crate::page::{JournalHead, MetaPage, MetaPageError, PAGE_SIZE, PageId, Root, Run};
+use crate::page::{JournalHead, MetaPage, PAGE_SIZE, PageId, Root, Run};
 use std::sync::Arc;
 
 /// If the disk is not full, only runs of at least this many free pages are returned to the file
@@ -23,12 +23,18 @@ const LONG_RUN: u64 = 64;
 pub struct TreeHandle {
     frames: Arc<Frames>,
     readers: Arc<ReaderTable>,
+    repaired: Arc<[TreeError]>,
 }
 
 impl TreeHandle {
     /// Claims a reader's slot; returns `None` if all are taken.
     pub fn reader(&self) -> Option<Reader> {
         Reader::new(&self.frames, &self.readers)
+    }
+
+    /// Returns the damage that [`open`] has found and repaired.
+    pub fn repaired(&self) -> &[TreeError] {
+        &self.repaired
     }
 
     /// Returns the tree file.
@@ -48,100 +54,6 @@ impl TreeHandle {
     pub fn prepare_memory(&self) -> bool {
         self.frames.prepare_chunk()
     }
-}
-
-/// One durable state and the pages that it uses.
-pub(super) struct DurableState {
-    pub(super) meta: MetaPage,
-    pub(super) live: PageSet,
-}
-
-/// The contents of the two meta pages of a file.
-pub(super) struct LoadedStates {
-    pub(super) newest: DurableState,
-    /// The other meta page's state, if that page is valid and names a different state.
-    pub(super) older: Option<DurableState>,
-    /// Whether both meta pages are valid.
-    pub(super) both_valid: bool,
-    /// The index of the meta page to write first: never the only one that names the newest state.
-    pub(super) next_slot: usize,
-}
-
-fn decode_slot(bytes: &[u8]) -> Result<MetaPage, MetaPageError> {
-    let meta = MetaPage::decode(bytes.try_into().expect("a page long"))?;
-    if !(PageId::FIRST..=PageId::LIMIT).contains(&meta.end) {
-        return Err(MetaPageError::Damaged);
-    }
-    Ok(meta)
-}
-
-fn state(frames: &Frames, meta: MetaPage, slot: usize) -> Result<DurableState, TreeError> {
-    let live = match meta.bitmap.len {
-        0 => PageSet::new(),
-        _ => PageSet::from_bytes(&frames.copy(Stored::run(meta.bitmap), Medium::Cache)?),
-    };
-    if live.len() != meta.live || live.last().is_some_and(|last| last >= meta.end) {
-        return Err(TreeError::corrupt(
-            meta.bitmap.id,
-            "the free-space bitmap does not fit its meta page",
-        ));
-    }
-    if live.last().is_some_and(|last| last >= frames.file_end()) {
-        return Err(TreeError::corrupt(
-            PageId::META[slot],
-            "the file is shorter than its meta page says",
-        ));
-    }
-    Ok(DurableState { meta, live })
-}
-
-/// Reads both meta pages and the bitmaps that they name.
-pub(super) fn load(frames: &Frames) -> Result<LoadedStates, TreeError> {
-    let [first, second] = PageId::META;
-    if frames.file_end() < PageId::FIRST {
-        return Err(TreeError::corrupt(first, "the file has no meta pages"));
-    }
-    let metas = [frames.meta_page(first)?, frames.meta_page(second)?];
-    let metas = metas.map(|bytes| decode_slot(&bytes));
-    for (page, meta) in PageId::META.into_iter().zip(&metas) {
-        if let Err(MetaPageError::Version(_)) = meta {
-            return Err(TreeError::corrupt(
-                page,
-                "its format version is not supported by this program",
-            ));
-        }
-    }
-    let both_valid = metas.iter().all(Result::is_ok);
-    let (newest, older, next_slot) = match metas {
-        [Ok(first), Ok(second)] if first.generation > second.generation => (first, Some(second), 1),
-        [Ok(first), Ok(second)] if first.generation < second.generation => (second, Some(first), 0),
-        [Ok(first), Ok(second)] if first == second => (first, None, 0),
-        [Ok(_), Ok(_)] => {
-            return Err(TreeError::corrupt(
-                PageId::META[0],
-                "the meta pages name two states of one checkpoint",
-            ));
-        }
-        // One meta page torn by a power cut is not an error: the other one is whole.
-        [Ok(meta), Err(_)] => (meta, None, 1),
-        [Err(_), Ok(meta)] => (meta, None, 0),
-        [Err(_), Err(_)] => {
-            return Err(TreeError::corrupt(
-                PageId::META[0],
-                "neither meta page is valid",
-            ));
-        }
-    };
-    let newest = state(frames, newest, 1 - next_slot)?;
-    let older = older
-        .map(|meta| state(frames, meta, next_slot))
-        .transpose()?;
-    Ok(LoadedStates {
-        newest,
-        older,
-        both_valid,
-        next_slot,
-    })
 }
 
 /// Creates the file under a temporary name first, so that a file with the final name always has two
@@ -171,30 +83,55 @@ fn create(disk: &dyn Disk, name: &str) -> Result<(), TreeError> {
     Ok(())
 }
 
-/// A file whose newest durable state can be read.
-pub(super) struct OpenedFile {
-    pub shared: TreeHandle,
-    pub loaded: LoadedStates,
-    waiting: WaitingChanges,
+fn exists(disk: &dyn Disk, name: &str) -> Result<bool, TreeError> {
+    Ok(disk.list()?.iter().any(|present| present == name))
 }
 
-/// Loads the newest state of a file, and replays its journal.
-pub(super) fn open_shared(file: Arc<dyn PageFile>) -> Result<OpenedFile, TreeError> {
+/// Fails if there is no file `name`.
+pub(super) fn require_file(disk: &dyn Disk, name: &str) -> Result<(), TreeError> {
+    match exists(disk, name)? {
+        true => Ok(()),
+        false => Err(TreeError::corrupt(PageId::META[0], "there is no such file")),
+    }
+}
+
+pub(super) fn frames_of(file: Arc<dyn PageFile>) -> Result<Arc<Frames>, TreeError> {
     let end = PageId::new(file.len()? / PAGE_SIZE as u64);
-    let frames = Arc::new(Frames::new(file, end));
-    let loaded = load(&frames)?;
-    let waiting = WaitingChanges::recover(&frames, &loaded.newest.meta)?;
+    Ok(Arc::new(Frames::new(file, end)))
+}
+
+/// Replays the journal of a durable state, and publishes that state.
+pub(super) fn share(
+    frames: &Arc<Frames>,
+    meta: &MetaPage,
+) -> Result<(TreeHandle, WaitingChanges), TreeError> {
+    let waiting = WaitingChanges::recover(frames, meta)?;
     let readers = Arc::new(ReaderTable::new(PublishedRoot {
         version: Version(1),
-        roots: loaded.newest.meta.roots,
+        roots: meta.roots,
         waiting: waiting.committed().clone(),
-        user_data: loaded.newest.meta.user_data.clone(),
+        user_data: meta.user_data.clone(),
     }));
-    Ok(OpenedFile {
-        shared: TreeHandle { frames, readers },
-        loaded,
-        waiting,
-    })
+    let shared = TreeHandle {
+        frames: Arc::clone(frames),
+        readers,
+        repaired: Arc::default(),
+    };
+    Ok((shared, waiting))
+}
+
+/// Returns a state without all that can be derived: the key tree, the journal and the bitmap.
+pub(super) fn without_keys(meta: &MetaPage) -> MetaPage {
+    let mut roots = meta.roots;
+    for tree in [TreeId::Key, TreeId::Journal] {
+        roots[tree as usize] = Root::default();
+    }
+    MetaPage {
+        roots,
+        bitmap: Run::default(),
+        journal: JournalHead::default(),
+        ..meta.clone()
+    }
 }
 
 /// Returns the blocks of free pages to the file system if they may take much space. The file does
@@ -258,72 +195,155 @@ fn allocate_free_pages(
 }
 
 /// Opens the tree file, creating an empty one if there is none, at its newest durable state.
+///
+/// Replaces a damaged meta page and a damaged bitmap: see [`TreeHandle::repaired`]. Fails if the journal is
+/// damaged, which [`crate::rebuild`] repairs.
 pub fn open(
     disk: Arc<dyn Disk>,
     name: &str,
     options: TreeOptions,
 ) -> Result<(Writer, TreeHandle), TreeError> {
-    if disk.list()?.iter().any(|present| present == name) {
+    if exists(&*disk, name)? {
         // An earlier process may have crashed after renaming the file and before making the new
         // name durable.
         disk.sync_dir()?;
     } else {
         create(&*disk, name)?;
     }
+    let (frames, mut metas) = open_synced(&*disk, name, &options)?;
+    let (live, bitmap_damage) = live_pages(&frames, &metas.newest)?;
+    // The replay skips merged entries, but damage to them would keep the journal from being trimmed.
+    check_pages_of(&frames, &metas.newest.roots[TreeId::Journal as usize])?;
+    let (mut shared, waiting) = share(&frames, &metas.newest)?;
+    let meta_damage = metas.make_equal(&**frames.file())?;
+    let held = match metas.older() {
+        Some(older) => live_pages(&frames, older)?.0,
+        None => PageSet::new(),
+    };
+    let start = StartingState {
+        meta: metas.newest.clone(),
+        waiting,
+        live,
+        held,
+        held_until: metas.newest.generation,
+    };
+    let mut writer = start.into_writer(&*disk, name, &shared, &metas, options)?;
+    if bitmap_damage.is_some() {
+        // Every checkpoint writes a new bitmap. If the disk is full, a later one does.
+        let user_data = writer.user_data().to_vec();
+        writer.begin().commit(&user_data);
+        writer.checkpoint_now()?;
+    }
+    shared.repaired = meta_damage.into_iter().chain(bitmap_damage).collect();
+    Ok((writer, shared))
+}
+
+/// Opens an existing tree file with an empty key tree, without reading the one that it has. The first
+/// checkpoint makes that final, so the caller must have filled the key tree by then.
+pub(crate) fn open_to_rebuild(
+    disk: &dyn Disk,
+    name: &str,
+    options: TreeOptions,
+) -> Result<(Writer, TreeHandle), TreeError> {
+    require_file(disk, name)?;
+    let (frames, mut metas) = open_synced(disk, name, &options)?;
+    let meta = without_keys(&metas.newest);
+    let live = reached_pages(&frames, &meta)?;
+    let (shared, waiting) = share(&frames, &meta)?;
+    metas.make_equal(&**frames.file())?;
+    let mut held = PageSet::new();
+    for state in std::iter::once(&metas.newest).chain(metas.older()) {
+        // Without its bitmap, a damaged state may use any page.
+        let all = |_| PageSet::new().complement(frames.file_end());
+        held.union(&read_bitmap(&frames, state).unwrap_or_else(all));
+    }
+    let start = StartingState {
+        held_until: meta.generation + 1,
+        meta,
+        waiting,
+        live,
+        held,
+    };
+    let writer = start.into_writer(disk, name, &shared, &metas, options)?;
+    Ok((writer, shared))
+}
+
+/// Opens a file for writing, and reads its meta pages.
+fn open_synced(
+    disk: &dyn Disk,
+    name: &str,
+    options: &TreeOptions,
+) -> Result<(Arc<Frames>, MetaPages), TreeError> {
     let file = disk.open_pages(name, options.address_space_bytes)?;
     // Makes durable what an earlier process left in the page cache, before relying on it.
     file.sync()?;
-    let OpenedFile {
-        shared,
-        loaded,
-        waiting,
-    } = open_shared(Arc::clone(&file))?;
-    let (newest, older) = (loaded.newest, loaded.older.as_ref());
-    let last = newest.live.last();
-    let last = last.max(older.and_then(|older| older.live.last()));
-    let end = last.map_or(PageId::FIRST, |last| last.plus(1));
-    if shared.frames.file_end() > end {
-        file.truncate(end.offset())?;
-        shared.frames.set_file_end(end);
+    let frames = frames_of(file)?;
+    let metas = MetaPages::read(&frames)?;
+    Ok((frames, metas))
+}
+
+/// The state with which a writer begins.
+struct StartingState {
+    meta: MetaPage,
+    waiting: WaitingChanges,
+    /// The pages that it uses.
+    live: PageSet,
+    /// Pages that a meta page may reach in addition. They must not change until both meta pages have the
+    /// generation `held_until`.
+    held: PageSet,
+    held_until: u64,
+}
+
+impl StartingState {
+    /// Frees all other pages of the file, and creates its writer.
+    fn into_writer(
+        self,
+        disk: &dyn Disk,
+        name: &str,
+        shared: &TreeHandle,
+        metas: &MetaPages,
+        options: TreeOptions,
+    ) -> Result<Writer, TreeError> {
+        let (frames, file) = (&shared.frames, shared.page_file());
+        let mut used = self.live.clone();
+        used.union(&self.held);
+        let end = used.last().map_or(PageId::FIRST, |last| last.plus(1));
+        if frames.file_end() > end {
+            file.truncate(end.offset())?;
+            frames.set_file_end(end);
+        }
+        let mut reserve_file = ReserveFile::open(
+            disk,
+            name,
+            options.reserve_file_bytes,
+            options.address_space_bytes,
+        )?;
+        let backed = return_free_space(&*file, &mut reserve_file, &used, end)?;
+        let oldest = metas.older().unwrap_or(&metas.newest);
+        let durable = DurableMeta {
+            newest: metas.newest.generation,
+            older: oldest.generation,
+            next_slot: metas.other_slot,
+            safe_user_data: oldest.user_data.clone(),
+        };
+        let mut allocator = PageAllocator::new(
+            self.live,
+            &self.held,
+            end,
+            frames.table().end(),
+            options.extent_pages(),
+            options.unflushed_bytes_max / PAGE_SIZE as u64,
+            self.held_until,
+        );
+        allocator.set_backed(&backed);
+        Ok(Writer::new(
+            TreeEditor::new(FrameOwner::new(Arc::clone(frames)), allocator),
+            self.waiting,
+            Publisher::new(Arc::clone(&shared.readers)),
+            durable,
+            self.meta,
+            reserve_file,
+            options,
+        ))
     }
-    let no_pages = PageSet::new();
-    let older_live = older.map_or(&no_pages, |older| &older.live);
-    let mut reserve_file = ReserveFile::open(
-        &*disk,
-        name,
-        options.reserve_file_bytes,
-        options.address_space_bytes,
-    )?;
-    let mut used = newest.live.clone();
-    used.union(older_live);
-    let backed = return_free_space(&*file, &mut reserve_file, &used, end)?;
-    let oldest = older.map_or(&newest.meta, |older| &older.meta);
-    let durable = DurableMeta {
-        newest: newest.meta.generation,
-        older: oldest.generation,
-        next_slot: loaded.next_slot,
-        safe_user_data: oldest.user_data.clone(),
-    };
-    let mut allocator = PageAllocator::new(
-        newest.live,
-        older_live,
-        end,
-        shared.frames.table().end(),
-        options.extent_pages(),
-        options.unflushed_bytes_max / PAGE_SIZE as u64,
-        newest.meta.generation,
-    );
-    allocator.set_backed(&backed);
-    let owner = FrameOwner::new(Arc::clone(&shared.frames));
-    let publisher = Publisher::new(Arc::clone(&shared.readers));
-    let writer = Writer::new(
-        TreeEditor::new(owner, allocator),
-        waiting,
-        publisher,
-        durable,
-        newest.meta,
-        reserve_file,
-        options,
-    );
-    Ok((writer, shared))
 }

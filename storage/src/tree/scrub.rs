@@ -6,12 +6,15 @@
 
 use super::api::{TREES, TreeError, TreeId};
 use super::memory::{Medium, PinnedPages, Snapshot, Stored, as_page};
+use super::open::TreeHandle;
 use super::page_source::{PageSource, key_of, wrong_level};
 use crate::page::{Page, PageId, PagePointer, Root, Run};
 
 /// The maximum number of damaged pages reported by one step. A damaged page also hides the pages
 /// that it points to.
 const DAMAGE_MAX: usize = 16;
+/// The pages of one step of [`read_all`].
+const STEP_PAGES: u64 = 1024;
 
 /// The position of a scrub in a tree file. Between two steps the trees may change: pages written
 /// since are checked in the next pass.
@@ -73,6 +76,20 @@ impl Scrub {
             }
         }
         walk.step
+    }
+}
+
+/// Reads all pages and long values of the trees into the page cache; fails at the first damage.
+pub(crate) fn read_all(tree: &TreeHandle) -> Result<(), TreeError> {
+    let reader = tree.reader().expect("a new file has free slots");
+    let mut scrub = Scrub::warming();
+    loop {
+        let report = scrub.step(&reader.pin(), STEP_PAGES);
+        match report.damage.into_iter().next() {
+            Some(damage) => return Err(damage),
+            None if report.pass_complete => return Ok(()),
+            None => {}
+        }
     }
 }
 

@@ -4,6 +4,7 @@ mod changing_bytes;
 mod crash;
 mod damage;
 mod limits;
+mod meta_pages;
 mod model;
 mod prop;
 mod scrub;

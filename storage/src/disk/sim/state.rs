@@ -40,6 +40,8 @@ pub(super) struct State {
     pub(super) cut_at: Option<u64>,
     pub(super) faults: BTreeMap<u64, Fault>,
     pub(super) read_faults: BTreeSet<u64>,
+    /// The errors of blocks that cannot be read, by file and offset.
+    pub(super) bad_blocks: BTreeMap<(u64, u64), i32>,
     /// The offsets of the blocks that were loaded since the last eviction; `None` if there was none.
     pub(super) loaded: Option<BTreeSet<u64>>,
     files: BTreeMap<u64, SimFile>,
@@ -64,6 +66,7 @@ impl State {
             cut_at: None,
             faults: BTreeMap::new(),
             read_faults: BTreeSet::new(),
+            bad_blocks: BTreeMap::new(),
             loaded: None,
             files: BTreeMap::new(),
             files_made: 0,
@@ -117,6 +120,22 @@ impl State {
             return Err(fault_error(name, "read", offset, Fault::Eio));
         }
         Ok(())
+    }
+
+    /// Begins a read of a range of a page file.
+    pub(super) fn read_pages_step(
+        &mut self,
+        name: &str,
+        id: u64,
+        offset: u64,
+        len: u64,
+    ) -> Result<(), DiskError> {
+        self.read_step(name, Some(offset))?;
+        let mut bad = self.bad_blocks.range((id, offset)..(id, offset + len));
+        bad.next().map_or(Ok(()), |(_, errno)| {
+            let error = io::Error::from_raw_os_error(*errno);
+            Err(DiskError::from_io(name, "read", Some(offset), error))
+        })
     }
 
     pub(super) fn find(&self, name: &str, call: &'static str) -> Result<u64, DiskError> {
@@ -205,6 +224,8 @@ impl State {
         match step {
             Step::Proceed => {
                 file.write(offset, bytes);
+                let written = (id, offset)..(id, offset + bytes.len() as u64);
+                self.bad_blocks.retain(|block, _| !written.contains(block));
                 Ok(())
             }
             Step::Cut => {

@@ -6,6 +6,8 @@ mod model;
 
 mod real;
 
+mod rebuild;
+
 mod walk;
 
 mod small;

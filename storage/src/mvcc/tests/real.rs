@@ -12,9 +12,9 @@ use crate::tree::{
 use proptest::prelude::*;
 use std::sync::Arc;
 
-const FILE: &str = "tree";
+pub(super) const FILE: &str = "tree";
 
-fn options() -> TreeOptions {
+pub(super) fn options() -> TreeOptions {
     TreeOptions {
         address_space_bytes: 64 << 20,
         unflushed_bytes_max: 1 << 20,
@@ -25,14 +25,14 @@ fn options() -> TreeOptions {
 }
 
 /// A store that replays a log.
-struct Machine {
-    writer: Writer,
+pub(super) struct Machine {
+    pub writer: Writer,
     shared: TreeHandle,
     meta: Meta,
 }
 
 impl Machine {
-    fn open(disk: &SimDisk) -> Result<Machine, TreeError> {
+    pub fn open(disk: &SimDisk) -> Result<Machine, TreeError> {
         let (writer, shared) = tree::open(Arc::new(disk.clone()), FILE, options())?;
         let reader = shared.reader().expect("the first reader");
         let snapshot = reader.pin();
@@ -48,7 +48,7 @@ impl Machine {
 
     /// Replays the log from the applied index on, and ends with a checkpoint. `models[n]` is the
     /// state after `n` entries.
-    fn play(&mut self, log: &[Step], models: &[Model]) -> Result<(), TreeError> {
+    pub fn play(&mut self, log: &[Step], models: &[Model]) -> Result<(), TreeError> {
         let mut at = usize::try_from(self.meta.applied_index).unwrap();
         assert!(at <= log.len());
         while at < log.len() {
@@ -132,7 +132,7 @@ fn purge<T: TreeWrite>(tree: &mut T, meta: &mut Meta, events: usize) -> Result<(
 }
 
 /// Returns the model's state before the first entry and after each.
-fn models(log: &[Step]) -> Vec<Model> {
+pub(super) fn models(log: &[Step]) -> Vec<Model> {
     let mut tree = crate::tree::model::ModelTree::new();
     let mut meta = Meta::default();
     let mut models = vec![Model::default()];
@@ -158,7 +158,7 @@ fn until_cut(disk: &SimDisk, log: &[Step], models: &[Model]) -> SimDisk {
     disk.crash()
 }
 
-fn whole(disk: &SimDisk, log: &[Step], models: &[Model]) {
+pub(super) fn whole(disk: &SimDisk, log: &[Step], models: &[Model]) {
     let mut machine = Machine::open(disk).expect("the tree opens");
     machine.check(models);
     machine.play(log, models).expect("nothing fails any more");

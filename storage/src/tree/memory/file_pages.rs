@@ -10,7 +10,7 @@
 
 use super::file_state::FileState;
 use super::frames::Frames;
-use crate::disk::{AlignedBuf, BLOCK_SIZE, DiskError, DiskErrorKind};
+use crate::disk::{AlignedBuf, BLOCK_SIZE};
 use crate::page::{self, PAGE_SIZE, Page, PageBytes, PageId, PagePointer, Run};
 use crate::tree::api::TreeError;
 use std::cell::RefCell;
@@ -121,13 +121,7 @@ impl Frames {
         let mut pages = AlignedBuf::new(run.pages().bytes() as usize / BLOCK_SIZE);
         match self.file().read_device(run.id.offset(), &mut pages) {
             Ok(()) => Ok(pages[usize::from(run.offset)..][..run.len as usize].to_vec()),
-            // File systems with checksums of their own report damage in this way, too.
-            Err(DiskError {
-                kind: DiskErrorKind::Io(error),
-                ..
-            }) if error.raw_os_error() == Some(libc::EIO) => {
-                Err(self.mark_damaged(run, UNREADABLE))
-            }
+            Err(error) if error.is_bad_sector() => Err(self.mark_damaged(run, UNREADABLE)),
             Err(error) => Err(error.into()),
         }
     }

@@ -90,8 +90,8 @@ pub struct PageAllocator {
 
 impl PageAllocator {
     /// Creates the space of a file whose newest state uses `live`. Pages below `end` are free
-    /// unless they are in `live` or in `older`, the pages of the other meta page's state. The file
-    /// may grow up to `limit`. `generation` is the number of the newest checkpoint.
+    /// unless they are in `live` or in `older`, the pages of earlier states. These become free when both
+    /// meta pages have reached `generation`. The file may grow up to `limit`.
     pub fn new(
         live: PageSet,
         older: &PageSet,
@@ -127,8 +127,7 @@ impl PageAllocator {
             has_surplus: false,
         };
         for id in waiting.iter() {
-            // Only the older meta page reaches these pages: they were retired before checkpoint
-            // `generation` began.
+            // These pages count as retired before checkpoint `generation` began.
             let (pages, generation) = (PageRange::new(id, 1), generation.saturating_sub(1));
             (allocator.pending).push_durable(pages, Version::default(), generation);
         }
