@@ -35,6 +35,7 @@ mod members;
 mod memory;
 mod old_directories;
 mod overview;
+mod page_kinds;
 mod peer_names;
 mod peer_urls;
 mod profile;

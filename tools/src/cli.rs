@@ -67,8 +67,8 @@ pub enum Command {
     Archive(ArchiveCommand),
     /// Checks and shows the data directory of a stopped server
     ///
-    /// Except for 'save' and 'move', the word 'data' may be left out, as in 'quoinctl check DIR'. The exit code is 0
-    /// if the files are sound, 1 if they are damaged, and 2 if they could not be examined.
+    /// Except for 'save', 'move' and 'rebuild', the word 'data' may be left out, as in 'quoinctl check DIR'. The exit
+    /// code is 0 if the files are sound, 1 if they are damaged, and 2 if they could not be examined.
     #[command(subcommand)]
     Data(DataCommand),
     /// Creates an authority and certificates for members and clients, and prints the settings

@@ -5,3 +5,4 @@ pub mod adoption;
 pub mod book_file;
 pub mod log_directory;
 pub mod storage;
+mod tree_file;

@@ -1,14 +1,15 @@
 //! Opens the log and the tree of a data directory, and initializes those of a new member.
 
 use crate::data_dir::log_directory::log_of_other_data;
-use quoin_data::data_dir::{self, DataDir, Identity};
+use crate::data_dir::tree_file::TreeFile;
+use quoin_data::data_dir::{DataDir, Identity};
 use quoin_data::start_error::StartError;
 use quoin_node::consensus::RecoveredLog;
 use quoin_state::apply::Failure;
 use quoin_storage::disk::Disk;
 use quoin_storage::log::{LogError, LogOptions, LogWriter};
 use quoin_storage::mvcc::Meta;
-use quoin_storage::tree::{self, TreeHandle, TreeOptions, Writer};
+use quoin_storage::tree::{TreeHandle, TreeOptions, Writer};
 use std::sync::Arc;
 
 /// The recovered log and tree of a data directory.
@@ -21,6 +22,8 @@ pub struct Storage {
     pub writer: Writer,
     /// Reads the tree.
     pub shared: TreeHandle,
+    /// Whether the tree file had damage that is repaired.
+    pub is_repaired: bool,
 }
 
 impl Storage {
@@ -36,12 +39,16 @@ impl Storage {
         log_disk: Arc<dyn Disk>,
         identity: Identity,
         mut log_options: LogOptions,
-        tree_options: TreeOptions,
+        tree_options: &TreeOptions,
     ) -> Result<Storage, StartError> {
         // Fail if the tree file was lost, because a missing one is created below.
         dir.has_tree(&*disk, &identity)?;
         // The tree comes first: it determines which entries of the log are applied already.
-        let (writer, shared) = tree::open(Arc::clone(&disk), data_dir::TREE, tree_options)?;
+        let TreeFile {
+            writer,
+            shared,
+            is_repaired,
+        } = TreeFile::open(&disk, tree_options)?;
         let meta = Meta::decode(writer.user_data()).map_err(Failure::from)?;
         log_options.applied_index = meta.applied_index;
         let opened = LogWriter::open(log_disk, log_options);
@@ -72,6 +79,7 @@ impl Storage {
             recovered,
             writer,
             shared,
+            is_repaired,
         })
     }
 }
@@ -79,11 +87,13 @@ impl Storage {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use quoin_data::data_dir;
     use quoin_node::messages::ClusterId;
     use quoin_node::replica::{Replica, ReplicaConfig};
     use quoin_state::apply::{BatchLimits, StateMachine};
     use quoin_state::command::MemberRun;
     use quoin_storage::disk::sim::SimDisk;
+    use quoin_storage::tree;
     use std::sync::atomic::{AtomicU64, Ordering};
 
     const NEW_IDENTITY: Identity = Identity {
@@ -121,7 +131,7 @@ mod tests {
         let mut log_options = LogOptions::new(identity.log_id, number);
         log_options.segment_bytes = 64 << 10;
         let disk = Arc::clone(&shared);
-        let storage = Storage::open(dir, disk, shared, identity, log_options, tree_options())
+        let storage = Storage::open(dir, disk, shared, identity, log_options, &tree_options())
             .map_err(text)?;
         let applier = StateMachine::open(storage.writer, BatchLimits::default())
             .map_err(|failure| failure.to_string())?;

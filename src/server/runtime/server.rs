@@ -150,7 +150,10 @@ impl RunningThreads {
     fn repair(&self, what: &str) -> Result<(), StartError> {
         let has_others = self.book.get().members.len() > 1;
         if !has_others || self.book.update(|book| book.is_damaged = true).is_err() {
-            logger::fatal(format_args!("the server cannot continue: {what}"));
+            logger::fatal(format_args!(
+                "the server cannot continue: {what}; if that is in the key tree or the journal, \
+                 'quoinctl data rebuild DIR' repairs it (quoin explain 'The data is damaged')"
+            ));
         }
         crate::log_error!("the store is damaged: {what} (quoin explain 'The data is damaged')");
         self.run_again()

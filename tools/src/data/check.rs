@@ -8,6 +8,7 @@ use quoin_state::apply;
 use quoin_storage::disk::RealDisk;
 use quoin_storage::log::{self, LogOptions};
 use quoin_storage::mvcc;
+use quoin_storage::rebuild;
 use quoin_storage::tree;
 use std::io::Write;
 
@@ -58,7 +59,15 @@ pub fn check(node: &Node, out: &mut dyn Write) -> Result<(), CommandError> {
                 Err(error) => damage.push(format!("the data is inconsistent: {error}")),
             }
         }
-        Ok(Some(Err(error))) => damage.push(damage_in(read_error(error))?),
+        Ok(Some(Err(error))) => {
+            damage.push(damage_in(read_error(error))?);
+            if rebuild::check_sources(node.disk(), TREE).is_ok() {
+                let dir = node.path().display();
+                damage.push(format!(
+                    "'quoinctl data rebuild {dir}' repairs the tree file without loss"
+                ));
+            }
+        }
     }
     match damage.is_empty() {
         true => Ok(()),

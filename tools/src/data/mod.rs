@@ -7,6 +7,7 @@ pub mod export;
 mod file_kind;
 mod node;
 pub mod part_file;
+mod rebuild;
 mod relocate;
 mod save;
 pub mod scratch;
@@ -22,7 +23,7 @@ use node::Node;
 use std::io::Write;
 use std::path::PathBuf;
 
-/// A command for the data directory of a stopped server. Only `move` changes its files.
+/// A command for the data directory of a stopped server. Only `move` and `rebuild` change its files.
 #[derive(Debug, Subcommand)]
 pub enum DataCommand {
     /// Checks the log, the tree file, and the data in them
@@ -52,6 +53,11 @@ pub enum DataCommand {
     },
     /// Moves a store that lies beside the folder 'member' into that folder; repeat it after a crash
     Move(Directories),
+    /// Repairs the key tree and the journal, by deriving them from the history of the keys
+    Rebuild {
+        /// The server's --data-dir
+        dir: String,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -77,6 +83,7 @@ pub fn run(command: &DataCommand, out: &mut dyn Write) -> Result<(), CommandErro
         DataCommand::Move(Directories { dir, wal_dir }) => {
             relocate::relocate(dir, wal_dir.as_deref(), out)
         }
+        DataCommand::Rebuild { dir } => rebuild::rebuild(&Node::open(dir)?, out),
         DataCommand::Meta { dir } => {
             let node = Node::open(dir)?;
             show::identity(&node.identity, out)?;

@@ -134,6 +134,11 @@ impl Node {
         has_tree.map_err(|e| CommandError::Damaged(e.to_string()))
     }
 
+    /// Returns the path of the data directory.
+    pub fn path(&self) -> &Path {
+        self.data.dir.path()
+    }
+
     pub fn disk(&self) -> &RealDisk {
         &self.data.disk
     }

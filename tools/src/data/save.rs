@@ -23,7 +23,7 @@ pub fn save(node: &Node, path: &Path, out: &mut dyn Write) -> Result<(), Command
         ));
     }
     let damaged = |error: mvcc::Error| CommandError::Damaged(error.to_string());
-    let shared = tree::open_read_only(node.disk(), TREE).map_err(read_error)?;
+    let shared = tree::open_without_keys(node.disk(), TREE).map_err(read_error)?;
     let reader = shared.reader().expect("the first reader");
     let tree = reader.pin();
     let meta = Meta::open(&tree, tree.user_data()).map_err(damaged)?;

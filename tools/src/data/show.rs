@@ -54,7 +54,10 @@ pub fn tree_report(report: &CheckReport, out: &mut dyn Write) -> Result<(), Comm
         )?;
     }
     if !report.both_metas {
-        writeln!(out, "     one of the two meta pages is invalid")?;
+        writeln!(
+            out,
+            "     one of the two meta pages is invalid or unreadable; the next start replaces it"
+        )?;
     }
     Ok(())
 }

@@ -82,7 +82,7 @@ const COUNTERS: &[Metric] = &[
     ("quoin_loaded_pages_total", |t| t.metrics.loaded_pages.load(std::sync::atomic::Ordering::Relaxed),
         "Pages of the tree file that were not in memory, and were read for requests that waited."),
     ("quoin_repairs_total", |t| t.metrics.repairs.load(std::sync::atomic::Ordering::Relaxed),
-        "How often this member has replaced its damaged tree file by a snapshot from another one."),
+        "How often this server has repaired its tree file: by rebuilding damaged pages, or with a snapshot from another member."),
     ("quoin_spans_exported_total", |t| t.metrics.settings.traces.exported.load(std::sync::atomic::Ordering::Relaxed),
         "Spans that the collector of traces has accepted."),
     ("quoin_spans_dropped_total", |t| t.metrics.settings.traces.dropped.load(std::sync::atomic::Ordering::Relaxed),

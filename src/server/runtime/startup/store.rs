@@ -85,7 +85,7 @@ impl Store {
                 StartError::DamagedTree("the tree file is damaged".into()),
                 true,
             )),
-            false => Store::recover(dir, disks, identity)
+            false => Store::recover(dir, disks, member)
                 .and_then(|mut store| store.check_members(dir, member).map(|()| store))
                 .map_err(|error| (error, false)),
         };
@@ -119,21 +119,26 @@ impl Store {
         Ok(store)
     }
 
-    fn recover(dir: &DataDir, disks: &Disks, identity: Identity) -> Result<Store, StartError> {
-        let started = Instant::now();
+    fn recover(dir: &DataDir, disks: &Disks, member: &OpenedMember) -> Result<Store, StartError> {
+        let (started, identity) = (Instant::now(), member.identity);
         let Storage {
             log,
             recovered,
             writer,
             shared,
+            is_repaired,
         } = Storage::open(
             dir,
             Arc::clone(&disks.data),
             Arc::clone(&disks.log),
             identity,
             log_options(&identity)?,
-            tree_options(),
+            &tree_options(),
         )?;
+        if is_repaired {
+            // Only a metric depends on this record.
+            let _ = member.book.update(|book| book.repairs += 1);
+        }
         report_map_errors(&shared, dir)?;
         let machine = StateMachine::open(writer, BatchLimits::default())?;
         let (revision, applied) = (machine.meta().revision, machine.meta().applied_index);
