@@ -17,7 +17,7 @@ use std::time::Duration;
 
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
-    /// Saves the whole store of a running server to a file
+    /// Saves the whole store of a running server to a file; under the name etcdctl, in etcd's format
     Save {
         /// The file; a file of that name is replaced once the snapshot is complete
         file: PathBuf,
@@ -87,34 +87,43 @@ pub fn snapshot(
 }
 
 /// Returns whether the program was started through a link that has the name of one of etcd's tools.
-/// Scripts for those expect another text than scripts for `quoinctl`.
+/// Scripts for those expect etcd's texts and files.
 fn has_etcd_name() -> bool {
     let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
     (program.file_name()).is_some_and(|name| name == "etcdutl" || name == "etcdctl")
 }
 
 fn save(context: &mut Context<'_>, file: &Path) -> Result<(), CommandError> {
-    let path = &*file.to_string_lossy();
-    let failed = |error| failed(format_args!("{path}: {error}"));
-    let mut part = PartFile::create(file).map_err(failed)?;
-    let version = download(context, |bytes| {
-        part.file().write_all(bytes).map_err(failed)
-    })?;
-    part.complete().map_err(failed)?;
-    context.line(format_args!("Snapshot saved at {path}"))?;
+    let version = match has_etcd_name() {
+        true => export(context, file)?,
+        false => save_as_sent(context, file)?,
+    };
+    context.line(format_args!("Snapshot saved at {}", file.display()))?;
     match version.is_empty() {
         true => Ok(()),
         false => context.line(format_args!("Server version {version}")),
     }
 }
 
-/// Converts the snapshot on another thread while it arrives, so that only the result takes space.
-fn export(context: &Context<'_>, path: &Path) -> Result<(), CommandError> {
+/// Saves the snapshot in the format that the server chooses; returns the version of the server.
+fn save_as_sent(context: &Context<'_>, path: &Path) -> Result<String, CommandError> {
+    let unwritable = |error| failed(format_args!("{}: {error}", path.display()));
+    let mut part = PartFile::create(path).map_err(unwritable)?;
+    let version = download(context, |bytes| {
+        part.file().write_all(bytes).map_err(unwritable)
+    })?;
+    part.complete().map_err(unwritable)?;
+    Ok(version)
+}
+
+/// Saves the snapshot in etcd's format; returns the version of the server. Another thread converts the
+/// snapshot while it arrives, so that only the result takes space.
+fn export(context: &Context<'_>, path: &Path) -> Result<String, CommandError> {
     let unwritable = |error| failed(format_args!("{}: {error}", path.display()));
     let mut part = PartFile::create(path).map_err(unwritable)?;
     let (input, mut pipe) = io::pipe().map_err(unwritable)?;
     let file = part.file();
-    thread::scope(|scope| {
+    let version = thread::scope(|scope| {
         let converter = scope.spawn(|| export_stream(input, file, path));
         let mut converter_has_ended = false;
         let downloaded = download(context, |bytes| {
@@ -126,11 +135,12 @@ fn export(context: &Context<'_>, path: &Path) -> Result<(), CommandError> {
         let converted = converter.join().expect("the conversion does not panic");
         // If one side fails, the other fails because of that. The first error is the cause.
         match converter_has_ended {
-            true => converted.and(downloaded.map(drop)),
-            false => downloaded.and(converted),
+            true => converted.and(downloaded),
+            false => downloaded.and_then(|version| converted.map(|()| version)),
         }
     })?;
-    part.complete().map_err(unwritable)
+    part.complete().map_err(unwritable)?;
+    Ok(version)
 }
 
 /// Passes the snapshot to `write`, verifies its checksum, and returns the version of the server.

@@ -69,6 +69,23 @@ fn a_script_for_etcdutl_prints_the_same_with_quoinctl() {
 }
 
 #[test]
+fn under_the_name_etcdctl_a_backup_is_one_that_etcdutl_restores() {
+    let Some(etcd) = Etcd::find() else { return };
+    let mut place = Workplace::with_server("--data-dir data");
+    place.exports += &format!(" ctl=./etcdctl utl={}", etcd.etcdutl.display());
+    place.run(&format!("ln -s $(command -v quoinctl) etcdctl; {WRITES}"));
+    let said = place.run("$ctl snapshot save backup.db");
+    assert_eq!(said, place.run("quoinctl snapshot save backup.db"));
+    place.refusal("$utl snapshot status backup.db", &[]);
+
+    place.run("$ctl snapshot save backup.db");
+    let status = place.run("$utl snapshot status backup.db -w json");
+    assert!(status.contains(r#""revision":7,"totalKey":3"#), "{status}");
+    place.run("$utl snapshot restore backup.db --data-dir for-etcd");
+    place.run("quoinctl snapshot restore backup.db --data-dir for-quoin");
+}
+
+#[test]
 fn a_snapshot_may_come_from_a_pipe_or_have_any_name() {
     let mut place = Workplace::with_server("--data-dir data");
     place.exports += r" ctl=quoinctl f=$'\xff.db'";
