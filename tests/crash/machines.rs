@@ -8,6 +8,7 @@ use crate::server::{Server, command, refused, under};
 use crate::skip::skip;
 use crate::startup::{assert_refused, folder};
 use quoin_testkit::seccomp::forbid_value;
+use rustix::thread::{CapabilitySet, capabilities};
 use std::fs;
 use std::path::Path;
 
@@ -47,6 +48,20 @@ fn a_server_whose_executors_get_no_rings_uses_epoll_and_says_so() {
     assert_eq!(server.start_log.iter().filter(warns).count(), 1);
     assert!(!uses_io_uring(&server));
     server.link().put(b"key", b"value").expect("it serves");
+}
+
+/// A pod cannot raise its limit, but it can get the capability.
+#[test]
+fn with_the_capability_to_lock_memory_the_limit_need_not_grow_with_the_workers() {
+    let own = capabilities(None).expect("capabilities").effective;
+    if !own.contains(CapabilitySet::IPC_LOCK) {
+        return skip("it needs CAP_IPC_LOCK");
+    }
+    let (_parent, dir) = folder();
+    let mut command = command_with(&dir, "auto");
+    command.args(["--fronts", "3"]);
+    let server = Server::start_as(limited(&mut command, libc::RLIMIT_MEMLOCK, 512 << 10));
+    assert!(uses_io_uring(&server), "{:?}", server.start_log);
 }
 
 #[test]

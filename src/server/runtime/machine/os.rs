@@ -1,7 +1,7 @@
 //! System calls that the standard library does not offer. Contains all unsafe code of the runtime
 //! except that of `ring` and `sampling`.
 
-use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+use rustix::thread::{CapabilitySet, CpuSet, capabilities, sched_getaffinity, sched_setaffinity};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd};
 use tokio::io::unix::AsyncFd;
@@ -100,6 +100,11 @@ fn raise_limit(which: libc::__rlimit_resource_t) -> io::Result<u64> {
 /// Returns how many bytes of memory may be locked.
 pub fn locked_memory_limit() -> io::Result<u64> {
     raise_limit(libc::RLIMIT_MEMLOCK)
+}
+
+/// Returns whether the process has `CAP_IPC_LOCK`, which exempts it from the limit of locked memory.
+pub fn may_lock_any_memory() -> bool {
+    capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::IPC_LOCK))
 }
 
 /// Returns how many files may be open.
