@@ -1,8 +1,9 @@
 //! The command line.
 
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 
 use crate::compare::CompareArgs;
 use crate::compare::chart::ChartArgs;
@@ -71,6 +72,21 @@ pub enum Command {
     /// Prints the results of tools/compare as a chart in SVG
     #[command(hide = true)]
     Chart(ChartArgs),
+    /// Writes the manual pages, for tools/package
+    #[command(hide = true)]
+    Manual {
+        /// The directory for the pages; it must exist
+        #[arg(long, default_value = ".")]
+        dir: PathBuf,
+    },
+}
+
+/// Writes a manual page for the program, and one for each command.
+pub fn write_manual(dir: &Path) -> Result<(), String> {
+    // The title of a page has room for only one line.
+    let program = Cli::command().version(env!("CARGO_PKG_VERSION"));
+    clap_mangen::generate_to(program, dir)
+        .map_err(|error| format!("no manual pages were written to {}: {error}", dir.display()))
 }
 
 /// Parses the arguments that follow the name of the program. Help and the version are errors, too.
@@ -106,7 +122,6 @@ fn push(line: &mut Vec<String>, arg: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory as _;
 
     fn error(line: &str) -> Option<clap::Error> {
         let args: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
@@ -142,6 +157,19 @@ mod tests {
         ] {
             assert_eq!(error(line).map(|it| it.exit_code()), Some(0), "{line}");
         }
+    }
+
+    #[test]
+    fn the_manual_has_a_page_for_each_command_that_the_help_lists() {
+        let dir = tempfile::tempdir().unwrap();
+        write_manual(dir.path()).unwrap();
+        assert!(dir.path().join("quoin-bench.1").exists());
+        for command in Cli::command().get_subcommands() {
+            let page = dir.path().join(format!("quoin-bench-{command}.1"));
+            assert_eq!(page.exists(), !command.is_hide_set(), "{command}");
+        }
+        let error = write_manual(&dir.path().join("missing")).unwrap_err();
+        assert!(error.contains("missing"), "{error}");
     }
 
     #[test]

@@ -87,6 +87,7 @@ fn dispatch(command: Command) -> Result<bool, String> {
         }
         Command::Compare(args) => compare::main(&args),
         Command::Chart(args) => compare::chart::main(&args).map(|()| true),
+        Command::Manual { dir } => cli::write_manual(&dir).map(|()| true),
     }
 }
 

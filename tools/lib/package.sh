@@ -8,41 +8,65 @@ workspace_version() {
     sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"$/\1/p' Cargo.toml
 }
 
-# build_programs KIND [FLAG]...: builds the programs into $out/KIND, with these flags for rustc;
-# prints their directory.
+# check_programs KIND NAME...: fails, and says why, unless $programs has these programs, and they can
+# start where a package of that kind is used.
+check_programs() {
+    local name file headers
+    need_packages readelf=binutils >&2
+    for name in "${@:2}"; do
+        file=$programs/$name
+        if [ ! -f "$file" ]; then
+            echo "$file is missing; the folder of --programs needs: ${*:2}" >&2
+        elif ! headers=$(readelf --program-headers "$file" 2>/dev/null) || ! "$file" --version >/dev/null; then
+            echo "$file is no program that runs on this machine" >&2
+        elif [ "$1" = static ] && grep -qw INTERP <<<"$headers"; then
+            echo "$file needs shared libraries, which the archive and the image do not have;" \
+                "leave out --programs, or link it with '-C target-feature=+crt-static'" >&2
+        else
+            continue
+        fi
+        return 1
+    done
+}
+
+# build_programs KIND NAME...: builds these programs into $out/KIND; prints their directory. KIND is
+# dynamic, or static for programs without shared libraries.
+#
+# Static programs contain glibc. musl, which is more usual in them, would need a Rust target and a C
+# compiler of its own.
 build_programs() {
-    local pair host kind=$1 bin=$out/$1
-    shift
+    local name host bin=$out/$1 target=${CARGO_TARGET_DIR:-target} flags=()
     if [ -n "$programs" ]; then
+        check_programs "$@"
         echo "$programs"
         return 0
     fi
+    # Only the last step, which links the program, gets the flags. So the libraries are built once.
+    [ "$1" != static ] || flags=(-C target-feature=+crt-static)
     need_build_tools >&2
-    say "building $kind programs" >&2
+    say "building $1 programs" >&2
     mkdir -p "$bin"
-    for pair in quoin=quoin quoinctl=quoin-tools; do
-        if [ "$pair" = quoin=quoin ] && [ -n "$profile" ]; then
+    for name in "${@:2}"; do
+        if [ "$name" = quoin ] && [ -n "$profile" ]; then
             host=$(rustc -vV | sed -n 's/^host: //p')
             # Unlike RUSTFLAGS, this variable allows spaces in the path.
             CARGO_ENCODED_RUSTFLAGS=$(for flag in ${RUSTFLAGS:-}; do printf '%s\x1f' "$flag"; done)-Cprofile-use=$profile \
-                cargo rustc --release --quiet --target "$host" --bin quoin -- "$@" >&2
-            cp "${CARGO_TARGET_DIR:-target}/$host/release/quoin" "$bin"
+                cargo rustc --release --quiet --target "$host" --bin quoin -- "${flags[@]}" >&2
+            cp "$target/$host/release/quoin" "$bin"
             continue
         fi
-        # Only the last step, which links the program, gets the flags. So the libraries are built
-        # once.
-        cargo rustc --release --quiet -p "${pair#*=}" --bin "${pair%%=*}" -- "$@" >&2
-        cp "${CARGO_TARGET_DIR:-target}/release/${pair%%=*}" "$bin"
+        case "$name" in
+        quoin) cargo rustc --release --quiet -p quoin --bin quoin -- "${flags[@]}" ;;
+        quoinctl) cargo rustc --release --quiet -p quoin-tools --bin quoinctl -- "${flags[@]}" ;;
+        quoin-bench)
+            # With all features, it has every load that its manual pages describe.
+            need_packages protoc=protobuf-compiler
+            cargo rustc --release --quiet -p quoin-bench --all-features --bin quoin-bench -- "${flags[@]}"
+            ;;
+        esac >&2
+        cp "$target/release/$name" "$bin"
     done
     echo "$bin"
-}
-
-# static_programs: builds the programs without shared libraries; prints their directory.
-#
-# They contain glibc. musl, which is more usual in static programs, would need a Rust target and a C
-# compiler of its own.
-static_programs() {
-    build_programs static -C target-feature=+crt-static
 }
 
 # add_documents BIN DIR: puts the manual pages, the completion scripts, the documentation and the
@@ -52,6 +76,7 @@ add_documents() {
     need_packages help2man=help2man >&2
     mkdir -p "$dir"/man "$dir"/completion/{bash,zsh,fish}
     "$bin/quoinctl" manual "$dir/man"
+    "$bin/quoin-bench" manual --dir "$dir/man"
     help2man --no-info --version-string="$(workspace_version)" \
         --include tools/package.d/quoin.h2m --output "$dir/man/quoin.1" "$bin/quoin"
     "$bin/quoinctl" completion bash >"$dir/completion/bash/quoinctl"
@@ -65,7 +90,8 @@ add_documents() {
 # and of the dashboard's chart library.
 third_party_licences() {
     local name version terms source file
-    cargo tree --quiet -p quoin -p quoin-tools -e normal --prefix none --format '{p} | {l}' |
+    cargo tree --quiet -p quoin -p quoin-tools -p quoin-bench --features quoin-bench/etcd,quoin-bench/lmdb \
+        -e normal --prefix none --format '{p} | {l}' |
         sed -n 's/^\([^ ]*\) v\([^ ]*\) \((proc-macro) \)\{0,1\}| \(.*\)$/\1 \2 \4/p' | sort -u |
         while read -r name version terms; do
             printf '\n==== %s %s: %s ====\n\n' "$name" "$version" "$terms"
@@ -83,12 +109,12 @@ third_party_licences() {
 build_deb() {
     local version=$1 bin work=$out/deb
     need_packages dh=debhelper help2man=help2man
-    bin=$(build_programs dynamic)
+    bin=$(build_programs dynamic quoin quoinctl quoin-bench)
     say "building the Debian package $version"
     # Only the new package stays, so that quoin_*.deb names one file.
     rm -rf "$work" "$out"/quoin_*.deb
     mkdir -p "$work/programs"
-    cp "$bin/quoin" "$bin/quoinctl" "$work/programs"
+    cp "$bin/quoin" "$bin/quoinctl" "$bin/quoin-bench" "$work/programs"
     add_documents "$bin" "$work"
     cp -r tools/package.d/debian tools/package.d/quoin.yml "$work"
     printf 'quoin (%s) unstable; urgency=medium\n\n  * Built from %s.\n\n -- %s  %s\n' \
@@ -112,12 +138,13 @@ build_archive() {
     local bin name work
     name=quoin-$1-linux-$(uname -m)
     work=$out/$name
-    bin=$(static_programs)
+    bin=$(build_programs static quoin quoinctl quoin-bench)
     say "building the archive $name"
     rm -rf "$work"
     mkdir -p "$work/bin"
     stripped "$bin/quoin" "$work/bin/quoin"
     stripped "$bin/quoinctl" "$work/bin/quoinctl"
+    stripped "$bin/quoin-bench" "$work/bin/quoin-bench"
     add_documents "$bin" "$work"
     cp tools/package.d/quoin.yml tools/package.d/debian/quoin.service "$work"
     tar -C "$out" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" \
@@ -128,7 +155,7 @@ build_archive() {
 # build_image VERSION: writes the files of a container image, and builds it if podman or docker can.
 build_image() {
     local bin builder work=$out/image
-    bin=$(static_programs)
+    bin=$(build_programs static quoin quoinctl)
     say "writing the files of the container image"
     rm -rf "$work"
     mkdir -p "$work/root/usr/bin" "$work/root/var/lib/quoin" "$work/root/tmp"
