@@ -375,7 +375,9 @@ fn clients_of_a_protected_cluster_keep_their_watch_and_lock() {
         &["permission denied"],
     );
     let page = include_str!("../../../docs/operating/kubernetes.md");
-    let block = site.here(sh_blocks(page)[1]);
+    let mut blocks = sh_blocks(page).into_iter();
+    let block = blocks.find(|block| block.contains("quoinctl migrate"));
+    let block = site.here(block.expect("the command of the move"));
     let (variable, migrate) = block.split_once('\n').expect("two commands");
     site.place.exports += &format!("\n{}", variable.replace("/etc/kubernetes/pki/etcd", "pki"));
 

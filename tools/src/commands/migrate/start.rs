@@ -80,7 +80,11 @@ pub fn commands(context: &Context<'_>, cluster: &Cluster, dir: &Path) -> String 
     for (at, member) in members.iter().enumerate() {
         let (name, earlier) = (&member.name, &members[..at]);
         let mut dir = dir.trim_end_matches('/').to_owned();
+        let flags = flags_of(member);
         if at == 0 {
+            if flags.as_deref().is_some_and(are_kubeadms) {
+                script += &kubeadm_note(&dir);
+            }
             script += &comment(&match member.is_local {
                 true => format!("{name}, on this machine:"),
                 false => format!(
@@ -99,7 +103,6 @@ pub fn commands(context: &Context<'_>, cluster: &Cluster, dir: &Path) -> String 
             script += &comment(&format!("On the machine of {name}:"));
         }
         let own = own_flags(&members[..=at], &dir);
-        let flags = flags_of(member);
         if flags.is_none() {
             script += &comment(&format!(
                 "WARNING: this etcd does not show its flags at {}. Add them below, except --wal-dir, \
@@ -111,6 +114,25 @@ pub fn commands(context: &Context<'_>, cluster: &Cluster, dir: &Path) -> String 
         script.push('\n');
     }
     script
+}
+
+/// Returns whether the flags name the certificates as kubeadm does, in whatever directory.
+fn are_kubeadms(flags: &[Flag]) -> bool {
+    let names = |name: &str, file: &str| {
+        (flags.iter()).any(|flag| flag.name() == name && flag.value().ends_with(file))
+    };
+    names("cert-file", "/etcd/server.crt") && names("peer-cert-file", "/etcd/peer.crt")
+}
+
+/// Returns a warning: kubeadm cannot find members that were started without it, and its manifests would
+/// name etcd's data directory instead of `dir`.
+fn kubeadm_note(dir: &str) -> String {
+    let lines = [
+        "NOTE: this etcd has kubeadm's certificates. If kubeadm runs it, do not start quoin as shown below.",
+        &format!("Set etcd.local.dataDir to {dir}, and let kubeadm start the members:"),
+        "see 'Move several machines' in docs/operating/kubernetes.md.",
+    ];
+    lines.map(comment).concat() + "\n"
 }
 
 fn shares_host(one: &Member, other: &Member) -> bool {

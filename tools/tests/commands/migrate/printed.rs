@@ -100,6 +100,26 @@ fn the_commands_replace_each_old_etcd_however_it_was_configured() {
 }
 
 #[test]
+fn the_operator_of_kubeadm_is_told_which_directory_its_manifests_need() {
+    let Some(mut site) = Site::new() else { return };
+    let check = "quoinctl migrate --dry-run --data-dir /var/lib/moved";
+    let etcd = site.start_etcd("first");
+    assert!(!site.place.run(check).contains("kubeadm"));
+    site.place.kill(etcd);
+    site.place
+        .run("quoinctl certs --dir pki/etcd server=127.0.0.1 peer=127.0.0.1");
+    site.start_etcd(
+        "second --cert-file=pki/etcd/server.crt --key-file=pki/etcd/server.key \
+         --peer-cert-file=pki/etcd/peer.crt --peer-key-file=pki/etcd/peer.key",
+    );
+    let said = site.place.run(check);
+    assert!(
+        commands(&said).contains("# Set etcd.local.dataDir to /var/lib/moved,"),
+        "{said}"
+    );
+}
+
+#[test]
 fn flags_that_etcd_does_not_show_are_asked_for() {
     let Some(mut site) = Site::new() else { return };
     let (check, request) = ("quoinctl migrate --dry-run", "does not show its flags");
