@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   0  [u8; 8]  magic        "quointr\x01"
-//!   8  u32      version      of the format: 3 with a journal, else 2
+//!   8  u32      version      of the format: 4 with long records in the journal, 3 with a journal, else 2
 //!  12  u32      page size    4096
 //!  16  u64      generation   number of the checkpoint
 //!  24  u64      txn          the transaction whose state this is
@@ -21,11 +21,12 @@
 //! 1212 u8       pass         of the merge
 //! 1213 u8, [u8; 255]         length and bytes of the first key that the pass has not reached
 //! 1469 u16, [u8; 1000]       length and bytes of the journal's tail
-//! 2471 zeros
+//! 2471 u16, [u8; 257]        length and bytes of the rest of that key. Zeros before version 4
+//! 2730 zeros
 //! 4092 u32      CRC32 of bytes 0 to 4092
 //! ```
 
-use super::format::{LEVEL_MAX, PAGE_SIZE, PageBytes, RUN_BYTES};
+use super::format::{KEY_INLINE_MAX, LEVEL_MAX, PAGE_SIZE, PageBytes, RUN_BYTES};
 use super::id::PageId;
 use super::pointer::{PagePointer, Run};
 use rkyv::Portable;
@@ -36,7 +37,9 @@ use std::fmt;
 
 /// Version of the tree file's format. In files of version 1, which can still be read, every long
 /// value begins a page.
-pub const TREE_FORMAT_VERSION: u32 = 3;
+pub const TREE_FORMAT_VERSION: u32 = 4;
+/// The version of a state whose journal has only short records, which release 0.4.0 can read.
+const VERSION_WITHOUT_LONG_RECORDS: u32 = 3;
 /// The version of a state without a journal, which older releases can read.
 const VERSION_WITHOUT_JOURNAL: u32 = 2;
 /// Maximum length of [`JournalHead::tail`]. Four entries of this length fill a leaf.
@@ -49,7 +52,9 @@ const TREES: usize = 4;
 /// The journal is the last tree.
 const JOURNAL: usize = TREES - 1;
 const JOURNAL_AT: usize = 140 + USER_DATA_MAX;
-const NEXT_KEY_MAX: usize = u8::MAX as usize;
+/// [`JournalHead::next_key`] is stored in two parts, of at most these lengths.
+const NEXT_KEY_START_MAX: usize = u8::MAX as usize;
+const NEXT_KEY_REST_MAX: usize = KEY_INLINE_MAX - NEXT_KEY_START_MAX;
 const CRC_AT: usize = PAGE_SIZE - 4;
 const FILL: usize = CRC_AT - JOURNAL_AT - size_of::<JournalLayout>();
 
@@ -91,37 +96,56 @@ pub struct JournalHead {
     pub next_key: Vec<u8>,
     /// The records after the last entry.
     pub tail: Vec<u8>,
+    /// Whether a record from `start` on may be too long for version 3.
+    pub has_long_records: bool,
 }
 
 impl JournalHead {
-    fn decode(layout: &JournalLayout) -> Option<JournalHead> {
+    fn decode(layout: &JournalLayout, version: u32) -> Option<JournalHead> {
         let [start, pass_start, end] = layout.entries.map(|number| number.to_native());
+        let key_start = &layout.next_key[..layout.next_key_len.into()];
+        let key_rest_len = usize::from(layout.next_key_rest_len.to_native());
         let head = JournalHead {
             start,
             pass_start,
             end,
             pass: layout.pass,
-            next_key: layout.next_key[..layout.next_key_len.into()].to_vec(),
+            next_key: [key_start, layout.next_key_rest.get(..key_rest_len)?].concat(),
             tail: layout
                 .tail
                 .get(..layout.tail_len.to_native().into())?
                 .to_vec(),
+            has_long_records: version > VERSION_WITHOUT_LONG_RECORDS,
         };
         [start, pass_start, end, u64::MAX / 2]
             .is_sorted()
             .then_some(head)
     }
 
+    /// Returns the oldest version of the format that can store this journal.
+    fn version(&self) -> u32 {
+        if self.has_long_records || self.next_key.len() > NEXT_KEY_START_MAX {
+            TREE_FORMAT_VERSION
+        } else {
+            VERSION_WITHOUT_LONG_RECORDS
+        }
+    }
+
     fn encode(&self, bytes: &mut Vec<u8>) {
-        assert!(self.next_key.len() <= NEXT_KEY_MAX && self.tail.len() <= JOURNAL_TAIL_MAX);
+        assert!(self.next_key.len() <= KEY_INLINE_MAX && self.tail.len() <= JOURNAL_TAIL_MAX);
         for number in [self.start, self.pass_start, self.end] {
             bytes.extend_from_slice(&number.to_le_bytes());
         }
-        bytes.extend_from_slice(&[self.pass, self.next_key.len() as u8]);
-        bytes.extend_from_slice(&self.next_key);
-        bytes.resize(bytes.len() + NEXT_KEY_MAX - self.next_key.len(), 0);
+        let key_start_len = self.next_key.len().min(NEXT_KEY_START_MAX);
+        let (key_start, key_rest) = self.next_key.split_at(key_start_len);
+        bytes.extend_from_slice(&[self.pass, key_start.len() as u8]);
+        bytes.extend_from_slice(key_start);
+        bytes.resize(bytes.len() + NEXT_KEY_START_MAX - key_start.len(), 0);
         bytes.extend_from_slice(&(self.tail.len() as u16).to_le_bytes());
         bytes.extend_from_slice(&self.tail);
+        bytes.resize(bytes.len() + JOURNAL_TAIL_MAX - self.tail.len(), 0);
+        bytes.extend_from_slice(&(key_rest.len() as u16).to_le_bytes());
+        bytes.extend_from_slice(key_rest);
     }
 }
 
@@ -188,9 +212,11 @@ struct JournalLayout {
     entries: [ArchivedU64; 3],
     pass: u8,
     next_key_len: u8,
-    next_key: [u8; NEXT_KEY_MAX],
+    next_key: [u8; NEXT_KEY_START_MAX],
     tail_len: ArchivedU16,
     tail: [u8; JOURNAL_TAIL_MAX],
+    next_key_rest_len: ArchivedU16,
+    next_key_rest: [u8; NEXT_KEY_REST_MAX],
 }
 
 #[derive(Portable, CheckBytes)]
@@ -263,7 +289,7 @@ impl MetaPage {
             roots,
             bitmap,
             user_data: layout.user_data[..user_len].to_vec(),
-            journal: JournalHead::decode(&layout.journal).ok_or(MetaPageError::Damaged)?,
+            journal: JournalHead::decode(&layout.journal, version).ok_or(MetaPageError::Damaged)?,
         })
     }
 
@@ -276,7 +302,7 @@ impl MetaPage {
         );
         let has_journal = self.roots[JOURNAL].page.is_some() || !self.journal.tail.is_empty();
         let version = match has_journal {
-            true => TREE_FORMAT_VERSION,
+            true => self.journal.version(),
             false => VERSION_WITHOUT_JOURNAL,
         };
         let mut bytes = Vec::with_capacity(PAGE_SIZE);

@@ -216,6 +216,7 @@ fn golden_meta_with_a_journal() {
         pass: 8,
         next_key: b"key".to_vec(),
         tail: b"tail".to_vec(),
+        has_long_records: false,
     };
     let bytes = meta.encode();
     assert_eq!(bytes[8..12], [3, 0, 0, 0]);
@@ -234,6 +235,29 @@ fn golden_meta_with_a_journal() {
 }
 
 #[test]
+fn golden_meta_with_long_keys_in_the_journal() {
+    let mut meta = sample_meta();
+    meta.journal = JournalHead {
+        next_key: [&[b'k'; 255][..], b"ey"].concat(),
+        tail: b"tail".to_vec(),
+        has_long_records: true,
+        ..JournalHead::default()
+    };
+    let bytes = meta.encode();
+    assert_eq!(bytes[8..12], [4, 0, 0, 0]);
+    let keys_and_tail = [
+        "ff",
+        &"6b".repeat(255),
+        "04007461696c",
+        &"00".repeat(996),
+        "02006579",
+        &"00".repeat(1617),
+    ];
+    assert_eq!(hex(&bytes[1213..4092]), keys_and_tail.concat());
+    assert_eq!(MetaPage::decode(&bytes), Ok(meta));
+}
+
+#[test]
 fn damaged_metas_are_told_apart() {
     let good = sample_meta().encode();
     for at in (0..PAGE_SIZE).step_by(if cfg!(miri) { 411 } else { 1 }) {
@@ -247,7 +271,7 @@ fn damaged_metas_are_told_apart() {
             "byte {at}: {fault}"
         );
     }
-    for version in 0..5 {
+    for version in 0..6 {
         let mut other = *good;
         other[8] = version;
         let crc = crc32fast::hash(&other[..4092]);
@@ -255,6 +279,7 @@ fn damaged_metas_are_told_apart() {
         let decoded = MetaPage::decode(&other);
         match version {
             1..=3 => assert_eq!(decoded, Ok(sample_meta())),
+            4 => assert!(decoded.is_ok_and(|meta| meta.journal.has_long_records)),
             _ => assert_eq!(decoded, Err(MetaPageError::Version(version.into()))),
         }
     }

@@ -94,13 +94,15 @@ impl Txn<'_> {
         }
     }
 
-    /// Returns whether a change with a key and a value of `len` bytes waits.
+    /// Returns whether a change with a key and a value of these lengths waits.
     #[inline]
-    fn waits(&self, tree: TreeId, len: usize) -> bool {
+    fn waits(&self, tree: TreeId, key_len: usize, value_len: usize) -> bool {
         let Writer {
             waiting, options, ..
         } = &*self.writer;
-        tree == TreeId::Key && self.may_wait && waiting.has_room(len, options.waiting_bytes)
+        tree == TreeId::Key
+            && self.may_wait
+            && waiting.has_room(key_len, value_len, options.waiting_bytes)
     }
 
     /// Changes the pages of a tree, without regard to waiting changes.
@@ -222,7 +224,7 @@ impl TreeRead for Txn<'_> {
 
 impl TreeWrite for Txn<'_> {
     fn prepare(&mut self, keys: &[&[u8]]) {
-        if self.waits(TreeId::Key, 0) {
+        if self.waits(TreeId::Key, 0, 0) {
             self.writer.editor.owner.trim_copies();
             self.writer.waiting.prepare(&self.writer.editor, keys);
         }
@@ -242,7 +244,7 @@ impl TreeWrite for Txn<'_> {
         // Separators take space, too: each may need as many pages as the longest key that it
         // separates.
         self.check_space(((len + 3 * key.len()) / PAGE_SIZE) as u64)?;
-        let waits = self.waits(tree, key.len() + len);
+        let waits = self.waits(tree, key.len(), len);
         let Writer {
             editor, waiting, ..
         } = &mut *self.writer;
@@ -265,7 +267,7 @@ impl TreeWrite for Txn<'_> {
     }
 
     fn get_for_update(&mut self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
-        let waits = self.waits(tree, key.len());
+        let waits = self.waits(tree, key.len(), 0);
         let Writer {
             editor, waiting, ..
         } = &mut *self.writer;
@@ -284,7 +286,7 @@ impl TreeWrite for Txn<'_> {
         if self.get_for_update(tree, key)?.is_none() {
             return Ok(false);
         }
-        let waits = self.waits(tree, key.len());
+        let waits = self.waits(tree, key.len(), 0);
         let Writer {
             editor, waiting, ..
         } = &mut *self.writer;

@@ -5,12 +5,12 @@
 use super::frames::{CHUNK_FRAMES, Frames};
 use crate::page::PAGE_SIZE;
 use crate::tree::version::Version;
-use crate::tree::waiting::node::{NODE_BYTES, Node, NodeId};
+use crate::tree::waiting::node::{Node, NodeId, NodeSize};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, Ordering};
 
-const CHUNK_NODES: usize = CHUNK_FRAMES * PAGE_SIZE / NODE_BYTES;
+const CHUNK_BYTES: usize = CHUNK_FRAMES * PAGE_SIZE;
 
 /// Reads nodes.
 #[derive(Clone, Copy)]
@@ -29,17 +29,18 @@ impl<'a> Nodes<'a> {
 
     #[inline(always)]
     fn address(self, id: NodeId) -> *mut Node {
-        let chunk = self.chunks[id.0 as usize / CHUNK_NODES].load(Ordering::Acquire);
+        let chunk = self.chunks[id.offset() / CHUNK_BYTES].load(Ordering::Acquire);
         assert!(!chunk.is_null(), "the node was allocated");
-        chunk
-            .cast::<Node>()
-            .wrapping_add(id.0 as usize % CHUNK_NODES)
+        let start = chunk.wrapping_add(id.offset() % CHUNK_BYTES);
+        // The length becomes that of the node's body.
+        std::ptr::slice_from_raw_parts_mut(start, id.size().body_bytes()) as *mut Node
     }
 
     #[inline(always)]
     pub fn get(self, id: NodeId) -> &'a Node {
         // SAFETY: inside an aligned, initialised chunk that `Frames` keeps, and any bytes are a node.
-        // It does not change, by the contract of `new`.
+        // Its offset is a multiple of its size, so it ends in that chunk. It does not change, by the
+        // contract of `new`.
         unsafe { &*self.address(id) }
     }
 }
@@ -50,12 +51,15 @@ pub struct NodeOwner {
     /// The open transaction. Only nodes that contain this number may be changed.
     txn: u64,
     chunks: usize,
-    free: Vec<NodeId>,
+    /// By [`NodeSize`]. All nodes of a chunk have the same size.
+    free: [Vec<NodeId>; 2],
     /// The nodes that the open transaction has made, and those that it no longer reaches.
     taken: Vec<NodeId>,
     replaced: Vec<NodeId>,
     /// Nodes that only readers of an older version than the given one reach.
     retired: VecDeque<(Version, NodeId)>,
+    /// The bytes of the replaced and the retired nodes.
+    unreached_bytes: usize,
 }
 
 impl NodeOwner {
@@ -65,10 +69,11 @@ impl NodeOwner {
             frames,
             txn,
             chunks: 0,
-            free: Vec::new(),
+            free: Default::default(),
             taken: Vec::new(),
             replaced: Vec::new(),
             retired: VecDeque::new(),
+            unreached_bytes: 0,
         }
     }
 
@@ -80,12 +85,14 @@ impl NodeOwner {
 
     /// Returns the bytes of all nodes that are not free.
     pub fn bytes(&self) -> u64 {
-        ((self.chunks * CHUNK_NODES - self.free.len()) * NODE_BYTES) as u64
+        let free_bytes = |size: NodeSize| self.free[size as usize].len() * size.bytes();
+        let all_bytes = self.chunks * CHUNK_BYTES;
+        (all_bytes - free_bytes(NodeSize::Small) - free_bytes(NodeSize::Large)) as u64
     }
 
     /// Returns the bytes of the nodes that the newest state reaches.
     pub fn live_bytes(&self) -> u64 {
-        self.bytes() - ((self.retired.len() + self.replaced.len()) * NODE_BYTES) as u64
+        self.bytes() - self.unreached_bytes as u64
     }
 
     pub fn open_txn(&mut self, txn: u64) {
@@ -100,40 +107,66 @@ impl NodeOwner {
     }
 
     pub fn abort(&mut self) {
-        self.free.append(&mut self.taken);
-        self.replaced.clear();
+        for id in self.taken.drain(..) {
+            self.free[id.size() as usize].push(id);
+        }
+        for id in self.replaced.drain(..) {
+            self.unreached_bytes -= id.size().bytes();
+        }
     }
 
     /// Frees the nodes that no reader reaches. `oldest_pinned` was read after the last publication.
     pub fn reclaim(&mut self, oldest_pinned: Version) {
         let count = self.retired.partition_point(|(at, _)| *at <= oldest_pinned);
-        (self.free).extend(self.retired.drain(..count).map(|(_, id)| id));
+        for (_, id) in self.retired.drain(..count) {
+            self.unreached_bytes -= id.size().bytes();
+            self.free[id.size() as usize].push(id);
+        }
     }
 
-    fn take(&mut self) -> NodeId {
-        if self.free.is_empty() {
-            let memory = self.frames.take_chunk();
-            self.frames.node_chunks[self.chunks].store(memory.start.as_ptr(), Ordering::Release);
-            self.frames.keep_memory([memory]);
-            let numbers = self.chunks * CHUNK_NODES..(self.chunks + 1) * CHUNK_NODES;
-            self.free.extend(numbers.rev().map(|at| NodeId(at as u32)));
-            self.chunks += 1;
+    /// Divides another chunk into free nodes of one size.
+    #[cold]
+    fn add_chunk(&mut self, size: NodeSize) {
+        let memory = self.frames.take_chunk();
+        self.frames.node_chunks[self.chunks].store(memory.start.as_ptr(), Ordering::Release);
+        self.frames.keep_memory([memory]);
+        let start = self.chunks * CHUNK_BYTES;
+        let offsets = (start..start + CHUNK_BYTES).step_by(size.bytes()).rev();
+        self.free[size as usize].extend(offsets.map(|offset| NodeId::new(offset, size)));
+        self.chunks += 1;
+    }
+
+    fn take(&mut self, size: NodeSize) -> NodeId {
+        if self.free[size as usize].is_empty() {
+            self.add_chunk(size);
         }
-        let id = self.free.pop().expect("a chunk was just added");
+        let free = &mut self.free[size as usize];
+        let id = free.pop().expect("a chunk was just added");
         self.taken.push(id);
-        if let Some(&next) = self.free.last() {
+        if let Some(&next) = free.last() {
             self.nodes().get(next).prefetch();
         }
         id
     }
 
-    /// Stores a new node.
-    pub fn add(&mut self, node: Node) -> NodeId {
-        let id = self.take();
+    /// Stores a copy of a node, in the smallest size that holds it.
+    pub fn add(&mut self, node: &Node) -> NodeId {
+        let id = self.take(node.needed_size());
         // SAFETY: the node was free, so nobody reads it (rule 2).
         let new = unsafe { &mut *self.nodes().address(id) };
-        (*new, new.txn) = (node, self.txn);
+        new.copy_entries(node);
+        new.txn = self.txn;
         id
+    }
+
+    /// Gives a node of the open transaction other entries. Returns its id, which changes with its size.
+    pub fn replace(&mut self, id: NodeId, node: &Node) -> NodeId {
+        if id.size() == node.needed_size() {
+            self.node_mut(id).copy_entries(node);
+            return id;
+        }
+        self.retire(id);
+        self.add(node)
     }
 
     /// Replaces a published node by a copy; one of the open transaction stays.
@@ -142,10 +175,10 @@ impl NodeOwner {
         if self.nodes().get(id).txn == self.txn {
             return id;
         }
-        let copy = self.take();
+        let copy = self.take(id.size());
         // SAFETY: the copy was free, so it is another node, and nobody reads it (rule 2).
         let new = unsafe { &mut *self.nodes().address(copy) };
-        *new = *self.nodes().get(id);
+        new.copy_entries(self.nodes().get(id));
         new.txn = self.txn;
         self.retire(id);
         copy
@@ -154,6 +187,7 @@ impl NodeOwner {
     /// Records that the open transaction no longer reaches a node.
     pub fn retire(&mut self, id: NodeId) {
         self.replaced.push(id);
+        self.unreached_bytes += id.size().bytes();
     }
 
     /// Returns a node of the open transaction for changing.

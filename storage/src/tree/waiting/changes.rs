@@ -4,7 +4,7 @@ use super::finder::{Finder, FoundKeys};
 use super::journal::{Record, Replay};
 use super::map::Map;
 use super::map_edit::MapEditor;
-use super::node::{CHANGE_BYTES_MAX, Flags};
+use super::node::{Flags, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use super::state::{KeyTreeVersion, WaitingState};
 use crate::page::{JOURNAL_TAIL_MAX, JournalHead, MetaPage};
 use crate::tree::api::{Interval, TreeError, TreeId, WARM_KEYS};
@@ -52,7 +52,7 @@ impl WaitingChanges {
             key_tree: KeyTreeVersion {
                 pass: meta.journal.pass.into(),
                 next_key: meta.journal.next_key[..].into(),
-                direct_changes: 0,
+                ..KeyTreeVersion::default()
             },
             journal: meta.journal.clone(),
             committed: WaitingState::default(),
@@ -122,10 +122,11 @@ impl WaitingChanges {
         self.map.owner.reclaim(oldest_pinned);
     }
 
-    /// Returns whether a change with a key and a value of `len` bytes can wait. The merge keeps the map
-    /// near `bytes`, so these limits are reached only if it is stuck.
-    pub fn has_room(&self, len: usize, bytes: u64) -> bool {
-        len <= CHANGE_BYTES_MAX
+    /// Returns whether a change with a key and a value of these lengths can wait. The merge keeps the
+    /// map near `bytes`, so the limits on the map and the journal are reached only if it is stuck.
+    pub fn has_room(&self, key_len: usize, value_len: usize, bytes: u64) -> bool {
+        key_len <= KEY_BYTES_MAX
+            && value_len <= VALUE_BYTES_MAX
             && self.changes < CHANGES_PER_TXN
             && self.map.has_room(bytes + bytes / 4)
             && (self.journal.end - self.journal.start) * (JOURNAL_TAIL_MAX as u64) < 4 * bytes
@@ -236,7 +237,7 @@ impl WaitingChanges {
 
     /// Records that a key has changed directly in the key tree.
     pub fn bypassed(&mut self, editor: &mut TreeEditor, key: &[u8]) -> Result<(), TreeError> {
-        self.key_tree.direct_changes += 1;
+        self.key_tree.count_direct_change(key);
         self.changes += u64::from(self.changes < CHANGES_PER_TXN);
         if self.contains(key) {
             self.record(
@@ -253,6 +254,7 @@ impl WaitingChanges {
             self.store_tail(editor)?;
         }
         record.encode(&mut self.journal.tail);
+        self.journal.has_long_records |= record.is_long();
         Ok(())
     }
 
@@ -274,6 +276,7 @@ impl WaitingChanges {
         self.map.remove(Interval { start, end });
         if self.map().root.is_none() {
             self.journal.tail.clear();
+            self.journal.has_long_records = false;
             (self.journal.start, self.journal.pass_start) = (self.journal.end, self.journal.end);
         } else if end.is_none() {
             // The pass has merged all that was recorded before it began.

@@ -4,16 +4,16 @@
 //! tree. So a checkpoint needs no transaction of its own, and a single put changes no page of this tree.
 //!
 //! ```text
-//! record   u8 flags | u8 key length | u8 value length | key | value
+//! record   u8 flags | u8 key length | u8 value length | (u16 key length, if the first is 255) | key | value
 //! ```
 //!
 //! Each record names the pass of the merge that reaches its key next, so a start can tell which records
 //! are merged already. docs/reference/formats.md describes every field.
 
 use super::map_edit::MapEditor;
-use super::node::{CHANGE_BYTES_MAX, Flags};
+use super::node::{Flags, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use super::state::KeyTreeVersion;
-use crate::page::{JournalHead, Page, PageId, PagePointer, Root};
+use crate::page::{JOURNAL_TAIL_MAX, JournalHead, Page, PageId, PagePointer, Root};
 use crate::tree::api::{TreeError, WARM_KEYS};
 use crate::tree::memory::{Frames, Medium, Stored, as_page};
 use crate::tree::page_source::wrong_level;
@@ -23,8 +23,14 @@ const WITHDRAWN: u8 = 8;
 /// The upper four bits of the flags are the lowest ones of the pass.
 const PASS_SHIFT: u32 = 4;
 const HEADER: usize = 3;
+/// As the length of a key, says that the real length follows the header.
+const LONG_KEY: u8 = u8::MAX;
+/// In format 3, the key and the value of a record have at most this many bytes together.
+const SHORT_RECORD_BYTES_MAX: usize = 192;
 /// No server lets this many bytes of changes wait.
 const MAP_BYTES_MAX: u64 = 1 << 30;
+
+const _: () = assert!(HEADER + 2 + KEY_BYTES_MAX + VALUE_BYTES_MAX <= JOURNAL_TAIL_MAX);
 
 /// One record.
 #[derive(Debug, Clone, Copy)]
@@ -45,21 +51,42 @@ impl<'r> Record<'r> {
         Record { flags, key, value }
     }
 
+    /// Returns whether the record needs format 4; see [`JournalHead::has_long_records`].
+    pub fn is_long(self) -> bool {
+        self.key.len() + self.value.len() > SHORT_RECORD_BYTES_MAX
+    }
+
+    fn has_long_key(self) -> bool {
+        self.key.len() >= LONG_KEY.into()
+    }
+
     pub fn len(self) -> usize {
-        HEADER + self.key.len() + self.value.len()
+        let length_bytes = if self.has_long_key() { 2 } else { 0 };
+        HEADER + length_bytes + self.key.len() + self.value.len()
     }
 
     pub fn encode(self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&[self.flags, self.key.len() as u8, self.value.len() as u8]);
+        let value_len = self.value.len() as u8;
+        if self.has_long_key() {
+            out.extend_from_slice(&[self.flags, LONG_KEY, value_len]);
+            out.extend_from_slice(&(self.key.len() as u16).to_le_bytes());
+        } else {
+            out.extend_from_slice(&[self.flags, self.key.len() as u8, value_len]);
+        }
         out.extend_from_slice(self.key);
         out.extend_from_slice(self.value);
     }
 
     fn take(bytes: &mut &'r [u8]) -> Option<Record<'r>> {
         let &[flags, key_len, value_len] = bytes.split_off(..HEADER)?.first_chunk()?;
+        let key_len = match key_len {
+            LONG_KEY => u16::from_le_bytes(*bytes.split_off(..2)?.first_chunk()?),
+            short => short.into(),
+        };
         let key = bytes.split_off(..usize::from(key_len))?;
         let value = bytes.split_off(..usize::from(value_len))?;
-        (key.len() + value.len() <= CHANGE_BYTES_MAX).then_some(Record { flags, key, value })
+        let is_valid = key.len() <= KEY_BYTES_MAX && value.len() <= VALUE_BYTES_MAX;
+        is_valid.then_some(Record { flags, key, value })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Changes the map of waiting changes. Sparse nodes are never joined: the merge empties each of them.
 
 use super::map::{LEVELS_MAX, Map, Position};
-use super::node::{Flags, Node, NodeId, Subtree};
+use super::node::{Draft, Flags, Node, NodeId, Subtree};
 use crate::page;
 use crate::tree::api::{Interval, WARM_KEYS};
 use crate::tree::memory::NodeOwner;
@@ -98,7 +98,7 @@ impl MapEditor {
         let growth = flags.growth() - old.map_or(0, |(leaf, at)| leaf.flags(at).growth());
         let owner = &mut self.owner;
         let root = self.root.get_or_insert_with(|| Subtree {
-            id: owner.add(Node::empty(0)),
+            id: owner.add(&Draft::empty(0)),
             growth: 0,
         });
         root.id = owner.make_writable(root.id);
@@ -133,41 +133,70 @@ impl MapEditor {
         key: &[u8],
         parts: [&[u8]; 2],
     ) {
-        let left = self.owner.node_mut(path[0]);
-        if left.insert(index, key, parts) {
+        let node = self.owner.node_mut(path[0]);
+        if node.insert(index, key, parts) {
+            return;
+        }
+        let mut left = Draft::copy_of(node);
+        if node.should_grow() {
+            let fits = left.insert(index, key, parts);
+            assert!(fits, "a large node holds a small one and any entry");
+            self.replace(path, slots, &left);
             return;
         }
         let mut right = left.split();
         if right.level > 0 {
             self.known.get_mut().positions.fill(None);
         }
-        let fits = match index <= left.count() {
-            true => left.insert(index, key, parts),
-            false => right.insert(index - left.count(), key, parts),
+        let fits = if index <= left.count() {
+            left.insert(index, key, parts)
+        } else {
+            right.insert(index - left.count(), key, parts)
         };
         assert!(fits, "half of a node has room for any entry");
         let mut separator = right.key(0);
         if right.level == 0 {
             separator = page::separator(left.key(left.count() - 1), separator);
         }
-        let left = Subtree {
-            id: path[0],
-            growth: left.growth(0..left.count()),
-        };
-        let new = Subtree {
-            id: self.owner.add(right),
-            growth: right.growth(0..right.count()),
-        };
-        let parts = [&new.encode()[..], &[]];
-        if let Some(root) = self.root.as_mut().filter(|root| root.id == left.id) {
-            let mut top = Node::empty(right.level + 1);
-            assert!(top.insert(0, &[], [&left.encode(), &[]]) && top.insert(1, separator, parts));
-            root.id = self.owner.add(top);
+        let new = self.add(&right).encode();
+        if self.is_root(path[0]) {
+            self.owner.retire(path[0]);
+            let old = self.add(&left).encode();
+            let mut top = Draft::empty(right.level + 1);
+            let fits = top.insert(0, &[], [&old, &[]]) && top.insert(1, separator, [&new, &[]]);
+            assert!(fits, "a node holds two children");
+            self.root = Some(self.add(&top));
             return;
         }
-        let slot = usize::from(slots[0]);
-        self.owner.node_mut(path[1]).set_child(slot, left);
-        self.insert(&path[1..], &slots[1..], slot + 1, separator, parts);
+        self.replace(path, slots, &left);
+        let next_slot = usize::from(slots[0]) + 1;
+        self.insert(&path[1..], &slots[1..], next_slot, separator, [&new, &[]]);
+    }
+
+    fn is_root(&self, id: NodeId) -> bool {
+        self.root.is_some_and(|root| root.id == id)
+    }
+
+    /// Stores a new node.
+    fn add(&mut self, node: &Node) -> Subtree {
+        Subtree {
+            id: self.owner.add(node),
+            growth: node.growth(0..node.count()),
+        }
+    }
+
+    /// Puts `node` in the place of the first node of a path, and updates the pointer to it.
+    fn replace(&mut self, path: &[NodeId], slots: &[u8], node: &Node) {
+        let subtree = Subtree {
+            id: self.owner.replace(path[0], node),
+            growth: node.growth(0..node.count()),
+        };
+        if self.is_root(path[0]) {
+            self.root = Some(subtree);
+        } else {
+            let parent = self.owner.node_mut(path[1]);
+            parent.set_child(slots[0].into(), subtree);
+        }
     }
 
     /// Removes the change of a key.

@@ -1,21 +1,47 @@
 //! One node of the map of waiting changes.
 
-use crate::page::{CACHE_LINE, compare_keys, prefetch, prefix_len, word};
+use crate::page::{CACHE_LINE, KEY_INLINE_MAX, compare_keys, prefetch, prefix_len, word};
 use crate::tree::plan::Change;
 use std::cmp::Ordering;
-use std::ops::Range;
+use std::ops::{Deref, DerefMut, Range};
 
-/// The size of a node. Each change copies a leaf and about one branch, so they are small.
-pub const NODE_BYTES: usize = 1024;
-/// A change waits only if its key and value have at most this many bytes together.
-pub const CHANGE_BYTES_MAX: usize = 192;
+/// The longest key whose changes wait. The merge builds leaves only for keys that lie inside them.
+pub const KEY_BYTES_MAX: usize = KEY_INLINE_MAX;
+/// The longest value of a change that waits.
+pub const VALUE_BYTES_MAX: usize = 192;
 
 const ENTRIES: usize = 28;
-const BODY: usize = 812;
+const HEADER_BYTES: usize = std::mem::offset_of!(Node<[u8; 0]>, body);
+const LARGE_BODY: usize = NodeSize::Large.body_bytes();
+/// A small node that is full with fewer entries becomes a large one, and is not split.
+const SPLIT_ENTRIES_MIN: usize = 6;
 
-// A full node has four entries or more, so a split leaves two on each side, and the map stays low.
-const _: () = assert!(4 * (CHANGE_BYTES_MAX + size_of::<Subtree>()) <= BODY);
-const _: () = assert!(size_of::<Node>() == NODE_BYTES);
+// A full large node has four entries or more, so a split leaves two on each side, and the map stays low.
+const _: () = assert!(4 * (KEY_BYTES_MAX + 1 + VALUE_BYTES_MAX) <= LARGE_BODY);
+const _: () = assert!(VALUE_BYTES_MAX < u8::MAX as usize);
+const _: () = assert!(size_of::<Draft>() == NodeSize::Large.bytes());
+
+/// The size of a node. Each change copies a leaf and about one branch, so nodes are small, unless long
+/// keys would leave them with only a few entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeSize {
+    Small,
+    Large,
+}
+
+impl NodeSize {
+    pub const fn bytes(self) -> usize {
+        match self {
+            NodeSize::Small => 1024,
+            NodeSize::Large => 4096,
+        }
+    }
+
+    /// Returns the bytes that are left for the entries.
+    pub const fn body_bytes(self) -> usize {
+        self.bytes() - HEADER_BYTES
+    }
+}
 
 /// What a waiting change does. The bits are part of the journal's format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,9 +73,39 @@ impl Flags {
     }
 }
 
-/// The number of a node.
+/// The place and the size of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NodeId(pub u32);
+pub struct NodeId(u32);
+
+impl NodeId {
+    /// An offset is a multiple of the node's size, so its lowest bit is free.
+    const LARGE: u32 = 1;
+    /// The unit in which the offset is stored, so that 32 bits suffice.
+    const UNIT: usize = NodeSize::Small.bytes() / 2;
+
+    /// Returns the id of the node that begins at `offset` in the memory of all nodes.
+    pub fn new(offset: usize, size: NodeSize) -> NodeId {
+        assert!(offset.is_multiple_of(size.bytes()), "nodes are aligned");
+        let units = u32::try_from(offset / NodeId::UNIT).expect("the memory of nodes is bounded");
+        match size {
+            NodeSize::Small => NodeId(units),
+            NodeSize::Large => NodeId(units | NodeId::LARGE),
+        }
+    }
+
+    #[inline(always)]
+    pub fn offset(self) -> usize {
+        (self.0 & !NodeId::LARGE) as usize * NodeId::UNIT
+    }
+
+    #[inline(always)]
+    pub fn size(self) -> NodeSize {
+        match self.0 & NodeId::LARGE {
+            0 => NodeSize::Small,
+            _ => NodeSize::Large,
+        }
+    }
+}
 
 /// A node, and the sum of [`Flags::growth`] in and below it.
 #[derive(Debug, Clone, Copy)]
@@ -66,38 +122,107 @@ impl Subtree {
 
 /// Entries in key order, back to back. In a leaf, the flags and the value follow each key; in a branch,
 /// a [`Subtree`]. The first key of a branch has no meaning.
-#[derive(Clone, Copy)]
 #[repr(C, align(64))]
-pub struct Node {
+pub struct Node<Body: ?Sized = [u8]> {
     /// The transaction that has written the node.
     pub txn: u64,
-    pub level: u8,
-    count: u8,
-    /// All keys begin with the same bytes, at least this many.
-    shared: u8,
-    /// The next four bytes of each key, which decide most comparisons.
+    /// The four bytes of each key that follow the shared ones. They decide most comparisons.
     heads: [u32; ENTRIES],
     starts: [u16; ENTRIES + 1],
-    key_lens: [u8; ENTRIES],
-    body: [u8; BODY],
+    /// All keys begin with the same bytes, at least this many.
+    shared: u16,
+    pub level: u8,
+    count: u8,
+    /// The length of what follows each key.
+    rest_lens: [u8; ENTRIES],
+    body: Body,
 }
 
-fn head(key: &[u8], shared: u8) -> u32 {
+/// A large node outside the map, in which a node is built before its size is known.
+pub struct Draft(Node<[u8; LARGE_BODY]>);
+
+impl Draft {
+    pub fn empty(level: u8) -> Draft {
+        Draft(Node {
+            txn: 0,
+            heads: [0; ENTRIES],
+            starts: [0; ENTRIES + 1],
+            shared: 0,
+            level,
+            count: 0,
+            rest_lens: [0; ENTRIES],
+            body: [0; LARGE_BODY],
+        })
+    }
+
+    pub fn copy_of(node: &Node) -> Draft {
+        let mut draft = Draft::empty(node.level);
+        draft.copy_entries(node);
+        draft
+    }
+
+    /// Returns the second half of the entries, and keeps the first. Any entry fits into either.
+    pub fn split(&mut self) -> Draft {
+        let count = self.count();
+        let half = self.used_bytes() / 2;
+        let middle = (2..=count - 2).min_by_key(|&at| self.start(at).abs_diff(half));
+        let middle = middle.expect("a node that is split has four entries");
+        let mut right = Draft::copy_of(self);
+        right.remove(0..middle);
+        self.remove(middle..count);
+        right
+    }
+}
+
+impl Deref for Draft {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.0
+    }
+}
+
+impl DerefMut for Draft {
+    fn deref_mut(&mut self) -> &mut Node {
+        &mut self.0
+    }
+}
+
+fn head(key: &[u8], shared: u16) -> u32 {
     (word(key, shared.into()) >> 32) as u32
 }
 
 impl Node {
-    pub fn empty(level: u8) -> Node {
-        Node {
-            txn: 0,
-            level,
-            count: 0,
-            shared: 0,
-            heads: [0; ENTRIES],
-            starts: [0; ENTRIES + 1],
-            key_lens: [0; ENTRIES],
-            body: [0; BODY],
+    /// Replaces the level and the entries by those of another node, which must fit.
+    #[inline]
+    pub fn copy_entries(&mut self, other: &Node) {
+        self.heads = other.heads;
+        self.starts = other.starts;
+        self.shared = other.shared;
+        self.level = other.level;
+        self.count = other.count;
+        self.rest_lens = other.rest_lens;
+        let used = other.used_bytes();
+        self.body[..used].copy_from_slice(&other.body[..used]);
+    }
+
+    #[inline(always)]
+    fn used_bytes(&self) -> usize {
+        self.start(self.count())
+    }
+
+    /// Returns the smallest size that holds the entries.
+    pub fn needed_size(&self) -> NodeSize {
+        if self.used_bytes() <= NodeSize::Small.body_bytes() {
+            NodeSize::Small
+        } else {
+            NodeSize::Large
         }
+    }
+
+    /// Returns whether a node that has no room for an entry becomes a large one, and is not split.
+    pub fn should_grow(&self) -> bool {
+        self.body.len() < LARGE_BODY && self.count() < SPLIT_ENTRIES_MIN
     }
 
     #[inline(always)]
@@ -118,12 +243,13 @@ impl Node {
 
     #[inline(always)]
     pub fn key(&self, index: usize) -> &[u8] {
-        &self.body[self.start(index)..][..self.key_lens[index].into()]
+        &self.body[self.start(index)..self.after_key(index).start]
     }
 
     #[inline(always)]
     fn after_key(&self, index: usize) -> Range<usize> {
-        self.start(index) + usize::from(self.key_lens[index])..self.start(index + 1)
+        let end = self.start(index + 1);
+        end - usize::from(self.rest_lens[index])..end
     }
 
     #[inline(always)]
@@ -165,11 +291,11 @@ impl Node {
         }
     }
 
-    /// Prefetches the node, without waiting for any of it.
+    /// Prefetches a small node, or the beginning of a large one, without waiting for any of it.
     #[inline(always)]
     pub fn prefetch(&self) {
         let start = std::ptr::from_ref(self).cast::<u8>();
-        (0..NODE_BYTES / CACHE_LINE)
+        (0..NodeSize::Small.bytes() / CACHE_LINE)
             .for_each(|line| prefetch(start.wrapping_add(line * CACHE_LINE)));
     }
 
@@ -211,7 +337,7 @@ impl Node {
     pub fn replace(&mut self, index: usize, parts: [&[u8]; 2]) -> bool {
         let (old, end) = (self.after_key(index), self.start(self.count()));
         let len = parts[0].len() + parts[1].len();
-        if end - old.len() + len > BODY {
+        if end - old.len() + len > self.body.len() {
             return false;
         }
         if len != old.len() {
@@ -220,6 +346,7 @@ impl Node {
             for start in &mut self.starts[index + 1..=count] {
                 *start = *start + len as u16 - old.len() as u16;
             }
+            self.rest_lens[index] = len as u8;
         }
         self.write(old.start, &parts);
         true
@@ -238,7 +365,7 @@ impl Node {
     pub fn insert(&mut self, index: usize, key: &[u8], parts: [&[u8]; 2]) -> bool {
         let (count, len) = (self.count(), key.len() + parts[0].len() + parts[1].len());
         let (start, end) = (self.start(index), self.start(count));
-        if count == ENTRIES || end + len > BODY {
+        if count == ENTRIES || end + len > self.body.len() {
             return false;
         }
         self.body.copy_within(start..end, start + len);
@@ -246,9 +373,10 @@ impl Node {
         for at in (index..=count).rev() {
             self.starts[at + 1] = self.starts[at] + len as u16;
         }
-        self.key_lens.copy_within(index..count, index + 1);
+        self.rest_lens.copy_within(index..count, index + 1);
         self.heads.copy_within(index..count, index + 1);
-        (self.key_lens[index], self.heads[index]) = (key.len() as u8, head(key, self.shared));
+        self.rest_lens[index] = (len - key.len()) as u8;
+        self.heads[index] = head(key, self.shared);
         self.count += 1;
         let is_outermost = index <= self.first_key() || index == count;
         if count <= self.first_key() || is_outermost && self.shared_len() != self.shared {
@@ -267,25 +395,14 @@ impl Node {
             self.starts[at - entries.len()] = self.starts[at] - (rest.start - start) as u16;
         }
         self.body.copy_within(rest, start);
-        self.key_lens.copy_within(entries.end..count, entries.start);
+        self.rest_lens
+            .copy_within(entries.end..count, entries.start);
         self.count -= entries.len() as u8;
         self.compute_heads();
     }
 
-    /// Returns the second half of a full node, and keeps the first. Any entry fits into either.
-    pub fn split(&mut self) -> Node {
-        let count = self.count();
-        let half = self.start(count) / 2;
-        let middle = (2..=count - 2).min_by_key(|&at| self.start(at).abs_diff(half));
-        let middle = middle.expect("a full node has four entries");
-        let mut right = *self;
-        right.remove(0..middle);
-        self.remove(middle..count);
-        right
-    }
-
-    fn shared_len(&self) -> u8 {
-        prefix_len(self.key(self.first_key()), self.key(self.count() - 1)) as u8
+    fn shared_len(&self) -> u16 {
+        prefix_len(self.key(self.first_key()), self.key(self.count() - 1)) as u16
     }
 
     fn compute_heads(&mut self) {

@@ -1,6 +1,6 @@
 //! What a published root says about the waiting changes.
 
-use super::node::Subtree;
+use super::node::{KEY_BYTES_MAX, Subtree};
 use crate::page::compare_keys;
 use std::sync::Arc;
 
@@ -22,11 +22,22 @@ pub struct KeyTreeVersion {
     pub pass: u64,
     /// The first key that this pass has not reached.
     pub next_key: Arc<[u8]>,
-    /// The number of changes that have not waited.
+    /// The number of changes that have not waited, although their keys are short enough.
     pub direct_changes: u64,
+    /// The number of changes of longer keys. These never wait, and say nothing about shorter keys.
+    pub long_key_changes: u64,
 }
 
 impl KeyTreeVersion {
+    /// Records that a key has changed directly in the key tree.
+    pub fn count_direct_change(&mut self, key: &[u8]) {
+        if key.len() <= KEY_BYTES_MAX {
+            self.direct_changes += 1;
+        } else {
+            self.long_key_changes += 1;
+        }
+    }
+
     /// Returns the pass that reaches a key next.
     #[inline]
     pub fn pass_of(&self, key: &[u8]) -> u64 {
@@ -36,6 +47,9 @@ impl KeyTreeVersion {
     /// Returns whether the key tree's entry of a key is certainly the same in both versions.
     #[inline]
     pub fn agrees_on(&self, other: &KeyTreeVersion, key: &[u8]) -> bool {
+        if key.len() > KEY_BYTES_MAX {
+            return self.long_key_changes == other.long_key_changes;
+        }
         self.direct_changes == other.direct_changes
             && (self.pass == other.pass && Arc::ptr_eq(&self.next_key, &other.next_key)
                 || self.pass_of(key) == other.pass_of(key))
