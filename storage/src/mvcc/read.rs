@@ -8,6 +8,10 @@ use super::record::{EventView, LatestView};
 use super::revision::{KEY_LEN, Revision};
 use crate::tree::{Interval, ScanMode, TreeId, TreeRead, WARM_KEYS};
 
+/// At the newest revision, this many deleted keys take one step of a scan: a glance at the entry shows
+/// that there is nothing else to read.
+const DELETED_KEYS_PER_STEP: u64 = 16;
+
 /// A store as of one published root: its trees, and how far its history reaches.
 ///
 /// Methods that take a revision treat 0 or less as the newest.
@@ -184,8 +188,8 @@ impl<'a, T: TreeRead> View<'a, T> {
     }
 
     /// Visits the live keys of an interval, ascending or, if `reverse`, descending, until `steps`
-    /// are used up: each entry of the tree that is read takes one step, including those of deleted
-    /// keys. At the newest revision, pages that contain only deleted keys are skipped. At least one
+    /// are used up: each entry of the tree that is read takes one step. At the newest revision, the
+    /// entry of a deleted key takes only a sixteenth, and long runs of them are skipped. At least one
     /// entry is read, if there is any.
     ///
     /// Returns the key at which to continue, or `None` at the end of the interval. If `visit` has
@@ -206,14 +210,23 @@ impl<'a, T: TreeRead> View<'a, T> {
             with_removed: true,
         };
         let (mut first, mut rest) = (true, None);
+        let mut deleted_keys = 0;
         let each = |key: &'a [u8], entry: &'a [u8]| -> Result<bool, Error> {
             if *steps == 0 && !first {
                 rest = Some(key.to_vec());
                 return Ok(false);
             }
             first = false;
-            *steps = steps.saturating_sub(1);
             let item = self.item_at(key, entry, revision)?;
+            if item.is_none() && mode.only_counted {
+                // The first one takes the step, so that a series of short scans is not free.
+                if deleted_keys % DELETED_KEYS_PER_STEP == 0 {
+                    *steps = steps.saturating_sub(1);
+                }
+                deleted_keys += 1;
+                return Ok(true);
+            }
+            *steps = steps.saturating_sub(1);
             let keep_going = item.map_or(Ok(true), |item| visit(&item))?;
             if !keep_going {
                 rest = Some(key.to_vec());

@@ -17,8 +17,20 @@ fn roomy() -> TreeOptions {
     }
 }
 
+/// Instead of a prefix: keys of all lengths, of which a few are too long to wait.
+const MIXED: usize = usize::MAX;
+
 /// With a long prefix, few keys fill a node or a branch, so that both trees have several levels.
 fn key(prefix: usize, number: u64) -> Vec<u8> {
+    if prefix == MIXED {
+        let len = match number % 400 {
+            0 => 513,
+            1..=40 => 512,
+            41..=100 => 160 + number as usize % 100,
+            _ => 5,
+        };
+        return format!("{:/<len$}", format!("{number:05}")).into_bytes();
+    }
     format!("{:/>prefix$}{number:05}", "").into_bytes()
 }
 
@@ -67,12 +79,8 @@ fn transact(writer: &mut Writer, map: &mut Map, keys: &[Vec<u8>], found: FoundKe
 #[cfg_attr(miri, ignore = "too slow")]
 fn late_plans_and_look_ups_old_readers_and_restarts_see_the_state_of_the_model() {
     let (mut passes, mut recovered) = (0, 0);
-    for seed in 0..4 {
-        let (disk, mut rng, prefix) = (
-            SimDisk::new(seed),
-            seeded(seed),
-            [3, 150][seed as usize % 2],
-        );
+    for (seed, prefix) in (0..).zip([3, 3, 150, 250, MIXED]) {
+        let (disk, mut rng) = (SimDisk::new(seed), seeded(seed));
         let (mut writer, shared) = open_at(&disk, roomy()).unwrap();
         let (reader, mut model, mut finder) = (
             shared.reader().unwrap(),
@@ -145,7 +153,8 @@ fn a_scan_leaps_over_the_deleted_keys_of_a_queue() {
     let (mut writer, shared) = open_at(&SimDisk::new(1), roomy()).unwrap();
     write(&mut writer, 0..20_000, b"live", true);
     writer.merge_now(10_000).unwrap();
-    write(&mut writer, (0..20_000).filter(|n| *n != 7_000), b"", false);
+    let deleted = (0..20_000).filter(|n| n % 2_000 != 1_000);
+    write(&mut writer, deleted, b"", false);
     let reader = shared.reader().unwrap();
     for reverse in [false, true] {
         let (mode, mut live, mut visits) = (
@@ -167,7 +176,7 @@ fn a_scan_leaps_over_the_deleted_keys_of_a_queue() {
                 visit(key, value)
             })
             .unwrap();
-        assert!(live == 1 && visits < 1_000, "{live} of {visits}");
+        assert!(live == 10 && visits < 4_000, "{live} of {visits}");
     }
 }
 
@@ -224,6 +233,36 @@ fn golden_records() {
         journal.tail,
         b"\x01\x01\x01a1\x00\x01\x02b22\x16\x01\x00a\x08\x01\x00b"
     );
+}
+
+#[test]
+fn long_keys_wait_and_need_format_4_only_until_they_are_merged() {
+    let disk = SimDisk::new(1);
+    let (mut writer, _shared) = open_at(&disk, roomy()).unwrap();
+    let mut txn = writer.begin();
+    txn.insert(TreeId::Key, &[b'a'; 254], &[b"1"], true)
+        .unwrap();
+    txn.insert(TreeId::Key, &[b'b'; 512], &[b"22"], true)
+        .unwrap();
+    txn.commit(b"");
+    let version = || disk.bytes(NAME).unwrap()[8];
+
+    assert!(writer.checkpoint_now().unwrap());
+    let [meta, _] = Inspector::open(&disk, NAME).unwrap().metas();
+    let records = [
+        &b"\x01\xfe\x01"[..],
+        &[b'a'; 254],
+        b"1\x01\xff\x02\x00\x02",
+        &[b'b'; 512],
+        b"22",
+    ];
+    assert_eq!(meta.unwrap().unwrap().journal.tail, records.concat());
+    assert_eq!(version(), 4);
+
+    writer.merge_now(2).unwrap();
+    write(&mut writer, 0..1, b"short", true);
+    assert!(writer.checkpoint_now().unwrap());
+    assert_eq!(version(), 3);
 }
 
 #[test]

@@ -148,11 +148,30 @@ fn a_transaction_deletes_any_number_of_keys_unless_its_kind_bounds_deletes() {
     assert_eq!((left.unwrap(), server.revision()), (1, revision + 1));
 }
 
+/// A lock or a queue lists a prefix in which nearly all keys are deleted. The model of the tree skips
+/// none of them, like a real one in which each page has a live key.
+#[test]
+fn a_transaction_may_pass_many_more_deleted_keys_than_it_may_read() {
+    let server = store(2 * 20_000);
+    let deleted_half = RequestOp::Range(RangeRequest {
+        range_end: &const { 20_000_u64.to_be_bytes() },
+        ..all()
+    });
+    let admitted = |lists: usize| {
+        let mut ops = vec![put_op("written", "v")];
+        ops.extend(vec![deleted_half.clone(); lists]);
+        check_reads(&server.view(), &always(ops), Reads).is_ok()
+    };
+    assert!(admitted(75), "1.5 million deleted keys");
+    assert!(!admitted(85), "the work stays bounded");
+}
+
 /// Members may differ in how much they have purged, but must treat a log entry in the same way.
 /// Only the check of a new request also counts deleted keys that are not purged yet.
 #[test]
 fn the_verdict_on_a_log_entry_does_not_depend_on_the_purge() {
-    let live = TXN_KEYS_MAX / 4;
+    // Three scans stay just below the limit, unless the deleted keys count, too.
+    let live = TXN_KEYS_MAX / 3 - 100;
     let mut lags = store(2 * live);
     lags.put("other", "v");
     lags.compact(4).unwrap();

@@ -52,8 +52,16 @@ impl<'a, S: PageSource> TreeView<'a, S> {
                 false => rest.start = key,
             }
             rest = self.skip_uncounted(rest, mode.reverse)?;
-            // The search may have gained nothing.
-            uncounted_max *= 2;
+            let reached = match rest.end {
+                Some(end) if mode.reverse => end,
+                _ => rest.start,
+            };
+            // A short leap costs more than it saves, and the next one would probably be short, too.
+            if self.map.find(key).is_near(&self.map.find(reached)) {
+                uncounted_max *= 2;
+            } else {
+                uncounted_max = UNCOUNTED_MAX;
+            }
         }
         Ok(())
     }
