@@ -20,6 +20,8 @@ const PUNCHED_RUNS_MAX: usize = 512;
 /// more if it writes many pages: up to twice as many as it writes. The number is limited because a
 /// sync of the log waits while the device discards these pages.
 const PUNCHED_PAGES: u64 = 2048;
+/// The maximum number of free runs that a checkpoint returns while the file shrinks.
+const SHRUNK_RUNS_MAX: usize = 1 << 14;
 /// This many free pages, plus a fraction of the number of live pages, keep their blocks. So a
 /// checkpoint need not allocate again what the previous one has returned.
 const KEPT_FREE: u64 = 256;
@@ -50,6 +52,15 @@ struct RunningCheckpoint {
     user_data: Vec<u8>,
     /// The number of the checkpoint's pages that have no blocks on the disk yet.
     unbacked: Arc<AtomicU64>,
+}
+
+/// The progress of [`Writer::shrink`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shrinking {
+    /// The pages that were retired up to this generation have yet to be returned.
+    Until(u64),
+    /// The running checkpoint returns the last of them.
+    LastCheckpoint,
 }
 
 /// Sizes of a tree file and of its pages in memory.
@@ -106,6 +117,7 @@ pub struct Writer {
     extra_reserve: u64,
     /// See [`Writer::set_expected_growth`].
     expected_growth: u64,
+    shrinking: Option<Shrinking>,
 }
 
 impl Writer {
@@ -143,6 +155,7 @@ impl Writer {
             held_before: 0,
             extra_reserve,
             expected_growth: 0,
+            shrinking: None,
         };
         writer.assess_disk_space();
         writer
@@ -478,6 +491,17 @@ impl Writer {
         self.editor.allocator.has_surplus()
     }
 
+    /// Lets the next checkpoints return all pages to the file system that the newest state does not use,
+    /// however long that takes. The caller makes checkpoints for as long as [`Writer::is_shrinking`].
+    pub fn shrink(&mut self) {
+        self.shrinking = Some(Shrinking::Until(self.begun_generation));
+    }
+
+    /// Returns whether [`Writer::shrink`] needs another checkpoint, or the end of the running one.
+    pub fn is_shrinking(&self) -> bool {
+        self.shrinking.is_some()
+    }
+
     /// Chooses the free runs that a checkpoint returns to the file system. The checkpoint writes
     /// `written` pages, of which `more` have no blocks yet. The more space is in use, the fewer
     /// free pages keep their blocks: a tree that is rewritten completely between two checkpoints
@@ -485,13 +509,18 @@ impl Writer {
     /// kept in addition.
     fn runs_to_punch(&mut self, more: u64, written: u64) -> Vec<PageRange> {
         if !self.page_file().can_punch() {
+            self.shrinking = None;
             return self.editor.allocator.start_punch(0, 0, u64::MAX);
         }
         let live = self.editor.allocator.live_pages();
         let used = self.editor.allocator.used_backed_pages() + more;
         let backed_max = (live / 4 * 7).saturating_sub(used).max(KEPT_FREE_MIN);
         let kept = backed_max.min(self.editor.allocator.slack().max(live / 8) + KEPT_FREE);
-        let kept = kept + self.growth_pages();
+        let kept = match self.shrinking {
+            // A large change that is logged already may rely on the free pages.
+            Some(_) if self.extra_reserve == 0 => kept.min(KEPT_FREE),
+            _ => kept + self.growth_pages(),
+        };
         // On a full disk the free pages with blocks serve as the reserve, because other processes
         // would use any space that is returned. The number of free pages varies, so twice the
         // reserve is kept. But if the spare file is too small for the pages to write and for the
@@ -502,7 +531,7 @@ impl Writer {
         };
         let kept = kept.max(reserve);
         let needed = more * PAGE_SIZE as u64 + self.reserve_file.overhead_bytes();
-        match needed.saturating_sub(self.reserve_file.held()) / PAGE_SIZE as u64 {
+        let runs = match needed.saturating_sub(self.reserve_file.held()) / PAGE_SIZE as u64 {
             short if short > 0 && self.reserve_file.bytes() > 0 => {
                 let rest = self
                     .editor
@@ -513,11 +542,21 @@ impl Writer {
                     .allocator
                     .start_punch(usize::MAX, u64::MAX, rest.min(kept))
             }
+            _ if self.is_shrinking() => {
+                (self.editor.allocator).start_punch(SHRUNK_RUNS_MAX, u64::MAX, kept)
+            }
             _ => {
                 let pages_max = PUNCHED_PAGES.max(2 * written);
                 (self.editor.allocator).start_punch(PUNCHED_RUNS_MAX, pages_max, kept)
             }
+        };
+        if let Some(Shrinking::Until(generation)) = self.shrinking
+            && runs.len() < SHRUNK_RUNS_MAX
+            && !self.editor.allocator.has_retired_until(generation)
+        {
+            self.shrinking = Some(Shrinking::LastCheckpoint);
         }
+        runs
     }
 
     /// Handles a finished checkpoint; returns whether it is durable. It is not if the disk was
@@ -530,6 +569,8 @@ impl Writer {
         );
         let (durable, meta_pages) = (done.durable(), done.meta_pages);
         self.editor.allocator.end_punch(&done.unpunched);
+        self.shrinking
+            .take_if(|shrinking| *shrinking == Shrinking::LastCheckpoint);
         self.editor.allocator.set_backed(&done.allocated);
         self.reserve_file = done.reserve_file;
         if durable {

@@ -190,6 +190,11 @@ impl PageAllocator {
         self.pending.len()
     }
 
+    /// See [`PendingPages::has_retired_until`].
+    pub fn has_retired_until(&self, generation: u64) -> bool {
+        self.pending.has_retired_until(generation)
+    }
+
     /// Returns how many free pages may keep their blocks, so that short free runs can grow into
     /// longer ones. These pages, the live ones and those that wait for a checkpoint together take
     /// less than twice the space of the live pages.

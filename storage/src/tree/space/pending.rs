@@ -31,6 +31,12 @@ impl PendingPages {
         self.len
     }
 
+    /// Returns whether pages wait that were retired before the checkpoint after `generation` began.
+    pub fn has_retired_until(&self, generation: u64) -> bool {
+        let oldest = self.durable.front();
+        oldest.is_some_and(|oldest| oldest.generation <= generation)
+    }
+
     /// Iterates over all pages.
     pub fn iter(&self) -> impl Iterator<Item = &PageRange> {
         let durable = self.durable.iter().flat_map(|retired| &retired.pages);
