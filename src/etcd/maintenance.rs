@@ -43,7 +43,6 @@ pub fn respond(
             }
             member::encode_status(header, &status, context.alarms, out);
         }
-        // The server reclaims space while it runs, so the caller need not wait.
         Method::Defragment => put_response(out, None, |_| {}),
         // The call only asks whether its user may take profiles.
         Method::ProfileAccess => put_response(out, Some(header), |_| {}),

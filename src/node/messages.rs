@@ -95,8 +95,13 @@ pub enum ReplicaInput {
     JobEnded(Box<crate::jobs::JobResult>),
     /// The file system of the tree has this many free bytes.
     FreeSpace(u64),
-    /// An operator asks for the space of compacted history.
-    Defragment,
+    /// An operator asks for the space of compacted history. [`FrontInput::Defragmented`] follows.
+    Defragment {
+        /// The front.
+        front: FrontId,
+        /// The number of its last call; they count from 1.
+        call: u64,
+    },
     /// Whether a front has watches: if so, it receives [`FrontInput::Published`].
     WatchState {
         /// The front.
@@ -121,6 +126,13 @@ pub enum ReplicaInput {
         front: FrontId,
         /// The oldest revision that these responses read; `None` if no long response is in
         /// progress.
+        oldest: Option<i64>,
+    },
+    /// The history that a front's hashes still need. The purge of later compactions waits for them.
+    Hashing {
+        /// The front.
+        front: FrontId,
+        /// The oldest compaction whose purge does not disturb them; `None` if no hash is in progress.
         oldest: Option<i64>,
     },
     /// A front has received replies; their memory no longer counts against its budget.
@@ -387,6 +399,14 @@ pub enum FrontInput {
     Published,
     /// The purge is suspended for a bounded time, so the front can begin its snapshots.
     PurgeHeld,
+    /// A defragmentation has ended. Every front receives this, and its worker first sends new
+    /// [`FrontInput::Stats`], so that the next status shows the new size.
+    Defragmented {
+        /// The number of the front's last call that this answers.
+        call: u64,
+        /// The result of these calls.
+        result: Result<(), Error>,
+    },
     /// From the worker: measurements for status responses.
     Stats {
         /// The bytes that the store uses on disk and in unflushed pages.

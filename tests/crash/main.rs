@@ -41,6 +41,7 @@ mod peer_urls;
 mod profile;
 mod sandbox;
 mod snapshots;
+mod space;
 mod startup;
 mod steady_writes;
 mod stored_users;

@@ -56,6 +56,29 @@ impl Busy {
         self
     }
 
+    fn defragment(&mut self, call: u64) {
+        let front = FrontId(0);
+        self.0.node.send(ReplicaInput::Defragment { front, call });
+    }
+
+    /// Reports the compaction beyond which the hashes of the front need the history.
+    fn hash_after(&mut self, oldest: Option<i64>) {
+        let front = FrontId(0);
+        self.0.node.send(ReplicaInput::Hashing { front, oldest });
+    }
+
+    /// Kills the node, and starts it beside writers, so that it is never idle.
+    fn restart_under_load(&mut self) {
+        // Only every other run becomes busy after a few writes.
+        for _ in 0..2 {
+            self.0.replace_node(false, 0);
+            self.0.node.are_jobs_stalled = true;
+            self.0.settle();
+        }
+        self.write(6);
+        self.0.node.are_jobs_stalled = false;
+    }
+
     fn removed(&self) -> u64 {
         self.0.node.replica.counts().purge.removed
     }
@@ -65,7 +88,7 @@ impl Busy {
 fn a_purge_waits_until_somebody_needs_the_space() {
     let needs: [fn(&mut Busy); 5] = [
         |busy| busy.0.advance_clock(3 * SECOND),
-        |busy| busy.0.node.send(ReplicaInput::Defragment),
+        |busy| busy.defragment(1),
         |busy| busy.0.node.send(ReplicaInput::FreeSpace(100_000)),
         |busy| {
             busy.0.node.send(ReplicaInput::HoldPurge {
@@ -115,6 +138,66 @@ fn the_store_stays_small_through_power_cuts_and_an_idle_node_finishes_everything
     assert_eq!(busy.meta().live_bytes, KEYS * EVENT_BYTES);
     assert!(!busy.0.node.replica.state_machine().store().has_merge_work());
     mvcc::check(&busy.0.node.published().0, busy.meta()).expect("a sound store");
+}
+
+#[test]
+fn the_store_stays_as_small_if_the_node_never_lives_long() {
+    let mut busy = Busy::new(|boot| {
+        let mut settings = rules::settings(boot);
+        settings.checkpoint.entries = 10;
+        settings
+    });
+    for life in 0..50 {
+        busy.restart_under_load();
+        for _ in 0..4 {
+            busy.write(10);
+            busy.compact(false);
+        }
+        assert!(busy.meta().live_bytes < 2 * KEYS * EVENT_BYTES, "{life}");
+    }
+}
+
+#[test]
+fn a_defragmentation_ends_when_the_space_is_returned_and_not_before() {
+    let mut busy = Busy::new(rules::settings);
+    busy.write(500);
+    busy.compact(false);
+    busy.0.node.are_jobs_stalled = true;
+    busy.defragment(1);
+    busy.write(5);
+    busy.defragment(2);
+    busy.write(5);
+    assert_eq!((busy.0.defragmented, busy.removed()), (0, 0));
+
+    busy.0.node.are_jobs_stalled = false;
+    busy.0.advance_clock(SECOND);
+    assert_eq!((busy.0.defragmented, busy.removed()), (2, 500));
+    let store = busy.0.node.replica.state_machine().store();
+    assert!(!store.has_merge_work() && !store.has_trim_work() && !store.changed());
+}
+
+/// Hashes that overlap never leave a moment in which none is running.
+#[test]
+fn a_batch_waits_for_the_hashes_that_need_it_and_not_for_later_ones() {
+    let mut busy = Busy::new(rules::settings);
+    busy.hash_after(Some(0));
+    busy.write(800);
+    busy.compact(false);
+    let first = busy.meta().compacted;
+    busy.0.advance_clock(5 * SECOND);
+    busy.write(500);
+    busy.compact(false);
+    busy.0.advance_clock(60 * SECOND);
+    assert_eq!(busy.removed(), 0);
+
+    busy.hash_after(Some(first));
+    busy.0.advance_clock(60 * SECOND);
+    assert_eq!(busy.removed(), 800);
+    assert_eq!(busy.meta().horizon().kept, first);
+
+    busy.hash_after(None);
+    busy.0.advance_clock(SECOND);
+    assert_eq!(busy.removed(), 1_300);
 }
 
 #[test]

@@ -28,6 +28,8 @@ pub struct Harness {
     renewed: Vec<(i64, i64)>,
     times: Vec<(i64, i64)>,
     pub failed: usize,
+    /// The last call of `Defragment` that has succeeded.
+    pub defragmented: u64,
     /// Writes that were refused for lack of space while the alarm was not raised.
     pub refused_early: usize,
     /// Other processes take all free space on the disk, at all times.
@@ -52,6 +54,7 @@ impl Harness {
             renewed: Vec::new(),
             times: Vec::new(),
             failed: 0,
+            defragmented: 0,
             refused_early: 0,
             disk_full: false,
         };
@@ -68,6 +71,12 @@ impl Harness {
 
     /// Kills the process, or cuts the power, and restarts the node after a while.
     pub fn restart(&mut self, power: bool, away_ns: u64) {
+        self.replace_node(power, away_ns);
+        self.settle();
+    }
+
+    /// Like [`Harness::restart`], but the new node has not had a turn yet.
+    pub fn replace_node(&mut self, power: bool, away_ns: u64) {
         if power {
             self.disk = self.disk.crash();
         }
@@ -80,7 +89,6 @@ impl Harness {
         drop(std::mem::replace(&mut self.node, idle));
         self.node = Harness::start(&self.disk, self.settings, self.boot, self.now_ns);
         self.builder = BatchBuilder::new(run(self.boot), 0, usize::MAX, u32::MAX);
-        self.settle();
     }
 
     /// Returns the next batch of this front.
@@ -126,6 +134,10 @@ impl Harness {
                         self.renewed.extend(renewed.map(|(_, id, ttl)| (id, ttl)));
                         let times = answers.times.into_iter();
                         self.times.extend(times.map(|(ask, left)| (ask.id, left)));
+                    }
+                    ReplicaOutput::Front(FrontId(0), FrontInput::Defragmented { call, result }) => {
+                        assert_eq!(result, Ok(()));
+                        self.defragmented = call;
                     }
                     ReplicaOutput::Front(_, FrontInput::Replies(replies)) => {
                         let failed = replies

@@ -365,7 +365,9 @@ impl Simulation {
                 self.fronts[front].local_reads = status.local_reads;
             }
             FrontInput::Published => unreachable!("nobody watches here"),
-            FrontInput::MembersChanged(..) | FrontInput::PurgeHeld => {
+            FrontInput::MembersChanged(..)
+            | FrontInput::PurgeHeld
+            | FrontInput::Defragmented { .. } => {
                 unreachable!("nobody takes snapshots here")
             }
             FrontInput::ReadReady { ok, .. } => assert!(ok),

@@ -138,7 +138,7 @@ fn is_recorded_when_permitted(operation: &Operation<'_>) -> bool {
         // Changes carry their user in their stamps, and logins have records of their own.
         Store(_) | Lock(_) | Auth(_) | UseToken | Session => false,
         ServerInfo(_) | Cancel | Watch(_) | WatchHealth(_) | Hash { .. } => false,
-        ListMembers(_) | SearchAudit(_) | Member(..) => false,
+        ListMembers(_) | SearchAudit(_) | Defragment | Member(..) => false,
     }
 }
 
@@ -178,6 +178,7 @@ fn name(operation: &Operation<'_>) -> &'static str {
         Operation::Snapshot { .. } => "Snapshot",
         Operation::Hash { all: true, .. } => "Hash",
         Operation::Hash { .. } => "HashKV",
+        Operation::Defragment => "Defragment",
         Operation::ListMembers(_) => "MemberList",
         Operation::ChangeMembers(MemberRequest::Add { .. }) => "MemberAdd",
         Operation::ChangeMembers(MemberRequest::Remove(_)) => "MemberRemove",

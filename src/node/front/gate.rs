@@ -331,7 +331,7 @@ impl Router {
             Store(_) | Lock(_) | Watch(_) | Auth(AuthCall::Change(..)) => false,
             Snapshot { .. } | ListMembers(_) | Session => false,
             // These change nothing in the cluster, and this member answers them alone.
-            ServerInfo(_) | WatchHealth(_) | Member(..) | Hash { .. } => false,
+            ServerInfo(_) | WatchHealth(_) | Member(..) | Hash { .. } | Defragment => false,
             Cancel | UseToken | Auth(AuthCall::Invalid(_)) => false,
         }
     }

@@ -69,6 +69,12 @@ impl Router {
                     client.finish(number, begun);
                 }
             }
+            // A member that cannot catch up still frees what it knows to be compacted.
+            HeldKind::Defragment => {
+                let begun =
+                    self.begin_defragmentation(client, &RequestInfo::new(number, 0, caller));
+                client.finish(number, begun);
+            }
             HeldKind::Members if !ok => client.refuse(number, api::Error::NoLeader),
             HeldKind::Members => {
                 let call = Call("MemberList", Class::User);

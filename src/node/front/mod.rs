@@ -50,7 +50,7 @@ use connections::connection::Phase;
 use core::net::IpAddr;
 use quoin_etcd::Member;
 use quoin_etcd::http::MemberMetrics;
-use quoin_protocol::api::Alarm;
+use quoin_protocol::api::{Alarm, Error};
 use quoin_state::apply::{Failure, alarms};
 use quoin_state::audit::{Batch, ClientRecorder, Query};
 use quoin_state::limits;
@@ -196,6 +196,9 @@ impl Front {
             }
             FrontInput::Published => router.watches.root_published(now_ns),
             FrontInput::PurgeHeld => router.reads.streams.start_snapshots(clients),
+            FrontInput::Defragmented { call, result } => {
+                router.end_defragmentations(call, result, clients, reader);
+            }
             FrontInput::Stats {
                 total_bytes,
                 commit_index,
@@ -376,6 +379,7 @@ impl Front {
         router.admission.stopping = true;
         let revisions = &mut router.reads.streams.revisions;
         router.locks.stop(clients, revisions);
+        router.end_defragmentations(u64::MAX, Err(Error::Stopped), clients, &self.reader);
         let mut pending = router.pending.requests();
         clients.for_each(|client| {
             client.end_waiting();

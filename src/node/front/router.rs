@@ -18,6 +18,7 @@ use super::locks::workflow::LockEvent;
 use super::locks::{LockContext, Locks};
 use super::member::MemberState;
 use super::member::changes::MemberChanges;
+use super::member::defragmentations::Defragmentations;
 use super::member::leader_transfers::LeaderTransfers;
 use super::requests::admission::Admission;
 use super::requests::leases::LeaseCalls;
@@ -56,6 +57,7 @@ pub struct Router {
     pub locks: Locks,
     pub leader_transfers: LeaderTransfers,
     member_changes: MemberChanges,
+    defragmentations: Defragmentations,
     pub lingering: LingeringConnections,
     /// Counters since the start; the fields for current values are unused here.
     pub counts: FrontCounts,
@@ -77,6 +79,7 @@ impl Router {
             locks: Locks::default(),
             leader_transfers: LeaderTransfers::default(),
             member_changes: MemberChanges::default(),
+            defragmentations: Defragmentations::default(),
             lingering: LingeringConnections::new(),
             counts: FrontCounts::default(),
             member: MemberState::new(config),
@@ -87,6 +90,7 @@ impl Router {
         self.pending.has_work()
             || self.leases.has_work()
             || self.member_changes.has_work()
+            || self.defragmentations.has_work()
             || self.locks.has_work()
             || self.watches.has_work()
             || self.reads.streams.has_work()
@@ -150,6 +154,7 @@ impl Router {
             Operation::Hash { revision, all } => {
                 return (self.reads.streams).begin_hash(client, number, *revision, *all, turn);
             }
+            Operation::Defragment => return self.request_defragmentation(client, info),
             Operation::Lock(request) => self.locks.add(client, info, request),
             Operation::Auth(call) => {
                 let may_change = self.member.supports_users(turn.reader);
@@ -327,6 +332,43 @@ impl Router {
                 Ok(())
             }
         }
+    }
+
+    /// Begins a defragmentation, now or after a barrier: another member may have acknowledged a compaction
+    /// that this one has yet to apply.
+    fn request_defragmentation(
+        &mut self,
+        client: &mut Client<'_>,
+        info: &RequestInfo<'_>,
+    ) -> Result<(), api::Error> {
+        if self.pending.local_reads || !self.member.can_catch_up() {
+            return self.begin_defragmentation(client, info);
+        }
+        (self.pending).hold(client, info, HeldKind::Defragment, &[], u64::MAX)?;
+        Ok(())
+    }
+
+    pub(super) fn begin_defragmentation(
+        &mut self,
+        client: &mut Client<'_>,
+        info: &RequestInfo<'_>,
+    ) -> Result<(), api::Error> {
+        if self.admission.stopping {
+            return Err(api::Error::Stopped);
+        }
+        self.defragmentations.add(client, &mut self.pending, info)
+    }
+
+    /// Answers the calls of `Defragment` up to the one with this number.
+    pub fn end_defragmentations(
+        &mut self,
+        call: u64,
+        result: Result<(), api::Error>,
+        clients: &mut Clients,
+        reader: &Reader,
+    ) {
+        let waiters = self.defragmentations.take_until(call);
+        (self.member).answer_defragmentations(waiters, result, clients, &mut self.pending, reader);
     }
 
     /// Responds to bytes in which no further frame can be found, and stops accepting requests of
@@ -523,14 +565,17 @@ impl Router {
         if let Some(to) = self.leader_transfers.take_request() {
             return Some(ReplicaInput::TransferLeader { to });
         }
-        if std::mem::take(&mut self.member.wants_defragment) {
-            return Some(ReplicaInput::Defragment);
+        if let Some(call) = self.defragmentations.take_request() {
+            return Some(ReplicaInput::Defragment { front, call });
         }
         if let Some(on) = self.reads.streams.snapshot_holds.take_purge_hold() {
             return Some(ReplicaInput::HoldPurge { front, on });
         }
         if let Some(oldest) = self.reads.streams.revisions.take_oldest() {
             return Some(ReplicaInput::Reading { front, oldest });
+        }
+        if let Some(oldest) = self.reads.streams.hashes.take_oldest() {
+            return Some(ReplicaInput::Hashing { front, oldest });
         }
         let WatchState { on, seen } = self.watches.take_state()?;
         Some(ReplicaInput::WatchState { front, on, seen })

@@ -67,12 +67,15 @@ impl Replica {
                 self.applier.hold_purge(front, on, now_ns, out);
             }
             ReplicaInput::Reading { front, oldest } => self.applier.readers.reads(front, oldest),
+            ReplicaInput::Hashing { front, oldest } => self.applier.readers.hashes(front, oldest),
             ReplicaInput::ResponsesReceived { front, bytes } => {
                 self.applier.responses.received(front, bytes);
             }
             ReplicaInput::JobEnded(result) => self.applier.job_ended(*result),
             ReplicaInput::FreeSpace(bytes) => self.applier.purge.free_bytes = bytes,
-            ReplicaInput::Defragment => self.applier.purge.hurry(self.applier.meta().compacted),
+            ReplicaInput::Defragment { front, call } => {
+                self.applier.defragmentation.request(front, call);
+            }
             ReplicaInput::Tick => {}
             ReplicaInput::PagesLoaded(is_read) => self.applier.pages.end_load(is_read, now_ns),
             ReplicaInput::Abandon => self.drain.abandon(now_ns),

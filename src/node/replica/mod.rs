@@ -621,6 +621,7 @@ impl Replica {
             waiting_bytes: machine.store().waiting_bytes(),
             disk_full: self.disks.is_full(&self.applier),
             waits_for_checkpoint: self.applier.must_wait()
+                || self.applier.defragmentation.is_running()
                 || self.proposals.need_checkpoint(&self.raft),
             purge: self.purge_counts(),
             promotions: self.members.promotions,

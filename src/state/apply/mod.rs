@@ -62,7 +62,7 @@ pub use member::{
 };
 pub use outcome::{Outcome, OutcomeKind, SessionReply};
 pub use progress::{CommandProgress, RemainingKeys};
-pub use purge::{Purge, PurgeWork};
+pub use purge::{BatchStart, Purge, PurgeWork};
 pub use range::{PairSize, RangeReader, RangeWalk, StopReason, key_only, range};
 pub use restore::{
     RestoreError, RestorePurpose, check_state, check_store, finish_restore, restore_batch,

@@ -12,7 +12,7 @@ use super::look_ahead::prefetch;
 use super::member::{self, RosterChange};
 use super::outcome::{Outcome, OutcomeKind};
 use super::progress::{BYTES_PER_STEP, CommandProgress, RemainingKeys};
-use super::purge::Purge;
+use super::purge::{BatchStart, Purge};
 use super::sessions::Sessions;
 use super::space_estimate::{LargeChange, SpaceEstimate};
 use super::store::{Store, StoreTxn};
@@ -104,10 +104,14 @@ pub struct StateMachine<S, W> {
     open: Option<OpenTxn<W>>,
     /// `None` while another thread reads a slice.
     purge: Option<Box<Purge>>,
+    /// The highest value that [`mvcc::Purger::purged_before`] has had.
+    purged_before: i64,
     /// What was looked up for the next entries, by their index.
     found: BTreeMap<u64, FoundKeys>,
     /// Physical compactions whose replies wait for the purge.
     purging: Vec<(W, Outcome)>,
+    /// The compacted revision after the last of them. Later compactions do not postpone their replies.
+    awaited_compaction: i64,
     /// Changes of leases since they were last taken.
     lease_changes: Vec<LeaseChange>,
     counts: Counts,
@@ -196,16 +200,18 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         let user_data = store.user_data().to_vec();
         let txn = store.begin();
         let meta = Meta::open(&txn, &user_data)?;
-        let purge = Some(Purge::open(&txn)?);
+        let purge = Purge::open(&txn, &meta)?;
         drop(txn);
         Ok(StateMachine {
+            purged_before: purge.purger.purged_before(&meta),
             store,
             meta,
             limits,
-            purge,
+            purge: Some(purge),
             found: BTreeMap::new(),
             open: None,
             purging: Vec::new(),
+            awaited_compaction: -1,
             lease_changes: Vec::new(),
             counts: Counts::default(),
             rights: RightsCache::default(),
@@ -315,7 +321,10 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         self.meta = open.meta;
         self.damage.applied(self.meta.applied_index);
         outcomes.append(&mut open.outcomes);
-        self.purging.append(&mut open.purging);
+        if !open.purging.is_empty() {
+            self.awaited_compaction = self.meta.compacted;
+            self.purging.append(&mut open.purging);
+        }
         self.lease_changes.append(&mut open.lease_changes);
     }
 
@@ -479,6 +488,12 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             .is_none_or(|purge| purge.purger.is_pending(&self.meta))
     }
 
+    /// Returns whether the purge of the compaction at this revision is complete, whatever later compactions
+    /// have left to do.
+    pub fn has_purged(&self, compacted: i64) -> bool {
+        compacted < self.purged_before
+    }
+
     /// Returns whether a physical compaction waits for the purge.
     pub fn is_purge_awaited(&self) -> bool {
         !self.purging.is_empty()
@@ -494,25 +509,26 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         self.purge.take().expect("one slice is read at a time")
     }
 
-    /// Commits what the purge has read, in a transaction of its own, and begins the next batch if that is
-    /// possible and `is_due`. Returns the number of removed revisions. When nothing is left to purge, pushes
-    /// the outcomes of physical compactions.
+    /// Commits what the purge has read, in a transaction of its own, and asks `start` about the next batch if
+    /// that is complete. Returns the number of removed revisions. Pushes the outcomes of physical
+    /// compactions whose purge is complete.
     ///
     /// If this fails, nothing has changed, and the purge may go on later. After damage, the physical
     /// compactions fail, too.
     pub fn commit_purge(
         &mut self,
         mut purge: Box<Purge>,
-        is_due: impl FnOnce(&Purge, &Meta) -> bool,
+        start: impl FnOnce(&Purge, &Meta) -> BatchStart,
         outcomes: &mut Vec<(W, Outcome)>,
     ) -> Result<u64, Failure> {
-        let purged = self.write_purge(&mut purge, is_due).map_err(Failure::from);
+        let purged = self.write_purge(&mut purge, start).map_err(Failure::from);
         if purged.as_ref().is_err_and(Failure::is_damage) {
             let (revision, error) = (self.meta.revision, Error::Corrupt);
             let failed = |(waiter, _)| (waiter, OutcomeKind::Failed(error).at(revision));
             outcomes.extend(self.purging.drain(..).map(failed));
         }
-        if purged.is_ok() && !purge.purger.is_pending(&self.meta) {
+        self.purged_before = (self.purged_before).max(purge.purger.purged_before(&self.meta));
+        if self.has_purged(self.awaited_compaction) {
             outcomes.append(&mut self.purging);
         }
         self.purge = Some(purge);
@@ -522,17 +538,15 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
     fn write_purge(
         &mut self,
         purge: &mut Purge,
-        is_due: impl FnOnce(&Purge, &Meta) -> bool,
+        start: impl FnOnce(&Purge, &Meta) -> BatchStart,
     ) -> Result<u64, mvcc::Error> {
         let (mut meta, restarted) = (self.meta.clone(), purge.restarted());
         let mut txn = self.begin();
         txn.offer(std::mem::take(&mut purge.found));
-        let written = purge
-            .write(&mut txn, &mut meta, is_due)
-            .and_then(|removed| {
-                removed.map_or(Ok(()), |_| txn.commit(&meta.encode()))?;
-                Ok(removed.unwrap_or(0))
-            });
+        let written = purge.write(&mut txn, &mut meta, start).and_then(|removed| {
+            removed.map_or(Ok(()), |_| txn.commit(&meta.encode()))?;
+            Ok(removed.unwrap_or(0))
+        });
         // Each member purges at its own pace, so a purge must leave the replicated position alone.
         let position = |meta: &Meta| (meta.applied_index, meta.revision, meta.compacted);
         assert_eq!(
@@ -563,7 +577,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
                 removed: events,
             },
         );
-        self.commit_purge(purge, |_, _| true, outcomes)
+        self.commit_purge(purge, |_, _| BatchStart::Now, outcomes)
     }
 }
 

@@ -107,6 +107,11 @@ pub const CHUNK_BYTES: usize = 128 * KIB;
 pub const SLICE_ENTRIES: usize = 1_024;
 /// Bytes of keys and values that one slice of a long response reads.
 pub const SLICE_BYTES: usize = MIB;
+/// A hash of the history reads this many bytes for each by which the store grows meanwhile. The purge waits
+/// for it, so this bounds the space that it costs.
+pub const HASH_BYTES_PER_GROWTH: u64 = 16;
+/// The slices that such a hash reads in one turn while it lags behind that rate.
+pub const HASH_SLICES_MAX: usize = 32;
 /// Slices of long responses that a front processes in one turn, not counting those that begin
 /// because a client has read the previous piece.
 pub const STREAM_SLICES_PER_TURN: usize = 2;

@@ -16,16 +16,18 @@
 //! written. The larger a batch, the more of each page is dead, so a caller may let it grow over many
 //! compactions, until it [pays](Purger::pays). The next batch is gathered while one is removed.
 //!
-//! Every step can be repeated safely. While a batch is being removed, its beginning is recorded in
-//! the tree, so after a restart the purge starts that batch again.
+//! Every step can be repeated safely. The dead events are known only in memory, but the tree records the
+//! bounds of the batch and its last removed event. After a restart the purge finds the rest of that
+//! batch again, and continues where it has stopped.
 
 use super::dead::DeadEvents;
 use super::find::{entry_for_update, scan_events};
+use super::purge_progress::{BatchBounds, PurgeProgress};
 use super::record::EventView;
-use super::state::{self, StateKind};
 use super::write::event_bytes;
 use super::{Error, Event, Meta, Revision};
 use crate::tree::{EditPlan, Probe, TreeId, TreeRead, TreeWrite, WARM_KEYS};
+use std::ops::Range;
 
 /// A call of [`Purger::gather`] returns once it has read this many bytes of keys and values, of which
 /// the reader makes checked copies.
@@ -58,12 +60,48 @@ pub fn compact(meta: &mut Meta, revision: i64) -> Result<(), Error> {
 /// A batch that is being removed.
 #[derive(Debug)]
 struct Batch {
+    bounds: BatchBounds,
     dead: DeadEvents,
-    /// The position after the last event that was read for it.
-    end: Revision,
-    /// The last event that is removed.
-    last: Revision,
+    /// After a restart, until `dead` is complete: the next event to read again.
+    unread: Option<Revision>,
     next: Option<Removal>,
+}
+
+impl Batch {
+    /// Returns the batch of an earlier process, whose dead events have to be found again.
+    fn interrupted(bounds: BatchBounds) -> Batch {
+        Batch {
+            bounds,
+            dead: DeadEvents::default(),
+            // What earlier events have superseded is older still, and so is removed.
+            unread: Some(bounds.start.max(bounds.last_removed)),
+            next: None,
+        }
+    }
+
+    /// Returns the next events to remove.
+    fn upcoming(&self, count: usize) -> Vec<Revision> {
+        self.dead.after(self.bounds.last_removed, count)
+    }
+}
+
+/// Adds what an event makes unnecessary once the store is compacted at `compacted`, as far as that lies
+/// after `removed`.
+fn collect_dead(
+    dead: &mut DeadEvents,
+    at: Revision,
+    event: &EventView<'_>,
+    compacted: i64,
+    removed: Revision,
+) {
+    let bytes = |value_len| event_bytes(event.key.len(), value_len);
+    let fields = event.fields;
+    if fields.prev > removed {
+        dead.add_superseded(fields.prev, bytes(fields.prev_value_len as usize));
+    }
+    if fields.tombstone && at.main < compacted && at > removed {
+        dead.add(at, bytes(0));
+    }
 }
 
 /// The removal of the next events of a batch.
@@ -118,39 +156,41 @@ pub struct Purger {
     dead: DeadEvents,
     /// Once that has begun: the next event to read, and the compacted revision at the last call.
     gathered: Option<(Revision, i64)>,
+    /// See [`Purger::close_batch`].
+    is_closed: bool,
     removing: Option<Batch>,
-    /// The position recorded in the tree. After a restart the purge reads events again from here:
-    /// events that they superseded may still exist, although `Meta::purge` is already further.
-    resume: Option<Revision>,
+    progress: PurgeProgress,
 }
 
 impl Purger {
     /// Resumes the purge of a store.
     pub fn open(tree: &impl TreeRead) -> Result<Purger, Error> {
-        let resume = state::get(tree, StateKind::PURGE, b"")?;
-        Ok(Purger {
-            resume: resume.map(Revision::from_key).transpose()?,
+        PurgeProgress::load(tree).map(Purger::resume)
+    }
+
+    fn resume(progress: PurgeProgress) -> Purger {
+        Purger {
+            removing: progress.batch.map(Batch::interrupted),
+            progress,
             ..Purger::default()
-        })
+        }
     }
 
     /// Returns what [`Purger::open`] would return now, without reading a tree that may be damaged.
     #[must_use]
     pub fn restarted(&self) -> Purger {
-        Purger {
-            resume: self.resume,
-            ..Purger::default()
-        }
+        Purger::resume(self.progress)
     }
 
     /// Returns whether anything is left to purge.
     pub fn is_pending(&self, meta: &Meta) -> bool {
-        self.resume.is_some() || meta.purge_pending()
+        self.progress.resume.is_some() || meta.purge_pending()
     }
 
-    /// Returns whether all is removed that was superseded before a revision.
-    pub fn has_purged(&self, meta: &Meta, revision: i64) -> bool {
-        self.resume.map_or(meta.purge, |at| at.min(meta.purge)).main >= revision
+    /// Returns the revision before which all is removed that was superseded.
+    pub fn purged_before(&self, meta: &Meta) -> i64 {
+        let resume = self.progress.resume;
+        resume.map_or(meta.purge, |at| at.min(meta.purge)).main
     }
 
     /// Returns whether a batch is being removed.
@@ -168,8 +208,8 @@ impl Purger {
         let start = self
             .removing
             .as_ref()
-            .map(|batch| batch.end)
-            .or(self.resume);
+            .map(|batch| batch.bounds.end)
+            .or(self.progress.resume);
         (start.map_or(meta.purge, |at| at.min(meta.purge))).max(Revision::first(1))
     }
 
@@ -184,18 +224,40 @@ impl Purger {
         }
     }
 
+    /// Returns the compacted events that are not gathered yet.
+    fn ungathered(&self, meta: &Meta) -> Range<Revision> {
+        self.next_gathered(meta)..Revision::first(meta.compacted + 1)
+    }
+
     /// Returns whether [`Purger::gather`] has anything to do.
     pub fn can_gather(&self, meta: &Meta) -> bool {
         match self.gathered.is_none() && self.removing.is_none() {
             true => self.is_pending(meta),
-            false => self.next_gathered(meta).main <= meta.compacted && !self.dead.is_full(),
+            false => self.next_gathered(meta).main <= meta.compacted && self.can_grow(),
         }
+    }
+
+    /// Returns whether the next batch may get further events.
+    fn can_grow(&self) -> bool {
+        !self.is_closed && !self.dead.is_full()
+    }
+
+    /// Keeps the next batch, which is complete, from growing with later compactions. Readers that begin
+    /// from now on need none of its events, so it has to wait only for those that have begun.
+    pub fn close_batch(&mut self) {
+        assert!(self.gathered_for().is_some(), "the batch is complete");
+        self.is_closed = true;
+    }
+
+    /// Returns the compacted revision for which the next batch was closed, if it was.
+    pub fn closed_for(&self) -> Option<i64> {
+        self.gathered_for().filter(|_| self.is_closed)
     }
 
     /// Returns the compacted revision for which the next batch is complete, if it is.
     pub fn gathered_for(&self) -> Option<i64> {
         let (next, compacted) = self.gathered?;
-        (next.main > compacted || self.dead.is_full()).then_some(compacted)
+        (next.main > compacted || !self.can_grow()).then_some(compacted)
     }
 
     /// Returns whether the next batch has nothing to gain from further compactions: it frees two fifths of
@@ -206,17 +268,21 @@ impl Purger {
         } = self.dead;
         bytes >= meta.live_bytes / 5 * 2
             || leaf_bytes <= cheap_bytes.max(2 * bytes)
-            || self.dead.is_full()
+            || !self.can_grow()
     }
 
     /// Looks at the pages that are needed to gather and to remove these numbers of events.
     pub fn probe(&self, tree: &Probe<'_>, meta: &Meta, gathered: usize, removed: usize) {
         if let Some(batch) = &self.removing {
-            let events = batch.dead.after(batch.last, removed.min(REMOVED_MAX));
+            if let Some(from) = batch.unread {
+                let _ = read_events(tree, from..batch.bounds.end, gathered, |_, _| {});
+                return;
+            }
+            let events = batch.upcoming(removed.min(REMOVED_MAX));
             with_keys(&events, |keys| tree.removal(TreeId::Revision, keys));
         }
         if self.can_gather(meta) {
-            let _ = read_events(tree, self.next_gathered(meta), meta, gathered, |_, _| {});
+            let _ = read_events(tree, self.ungathered(meta), gathered, |_, _| {});
         }
         let _ = Purger::open(tree);
     }
@@ -240,46 +306,73 @@ impl Purger {
         if !self.can_gather(meta) {
             return Ok(());
         }
-        let next = read_events(tree, self.next_gathered(meta), meta, events, |at, event| {
-            let bytes = |value_len| event_bytes(event.key.len(), value_len);
-            if !event.fields.prev.is_none() {
-                self.dead.add_superseded(
-                    event.fields.prev,
-                    bytes(event.fields.prev_value_len as usize),
-                );
-            }
-            if event.fields.tombstone && at.main < meta.compacted {
-                self.dead.add(at, bytes(0));
-            }
+        let next = read_events(tree, self.ungathered(meta), events, |at, event| {
+            collect_dead(&mut self.dead, at, event, meta.compacted, Revision::NONE);
             visit(&Event::of(at, event));
         })?;
         self.gathered = Some((next, meta.compacted));
         Ok(())
     }
 
+    /// Returns whether a restart has interrupted a batch, and [`Purger::recover`] has not found all its
+    /// events yet. Nothing is removed meanwhile.
+    pub fn is_recovering(&self) -> bool {
+        self.removing.iter().any(|batch| batch.unread.is_some())
+    }
+
+    /// Like [`Purger::gather`], for the batch that a restart has interrupted.
+    pub fn recover(
+        &mut self,
+        tree: &impl TreeRead,
+        events: usize,
+        mut visit: impl FnMut(&Event<'_>),
+    ) -> Result<(), Error> {
+        let Some(batch) = &mut self.removing else {
+            return Ok(());
+        };
+        let Some(from) = batch.unread else {
+            return Ok(());
+        };
+        let (bounds, dead) = (batch.bounds, &mut batch.dead);
+        let next = read_events(tree, from..bounds.end, events, |at, event| {
+            collect_dead(dead, at, event, bounds.compacted, bounds.last_removed);
+            visit(&Event::of(at, event));
+        })?;
+        batch.unread = (next < bounds.end).then_some(next);
+        Ok(())
+    }
+
     /// Begins to remove what is gathered. Readers can no longer reach it afterwards.
     pub fn begin_batch(&mut self, tree: &mut impl TreeWrite, meta: &mut Meta) -> Result<(), Error> {
         assert!(self.removing.is_none(), "one batch is removed at a time");
-        let (start, end) = (self.start(meta), self.next_gathered(meta));
-        meta.purge = meta.purge.max(end);
+        let (_, compacted) = self.gathered.expect("a batch is gathered first");
+        let bounds = BatchBounds {
+            start: self.start(meta),
+            end: self.next_gathered(meta),
+            compacted,
+            last_removed: Revision::NONE,
+        };
+        meta.purge = meta.purge.max(bounds.end);
         self.gathered = None;
+        self.is_closed = false;
         self.removing = Some(Batch {
+            bounds,
             dead: std::mem::take(&mut self.dead),
-            end,
-            last: Revision::NONE,
+            unread: None,
             next: None,
         });
-        self.record(tree, Some(start))
+        self.progress.update(tree, PurgeProgress::within(bounds))
     }
 
     /// Plans the removal of up to `events` events of the batch, if one has begun; fewer if that changes
     /// many pages. Returns their number.
     pub fn plan_removal(&mut self, tree: &impl TreeRead, events: usize) -> Result<usize, Error> {
-        let Some(batch) = &mut self.removing else {
+        let is_known = |batch: &&mut Batch| batch.unread.is_none();
+        let Some(batch) = self.removing.as_mut().filter(is_known) else {
             return Ok(0);
         };
         let count = events.clamp(1, REMOVED_MAX);
-        let events = batch.dead.after(batch.last, count);
+        let events = batch.upcoming(count);
         let (mut next, mut counted) = (Removal::default(), Ok(()));
         next.plan = with_keys(&events, |keys| {
             tree.plan_removal(TreeId::Revision, keys, &mut |index, record| {
@@ -288,7 +381,8 @@ impl Purger {
             })
         })?;
         counted?;
-        next.last = *events[..next.plan.planned()].last().unwrap_or(&batch.last);
+        let planned = &events[..next.plan.planned()];
+        next.last = *planned.last().unwrap_or(&batch.bounds.last_removed);
         Ok(batch.next.insert(next).plan.planned())
     }
 
@@ -304,14 +398,19 @@ impl Purger {
         tree.remove_planned(TreeId::Revision, &next.plan)?;
         remove_deleted_keys(tree, &next.deletes)?;
         subtract_live_bytes(meta, next.bytes)?;
-        batch.last = next.last;
+        batch.bounds.last_removed = next.last;
         batch.dead.bytes = batch.dead.bytes.saturating_sub(next.bytes);
-        if let Some(done) = self
-            .removing
-            .take_if(|batch| batch.dead.after(batch.last, 1).is_empty())
-        {
-            self.record(tree, (done.end < meta.purge).then_some(done.end))?;
-        }
+        let bounds = batch.bounds;
+        let progress = if batch.upcoming(1).is_empty() {
+            self.removing = None;
+            PurgeProgress {
+                resume: (bounds.end < meta.purge).then_some(bounds.end),
+                batch: None,
+            }
+        } else {
+            PurgeProgress::within(bounds)
+        };
+        self.progress.update(tree, progress)?;
         Ok(next.events)
     }
 
@@ -323,6 +422,7 @@ impl Purger {
         meta: &mut Meta,
         events: usize,
     ) -> Result<u64, Error> {
+        self.recover(tree, events, |_| {})?;
         self.gather(tree, meta, events, |_| {})?;
         if !self.is_removing() && self.gathered_for().is_some() {
             self.begin_batch(tree, meta)?;
@@ -330,34 +430,17 @@ impl Purger {
         self.plan_removal(tree, events)?;
         self.remove(tree, meta)
     }
-
-    /// Records in the tree where to resume.
-    fn record(&mut self, tree: &mut impl TreeWrite, resume: Option<Revision>) -> Result<(), Error> {
-        if resume == self.resume {
-            return Ok(());
-        }
-        match resume {
-            Some(at) => state::put(tree, StateKind::PURGE, b"", &at.to_key())?,
-            None => {
-                state::remove(tree, StateKind::PURGE, b"")?;
-            }
-        }
-        self.resume = resume;
-        Ok(())
-    }
 }
 
-/// Visits up to `events` events from a position on, as far as they are compacted; returns where to continue.
-fn read_events(
+/// Visits the first events of a part of the history, at most `events`; returns where to continue.
+pub(super) fn read_events(
     tree: &impl TreeRead,
-    from: Revision,
-    meta: &Meta,
+    part: Range<Revision>,
     events: usize,
     mut visit: impl FnMut(Revision, &EventView<'_>),
 ) -> Result<Revision, Error> {
-    let beyond = Revision::first(meta.compacted + 1);
-    let (mut seen, mut read, mut next) = (0, 0, beyond);
-    scan_events(tree, from, beyond, |at, event| {
+    let (mut seen, mut read, mut next) = (0, 0, part.end);
+    scan_events(tree, part.start, part.end, |at, event| {
         if seen >= events.max(1) || read >= GATHERED_BYTES_MAX {
             next = at;
             return Ok(false);
@@ -392,8 +475,8 @@ fn remove_deleted_keys(
     Ok(())
 }
 
-/// Purges what the next `events` events (at least one) have superseded, in one transaction. Returns
-/// whether nothing is left to purge.
+/// Purges what the next `events` events (at least one) have superseded, in one transaction, from a store
+/// in which no batch has begun. Returns whether nothing is left to purge.
 pub fn compact_step<T: TreeWrite>(
     tree: &mut T,
     meta: &mut Meta,

@@ -5,7 +5,7 @@ use crate::page::{PAGE_SIZE, VALUE_INLINE_MAX};
 use std::collections::BTreeMap;
 
 /// A set is full when it takes about this much memory. That is enough for 100 million revisions.
-const MEMORY_MAX: usize = 16 << 20;
+pub(super) const MEMORY_MAX: usize = 16 << 20;
 /// The words of a block of first changes, and their bits.
 const WORDS: usize = 32;
 const BLOCK: i64 = 64 * WORDS as i64;
@@ -70,9 +70,44 @@ impl DeadEvents {
     }
 
     pub fn is_full(&self) -> bool {
+        self.memory() >= MEMORY_MAX
+    }
+
+    /// Returns about how many bytes of memory the set takes.
+    pub fn memory(&self) -> usize {
         // The nodes of a map are at least half full.
         let small = size_of::<(Revision, u64)>() * (self.others.len() + self.sizes.len());
-        size_of::<[u64; WORDS + 4]>() * self.first.len() + 2 * small >= MEMORY_MAX
+        size_of::<[u64; WORDS + 4]>() * self.first.len() + 2 * small
+    }
+
+    #[inline]
+    pub fn contains(&self, at: Revision) -> bool {
+        let (word, bit) = match at.sub {
+            0 => {
+                let block = self.first.get(&(at.main / BLOCK));
+                let word = block.map(|block| &block[(at.main % BLOCK / 64) as usize]);
+                (word, (at.main % 64) as u32)
+            }
+            sub => (self.others.get(&word_of(at)), sub % 64),
+        };
+        word.is_some_and(|word| word & 1 << bit != 0)
+    }
+
+    /// Forgets the later events, so that less memory is left, and returns the position from which on the
+    /// set is incomplete. Keeps the first event; the sums of bytes lose their meaning.
+    pub fn forget_later_half(&mut self) -> Option<Revision> {
+        let blocks = self
+            .first
+            .keys()
+            .map(|block| Revision::first(block * BLOCK));
+        let mut starts: Vec<_> = blocks.chain(self.others.keys().copied()).collect();
+        starts.sort_unstable();
+        let first = *self.after(Revision::NONE, 1).first()?;
+        let cut = *starts[starts.len() / 2..].iter().find(|at| **at > first)?;
+        self.first
+            .retain(|block, _| Revision::first(block * BLOCK) < cut);
+        self.others.retain(|at, _| *at < cut);
+        Some(cut)
     }
 
     /// Returns the first `count` events after a position, in order.

@@ -2,6 +2,7 @@
 //! information.
 
 pub mod changes;
+pub mod defragmentations;
 pub mod leader_transfers;
 
 use super::config::{FrontConfig, SnapshotFormat};
@@ -41,8 +42,6 @@ pub struct MemberState {
     pub total_bytes: u64,
     /// The newest log entry known to be committed, as last reported.
     pub commit_index: u64,
-    /// Whether the replica has yet to learn of a call of `Defragment`.
-    pub wants_defragment: bool,
     /// The members, as of the last call of [`MemberState::review`].
     roster: Roster,
 }
@@ -62,7 +61,6 @@ impl MemberState {
             leader_found_ns: 0,
             total_bytes: 0,
             commit_index: 0,
-            wants_defragment: false,
         }
     }
 
@@ -111,6 +109,11 @@ impl MemberState {
     /// Returns whether the cluster has a leader.
     pub fn has_leader(&self) -> bool {
         self.raft.leader != 0
+    }
+
+    /// Returns whether a read barrier would probably succeed soon.
+    pub fn can_catch_up(&self) -> bool {
+        self.has_leader() && !self.raft.is_behind && !self.config.has_no_store
     }
 
     /// Returns whether the cluster may be about to support users: members publish their versions only
@@ -266,14 +269,13 @@ impl MemberState {
 
     /// Answers a call that does not concern the keys.
     pub fn answer(
-        &mut self,
+        &self,
         client: &mut Client<'_>,
         stream: u64,
         method: Method,
         message: &[u8],
         reader: &Reader,
     ) {
-        self.wants_defragment |= method == Method::Defragment;
         let metrics = self.metrics(reader);
         let header = client.shared.header_at(metrics.revision);
         let read = match method {

@@ -31,6 +31,8 @@ pub enum Operation<'a> {
     Snapshot { has_user_agent: bool },
     /// The hash of the history up to a revision, and if `all`, of the rest of the state.
     Hash { revision: i64, all: bool },
+    /// A call that frees the space of compacted history.
+    Defragment,
     /// A call for the list of members, and whether the list must be linearizable.
     ListMembers(bool),
     /// A call that changes the members.
@@ -87,6 +89,7 @@ impl<'a> Operation<'a> {
             Operation::MoveLeader(_)
             | Operation::Snapshot { .. }
             | Operation::Hash { .. }
+            | Operation::Defragment
             | Operation::SearchAudit(_)
             | Operation::ChangeMembers(_) => Class::Root,
             Operation::Member(method, _) => class_of(*method),
@@ -105,7 +108,7 @@ impl<'a> Operation<'a> {
             Lock(_) | Auth(_) | Session => true,
             ServerInfo(_) | Cancel | Watch(_) | WatchHealth(_) | UseToken | Member(..) => false,
             MoveLeader(_) | ListMembers(_) | ChangeMembers(_) | SearchAudit(_) => false,
-            Snapshot { .. } | Hash { .. } => false,
+            Snapshot { .. } | Hash { .. } | Defragment => false,
         }
     }
 
@@ -166,6 +169,10 @@ impl<'a> Operation<'a> {
                     quoin_etcd::maintenance::decode_snapshot(message).map_err(malformed)?;
                 Operation::Snapshot { has_user_agent }
             }
+            Method::Defragment => {
+                quoin_etcd::pb::check(message).map_err(DecodeError::Malformed)?;
+                Operation::Defragment
+            }
             Method::Hash | Method::HashKv => {
                 let named = quoin_etcd::hash::decode_revision(message);
                 let named = named.map_err(DecodeError::Malformed)?;
@@ -195,15 +202,15 @@ fn class_of(method: Method) -> Class<'static> {
         HealthCheck | HealthList | MetricsPage => Class::Public,
         Status => Class::User,
         PrefixesPage => Class::Keys(Subject::AnyKey),
-        Defragment | Downgrade | ProfileAccess => Class::Root,
+        Downgrade | ProfileAccess => Class::Root,
         // These are decoded to other operations, which have their own classes.
         Range | RangeStream | Put | DeleteRange | Txn | Compact | LeaseGrant | LeaseRevoke
         | LeaseKeepAlive | LeaseTimeToLive | LeaseLeases | Watch | MemberList | MemberAdd
         | MemberRemove | MemberUpdate | MemberPromote | Alarm | Hash | HashKv | Snapshot
-        | AuditPage | MoveLeader | HealthWatch | Lock | Unlock | Campaign | Proclaim | Leader
-        | Observe | Resign | AuthStatus | AuthDisable | UserList | RoleList | AuthEnable
-        | Authenticate | UserAdd | UserGet | UserDelete | UserChangePassword | UserGrantRole
-        | UserRevokeRole | RoleAdd | RoleGet | RoleDelete | RoleGrantPermission
+        | Defragment | AuditPage | MoveLeader | HealthWatch | Lock | Unlock | Campaign
+        | Proclaim | Leader | Observe | Resign | AuthStatus | AuthDisable | UserList | RoleList
+        | AuthEnable | Authenticate | UserAdd | UserGet | UserDelete | UserChangePassword
+        | UserGrantRole | UserRevokeRole | RoleAdd | RoleGet | RoleDelete | RoleGrantPermission
         | RoleRevokePermission => Class::Root,
     }
 }

@@ -189,6 +189,8 @@ pub enum HeldKind {
     Snapshot(SnapshotFormat),
     /// The list of members.
     Members,
+    /// The last compaction, whose space a defragmentation frees.
+    Defragment,
     /// The newest users and roles, to judge a call of this method whose message is the body.
     Call(Method),
     /// The same, for this many bytes of native frames, which wait in the connection's input.

@@ -4,6 +4,9 @@
 //! reach the log. As in etcd, such a write first raises the `NOSPACE` alarm, if it is not raised
 //! already, and is then refused. From then on all members refuse writes that add data, until an
 //! operator clears the alarm.
+//!
+//! While compacted history waits for the purge, such a write is refused without an alarm. Otherwise a client
+//! that retries would raise the alarm again between an operator's compaction and the end of its purge.
 
 use super::pending::Pending;
 use crate::front::config::FrontConfig;
@@ -11,7 +14,7 @@ use crate::propose::waiters::WaiterId;
 use quoin_protocol::api::{self, AlarmAction, AlarmKind, AlarmRequest, Request};
 use quoin_state::apply::{Envelope, is_raised};
 use quoin_state::limits;
-use quoin_storage::mvcc::Meta;
+use quoin_storage::mvcc::{Meta, Purger};
 use quoin_storage::tree::Reader;
 
 /// The quota, and a front's estimate of the size of the store.
@@ -25,6 +28,15 @@ pub struct Quota {
     /// Whether the alarm was raised at the last measurement. It also counts as raised if the store
     /// cannot be read; the reads will report the damage.
     raised: bool,
+}
+
+/// Returns whether the store is about to become smaller. Reads report its damage, if it has any.
+fn is_being_purged(reader: &Reader) -> bool {
+    let tree = reader.pin();
+    match (Purger::open(&tree), Meta::decode(tree.user_data())) {
+        (Ok(purger), Ok(meta)) => purger.is_pending(&meta),
+        _ => false,
+    }
 }
 
 impl Quota {
@@ -65,10 +77,10 @@ impl Quota {
             self.store_bytes += cost;
             return Ok(true);
         }
-        match self.raised {
-            true => Err(api::Error::NoSpace),
-            false => Ok(false),
+        if self.raised || is_being_purged(reader) {
+            return Err(api::Error::NoSpace);
         }
+        Ok(false)
     }
 
     /// Proposes to raise the alarm, in place of the write with this waiter and envelope.

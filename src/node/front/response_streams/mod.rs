@@ -50,6 +50,8 @@ pub struct ResponseStreams {
     pub snapshot_holds: SnapshotHolds,
     /// The revisions that incomplete ranges read.
     pub revisions: ReadRevisions,
+    /// The compactions beyond which incomplete hashes need the history.
+    pub hashes: ReadRevisions,
 }
 
 impl ResponseStreams {
@@ -139,6 +141,7 @@ impl ResponseStreams {
         client.connection.in_flight += 1;
         client.shared.budgets.buffered_bytes += work.buffered();
         self.revisions.replace(None, work.reading_revision());
+        self.hashes.replace(None, work.hashed_after());
         self.open += 1;
         client
             .shared
@@ -244,7 +247,9 @@ impl ResponseStreams {
     ) -> usize {
         client.prepare_output();
         let before = client.connection.output.len();
+        let hashed_after = response_stream.work.hashed_after();
         let sliced = step(client, &mut response_stream.work, reader);
+        (self.hashes).replace(hashed_after, response_stream.work.hashed_after());
         let connection = &mut *client.connection;
         if sliced.is_err() {
             connection.output.truncate(before);
@@ -327,6 +332,7 @@ impl ResponseStreams {
     fn release(&mut self, budgets: &mut Budgets, work: &StreamTask) {
         self.open -= 1;
         self.revisions.replace(work.reading_revision(), None);
+        self.hashes.replace(work.hashed_after(), None);
         self.snapshot_holds.open -= usize::from(matches!(work, StreamTask::Snapshot(_)));
         budgets.buffered_bytes -= work.buffered();
         budgets.long_call_bytes -= work.call_bytes();

@@ -10,7 +10,7 @@ use crate::loading::{PageWait, probes};
 use quoin_protocol::api;
 use quoin_state::apply::Failure;
 use quoin_state::limits;
-use quoin_storage::mvcc::View;
+use quoin_storage::mvcc::{Meta, View};
 use quoin_storage::tree::{Probe, Snapshot};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -46,7 +46,10 @@ impl StreamTask {
             StreamTask::Range(range) => range.step(unpurged, out),
             StreamTask::Buffered(range) => range.step(unpurged, out),
             StreamTask::Collected(response) => response.step(unpurged, out),
-            StreamTask::Hash(hash) => hash.step(view, out),
+            StreamTask::Hash(hash) => {
+                let store_bytes = Meta::decode(view.tree().user_data())?.live_bytes;
+                hash.step(view, store_bytes, out)
+            }
             StreamTask::Snapshot(snapshot) => snapshot.step(view, out),
         }
     }
@@ -54,7 +57,6 @@ impl StreamTask {
     /// Looks up what the next slice reads.
     pub fn probe(&self, view: &View<'_, Probe<'_>>) {
         let view = &view.unpurged();
-        let history = |from, bytes| probes::history(view, from, limits::SLICE_ENTRIES, bytes);
         match self {
             StreamTask::Range(range) => match range.sizing_walk() {
                 Some(walk) => probes::next_pairs(view, walk, 0),
@@ -63,10 +65,15 @@ impl StreamTask {
             StreamTask::Buffered(range) => {
                 probes::next_slice(view, &range.parts, limits::SLICE_BYTES)
             }
-            StreamTask::Hash(hash) => history(hash.position(), limits::SLICE_BYTES),
+            StreamTask::Hash(hash) => {
+                let slices = hash.slices_in_next_step();
+                let (events, bytes) =
+                    (slices * limits::SLICE_ENTRIES, slices * limits::SLICE_BYTES);
+                probes::history(view, hash.position(), events, bytes);
+            }
             StreamTask::Snapshot(snapshot) => {
                 if let Some(next) = snapshot.position() {
-                    history(next, limits::CHUNK_BYTES);
+                    probes::history(view, next, limits::SLICE_ENTRIES, limits::CHUNK_BYTES);
                 }
             }
             StreamTask::Collected(_) => {}
@@ -101,7 +108,8 @@ impl StreamTask {
             StreamTask::Range(range) => range.bytes(),
             StreamTask::Buffered(range) => range.bytes(),
             StreamTask::Collected(response) => response.bytes(),
-            StreamTask::Hash(_) | StreamTask::Snapshot(_) => 0,
+            StreamTask::Hash(hash) => hash.memory(),
+            StreamTask::Snapshot(_) => 0,
         }
     }
 
@@ -118,6 +126,14 @@ impl StreamTask {
             StreamTask::Buffered(range) => Some(range.parts.revision()),
             StreamTask::Collected(response) => response.revision(),
             StreamTask::Hash(_) | StreamTask::Snapshot(_) => None,
+        }
+    }
+
+    /// For a hash, returns the compaction that the purge must not pass.
+    pub fn hashed_after(&self) -> Option<i64> {
+        match self {
+            StreamTask::Hash(hash) => Some(hash.needs_history_after()),
+            _ => None,
         }
     }
 }

@@ -550,25 +550,33 @@ fn a_snapshot_waits_until_the_purge_is_held_and_lets_it_go() {
 }
 
 #[test]
-fn a_hash_takes_turns_and_begins_anew_after_a_compaction() {
+fn a_hash_takes_turns_and_keeps_the_purge_of_later_compactions_waiting() {
     let mut bench = Bench::new();
     bench.publish_many(b'1');
     let id = bench.connect_http();
+    let hashing = |bench: &mut Bench| {
+        std::iter::from_fn(|| bench.front.take_message()).find_map(|message| match message {
+            ReplicaInput::Hashing { oldest, .. } => Some(oldest),
+            _ => None,
+        })
+    };
     let hash = |bench: &mut Bench, compacts: bool| {
         bench.front.call(id, 1, Method::HashKv, b"", 0);
         bench.front.begin_turn(0);
         assert!(bench.pieces(id).is_empty(), "it takes several turns");
+        assert!(hashing(bench).is_some_and(|oldest| oldest.is_some()));
         if compacts {
             bench.compact_at(2);
         }
         let (bytes, ended) = bench.take_long(id, |_| {});
         assert_eq!(ended, None);
+        assert_eq!(hashing(bench), Some(None));
         messages(&bytes).remove(0)
     };
     let before = hash(&mut bench, false);
     let across = hash(&mut bench, true);
-    assert_ne!(across, before);
-    assert_eq!(hash(&mut bench, false), across);
+    assert_eq!(across, before);
+    assert_ne!(hash(&mut bench, false), across);
 }
 
 #[test]

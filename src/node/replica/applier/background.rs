@@ -2,7 +2,7 @@
 //! reading, as [jobs](crate::jobs).
 
 use super::Applier;
-use super::purge_throttle::PurgeContext;
+use super::purge_throttle::{PurgeContext, closed_batch};
 use crate::consensus::RaftCore;
 use crate::fatal::Fatal;
 use crate::jobs::{Job, JobResult};
@@ -89,18 +89,9 @@ impl Applier {
             }
             waits
         });
+        self.advance_defragmentation(out);
         let context = self.purge_context(log_full, now_ns);
-        let pending = self.purge.is_pending(&self.machine, &context);
-        let readers_ns = self
-            .readers
-            .purge_at(&self.meta().horizon(), pending, now_ns);
-        // On a full disk, entries in the log rely on the space that was free when they were
-        // admitted, so the purge must not use any before they are applied.
-        let allowed_ns = if self.needs_last_space(raft) {
-            u64::MAX
-        } else {
-            readers_ns
-        };
+        let allowed_ns = self.purge_allowed_ns(&context, raft);
         self.purge.wait_until(allowed_ns, now_ns);
         if self.can_commit_slice() {
             let job = self.purge.run(&mut self.machine, &context);
@@ -112,7 +103,27 @@ impl Applier {
             let job = self.merge.run(&mut self.machine, &self.activity, now_ns);
             out.extend(job.map_err(Fatal::Store)?.map(ReplicaOutput::Job));
         }
+        self.advance_defragmentation(out);
         Ok(())
+    }
+
+    /// Returns the time from which the purge may go on.
+    fn purge_allowed_ns(&mut self, context: &PurgeContext, raft: &RaftCore) -> u64 {
+        let (horizon, now_ns) = (self.meta().horizon(), context.now_ns);
+        let pending = self.purge.is_pending(&self.machine, context);
+        let readers_ns = self.readers.purge_at(&horizon, pending, now_ns);
+        let hashes_ns = (self.readers).hash_wait_end(closed_batch(&self.machine), now_ns);
+        // On a full disk, entries in the log rely on the space that was free when they were
+        // admitted, so the purge must not use any before they are applied.
+        if self.needs_last_space(raft) {
+            return u64::MAX;
+        }
+        readers_ns.max(hashes_ns)
+    }
+
+    fn advance_defragmentation(&mut self, out: &mut Vec<ReplicaOutput>) {
+        (self.defragmentation).advance(&mut self.machine, &self.purge, &self.merge, out);
+        self.merge.is_urgent = self.defragmentation.awaits_merge();
     }
 
     /// Returns when [`Applier::run_background`] has something to do; `u64::MAX` if that depends on an input.
@@ -139,6 +150,8 @@ impl Applier {
         PurgeContext {
             activity: self.activity,
             lacks_space: log_full || self.is_full(),
+            is_defragmenting: self.defragmentation.awaits_purge(),
+            has_hashes: self.readers.has_hashes(),
             now_ns,
         }
     }

@@ -72,6 +72,11 @@ impl CheckpointSchedule {
         now_ns >= self.not_before_ns
     }
 
+    /// Returns the time from which [`CheckpointSchedule::is_allowed`] holds.
+    pub fn allowed_ns(&self) -> u64 {
+        self.not_before_ns
+    }
+
     /// Returns when a checkpoint will be due if nothing else happens; `full` says whether the disk
     /// is full.
     pub fn due_at(&self, full: bool) -> u64 {

@@ -1,13 +1,15 @@
 //! Tracks the readers of all fronts for the applier: which fronts have watches, and how long
 //! the purge of compacted history has to wait.
 //!
-//! The purge waits for three kinds of readers. Each wait has an end that no client can postpone.
+//! The purge waits for four kinds of readers. Each wait has an end that no client can postpone.
 //!
 //! - Watches that keep up receive every event, even if a compaction follows at once. The purge
 //!   waits until they have received what it removes, for [`limits::WATCH_PURGE_WAIT_MS`] at most.
 //! - For long responses that began before the compaction, the purge waits
 //!   [`limits::READ_PURGE_WAIT_MS`] at most.
 //! - For streamed snapshots, the purge waits [`limits::SNAPSHOT_HOLD_MS`] at most.
+//! - A batch waits for the hashes of the history that began before its last compaction, for the same time
+//!   at most. Later hashes need none of its events.
 //!
 //! The purge also waits while a snapshot is sent to another member, however long that takes.
 
@@ -42,6 +44,10 @@ pub struct FrontReaders {
     reads: Vec<Option<i64>>,
     /// The end of the wait for long responses; `None` while the purge need not wait for them.
     reads_until: Option<u64>,
+    /// For each front, the oldest compaction beyond which its hashes need the history.
+    hashes: Vec<Option<i64>>,
+    /// The end of the wait for hashes; `None` while the purge need not wait for them.
+    hashes_until: Option<u64>,
     /// The number of snapshots that are being sent to other members.
     transfers: usize,
     /// Until when the log keeps more entries, for a member that continues from a snapshot.
@@ -61,6 +67,8 @@ impl FrontReaders {
             held_until: None,
             reads: vec![None; usize::from(fronts)],
             reads_until: None,
+            hashes: vec![None; usize::from(fronts)],
+            hashes_until: None,
             transfers: 0,
             catch_up_ns: 0,
         }
@@ -148,6 +156,26 @@ impl FrontReaders {
         }
     }
 
+    /// Records the oldest compaction beyond which the hashes of a front need the history.
+    pub fn hashes(&mut self, front: FrontId, oldest: Option<i64>) {
+        if let Some(slot) = self.hashes.get_mut(usize::from(front.0)) {
+            *slot = oldest;
+        }
+    }
+
+    /// Returns whether a front computes a hash of the history.
+    pub fn has_hashes(&self) -> bool {
+        self.hashes.iter().any(Option::is_some)
+    }
+
+    /// Returns when the purge may go on, if its next batch was closed for this compacted revision.
+    pub fn hash_wait_end(&mut self, closed_for: Option<i64>, now_ns: u64) -> u64 {
+        let mut hashes = self.hashes.iter().flatten();
+        let is_needed = closed_for.is_some_and(|batch| hashes.any(|hash| *hash < batch));
+        let wait_ms = limits::SNAPSHOT_HOLD_MS;
+        wait_end(&mut self.hashes_until, is_needed, wait_ms, now_ns)
+    }
+
     /// Returns when the history before the newest compaction may be purged. It may be purged at
     /// once, unless a front still needs it for live watches or for long responses, or streams a
     /// snapshot. `pending` says whether there is anything left to remove.
@@ -188,7 +216,7 @@ impl FrontReaders {
     }
 }
 
-/// Returns when the purge stops waiting for watches or for long responses. Compactions during the
+/// Returns when the purge stops waiting for watches, long responses or hashes. Compactions during the
 /// wait do not extend it; otherwise a slow client could delay one purge after the other.
 fn wait_end(until_ns: &mut Option<u64>, is_needed: bool, wait_ms: u64, now_ns: u64) -> u64 {
     if !is_needed {

@@ -24,10 +24,12 @@ pub struct MergeThrottle {
     key_changes: u64,
     /// A server that is not busy merges from this time on.
     rests_until_ns: u64,
+    /// Whether a defragmentation waits for the merge, which then runs at full speed.
+    pub is_urgent: bool,
 }
 
 /// A merge may enlarge the tree, and nothing depends on it. So it leaves scarce space to others.
-fn can_merge(store: &Writer) -> bool {
+pub fn can_merge(store: &Writer) -> bool {
     store.has_merge_work() && !store.full() && store.extra_reserve() == 0
 }
 
@@ -50,6 +52,7 @@ impl MergeThrottle {
             debt: 0.0,
             key_changes: 0,
             rests_until_ns: now_ns + limits::MERGE_REST_MS * MS,
+            is_urgent: false,
         }
     }
 
@@ -65,6 +68,7 @@ impl MergeThrottle {
             .max(activity.busy_until_ns)
             .max(self.rests_until_ns);
         match can_merge(store) {
+            true if self.is_urgent => self.slices.next_ns(0, 0),
             true => self.slices.next_ns(self.debt as usize, due_ns),
             false => u64::MAX,
         }
@@ -135,7 +139,7 @@ impl MergeThrottle {
             return Ok(None);
         }
         self.slices.begin(now_ns);
-        let wanted = if activity.has_writes(now_ns) {
+        let wanted = if activity.has_writes(now_ns) && !self.is_urgent {
             self.debt as usize
         } else {
             usize::MAX

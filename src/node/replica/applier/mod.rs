@@ -4,6 +4,7 @@
 mod activity;
 mod background;
 mod checkpoint_schedule;
+mod defragmentation;
 mod entry_queue;
 mod expected_growth;
 mod front_readers;
@@ -20,6 +21,7 @@ pub use self::reply_target::TreeStateMachine;
 
 use self::activity::Activity;
 use self::checkpoint_schedule::CheckpointSchedule;
+use self::defragmentation::Defragmentation;
 use self::entry_queue::EntryQueue;
 use self::expected_growth::ExpectedGrowth;
 use self::front_readers::FrontReaders;
@@ -53,6 +55,7 @@ pub struct Applier {
     pub responses: Responses,
     pub purge: PurgeThrottle,
     merge: MergeThrottle,
+    pub defragmentation: Defragmentation,
     activity: Activity,
     /// The number of look-ups that have not ended.
     look_ups: usize,
@@ -92,6 +95,7 @@ impl Applier {
             responses: Responses::new(config.fronts),
             purge: PurgeThrottle::new(config),
             merge: MergeThrottle::new(config, now_ns),
+            defragmentation: Defragmentation::new(config.fronts),
             activity: Activity::new(config),
             look_ups: 0,
             ended_slices: 0,
@@ -330,9 +334,10 @@ impl Applier {
         if !store.changed() {
             self.recommit();
         }
-        // On a full disk, the log and the reserve need the freed space. With a physical compaction,
-        // an operator asks for it.
-        if log_full || self.is_full() || self.purge.has_ended_physical() {
+        // On a full disk, the log and the reserve need the freed space. With a physical compaction
+        // or a defragmentation, an operator asks for it.
+        let is_asked_for = self.purge.has_ended_physical() || self.defragmentation.is_running();
+        if log_full || self.is_full() || is_asked_for {
             self.growth.clear();
         }
         let expected = self.growth.bytes(now_ns);
@@ -350,7 +355,9 @@ impl Applier {
     fn next_unchanged_ns(&self) -> u64 {
         let store = self.machine.store();
         let interval_ns = limits::PURGE_CHECKPOINT_MS * 1_000_000;
-        if store.has_surplus() || self.purge.has_ended_physical() {
+        if store.is_shrinking() {
+            self.checkpoints.allowed_ns()
+        } else if store.has_surplus() || self.purge.has_ended_physical() {
             self.checkpoints.began_ns().saturating_add(interval_ns)
         } else if store.full() {
             self.checkpoints.due_at(false)
@@ -363,6 +370,9 @@ impl Applier {
 
     /// Returns when the purge needs a checkpoint; `u64::MAX` if it does not.
     fn purge_checkpoint_ns(&self) -> u64 {
+        if self.defragmentation.awaits_purge() && self.purge.is_budget_used() {
+            return self.checkpoints.allowed_ns();
+        }
         let began_ns = self.checkpoints.began_ns();
         self.purge.checkpoint_ns(began_ns).unwrap_or(u64::MAX)
     }

@@ -13,7 +13,7 @@ use super::reply_target::{ReplyTarget, TreeStateMachine};
 use super::slices::Slices;
 use crate::jobs::Job;
 use crate::replica::config::ReplicaConfig;
-use quoin_state::apply::{Failure, Outcome, Purge, PurgeWork};
+use quoin_state::apply::{BatchStart, Failure, Outcome, Purge, PurgeWork};
 use quoin_state::limits;
 use quoin_storage::mvcc::Meta;
 
@@ -22,6 +22,10 @@ pub struct PurgeContext {
     pub activity: Activity,
     /// Whether writes wait for the space that the purge frees.
     pub lacks_space: bool,
+    /// Whether a defragmentation waits for the purge.
+    pub is_defragmenting: bool,
+    /// Whether a front computes a hash of the history, which a batch may have to wait for.
+    pub has_hashes: bool,
     pub now_ns: u64,
 }
 
@@ -64,6 +68,18 @@ pub struct PurgeCounts {
     pub slices: u64,
     /// How often a slice has left nothing to purge.
     pub completed: u64,
+}
+
+/// Returns the compacted revision of the batch that is closed, unless a slice is being read.
+pub fn closed_batch(machine: &TreeStateMachine) -> Option<i64> {
+    machine.purge()?.purger().closed_for()
+}
+
+/// Returns whether the purge runs at full speed even while clients write: an operator waits for it, or it
+/// has to make up for a restart before the next one may come.
+fn is_urgent(machine: &TreeStateMachine, context: &PurgeContext) -> bool {
+    let is_catching_up = |purge: &Purge| purge.is_catching_up(machine.meta());
+    context.is_defragmenting || machine.purge().is_some_and(is_catching_up)
 }
 
 impl PurgeThrottle {
@@ -125,26 +141,39 @@ impl PurgeThrottle {
         self.hurried = Some(compacted);
     }
 
-    fn is_budget_used(&self) -> bool {
+    /// Returns whether the purge waits for the next checkpoint.
+    pub fn is_budget_used(&self) -> bool {
         self.changed_bytes >= limits::PURGE_BYTES_PER_CHECKPOINT
     }
 
     /// Returns whether the server is busy, and nobody needs the space soon.
     fn has_time(&self, machine: &TreeStateMachine, context: &PurgeContext) -> bool {
         let has_space = machine.meta().live_bytes < self.free_bytes.min(self.quota_bytes / 2);
-        let is_awaited =
-            context.lacks_space || self.hurried.is_some() || machine.is_purge_awaited();
+        let is_awaited = context.lacks_space
+            || context.is_defragmenting
+            || self.hurried.is_some()
+            || machine.is_purge_awaited();
         context.activity.is_busy(context.now_ns) && has_space && !is_awaited
     }
 
-    /// Returns a function that decides whether a complete batch begins now.
-    fn is_due(
+    /// Returns a function that decides what happens to a complete batch.
+    fn batch_start(
         &self,
         machine: &TreeStateMachine,
         context: &PurgeContext,
-    ) -> impl Fn(&Purge, &Meta) -> bool + use<> {
+    ) -> impl Fn(&Purge, &Meta) -> BatchStart + use<> {
         let (has_time, cheap_bytes) = (self.has_time(machine, context), self.cheap_bytes);
-        move |purge, meta| !has_time || purge.purger().pays(meta, cheap_bytes)
+        let has_hashes = context.has_hashes;
+        move |purge, meta| {
+            if has_time && !purge.purger().pays(meta, cheap_bytes) {
+                BatchStart::Later
+            } else if has_hashes && purge.purger().closed_for().is_none() {
+                // No slice runs until these hashes have ended; see `FrontReaders::hash_wait_end`.
+                BatchStart::AfterReaders
+            } else {
+                BatchStart::Now
+            }
+        }
     }
 
     /// Returns whether there is work that is not deferred.
@@ -153,7 +182,8 @@ impl PurgeThrottle {
         machine.purge().is_none_or(|purge| {
             purge.can_read(meta)
                 || purge.purger().is_removing()
-                || purge.can_begin_batch(meta) && self.is_due(machine, context)(purge, meta)
+                || purge.can_begin_batch(meta)
+                    && self.batch_start(machine, context)(purge, meta) != BatchStart::Later
         })
     }
 
@@ -167,10 +197,12 @@ impl PurgeThrottle {
                 u64::MAX
             };
         }
-        let pause_us = match self.has_time(machine, context) {
-            true => limits::BUSY_SLICE_PAUSE_US,
-            false if context.lacks_space => 0,
-            false => limits::SLICE_PAUSE_US,
+        let pause_us = if context.lacks_space || is_urgent(machine, context) {
+            0
+        } else if self.has_time(machine, context) {
+            limits::BUSY_SLICE_PAUSE_US
+        } else {
+            limits::SLICE_PAUSE_US
         };
         let due_ns = match self.is_budget_used() {
             true => u64::MAX,
@@ -194,17 +226,26 @@ impl PurgeThrottle {
             && let Some(purge) = self.slices.take_result()
         {
             self.commit(machine, purge, context)?;
+            if closed_batch(machine).is_some() {
+                // The next turn finds out which hashes the batch has to wait for.
+                self.wait_until(u64::MAX, now_ns);
+            }
         }
         self.review(machine, context);
         if self.next_ns(machine, context) > now_ns {
             return Ok(None);
         }
         self.slices.begin(now_ns);
-        let size = |debt| match context.activity.has_writes(now_ns) {
-            // Only the smallest slice is certain to fit into the reserve.
-            _ if context.lacks_space => self.slices.size(0),
-            true => self.slices.size(debt),
-            false => self.slices.size(usize::MAX),
+        let gives_way = context.activity.has_writes(now_ns) && !is_urgent(machine, context);
+        let size = |debt| {
+            if context.lacks_space {
+                // Only the smallest slice is certain to fit into the reserve.
+                self.slices.size(0)
+            } else if gives_way {
+                self.slices.size(debt)
+            } else {
+                self.slices.size(usize::MAX)
+            }
         };
         let work = PurgeWork {
             read: size(self.debt.read),
@@ -220,15 +261,18 @@ impl PurgeThrottle {
         context: &PurgeContext,
     ) -> Result<(), Failure> {
         let (before, done) = (machine.store().unflushed_bytes(), purge.done());
-        let removed =
-            match machine.commit_purge(purge, self.is_due(machine, context), &mut self.complete) {
-                Ok(removed) => removed,
-                Err(failure) => {
-                    return self
-                        .slices
-                        .failed(failure, &mut machine.damage, context.now_ns);
-                }
-            };
+        let removed = match machine.commit_purge(
+            purge,
+            self.batch_start(machine, context),
+            &mut self.complete,
+        ) {
+            Ok(removed) => removed,
+            Err(failure) => {
+                return self
+                    .slices
+                    .failed(failure, &mut machine.damage, context.now_ns);
+            }
+        };
         self.debt.read = self.debt.read.saturating_sub(done.read);
         self.debt.removed = self.debt.removed.saturating_sub(done.removed);
         let changed_bytes = machine.store().unflushed_bytes().saturating_sub(before);
@@ -252,7 +296,7 @@ impl PurgeThrottle {
             self.debt.removed = 0;
         }
         for wait in [&mut self.deferred, &mut self.hurried] {
-            wait.take_if(|compacted| purge.purger().has_purged(meta, *compacted));
+            wait.take_if(|compacted| machine.has_purged(*compacted));
         }
         if machine.has_purge_work() && !self.is_pending(machine, context) {
             self.deferred = Some(meta.compacted);

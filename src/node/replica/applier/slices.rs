@@ -19,6 +19,8 @@ pub struct Slices<R> {
     pub retry_ns: u64,
     /// The time to wait after a slice that found no space.
     retry_after_ns: u64,
+    /// Whether the last slice has failed for damage.
+    pub has_met_damage: bool,
 }
 
 impl<R> Slices<R> {
@@ -30,6 +32,7 @@ impl<R> Slices<R> {
             began_ns: 0,
             retry_ns: 0,
             retry_after_ns: config.checkpoint.retry_ns,
+            has_met_damage: false,
         }
     }
 
@@ -56,6 +59,7 @@ impl<R> Slices<R> {
     pub fn begin(&mut self, now_ns: u64) {
         assert!(!self.is_running, "one slice runs at a time");
         (self.is_running, self.began_ns) = (true, now_ns);
+        self.has_met_damage = false;
     }
 
     pub fn job_ended(&mut self, result: R) {
@@ -80,6 +84,7 @@ impl<R> Slices<R> {
             return Ok(());
         }
         self.retry_ns = now_ns.saturating_add(limits::DAMAGED_SLICE_RETRY_MS * MS);
+        self.has_met_damage = true;
         damage.survive(failure)
     }
 }

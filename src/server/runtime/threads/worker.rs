@@ -323,6 +323,9 @@ impl Worker {
         if matches!(input, FrontInput::RaftStatus(status) if !status.local_reads) {
             self.local_reads_ended += 1;
         }
+        if matches!(input, FrontInput::Defragmented { .. }) {
+            self.send_stats();
+        }
         self.own_front().front.borrow_mut().step(input, now_ns);
     }
 
@@ -459,6 +462,12 @@ impl Worker {
     fn send_to_front(&mut self, id: FrontId, mut input: FrontInput, now_ns: u64) {
         if let FrontInput::Replies(replies) = &mut input {
             replies.applied_ns = self.clock.now_ns();
+        }
+        if let (FrontInput::Defragmented { .. }, ReplicaLink::Local { replica, .. }) =
+            (&input, &self.replica)
+        {
+            // The size in the status includes the dirty pages, whose number is from the last tick.
+            self.counters.publish_replica(replica.borrow().counts());
         }
         if self.front.as_ref().is_some_and(|own| own.id == id) {
             return self.step_front(input, now_ns);

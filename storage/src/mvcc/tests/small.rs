@@ -145,6 +145,32 @@ fn a_costly_purge_takes_several_calls() {
     assert_eq!((tree.len(TreeId::Key), tree.len(TreeId::Revision)), (1, 1));
 }
 
+/// A server that is restarted again and again never lives long enough for a whole batch.
+#[test]
+fn a_batch_continues_after_a_restart_where_it_has_stopped() {
+    const KEYS: u64 = 1_000;
+    let (mut tree, mut meta) = (ModelTree::new(), Meta::default());
+    for n in 0..2 * KEYS {
+        let mut txn = WriteTxn::begin(&mut tree, &mut meta);
+        txn.put(&(n * 389 % KEYS).to_be_bytes(), b"v", 0).unwrap();
+        txn.finish();
+    }
+    let newest = meta.revision;
+    compact(&mut meta, newest).unwrap();
+    let mut lives = 0;
+    while Purger::open(&tree).unwrap().is_pending(&meta) {
+        let mut purger = Purger::open(&tree).unwrap();
+        while purger.step(&mut tree, &mut meta, 100).unwrap() == 0 {}
+        let left = tree.len(TreeId::Revision) as u64 - KEYS;
+        assert_eq!(
+            purger.dead_bytes(),
+            left * (8 + 1 + crate::mvcc::EVENT_COST)
+        );
+        lives += 1;
+    }
+    assert_eq!((lives, tree.len(TreeId::Revision) as u64), (10, KEYS));
+}
+
 /// A compaction overtakes a reader of an old revision. Until the purge, the reader still finds a
 /// key that was deleted after that revision, even if the key has been created again.
 #[test]

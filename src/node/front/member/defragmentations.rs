@@ -1,0 +1,80 @@
+//! Calls of `Defragment`: each is answered when a defragmentation that began after it has ended.
+
+use super::MemberState;
+use crate::front::connections::clients::{Client, Clients};
+use crate::front::requests::pending::{Pending, RequestInfo, Waiter};
+use crate::propose::waiters::WaiterId;
+use quoin_etcd::Method;
+use quoin_protocol::api::Error;
+use quoin_storage::tree::Reader;
+use std::collections::VecDeque;
+
+/// The calls that wait for the replica. They are numbered from 1 on.
+#[derive(Debug, Default)]
+pub struct Defragmentations {
+    /// The calls after the answered ones, in order.
+    waiters: VecDeque<WaiterId>,
+    answered: u64,
+    /// The last call that the replica has learned of.
+    sent: u64,
+}
+
+impl Defragmentations {
+    /// Adds a call. It has no time limit, because its work grows with the store.
+    pub fn add(
+        &mut self,
+        client: &mut Client<'_>,
+        pending: &mut Pending,
+        info: &RequestInfo<'_>,
+    ) -> Result<(), Error> {
+        let waiter = pending.add(client, Waiter::new(client, info), u64::MAX)?;
+        self.waiters.push_back(waiter);
+        Ok(())
+    }
+
+    fn last_call(&self) -> u64 {
+        self.answered + self.waiters.len() as u64
+    }
+
+    pub fn has_work(&self) -> bool {
+        self.sent < self.last_call()
+    }
+
+    /// Returns the number of the last call, if the replica has yet to learn of it.
+    pub fn take_request(&mut self) -> Option<u64> {
+        if !self.has_work() {
+            return None;
+        }
+        self.sent = self.last_call();
+        Some(self.sent)
+    }
+
+    /// Removes and returns the waiters of the calls up to this number.
+    pub fn take_until(&mut self, call: u64) -> Vec<WaiterId> {
+        let count = call.min(self.last_call()).saturating_sub(self.answered);
+        self.answered += count;
+        self.waiters.drain(..count as usize).collect()
+    }
+}
+
+impl MemberState {
+    /// Answers calls whose defragmentation has ended.
+    pub fn answer_defragmentations(
+        &self,
+        waiters: Vec<WaiterId>,
+        result: Result<(), Error>,
+        clients: &mut Clients,
+        pending: &mut Pending,
+        reader: &Reader,
+    ) {
+        for waiter in waiters {
+            let Some((waiter, mut client)) = pending.complete(clients, waiter) else {
+                continue;
+            };
+            match result {
+                Ok(()) => self.answer(&mut client, waiter.request, Method::Defragment, &[], reader),
+                Err(error) => client.refuse(waiter.request, error),
+            }
+        }
+    }
+}

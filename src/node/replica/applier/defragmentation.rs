@@ -1,0 +1,146 @@
+//! Does what etcd's `Defragment` does, without stopping the member: when it has ended, the tree file holds
+//! nothing that was compacted before it began.
+//!
+//! All of this happens in the background anyway. A defragmentation only makes it urgent, and waits for it.
+//! Each stage has an end that later writes do not postpone.
+
+use super::merge_throttle::{MergeThrottle, can_merge};
+use super::purge_throttle::PurgeThrottle;
+use super::reply_target::TreeStateMachine;
+use crate::messages::{FrontId, FrontInput, ReplicaOutput};
+use quoin_protocol::api::Error;
+
+/// What a defragmentation waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// The purge of the compaction at this revision.
+    Purge {
+        compacted: i64,
+    },
+    /// The merge of the changes that wait, among them the removals of purged keys. That is complete at the
+    /// latest when this pass begins.
+    Merge {
+        pass: u64,
+    },
+    /// The removal of these changes from the journal.
+    Trim,
+    /// The checkpoints that return the free pages to the file system.
+    Shrink,
+    Ended(Result<(), Error>),
+}
+
+/// The defragmentation that runs.
+#[derive(Debug)]
+struct Running {
+    stage: Stage,
+    /// For each front, the number of its last call before the beginning.
+    calls: Vec<u64>,
+}
+
+/// Runs one defragmentation at a time. Calls that arrive meanwhile share the next one.
+#[derive(Debug)]
+pub struct Defragmentation {
+    /// For each front, the number of its last call.
+    calls: Vec<u64>,
+    has_new_calls: bool,
+    running: Option<Running>,
+}
+
+impl Defragmentation {
+    pub fn new(fronts: u16) -> Defragmentation {
+        Defragmentation {
+            calls: vec![0; usize::from(fronts)],
+            has_new_calls: false,
+            running: None,
+        }
+    }
+
+    /// Records that a front has calls up to this number.
+    pub fn request(&mut self, front: FrontId, call: u64) {
+        self.calls[usize::from(front.0)] = call;
+        self.has_new_calls = true;
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    pub fn awaits_purge(&self) -> bool {
+        matches!(self.stage(), Some(Stage::Purge { .. }))
+    }
+
+    pub fn awaits_merge(&self) -> bool {
+        matches!(self.stage(), Some(Stage::Merge { .. }))
+    }
+
+    fn stage(&self) -> Option<Stage> {
+        self.running.as_ref().map(|running| running.stage)
+    }
+
+    /// Passes the stages that are complete, and reports the end to all fronts.
+    pub fn advance(
+        &mut self,
+        machine: &mut TreeStateMachine,
+        purge: &PurgeThrottle,
+        merge: &MergeThrottle,
+        out: &mut Vec<ReplicaOutput>,
+    ) {
+        loop {
+            if self.running.is_none() && std::mem::take(&mut self.has_new_calls) {
+                let compacted = machine.meta().compacted;
+                self.running = Some(Running {
+                    stage: Stage::Purge { compacted },
+                    calls: self.calls.clone(),
+                });
+            }
+            let Some(running) = &mut self.running else {
+                return;
+            };
+            match next_stage(running.stage, machine, purge, merge) {
+                None => return,
+                Some(Stage::Ended(result)) => {
+                    for (front, &call) in (0..).map(FrontId).zip(&running.calls) {
+                        let input = FrontInput::Defragmented { call, result };
+                        out.push(ReplicaOutput::Front(front, input));
+                    }
+                    self.running = None;
+                }
+                Some(next) => running.stage = next,
+            }
+        }
+    }
+}
+
+/// Begins the stage after this one; `None` if this one is not complete.
+fn next_stage(
+    stage: Stage,
+    machine: &mut TreeStateMachine,
+    purge: &PurgeThrottle,
+    merge: &MergeThrottle,
+) -> Option<Stage> {
+    let store = machine.store();
+    match stage {
+        Stage::Purge { compacted } if machine.has_purged(compacted) => {
+            // The current pass may have left some of the changes behind.
+            let pass = store.merge_passes() + 2;
+            Some(Stage::Merge { pass })
+        }
+        Stage::Purge { .. } if purge.slices.has_met_damage => {
+            Some(Stage::Ended(Err(Error::Corrupt)))
+        }
+        Stage::Purge { .. } => None,
+        Stage::Merge { pass } => {
+            // The merge frees little, so a full disk or damage need not fail the call.
+            let is_stuck = !can_merge(store) || merge.slices.has_met_damage;
+            (store.merge_passes() >= pass || is_stuck).then_some(Stage::Trim)
+        }
+        Stage::Trim if store.has_trim_work() && !merge.trims.has_met_damage => None,
+        Stage::Trim => {
+            machine.store_mut().shrink();
+            Some(Stage::Shrink)
+        }
+        Stage::Shrink if store.is_shrinking() => None,
+        Stage::Shrink => Some(Stage::Ended(Ok(()))),
+        Stage::Ended(_) => Some(stage),
+    }
+}
