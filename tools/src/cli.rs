@@ -126,7 +126,7 @@ pub enum ServerCommand {
     /// Lists and disarms alarms
     #[command(subcommand)]
     Alarm(AlarmCommand),
-    /// Begin to remove the compacted history that a busy server has left for later
+    /// Frees the space of compacted history, and waits for that; the server goes on serving
     Defrag(DefragArgs),
     /// Shows whether clients must authenticate, and changes it
     #[command(subcommand)]

@@ -322,8 +322,9 @@ fn next_step(refusal: api::Error) -> Option<&'static str> {
         }
         api::Error::FutureRevision => Some("'quoinctl ping' shows the current revision"),
         api::Error::NoSpace => Some(
-            "delete keys, run 'quoinctl compaction REVISION', then 'quoinctl alarm disarm'; or raise \
-             the server's --quota-backend-bytes. 'quoinctl endpoint status' shows the size and the quota",
+            "delete keys, run 'quoinctl compaction REVISION' and 'quoinctl defrag --cluster', then \
+             'quoinctl alarm disarm'; or raise the server's --quota-backend-bytes. \
+             'quoinctl endpoint status' shows the size and the quota",
         ),
         api::Error::LeaseNotFound => {
             Some("it has expired or was revoked; 'quoinctl lease list' shows the active leases")

@@ -1,10 +1,10 @@
 //! `check`: tests whether a cluster is fast enough for a load, and how much memory data takes.
 
+use super::cluster::defragment;
 use super::kv::Interval;
 use crate::context::Context;
 use crate::error::{CommandError, exit, exit_code};
 use crate::remote::Page;
-use crate::remote::fields::no_fields;
 use clap::{Args, Subcommand, ValueEnum};
 use quoin_client::{BlockingClient, ClientError};
 use quoin_protocol::api::{CompactRequest, DeleteRangeRequest, PutRequest, RangeRequest};
@@ -195,9 +195,8 @@ fn clean_up(
     }
     if arguments.auto_defrag {
         for endpoint in context.endpoints.clone() {
-            context
-                .remote(&endpoint)?
-                .call("/maintenance/defragment", &no_fields())?;
+            let timeout = context.flags.long_command_timeout();
+            defragment(&context.remote(&endpoint)?, timeout)?;
             context.line(format_args!("Defragmented {endpoint:?}"))?;
         }
     }

@@ -306,15 +306,27 @@ pub struct DefragArgs {
     cluster: bool,
 }
 
+/// Asks one member for a defragmentation, and waits for its end.
+pub fn defragment(remote: &Remote, timeout: Duration) -> Result<(), CommandError> {
+    // If the server does not respond, this fails soon. The next call may take an hour.
+    status(remote)?;
+    let patient = Remote {
+        timeout,
+        ..remote.clone()
+    };
+    patient.call("/maintenance/defragment", &no_fields())?;
+    Ok(())
+}
+
 pub fn defrag(context: &mut Context<'_>, arguments: &DefragArgs) -> Result<(), CommandError> {
     let mut result = Ok(());
     for endpoint in endpoints(context, arguments.cluster)?.0 {
         let began = Instant::now();
         let remote = context.remote(&endpoint)?;
-        let done = remote.call("/maintenance/defragment", &no_fields());
+        let done = defragment(&remote, context.flags.long_command_timeout());
         let took = go_duration::format(began.elapsed());
         match done {
-            Ok(_) => context.line(format_args!(
+            Ok(()) => context.line(format_args!(
                 "Finished defragmenting etcd member[{endpoint}]. took {took}"
             ))?,
             Err(error) => {

@@ -152,7 +152,12 @@ export function problemsOf(overview) {
       ),
     );
   }
-  const compact = ["Delete keys, and run ", run("quoinctl compaction REVISION")];
+  const compact = [
+    "Delete keys, and run ",
+    run("quoinctl compaction REVISION"),
+    " and ",
+    run("quoinctl defrag --cluster"),
+  ];
   const more = [".", explain("The store has reached its quota")];
   const isNearQuota = overview.members.some(
     ({ report: it }) => it && it.quota_bytes > 0 && it.used_bytes > QUOTA_WARNING * it.quota_bytes,
