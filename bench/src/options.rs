@@ -161,6 +161,8 @@ pub struct Options {
     pub distribution: Distribution,
     /// The length of a key in bytes.
     pub key_size: usize,
+    /// If set, puts lengthen one key in a hundred to this many bytes.
+    pub long_key_size: Option<usize>,
     /// The length of a value in bytes.
     pub value_size: usize,
     /// The number of keys that a range returns; in a registry, the instances of a service.
@@ -336,6 +338,7 @@ impl Options {
             keys: 100_000,
             distribution: Distribution::Uniform,
             key_size: 24,
+            long_key_size: None,
             value_size: 256,
             range_keys: 100,
             keys_only: false,

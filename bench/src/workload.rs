@@ -104,6 +104,8 @@ pub struct Generator {
     /// The length of the prefix of every key.
     prefix: usize,
     key: Vec<u8>,
+    /// See [`Options::long_key_size`]. It is filled up with zeros after the usual key.
+    long_key: Option<Vec<u8>>,
     end: Vec<u8>,
     value: Values,
 }
@@ -132,6 +134,9 @@ pub fn timestamp(value: &[u8]) -> Option<u64> {
 const LIST_PERCENT: u64 = 15;
 const UPDATE_PERCENT: u64 = 8;
 const DELETE_PERCENT: u64 = 1;
+
+/// One in this many keys is long, if the load has such keys.
+const LONG_KEY_DISTANCE: u64 = 100;
 
 /// The number of different values.
 const VALUE_COUNT: usize = 4096;
@@ -167,6 +172,7 @@ impl Generator {
             leases: options.leases,
             prefix: prefix.len(),
             key,
+            long_key: options.long_key_size.map(|size| vec![b'0'; size]),
             end,
             value: Values::new(options),
         }
@@ -264,8 +270,15 @@ impl Generator {
             0 => 0,
             count => self.lease(number % count),
         };
+        let key = match &mut self.long_key {
+            Some(long_key) if number.is_multiple_of(LONG_KEY_DISTANCE) => {
+                long_key[..self.key.len()].copy_from_slice(&self.key);
+                long_key
+            }
+            _ => &self.key,
+        };
         Op::Put {
-            key: &self.key,
+            key,
             value: self.value.next(&mut self.chooser, start),
             lease,
         }

@@ -59,11 +59,24 @@ impl Side {
     }
 }
 
+/// The lengths of the keys of a data set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KeySizes {
+    /// All keys have 24 bytes.
+    Short,
+    /// One key in a hundred has 512 bytes.
+    Mixed,
+    /// All keys have 240 bytes.
+    Long,
+}
+
 /// The keys that a server holds before it is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DataSet {
     /// The number of keys.
     pub keys: u64,
+    /// The lengths of the keys.
+    pub key_sizes: KeySizes,
     /// The length of each value in bytes; the load writes values of the same length.
     pub value_size: usize,
     /// How many times each key is written.
@@ -80,6 +93,7 @@ impl DataSet {
     pub const fn new(keys: u64, value_size: usize) -> DataSet {
         DataSet {
             keys,
+            key_sizes: KeySizes::Short,
             value_size,
             versions: 1,
             members: 1,
@@ -205,6 +219,7 @@ impl Load {
             value_size,
             versions,
             members,
+            ..
         } = self.data;
         if members > 1 {
             let member = match self.on_follower {

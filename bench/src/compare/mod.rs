@@ -65,7 +65,7 @@ pub struct CompareArgs {
     /// accepts a commit, and builds it
     #[arg(long, value_name = "PROGRAM")]
     release: Option<PathBuf>,
-    /// Release 0.3.0 of quoin, the peer of the rows 'baseline', 'sustained', 'cold-get', 'cpu' and
+    /// Release 0.4.0 of quoin, the peer of the rows 'baseline', 'sustained', 'cold-get', 'cpu' and
     /// 'range'; tools/compare builds it
     #[arg(long, value_name = "PROGRAM")]
     baseline: Option<PathBuf>,
@@ -127,7 +127,7 @@ pub fn main(args: &CompareArgs) -> Result<bool, String> {
         let program = args.release.as_ref().or(args.baseline.as_ref());
         setup = setup.with_release(program.ok_or_else(|| {
             let name = row.name;
-            format!("the row {name} compares with release 0.3.0; name its program with --baseline")
+            format!("the row {name} compares with release 0.4.0; name its program with --baseline")
         })?)?;
     } else if let Some(program) = &args.baseline {
         setup = setup.with_release(program)?;

@@ -360,35 +360,38 @@ const ROWS: &[Row] = {
         row("python-put-64",          run(clients::PYTHON_PUT_64), Rate, ETCD,      Some(5.0)),
 
         // Minutes of writes with compactions. The rows of an experiment come from the same run.
-        row("sustained-100k",             run(sustained::SMALL),      Rate,          BASELINE, Some(1.4)),
-        row("sustained-100k-p99",         run(sustained::SMALL),      P99,           TAIL,     Some(3.0)),
+        row("sustained-100k",             run(sustained::SMALL),      Rate,          BASELINE, Some(0.95)),
+        row("sustained-100k-p99",         run(sustained::SMALL),      P99,           TAIL,     Some(0.95)),
         row("sustained-100k-bytes",       run(sustained::SMALL),      BytesPerWrite, WEAR,     Some(1.0)),
         row("sustained-100k-file",        run(sustained::SMALL),      FileRatio,     FILE,     Some(1.0)),
         row("sustained-100k-growth",      run(sustained::SMALL),      FileGrowth,    GROWTH,   Some(1.0)),
         row("sustained-100k-restart",     run(sustained::SMALL),      Seconds,       START,    Some(1.0)),
 
-        row("sustained-3m",               run(sustained::MEDIUM),     Rate,          BASELINE, Some(2.5)),
+        row("sustained-3m",               run(sustained::MEDIUM),     Rate,          BASELINE, Some(0.95)),
         row("sustained-3m",               run(sustained::MEDIUM),     Rate,          ETCD,     Some(10.0)),
-        row("sustained-3m-p99",           run(sustained::MEDIUM),     P99,           TAIL,     Some(3.0)),
+        row("sustained-3m-p99",           run(sustained::MEDIUM),     P99,           TAIL,     Some(0.95)),
         row("sustained-3m-bytes",         run(sustained::MEDIUM),     BytesPerWrite, WEAR,     Some(1.0)),
         row("sustained-3m-file",          run(sustained::MEDIUM),     FileRatio,     FILE,     Some(1.0)),
         row("sustained-3m-growth",        run(sustained::MEDIUM),     FileGrowth,    GROWTH,   Some(1.0)),
         row("sustained-3m-restart",       run(sustained::MEDIUM),     Seconds,       START,    Some(1.0)),
 
-        row("sustained-cluster",          run(sustained::CLUSTER),    Rate,          BASELINE, Some(2.0)),
-        row("sustained-cluster-p99",      run(sustained::CLUSTER),    P99,           TAIL,     Some(3.0)),
+        row("sustained-long-keys",        run(sustained::LONG_KEYS),  Rate,          BASELINE, Some(1.5)),
+        row("sustained-mixed-keys",       run(sustained::MIXED_KEYS), Rate,          Undisturbed("short keys"), Some(0.9)),
+
+        row("sustained-cluster",          run(sustained::CLUSTER),    Rate,          BASELINE, Some(0.95)),
+        row("sustained-cluster-p99",      run(sustained::CLUSTER),    P99,           TAIL,     Some(0.95)),
         row("sustained-cluster-file",     run(sustained::CLUSTER),    FileRatio,     FILE,     Some(1.0)),
         row("sustained-cluster-growth",   run(sustained::CLUSTER),    FileGrowth,    GROWTH,   Some(1.0)),
 
-        row("sustained-10m",              run(sustained::LARGE),      Rate,          BASELINE, Some(3.0)),
-        row("sustained-10m-p99",          run(sustained::LARGE),      P99,           TAIL,     Some(3.0)),
+        row("sustained-10m",              run(sustained::LARGE),      Rate,          BASELINE, Some(0.95)),
+        row("sustained-10m-p99",          run(sustained::LARGE),      P99,           TAIL,     Some(0.95)),
         row("sustained-10m-bytes",        run(sustained::LARGE),      BytesPerWrite, WEAR,     Some(1.0)),
         row("sustained-10m-file",         run(sustained::LARGE),      FileRatio,     FILE,     Some(1.0)),
         row("sustained-10m-growth",       run(sustained::LARGE),      FileGrowth,    GROWTH,   Some(1.0)),
         row("sustained-10m-restart",      run(sustained::LARGE),      Seconds,       START,    Some(1.0)),
 
-        row("sustained-churn",            run(sustained::CHURN),      Rate,          BASELINE, Some(2.0)),
-        row("sustained-churn-p99",        run(sustained::CHURN),      P99,           TAIL,     Some(3.0)),
+        row("sustained-churn",            run(sustained::CHURN),      Rate,          BASELINE, Some(0.95)),
+        row("sustained-churn-p99",        run(sustained::CHURN),      P99,           TAIL,     Some(0.95)),
         row("sustained-churn-bytes",      run(sustained::CHURN),      BytesPerWrite, WEAR,     Some(1.0)),
         row("sustained-churn-file",       run(sustained::CHURN),      FileRatio,     FILE,     Some(1.0)),
         row("sustained-churn-growth",     run(sustained::CHURN),      FileGrowth,    GROWTH,   Some(1.0)),
@@ -397,25 +400,25 @@ const ROWS: &[Row] = {
         row("million-nodes",              run(sustained::NODES),      Rate,          BASELINE, Some(0.95)),
         row("million-nodes",              run(sustained::NODES),      Rate,          ETCD,     Some(10.0)),
         row("million-nodes-slowest",      run(sustained::NODES),      SlowestRate,   GOAL,     None),
-        row("million-nodes-p99",          run(sustained::NODES),      P99,           TAIL,     Some(3.0)),
+        row("million-nodes-p99",          run(sustained::NODES),      P99,           TAIL,     Some(0.95)),
         row("million-nodes-bytes",        run(sustained::NODES),      BytesPerWrite, WEAR,     Some(1.0)),
         row("million-nodes-file",         run(sustained::NODES),      FileRatio,     FILE,     Some(1.0)),
         row("million-nodes-growth",       run(sustained::NODES),      FileGrowth,    GROWTH,   Some(1.0)),
 
         row("million-nodes-grpc",         run(sustained::NODES_GRPC), Rate,          ETCD,     Some(4.0)),
         row("million-nodes-grpc-slowest", run(sustained::NODES_GRPC), SlowestRate,   GOAL,     None),
-        row("million-nodes-grpc-p99",     run(sustained::NODES_GRPC), P99,           TAIL,     Some(3.0)),
+        row("million-nodes-grpc-p99",     run(sustained::NODES_GRPC), P99,           TAIL,     Some(0.95)),
         row("million-nodes-grpc-bytes",   run(sustained::NODES_GRPC), BytesPerWrite, WEAR,     Some(1.0)),
         row("million-nodes-grpc-file",    run(sustained::NODES_GRPC), FileRatio,     FILE,     Some(1.0)),
         row("million-nodes-grpc-growth",  run(sustained::NODES_GRPC), FileGrowth,    GROWTH,   Some(1.0)),
 
-        row("put-cpu-10m",                run(sustained::THREADS),    ReplicaThread, BASELINE, Some(7.0)),
+        row("put-cpu-10m",                run(sustained::THREADS),    ReplicaThread, BASELINE, Some(0.95)),
         // This row fails unless all members have the same hash.
         row("sustained-kills",            run(sustained::KILLS),      Rate,          GOAL,     None),
 
         row("baseline-put-50x32",     load(Put, 50, 32),        Rate,    BASELINE,                Some(0.95)),
-        row("baseline-put-1x1",       load(Put, 1, 1),          Rate,    BASELINE,                Some(1.1)),
-        row("baseline-get-50x32",     load(Get, 50, 32),        Rate,    BASELINE,                Some(1.15)),
+        row("baseline-put-1x1",       load(Put, 1, 1),          Rate,    BASELINE,                Some(0.95)),
+        row("baseline-get-50x32",     load(Get, 50, 32),        Rate,    BASELINE,                Some(0.95)),
         row("baseline-watch",         WATCH,                    P50,     BASELINE,                Some(0.95)),
 
         // Processor time per request. The busiest thread limits the puts on a machine of any size.
@@ -437,7 +440,7 @@ const ROWS: &[Row] = {
         row("cold-evicted",           run(cold::EVICTED),       P99,     WARM,                    Some(0.25)),
         row("cold-evicted",           run(cold::EVICTED),       P99,     ETCD,                    Some(1.0)),
         row("cold-start",             run(cold::START),         P99,     WARM,                    Some(0.25)),
-        row("cold-get",               run(cold::START),         Rate,    BASELINE,                Some(0.9)),
+        row("cold-get",               run(cold::START),         Rate,    BASELINE,                Some(0.95)),
         row("cold-cluster",           run(cold::CLUSTER),       P99,     WARM,                    None),
 
         // The time without writes after the leader of three is killed.

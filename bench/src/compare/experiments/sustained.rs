@@ -1,7 +1,9 @@
 //! The experiments with sustained loads, which `compare::sustained` runs.
 
 use super::Experiment;
-use crate::compare::sustained::scenario::Variant::{Cluster, Grpc, Kills, Single, Threads};
+use crate::compare::sustained::scenario::Variant::{
+    Cluster, Grpc, Kills, LongKeys, MixedKeys, Single, Threads,
+};
 use crate::compare::sustained::scenario::{Scenario, Variant};
 use crate::sustained::Writes::{self, Churn, Put, Renew};
 
@@ -9,6 +11,10 @@ use crate::sustained::Writes::{self, Churn, Put, Renew};
 pub const SMALL: Experiment = new("sustained-100k", Put, 100_000, Single);
 /// Overwrites in a store of a common size.
 pub const MEDIUM: Experiment = new("sustained-3m", Put, 3_000_000, Single);
+/// The same with long keys.
+pub const LONG_KEYS: Experiment = new("sustained-long-keys", Put, 3_000_000, LongKeys);
+/// The same with a few very long keys.
+pub const MIXED_KEYS: Experiment = new("sustained-mixed-keys", Put, 3_000_000, MixedKeys);
 /// The same with three members.
 pub const CLUSTER: Experiment = new("sustained-cluster", Put, 3_000_000, Cluster);
 /// Overwrites in a large store.

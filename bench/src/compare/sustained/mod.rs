@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::figure::{Figure, Sample};
 use super::launch::Mode;
-use super::load::{DataSet, Side};
+use super::load::{DataSet, KeySizes, Side};
 use super::rows::Row;
 use super::samples::Samples;
 use super::setup::Setup;
@@ -61,7 +61,11 @@ pub fn measure(setup: &Setup, flags: &SustainedFlags, rows: &[Row]) -> Result<Sa
                 continue;
             }
             eprintln!("{name}: {}", side.name());
-            let sample = measure_side(setup.of(side).0, flags, &stores, scenario, side);
+            let measure = |scenario| measure_side(setup.of(side).0, flags, &stores, scenario, side);
+            let sample = match scenario.variant {
+                Variant::MixedKeys => compare_with_short_keys(setup, scenario, measure),
+                _ => measure(scenario),
+            };
             // After a failure, the data and the logs stay until the next measurement.
             if sample.is_ok() {
                 setup.clean();
@@ -71,6 +75,23 @@ pub fn measure(setup: &Setup, flags: &SustainedFlags, rows: &[Row]) -> Result<Sa
         }
     }
     Ok(samples)
+}
+
+/// Measures a scenario with short keys only, and then as it is.
+fn compare_with_short_keys(
+    setup: &Setup,
+    scenario: Scenario,
+    measure: impl Fn(Scenario) -> Result<Sample, String>,
+) -> Result<Sample, String> {
+    let short = measure(Scenario {
+        variant: Variant::Single,
+        ..scenario
+    })?;
+    setup.clean();
+    Ok(Sample {
+        undisturbed: short.figures,
+        ..measure(scenario)?
+    })
 }
 
 fn measure_side(
@@ -87,12 +108,19 @@ fn measure_side(
     } = scenario;
     let target = side.target().ok_or("this side has no server")?;
     let (members, mode) = match variant {
-        Variant::Single | Variant::Grpc => (1, Mode::Usual),
+        Variant::Single | Variant::LongKeys | Variant::MixedKeys | Variant::Grpc => {
+            (1, Mode::Usual)
+        }
         Variant::Threads => (1, Mode::Flags(&["--fronts", "1"])),
         Variant::Cluster | Variant::Kills => (3, Mode::Usual),
     };
     let data = DataSet {
         members,
+        key_sizes: match variant {
+            Variant::LongKeys => KeySizes::Long,
+            Variant::MixedKeys => KeySizes::Mixed,
+            _ => KeySizes::Short,
+        },
         ..DataSet::new(flags.sustained_keys.unwrap_or(keys), writes.value_size())
     };
     let mut server = stores.start(setup, target, mode, data)?;
@@ -115,7 +143,7 @@ fn measure_side(
         processes: server.members().map(|member| member.process()).collect(),
     };
     match variant {
-        Variant::Single | Variant::Cluster => {}
+        Variant::Single | Variant::LongKeys | Variant::MixedKeys | Variant::Cluster => {}
         // With more in flight, a single watch over gRPC gets too small a share of a saturated worker.
         Variant::Grpc => (plan.writes.target, plan.writes.in_flight) = (Target::Etcd, 8),
         Variant::Threads => {

@@ -16,6 +16,10 @@ pub struct Scenario {
 pub enum Variant {
     /// One server, in its own protocol.
     Single,
+    /// The same with keys of 240 bytes.
+    LongKeys,
+    /// The same with one key of 512 bytes in a hundred, and for comparison without these.
+    MixedKeys,
     /// One server, over gRPC.
     Grpc,
     /// One server with the threads of a large machine, for a third of the time, without compactions.

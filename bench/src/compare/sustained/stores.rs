@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 use crate::compare::launch::{Launch, Mode};
-use crate::compare::load::DataSet;
+use crate::compare::load::{DataSet, KeySizes};
 use crate::compare::ports::free_address;
 use crate::compare::servers::{Server, copy_folder, remove};
 use crate::compare::setup::Setup;
@@ -55,6 +55,11 @@ impl<'a> Stores<'a> {
     /// Returns the directory with a data set, after filling it if it does not exist.
     fn filled(&self, target: Target, data: DataSet) -> Result<PathBuf, String> {
         let mut name = format!("{}-{}x{}", target.name(), data.keys, data.value_size);
+        name += match data.key_sizes {
+            KeySizes::Short => "",
+            KeySizes::Mixed => "-mixed-keys",
+            KeySizes::Long => "-long-keys",
+        };
         if data.members > 1 {
             name.extend(self.peer_ports.map(|port| format!("-{port}")));
         }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::load_tool::{LoadTool, RunLength, ToolResult};
 use crate::compare::figure::{Figure, Figures};
-use crate::compare::load::{Call, DataSet, Load};
+use crate::compare::load::{Call, DataSet, KeySizes, Load};
 use crate::options::{Leases, Options, Stop, Target, Workload};
 use crate::report::{Outcome, micros};
 use crate::watching::WatchLoad;
@@ -21,13 +21,19 @@ pub fn puts(
     connections: usize,
     in_flight: usize,
 ) -> Options {
-    Options {
+    let mut options = Options {
         connections,
         in_flight,
         keys: data.keys,
         value_size: data.value_size,
         ..Options::plain(target, server)
+    };
+    match data.key_sizes {
+        KeySizes::Short => {}
+        KeySizes::Mixed => options.long_key_size = Some(512),
+        KeySizes::Long => options.key_size = 240,
     }
+    options
 }
 
 pub fn write_data_set(target: Target, server: SocketAddr, data: DataSet) -> Result<(), String> {
