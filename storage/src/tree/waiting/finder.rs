@@ -3,7 +3,7 @@
 use super::state::KeyTreeVersion;
 use crate::page::{COUNTED, PAGE_SIZE, Page, PageBytes, PagePointer, Root, Run, page_ref, word};
 use crate::tree::api::{TreeError, TreeId, WARM_KEYS};
-use crate::tree::memory::{Frames, Medium, Snapshot, Stored, as_page};
+use crate::tree::memory::{Frames, Medium, Snapshot, Stored};
 use crate::tree::page_source::{Link, PageSource, value_of};
 use crate::tree::plan::{Change, ChangeList};
 use crate::tree::prefetch::find_leaves;
@@ -71,7 +71,7 @@ impl FoundKeys {
 /// A checked copy of a page that outlives the state in which it was made.
 struct KeptPage {
     pointer: PagePointer,
-    bytes: PageBytes,
+    bytes: Box<PageBytes>,
 }
 
 impl KeptPage {
@@ -85,12 +85,12 @@ impl KeptPage {
 #[derive(Default)]
 pub struct Finder {
     branches: Branches,
-    leaf: Option<Box<KeptPage>>,
+    leaf: Option<KeptPage>,
 }
 
 #[derive(Default)]
 struct Branches {
-    places: Vec<OnceCell<Box<KeptPage>>>,
+    places: Vec<OnceCell<KeptPage>>,
     count: Cell<usize>,
     /// The places that another branch has asked for.
     wanted: RefCell<Vec<usize>>,
@@ -130,9 +130,9 @@ impl<S: PageSource> PageSource for WithBranches<'_, S> {
                 Some(kept) => kept,
                 None => {
                     let copy = source.frames().copy(Stored::page(pointer)?, Medium::Map)?;
-                    let bytes = *crate::page::as_bytes(as_page(&copy));
+                    let bytes = copy.try_into().expect("a page long");
                     branches.count.set(branches.count.get() + 1);
-                    branches.places[at].get_or_init(|| Box::new(KeptPage { pointer, bytes }))
+                    branches.places[at].get_or_init(|| KeptPage { pointer, bytes })
                 }
             };
             if kept.is_copy_of(pointer, source.frames()) && page_ref(&kept.bytes).level() == level {
@@ -200,7 +200,7 @@ impl Finder {
 
 /// Returns a checked copy of a leaf; `last` is the previous one.
 fn copy_leaf<'k>(
-    last: &'k mut Option<Box<KeptPage>>,
+    last: &'k mut Option<KeptPage>,
     frames: &Frames,
     pointer: PagePointer,
 ) -> Result<&'k Page, TreeError> {
@@ -208,8 +208,8 @@ fn copy_leaf<'k>(
         .as_ref()
         .is_some_and(|last| last.is_copy_of(pointer, frames));
     let mut kept = last.take().unwrap_or_else(|| {
-        let bytes = [0; PAGE_SIZE];
-        Box::new(KeptPage { pointer, bytes })
+        let bytes = Box::new([0; PAGE_SIZE]);
+        KeptPage { pointer, bytes }
     });
     if !is_kept {
         kept.pointer = pointer;
