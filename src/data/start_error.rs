@@ -124,7 +124,9 @@ impl From<TreeError> for StartError {
         match error {
             TreeError::Disk(error) => StartError::Disk(error),
             TreeError::NoSpace => StartError::Full,
-            TreeError::NotLoaded => StartError::Storage(error.to_string()),
+            TreeError::NotLoaded | TreeError::UnknownFormat(_) => {
+                StartError::Storage(error.to_string())
+            }
             damage @ TreeError::Corrupt { .. } => StartError::DamagedTree(damage.to_string()),
         }
     }

@@ -177,6 +177,9 @@ pub enum TreeError {
         /// The kind of damage.
         what: &'static str,
     },
+    /// A meta page is intact, but has this unknown version of the format. That is no damage, so nothing
+    /// may repair or replace the file.
+    UnknownFormat(u32),
     /// The disk failed.
     Disk(crate::disk::DiskError),
     /// No page is left within the file's size limit or on the file system.
@@ -197,6 +200,11 @@ impl fmt::Display for TreeError {
             TreeError::Corrupt { page, what } => {
                 write!(f, "the tree file is damaged at page {page}: {what}")
             }
+            TreeError::UnknownFormat(version) => write!(
+                f,
+                "the tree file has format {version}, which this release does not know; use the \
+                 newer release that has written it"
+            ),
             TreeError::Disk(e) => e.fmt(f),
             TreeError::NotLoaded => f.write_str("a page of the tree is not in memory"),
             TreeError::NoSpace => f.write_str("no space left for the tree file"),

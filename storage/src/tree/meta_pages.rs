@@ -24,7 +24,7 @@ pub(super) enum OtherPage {
     Older(Box<MetaPage>),
     /// No state: a power cut has torn the page, or it was damaged later.
     Invalid,
-    /// Nobody knows. It may be a newer state, and the next read may succeed.
+    /// The disk cannot read it. It may be a newer state, and the next read may succeed.
     Unreadable,
 }
 
@@ -59,12 +59,12 @@ impl MetaPages {
             read_meta_page(frames, first)?,
             read_meta_page(frames, second)?,
         ];
-        let unknown = "its format version is not supported by this program";
         let unreadable = "the disk cannot read it, and the other meta page is of no use either";
         let older = |meta| OtherPage::Older(Box::new(meta));
         let (newest, other, other_slot) = match pages {
-            [Err(Version(_)), _] => return Err(TreeError::corrupt(first, unknown)),
-            [_, Err(Version(_))] => return Err(TreeError::corrupt(second, unknown)),
+            [Err(Version(version)), _] | [_, Err(Version(version))] => {
+                return Err(TreeError::UnknownFormat(version));
+            }
             [Ok(zero), Ok(one)] if zero.generation > one.generation => (zero, older(one), 1),
             [Ok(zero), Ok(one)] if zero.generation < one.generation => (one, older(zero), 0),
             [Ok(zero), Ok(one)] if zero == one => (zero, OtherPage::Same, 0),

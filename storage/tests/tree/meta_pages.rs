@@ -186,3 +186,24 @@ fn the_scrub_takes_each_error_of_a_bad_sector_for_damage() {
         );
     }
 }
+
+/// A repair would replace the file of a newer release by a copy, or by nothing if all members go back.
+#[test]
+fn a_newer_format_is_no_damage_and_leaves_the_file_unchanged() {
+    let disk = SimDisk::new(1);
+    let (mut writer, _shared) = open_at(&disk, options()).expect("a new file");
+    write(&mut writer, 1).expect("a checkpoint");
+    let mut bytes = disk.bytes(NAME).expect("the file");
+    bytes[8] = 99;
+    let crc = crc32fast::hash(&bytes[..PAGE_SIZE - 4]);
+    bytes[PAGE_SIZE - 4..PAGE_SIZE].copy_from_slice(&crc.to_le_bytes());
+    let newer = SimDisk::new(2);
+    newer.set_bytes(NAME, bytes.clone());
+
+    let refusal = open_at(&newer, options()).err();
+    assert!(
+        matches!(refusal, Some(TreeError::UnknownFormat(99))),
+        "{refusal:?}"
+    );
+    assert!(newer.bytes(NAME) == Some(bytes));
+}
