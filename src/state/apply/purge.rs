@@ -90,7 +90,7 @@ impl Purge {
         self.purger.can_gather(meta) || meta.purge_pending() && self.hashed < meta.compacted
     }
 
-    /// Returns whether a slice would read events again, because a restart has lost what they told. The
+    /// Returns whether a slice would read events again, because a restart has lost their results. The
     /// last compacted revision does not count: each compaction reads it again anyway.
     pub fn is_catching_up(&self, meta: &Meta) -> bool {
         let is_old = self.purger.next_gathered(meta).main < self.compacted_at_start;

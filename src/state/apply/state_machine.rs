@@ -110,7 +110,8 @@ pub struct StateMachine<S, W> {
     found: BTreeMap<u64, FoundKeys>,
     /// Physical compactions whose replies wait for the purge.
     purging: Vec<(W, Outcome)>,
-    /// The compacted revision after the last of them. Later compactions do not postpone their replies.
+    /// The compacted revision after the last of them. Compactions that are not physical do not postpone
+    /// their replies.
     awaited_compaction: i64,
     /// Changes of leases since they were last taken.
     lease_changes: Vec<LeaseChange>,

@@ -87,6 +87,8 @@ pub const QUOTA_BYTES_DEFAULT: u64 = 64 << 30;
 /// The largest quota. The tree's file is larger than the data it holds, and cannot exceed one
 /// tebibyte, because page addresses end there.
 pub const QUOTA_BYTES_CEILING: u64 = 512 << 30;
+/// At the quota, the alarm waits this long for a purge that may free space.
+pub const ALARM_PURGE_WAIT_MS: u64 = 300_000;
 /// An alarm that was proposed and not raised is proposed again after this time.
 pub const ALARM_RETRY_MS: u64 = 1_000;
 

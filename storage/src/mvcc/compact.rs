@@ -433,7 +433,7 @@ impl Purger {
 }
 
 /// Visits the first events of a part of the history, at most `events`; returns where to continue.
-pub(super) fn read_events(
+fn read_events(
     tree: &impl TreeRead,
     part: Range<Revision>,
     events: usize,

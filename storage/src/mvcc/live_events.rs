@@ -1,12 +1,12 @@
-//! Tells which old events still determine the value of their key at a revision.
+//! Finds which old events still determine the value of their key at a revision.
 //!
 //! To look up the key of each event would read the key tree at random. Instead, the later events are read
 //! in order, as the purge does: each names the event that it has superseded.
 
-use super::compact::read_events;
 use super::dead::{DeadEvents, MEMORY_MAX};
 use super::error::Error;
 use super::event::Event;
+use super::find::scan_events;
 use super::purge_progress::PurgeProgress;
 use super::read::View;
 use super::revision::Revision;
@@ -49,20 +49,30 @@ impl LiveEvents {
         (!self.unread.is_empty()).then_some(self.unread.start)
     }
 
-    /// Reads up to `events` more events; returns what they add to [`super::Meta::live_bytes`].
+    /// Reads more events, until it has reached one of the two limits. Returns their bytes, as
+    /// [`super::Meta::live_bytes`] counts them.
     pub fn collect<T: TreeRead>(
         &mut self,
         view: &View<'_, T>,
-        events: usize,
+        events_max: usize,
+        bytes_max: u64,
     ) -> Result<u64, Error> {
-        let mut bytes = 0;
-        self.unread.start = read_events(view.tree(), self.unread.clone(), events, |_, event| {
+        let Range { start, end } = self.unread;
+        let (mut events, mut bytes, mut next) = (0, 0, end);
+        scan_events(view.tree(), start, end, |at, event| {
+            if events >= events_max || bytes >= bytes_max {
+                next = at;
+                return Ok(false);
+            }
+            events += 1;
             bytes += event_bytes(event.key.len(), event.value.len());
             let prev = event.fields.prev;
             if !prev.is_none() && self.window.contains(&prev) {
                 self.superseded.add(prev, 0);
             }
+            Ok(true)
         })?;
+        self.unread.start = next;
         while self.memory() > self.memory_max
             && let Some(cut) = self.superseded.forget_later_half()
         {
@@ -139,7 +149,7 @@ mod tests {
                 while live.next_unread().is_some() {
                     purger.step(&mut tree, &mut meta, 120).unwrap();
                     let view = View::new(&tree, meta.horizon());
-                    live.collect(&view, 100).unwrap();
+                    live.collect(&view, 100, u64::MAX).unwrap();
                     assert!(live.memory() <= memory_max);
                 }
                 let mut ask = |event: &Event<'_>| {

@@ -405,7 +405,8 @@ fn send_store_op(
         return Ok(Some(body));
     }
     let quota = &mut context.writes.quota;
-    let fits = !validate::adds_data(&request) || quota.fits(body.len(), context.reader)?;
+    let now_ns = context.clients.shared.now_ns;
+    let fits = !validate::adds_data(&request) || quota.fits(body.len(), context.reader, now_ns)?;
     let shared = &mut context.clients.shared;
     let waiter = Waiter {
         timeout_ms: 0,

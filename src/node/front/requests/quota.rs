@@ -5,8 +5,9 @@
 //! already, and is then refused. From then on all members refuse writes that add data, until an
 //! operator clears the alarm.
 //!
-//! While compacted history waits for the purge, such a write is refused without an alarm. Otherwise a client
-//! that retries would raise the alarm again between an operator's compaction and the end of its purge.
+//! While compacted history waits for the purge, such a write is refused without an alarm, for a bounded time.
+//! Otherwise a client that retries would raise the alarm again between an operator's compaction and the end of
+//! its purge.
 
 use super::pending::Pending;
 use crate::front::config::FrontConfig;
@@ -28,6 +29,8 @@ pub struct Quota {
     /// Whether the alarm was raised at the last measurement. It also counts as raised if the store
     /// cannot be read; the reads will report the damage.
     raised: bool,
+    /// Since when writes are refused without an alarm, because the purge may free their space.
+    waits_since_ns: Option<u64>,
 }
 
 /// Returns whether the store is about to become smaller. Reads report its damage, if it has any.
@@ -46,6 +49,7 @@ impl Quota {
             member_id: config.member_id,
             store_bytes: 0,
             raised: false,
+            waits_since_ns: None,
         }
     }
 
@@ -64,7 +68,7 @@ impl Quota {
 
     /// Checks whether a write that adds data fits in the quota, and counts it. `Ok(false)` means
     /// that it does not fit, and that the alarm must be raised before it is refused.
-    pub fn fits(&mut self, bytes: usize, reader: &Reader) -> Result<bool, api::Error> {
+    pub fn fits(&mut self, bytes: usize, reader: &Reader, now_ns: u64) -> Result<bool, api::Error> {
         let Some(limit) = self.limit else {
             return Ok(true);
         };
@@ -75,12 +79,25 @@ impl Quota {
         }
         if self.store_bytes + cost <= limit {
             self.store_bytes += cost;
+            self.waits_since_ns = None;
             return Ok(true);
         }
-        if self.raised || is_being_purged(reader) {
+        if self.raised || self.waits_for_purge(reader, now_ns) {
             return Err(api::Error::NoSpace);
         }
         Ok(false)
+    }
+
+    /// Returns whether the alarm waits for the purge. A purge that is stuck must not keep it silent.
+    fn waits_for_purge(&mut self, reader: &Reader, now_ns: u64) -> bool {
+        let since_ns = *self.waits_since_ns.get_or_insert(now_ns);
+        let has_time = now_ns < since_ns + limits::ALARM_PURGE_WAIT_MS * 1_000_000;
+        let waits = has_time && is_being_purged(reader);
+        if !waits {
+            // After the operator has disarmed the alarm, the next purge gets the whole time again.
+            self.waits_since_ns = None;
+        }
+        waits
     }
 
     /// Proposes to raise the alarm, in place of the write with this waiter and envelope.

@@ -108,7 +108,8 @@ impl Writes {
         }
         let deadline_ns = info.deadline_ns(request, client.shared);
         let mut waiter = Waiter::new(client, info);
-        if validate::adds_data(request) && !self.quota.fits(info.bytes, turn.reader)? {
+        let now_ns = client.shared.now_ns;
+        if validate::adds_data(request) && !self.quota.fits(info.bytes, turn.reader, now_ns)? {
             waiter.no_space = true;
             let waiter = pending.add(client, waiter, deadline_ns)?;
             self.quota.raise_alarm(pending, waiter, &info.envelope);

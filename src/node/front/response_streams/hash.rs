@@ -257,7 +257,8 @@ impl HashStream {
         mut live: LiveEvents,
     ) -> Result<Stage, Failure> {
         if live.next_unread().is_some() {
-            self.pace.read_bytes += live.collect(view, limits::SLICE_ENTRIES)?;
+            let bytes_max = limits::SLICE_BYTES as u64;
+            self.pace.read_bytes += live.collect(view, limits::SLICE_ENTRIES, bytes_max)?;
             return Ok(Stage::Uncovered(live));
         }
         self.add_changes(view, live.end(), Some(&live))?;

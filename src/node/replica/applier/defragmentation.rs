@@ -134,8 +134,11 @@ fn next_stage(
             let is_stuck = !can_merge(store) || merge.slices.has_met_damage;
             (store.merge_passes() >= pass || is_stuck).then_some(Stage::Trim)
         }
-        Stage::Trim if store.has_trim_work() && !merge.trims.has_met_damage => None,
         Stage::Trim => {
+            let is_stuck = store.full() || merge.trims.has_met_damage;
+            if store.has_trim_work() && !is_stuck {
+                return None;
+            }
             machine.store_mut().shrink();
             Some(Stage::Shrink)
         }
