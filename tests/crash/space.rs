@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const QUOTA: u64 = 24 << 20;
-const VALUE: [u8; 20_000] = [7; 20_000];
+const VALUE: &[u8] = &[7; 20_000];
 
 fn is_out_of_space(error: &ClientError) -> bool {
     error.to_string().contains(Error::NoSpace.message())
