@@ -3,6 +3,7 @@
 use super::parts::{key, message};
 use super::*;
 use crate::front::{CallResponse, SnapshotFormat};
+use crate::messages::ReplicaInput;
 use quoin_data::etcd_file::EtcdFile;
 use quoin_etcd::pb::{Fields, Value};
 use quoin_etcd::{Code, Method, Status};
