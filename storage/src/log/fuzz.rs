@@ -44,10 +44,5 @@ pub fn fuzz_record(bytes: &[u8]) {
     }
     assert!(records as usize * super::format::RECORD_HEADER <= bytes.len());
     assert!(found.end >= FIRST_BATCH && found.bad >= found.end);
-    let _ = decode_batch(
-        SeededChecksum::new(0, SegmentNumber(1)),
-        bytes,
-        0,
-        bytes.len() as u64,
-    );
+    let _ = decode_batch(SeededChecksum::new(0, SegmentNumber(1)), bytes, 0);
 }

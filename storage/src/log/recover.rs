@@ -239,8 +239,9 @@ impl SegmentReplayer {
             self.to_repair.push(self.segments.len());
         }
         let file = candidate.file;
-        let name = file.name.as_str();
+        let name = file.name.clone();
         let corrupt = |byte| {
+            let name = name.as_str();
             move |what| LogError::Corrupt {
                 file: name.to_owned(),
                 byte,
@@ -256,22 +257,19 @@ impl SegmentReplayer {
         };
         self.report.segments += 1;
         self.report.batches += scan.batches.len();
-        let mut max_index = 0;
+        let mut segment = Segment::new(file, header.clone());
         for batch in &scan.batches {
+            let mut max_index = 0;
             for (offset, record) in batch.records() {
                 if let LogRecord::Entry(entry) = &record {
                     max_index = max_index.max(entry.index);
                 }
                 replay.record(record).map_err(corrupt(offset))?;
             }
+            segment.add_batch(batch.header.bytes as usize, max_index);
         }
-        self.segments.push_back(Segment {
-            file,
-            header: header.clone(),
-            end: scan.end,
-            max_index,
-            record_bytes: scan.record_bytes(),
-        });
+        assert_eq!(segment.end, scan.end, "the batches follow each other");
+        self.segments.push_back(segment);
         Ok(())
     }
 }

@@ -82,20 +82,17 @@ fn parse_record<'a>(header: &RecordHeader, body: &'a [u8]) -> Option<LogRecord<'
     }
 }
 
-/// Decodes the batch at `offset` of an image that is readable up to `limit`. If it is not valid,
+/// Decodes the batch at `offset` of a segment, from the bytes that begin there. If it is not valid,
 /// returns the reason and the exact offset.
 pub(super) fn decode_batch(
     checksum: SeededChecksum,
-    image: &[u8],
+    rest: &[u8],
     offset: u64,
-    limit: u64,
 ) -> Result<VerifiedBatch<'_>, (StopReason, u64)> {
-    let at = offset as usize;
-    let limit = (limit as usize).min(image.len());
-    if at.checked_add(BLOCK_SIZE).is_none_or(|end| end > limit) {
+    if rest.len() < BLOCK_SIZE {
         return Err((StopReason::Full, offset));
     }
-    let header = match BatchHeader::decode(checksum, &image[at..limit]) {
+    let header = match BatchHeader::decode(checksum, rest) {
         BatchStart::Zeros => return Err((StopReason::Zeros, offset)),
         BatchStart::Stale => return Err((StopReason::Stale, offset)),
         BatchStart::Damaged => return Err((StopReason::NoBatch, offset)),
@@ -105,11 +102,10 @@ pub(super) fn decode_batch(
         return Err((StopReason::Misplaced, offset));
     }
     let bytes = header.bytes as usize;
-    let fits = (BATCH_HEADER..=BATCH_BYTES_MAX).contains(&bytes) && bytes <= limit - at;
-    if !fits || round_up(bytes) > limit - at {
+    if !(BATCH_HEADER..=BATCH_BYTES_MAX).contains(&bytes) || round_up(bytes) > rest.len() {
         return Err((StopReason::BadRecord, offset));
     }
-    let records = &image[at + BATCH_HEADER..at + bytes];
+    let records = &rest[BATCH_HEADER..bytes];
     let mut from = 0;
     let mut count = 0;
     while from < records.len() {
@@ -143,22 +139,16 @@ pub(super) struct Scan<'a> {
     pub(super) later_batches: Vec<u64>,
 }
 
-impl Scan<'_> {
-    /// Returns the length of the batches without their padding.
-    pub(super) fn record_bytes(&self) -> u64 {
-        let batches = self.batches.iter();
-        batches.map(|batch| u64::from(batch.header.bytes)).sum()
-    }
-}
-
 /// Reads the batches of a segment up to the offset `limit`.
 pub(super) fn scan<'a>(header: &SegmentHeader, image: &'a [u8], limit: u64) -> Scan<'a> {
     let checksum = header.checksum();
     let mut batches = Vec::new();
     let mut end = FIRST_BATCH;
     let mut watermark = Position::new(header.sequence, FIRST_BATCH);
+    let readable = &image[..image.len().min(limit as usize)];
     let (found, bad) = loop {
-        match decode_batch(checksum, image, end, limit) {
+        let rest = readable.get(end as usize..).unwrap_or_default();
+        match decode_batch(checksum, rest, end) {
             Ok(batch) => {
                 watermark = watermark.max(batch.header.watermark);
                 end = batch.end();

@@ -1,7 +1,9 @@
 //! The files of a log: naming, opening and creating them.
 
 use super::api::{LogError, LogOptions};
-use super::format::{FIRST_BATCH, HEADER_COPIES, HeaderCopy, SegmentHeader, is_segment_size};
+use super::format::{
+    FIRST_BATCH, HEADER_COPIES, HeaderCopy, SegmentHeader, is_segment_size, round_up,
+};
 use crate::disk::{AlignedBuf, BLOCK_SIZE, Disk, DiskError, LogFile, at_once};
 use std::sync::Arc;
 
@@ -97,6 +99,56 @@ pub(super) struct Segment {
     pub(super) max_index: u64,
     /// The length of the segment's batches without their padding.
     pub(super) record_bytes: u64,
+    /// Its batches, in parts that can be read alone.
+    pub(super) parts: Vec<Part>,
+}
+
+/// A segment has about this many parts when it is full.
+const PARTS: u64 = 32;
+
+/// Consecutive batches of a segment.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Part {
+    /// The offset of the first batch.
+    pub(super) start: u64,
+    /// The offset after the last batch.
+    pub(super) end: u64,
+    /// The highest index of an entry in the part; 0 if it has no entries.
+    pub(super) max_index: u64,
+}
+
+impl Segment {
+    /// Returns a segment without batches.
+    pub(super) fn new(file: SegmentFile, header: SegmentHeader) -> Segment {
+        Segment {
+            file,
+            header,
+            end: FIRST_BATCH,
+            max_index: 0,
+            record_bytes: 0,
+            parts: Vec::new(),
+        }
+    }
+
+    /// Records a batch at the end. `bytes` is its length without the padding, and `max_index` the
+    /// highest index of its entries.
+    pub(super) fn add_batch(&mut self, bytes: usize, max_index: u64) {
+        let start = self.end;
+        self.end += round_up(bytes) as u64;
+        self.max_index = self.max_index.max(max_index);
+        self.record_bytes += bytes as u64;
+        match self.parts.last_mut() {
+            Some(last) if last.end - last.start < self.file.bytes / PARTS => {
+                last.end = self.end;
+                last.max_index = last.max_index.max(max_index);
+            }
+            _ => self.parts.push(Part {
+                start,
+                end: self.end,
+                max_index,
+            }),
+        }
+    }
 }
 
 /// Reads a segment up to `end`, which is a multiple of the block size.

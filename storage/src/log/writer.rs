@@ -232,9 +232,8 @@ impl LogWriter {
             self.failed = true;
             return Err(LogError::Disk(error));
         }
-        active.end = end;
-        active.max_index = active.max_index.max(self.batch_max_index);
-        active.record_bytes += self.batch.used() as u64;
+        active.add_batch(self.batch.used(), self.batch_max_index);
+        assert_eq!(active.end, end, "a batch is padded to whole blocks");
         self.unconfirmed = !self.batch.is_empty();
         self.durable = self.staged;
         self.batch.clear();
@@ -400,13 +399,7 @@ fn activate(mut file: SegmentFile, header: SegmentHeader) -> Result<Segment, Log
         header.encode(copy);
     }
     file.file.write_durable(0, &head).map_err(LogError::Disk)?;
-    Ok(Segment {
-        file,
-        header,
-        end: FIRST_BATCH,
-        max_index: 0,
-        record_bytes: 0,
-    })
+    Ok(Segment::new(file, header))
 }
 
 /// Returns the checksum salt for one use of a segment (splitmix64 of seed and sequence).

@@ -288,4 +288,7 @@ fn entries_are_not_read_beyond_damage() {
     }
     let found = log.read(40, usize::MAX).run().expect("readable");
     assert_eq!(found[0], written[39]);
+    // A job reads only the part of the segment that it needs.
+    let found = log.read(12, 2000).run().expect("readable");
+    assert_eq!(found, written[11..12]);
 }

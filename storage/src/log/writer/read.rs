@@ -1,11 +1,11 @@
 //! Reads old entries again, for members of the cluster that are behind.
 
 use super::LogWriter;
-use crate::disk::{BLOCK_SIZE, Disk, LogFile};
+use crate::disk::{AlignedBuf, BLOCK_SIZE, Disk, LogFile};
 use crate::log::api::{Entry, LogError};
 use crate::log::format::{FIRST_BATCH, HeaderCopy, SegmentHeader};
-use crate::log::scan::{LogRecord, scan};
-use crate::log::segments::read_image;
+use crate::log::scan::{LogRecord, decode_batch};
+use crate::log::segments::{Part, read_image};
 use crate::log::terms::Terms;
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use std::sync::Arc;
 struct SegmentToRead {
     name: String,
     header: SegmentHeader,
-    /// The offset after the segment's last batch.
-    end: u64,
+    /// The parts that may contain the first entry or later ones.
+    parts: Vec<Part>,
 }
 
 /// The job of reading entries; it may run on any thread, while the log is written and truncated.
@@ -37,7 +37,9 @@ impl LogWriter {
         let segments = segments.map(|segment| SegmentToRead {
             name: segment.file.name.clone(),
             header: segment.header.clone(),
-            end: segment.end,
+            parts: (segment.parts.iter().copied())
+                .filter(|part| part.max_index >= first)
+                .collect(),
         });
         ReadJob {
             disk: Arc::clone(&self.disk),
@@ -76,36 +78,77 @@ impl ReadJob {
             Err(error) if error.is_not_found() => return Ok(None),
             opened => opened?,
         };
-        let image = read_image(&*file, segment.end)?;
-        let mut found: Vec<Entry> = Vec::new();
-        let mut bytes = 0;
-        let scan = scan(&segment.header, &image, segment.end);
-        for (_, record) in scan.batches.iter().flat_map(|batch| batch.records()) {
-            let LogRecord::Entry(entry) = record else {
-                continue;
-            };
-            let next = self.first + found.len() as u64;
-            if entry.index != next || Some(entry.term) != self.terms.term(next) {
-                continue;
+        let mut found = Found::default();
+        for part in &segment.parts {
+            let mut image = AlignedBuf::new((part.end - part.start) as usize / BLOCK_SIZE);
+            file.read(part.start, &mut image)?;
+            match self.collect(&segment.header, part, &image, &mut found) {
+                PartEnd::Complete => {}
+                PartEnd::Enough => break,
+                PartEnd::Invalid { .. } if !found.entries.is_empty() => break,
+                PartEnd::Invalid { byte } if has_segment(&*file, &segment.header)? => {
+                    return Err(LogError::Corrupt {
+                        file: segment.name.clone(),
+                        byte,
+                        what: "an acknowledged batch cannot be read",
+                    });
+                }
+                PartEnd::Invalid { .. } => return Ok(None),
             }
-            bytes += entry.data.len() + entry.context.len();
-            if bytes > self.bytes_max && !found.is_empty() {
-                break;
-            }
-            found.push(entry.to_entry());
         }
-        if !found.is_empty() || scan.end == segment.end {
-            return Ok(Some(found));
-        }
-        match has_segment(&*file, &segment.header)? {
-            true => Err(LogError::Corrupt {
-                file: segment.name.clone(),
-                byte: scan.bad,
-                what: "an acknowledged batch cannot be read",
-            }),
-            false => Ok(None),
-        }
+        Ok(Some(found.entries))
     }
+
+    /// Adds the entries of a part that continue those found so far. `image` has the bytes of the part.
+    fn collect(
+        &self,
+        header: &SegmentHeader,
+        part: &Part,
+        image: &[u8],
+        found: &mut Found,
+    ) -> PartEnd {
+        let mut offset = part.start;
+        while offset < part.end {
+            let rest = &image[(offset - part.start) as usize..];
+            let batch = match decode_batch(header.checksum(), rest, offset) {
+                Ok(batch) => batch,
+                Err((_, byte)) => return PartEnd::Invalid { byte },
+            };
+            for (_, record) in batch.records() {
+                let LogRecord::Entry(entry) = record else {
+                    continue;
+                };
+                let next = self.first + found.entries.len() as u64;
+                if entry.index != next || Some(entry.term) != self.terms.term(next) {
+                    continue;
+                }
+                found.bytes += entry.data.len() + entry.context.len();
+                if found.bytes > self.bytes_max && !found.entries.is_empty() {
+                    return PartEnd::Enough;
+                }
+                found.entries.push(entry.to_entry());
+            }
+            offset = batch.end();
+        }
+        PartEnd::Complete
+    }
+}
+
+/// The entries that a job has read so far, and their size.
+#[derive(Default)]
+struct Found {
+    entries: Vec<Entry>,
+    bytes: usize,
+}
+
+/// How the search of a part has ended.
+enum PartEnd {
+    /// At the end of the part.
+    Complete,
+    /// At an entry that would exceed the size of the job.
+    Enough,
+    /// At this byte of the segment, where a batch is invalid.
+    Invalid { byte: u64 },
 }
 
 /// Returns whether a file still contains this segment. A reused file has another header, which is
