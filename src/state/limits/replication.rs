@@ -115,6 +115,8 @@ pub const QUEUE_REPLIES: usize = 2 * COMMANDS_IN_FLIGHT;
 /// Appends that are not yet durable. At this limit the replica collects writes for the next
 /// append.
 pub const LOG_QUEUE_REQUESTS: usize = 1_024;
+/// New links and connections that wait for the replica's worker; at this limit their threads wait.
+pub const QUEUE_LINK_EVENTS: usize = 256;
 /// Messages queued for the main thread: a few from each worker.
 pub const QUEUE_EVENTS: usize = 4 * FRONTS_MAX as usize;
 /// Lines of the server's log that wait to be written; further lines are dropped.

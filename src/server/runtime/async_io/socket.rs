@@ -57,9 +57,15 @@ impl AsyncListener {
     }
 }
 
-/// An accepted connection that can be passed to another executor.
+/// An open connection that belongs to no executor yet.
 #[derive(Debug)]
 pub struct AcceptedStream(OwnedFd);
+
+impl From<OwnedFd> for AcceptedStream {
+    fn from(socket: OwnedFd) -> AcceptedStream {
+        AcceptedStream(socket)
+    }
+}
 
 impl AcceptedStream {
     /// Gives the connection to the executor of this thread.

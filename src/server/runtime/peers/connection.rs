@@ -30,7 +30,7 @@ const OPENING_BYTES_MAX: u64 = 1 << 20;
 
 /// The memory that is allocated for the body of a frame before it arrives. Longer bodies get more
 /// only as their bytes arrive, because the other side may announce a long frame and never send it.
-const BODY_BYTES_ALLOCATED: usize = limits::MIB;
+pub const BODY_BYTES_ALLOCATED: usize = limits::MIB;
 
 /// Prepares a new connection, with a handshake if it is `secure`. `host` is the host that this member
 /// has dialled, if it has opened the connection.

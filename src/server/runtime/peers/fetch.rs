@@ -3,12 +3,13 @@
 
 use super::connection::{connect, read_opening};
 use super::failure::PeerFailure;
+use super::links::Links;
 use super::local::{LocalMember, parse_urls};
 use super::process::Process;
-use super::senders::PeerSenders;
 use super::stream::PeerStream;
 use crate::config::Url;
 use crate::runtime::channels::messages::LifecycleEvent;
+use crate::runtime::channels::queue::Receiver;
 use crate::runtime::machine::os;
 use quoin_node::cluster::snapshot;
 use quoin_node::peer::member_frame::{Opening, Purpose};
@@ -24,6 +25,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 /// The pause between two looks at the need for a snapshot, and after the first failed attempt.
 const PAUSE: Duration = Duration::from_millis(100);
+
+/// The further pause between two looks while the replica is idle.
+const IDLE_PAUSE: Duration = Duration::from_millis(900);
 
 /// The longest pause after a failed attempt. The sender purges and truncates during it.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -53,7 +57,9 @@ pub enum MissingStore {
 pub struct Fetcher {
     pub local: Arc<LocalMember>,
     pub process: Arc<Process>,
-    pub senders: PeerSenders,
+    pub links: Arc<Links>,
+    /// Reports that the replica has made progress, or needs a snapshot.
+    pub changes: Receiver<()>,
     /// The data directory.
     pub disk: Arc<dyn Disk>,
     pub missing: Option<MissingStore>,
@@ -76,6 +82,7 @@ impl Fetcher {
             thread::sleep(pause);
             let Some(need) = self.need() else {
                 (pause, logged) = (PAUSE, String::new());
+                self.changes.wait_take(&mut Vec::new(), Some(IDLE_PAUSE));
                 continue;
             };
             if logged.is_empty() {
@@ -155,9 +162,8 @@ impl Fetcher {
 
     /// Returns the other members and the guests, with their URLs.
     fn sources(&self) -> Vec<(u64, Vec<Url>)> {
-        let links = lock(&self.senders.0).clone();
         let mut sources = Vec::new();
-        for link in links {
+        for link in self.links.all() {
             let (stored, announced) = (link.urls(), lock(&link.announced).clone());
             let is_other = !announced.is_empty() && announced != stored;
             sources.push((link.member(), stored));

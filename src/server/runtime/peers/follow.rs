@@ -6,6 +6,7 @@ use super::incoming::IncomingPeers;
 use super::links::Links;
 use crate::config::Url;
 use crate::runtime::channels::messages::LifecycleEvent;
+use crate::runtime::channels::queue::Receiver;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::network::listen::{self, PeerListener};
 use quoin_data::start_error::StartError;
@@ -24,6 +25,9 @@ use std::time::{Duration, Instant};
 /// The pause between two looks at the store.
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// The further pause while the replica is idle.
+const IDLE_PAUSE: Duration = Duration::from_secs(1);
+
 /// A problem that lasts is logged again after this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -34,6 +38,8 @@ const REMOVED_PATIENCE: Duration = Duration::from_secs(2);
 /// The thread and its data.
 pub struct MemberFollower {
     pub incoming: IncomingPeers,
+    /// Reports that the replica has made progress.
+    pub changes: Receiver<()>,
     /// `None` if this member has no store, and so no connections but those for a snapshot.
     pub reader: Option<Reader>,
     /// The members as they were known at the start.
@@ -71,6 +77,7 @@ impl MemberFollower {
         while !local.is_removed.load(Ordering::Relaxed)
             && removed_at.is_none_or(|at: Instant| at.elapsed() < REMOVED_PATIENCE)
         {
+            let is_founded = local.directories.takes_part();
             let problem = self.step().err().or_else(|| self.review_founding());
             if let Some(problem) =
                 problem.filter(|_| logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL))
@@ -82,6 +89,10 @@ impl MemberFollower {
                 removed_at.get_or_insert_with(Instant::now);
             }
             thread::sleep(PAUSE);
+            // The end of a founder's wait, and that of a removed member, do not depend on the replica.
+            if is_founded && removed_at.is_none() {
+                self.changes.wait_take(&mut Vec::new(), Some(IDLE_PAUSE));
+            }
         }
         crate::log_warn!(
             "the data directory belongs to member {:x}, which was removed; if this server was added \

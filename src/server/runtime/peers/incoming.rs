@@ -1,11 +1,12 @@
-//! Accepts the connections of the other members.
+//! Accepts the connections of the other members. Each has a thread until both ends have introduced
+//! themselves; then the replica's worker takes over those that carry messages.
 
 use super::connection::{
     HELLO_TIMEOUT, check_versions, open_stream, read_hello, read_opening, send_opening,
 };
 use super::failure::PeerFailure;
+use super::link::Registration;
 use super::links::Links;
-use super::receive::receive;
 use super::reporter::Reporter;
 use super::strangers::{Strangers, check_address};
 use super::stream::PeerStream;
@@ -16,7 +17,6 @@ use quoin_node::peer::cluster_version::MEMBER_CHANGES;
 use quoin_node::peer::frame::Hello;
 use quoin_node::peer::member_frame::{Lane, Opening, Purpose, Welcome};
 use quoin_state::limits;
-use quoin_transport::sync::lock;
 use socket2::SockRef;
 use std::io::Read;
 use std::net::{IpAddr, TcpStream};
@@ -25,8 +25,7 @@ use std::sync::atomic::AtomicUsize;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// The maximum number of open connections, including those of strangers. Each member uses two, but
-/// connections that it has abandoned may still be open here.
+/// The maximum number of connections that have a thread, including those of strangers.
 const CONNECTIONS_MAX: usize = 64;
 
 /// The pause after a failed accept.
@@ -198,8 +197,17 @@ impl IncomingPeers {
                 .ok_or(PeerFailure::Stranger(hello.from))
         };
         match purpose {
-            Purpose::Send(lane) => receive(stream, &*link()?, lane, local, process),
-            Purpose::Receive(lane) => *lock(&link()?.lanes[lane as usize].offered) = Some(stream),
+            Purpose::Send(lane) => {
+                process.hand_over(stream, Registration::incoming(&link()?, lane));
+            }
+            // A founder that still waits must go on dialling, because only the answer to its own hello
+            // confirms that its directory is recorded.
+            Purpose::Receive(_) if !local.directories.takes_part() => {}
+            // The other member offers a connection only if it has none, whatever this one believes.
+            Purpose::Receive(lane) => {
+                let link = link()?;
+                process.hand_over(stream, Registration::outgoing(&link, lane, link.urls()));
+            }
             Purpose::Report(has_own) => self.reporter.answer(&stream, &answer, has_own),
             Purpose::Snapshot(applied_min) => {
                 let reply = |found| send_opening(&stream, &answer, &Opening::SnapshotAnswer(found));

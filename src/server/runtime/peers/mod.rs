@@ -1,33 +1,35 @@
 //! Connections to the other members of the cluster.
 //!
 //! Each member opens two connections to every other one and sends its messages on them; it receives
-//! theirs on the connections that they have opened. Each connection has a thread, so that a slow or
-//! dead member delays nobody. While this thread has nothing to send, the replica writes short
-//! messages to the connection itself, because waking the thread would delay every write. A message
-//! that cannot be sent is dropped: consensus sends it again.
+//! theirs on the connections that they have opened. Threads open the connections, because names,
+//! handshakes and introductions may block. The replica's worker then carries the messages, so that a
+//! message wakes no other thread. A message that cannot be sent is dropped: consensus sends it again.
 //!
-//! Reading order: `follow` keeps the `links` in step with the members in the store. `connection`
-//! opens a connection, and `incoming` accepts one; `outgoing` and `receive` carry the messages.
-//! `fetch` receives a snapshot, `transfer` sends one, and `join` is the first step of a new member.
-//! `reporter` exchanges the reports for the overview.
+//! Reading order: `follow` keeps the `links` in step with the members in the store. The `dialler` of a
+//! `link` opens a `connection`, and `incoming` accepts one. Both hand it to the worker's `sockets`,
+//! where `outgoing` and `receive` carry the messages. `fetch` receives a snapshot, `transfer` sends
+//! one, and `join` is the first step of a new member. `reporter` exchanges the reports for the overview.
 
 mod addresses;
 mod connection;
+mod dialler;
 mod directories;
 mod failure;
 mod fetch;
 mod follow;
 mod incoming;
 mod join;
+mod link;
 mod links;
 mod local;
 mod outgoing;
 mod own_report;
 mod pages;
 mod process;
+mod progress;
 mod receive;
 mod reporter;
-mod senders;
+mod sockets;
 mod start;
 mod strangers;
 mod stream;
@@ -40,5 +42,6 @@ pub use follow::has_users;
 pub use join::find_own_member;
 pub use local::LocalMember;
 pub use process::Process;
-pub use senders::PeerSenders;
-pub use start::{PeerSettings, start};
+pub use progress::ProgressSignal;
+pub use sockets::PeerSockets;
+pub use start::{PeerParts, PeerSettings, start};

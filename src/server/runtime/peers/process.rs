@@ -1,5 +1,7 @@
-//! The rest of the process, as the threads of the connections use it.
+//! The rest of the process, as the threads of this module use it.
 
+use super::link::{LinkEvent, Registration};
+use super::stream::PeerStream;
 use crate::runtime::channels::messages::{LifecycleEvent, WorkerInput};
 use crate::runtime::channels::queue::{Full, Sender};
 use crate::runtime::observability::metrics::Metrics;
@@ -13,6 +15,8 @@ use std::time::Duration;
 pub struct Process {
     pub tree: TreeHandle,
     pub replica: Sender<WorkerInput>,
+    /// The task that serves the connections on the replica's worker.
+    pub sockets: Sender<LinkEvent>,
     pub events: Sender<LifecycleEvent>,
     pub metrics: Arc<Metrics>,
     /// The cores for work that must not delay clients.
@@ -20,12 +24,26 @@ pub struct Process {
 }
 
 impl Process {
-    /// Sends an input of this many bytes to the replica, and waits while its inbox is full.
-    pub fn pass_on(&self, input: ReplicaInput, bytes: usize) {
-        let mut input = WorkerInput::Replica(input);
-        while let Err(Full(rejected)) = self.replica.try_send_sized(input, bytes) {
-            input = rejected;
-            thread::sleep(Duration::from_millis(1));
-        }
+    /// Sends an input to the replica.
+    pub fn pass_on(&self, input: ReplicaInput) {
+        send_waiting(&self.replica, WorkerInput::Replica(input));
+    }
+
+    /// Reports a change of a link to the replica's worker.
+    pub fn report(&self, event: LinkEvent) {
+        send_waiting(&self.sockets, event);
+    }
+
+    /// Leaves a connection to the replica's worker.
+    pub fn hand_over(&self, stream: PeerStream, registration: Registration) {
+        self.report(LinkEvent::Opened(Box::new(stream), registration));
+    }
+}
+
+/// Sends an item, and waits while the queue is full.
+fn send_waiting<T>(queue: &Sender<T>, mut item: T) {
+    while let Err(Full(rejected)) = queue.try_send(item) {
+        item = rejected;
+        thread::sleep(Duration::from_millis(1));
     }
 }

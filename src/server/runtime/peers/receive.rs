@@ -1,95 +1,177 @@
-//! Receives the messages of another member on one connection.
+//! Receives the messages of another member on one connection, on the replica's worker.
 
-use super::connection::{connect, read_frame};
+use super::connection::BODY_BYTES_ALLOCATED;
 use super::failure::PeerFailure;
+use super::link::Registration;
 use super::local::LocalMember;
-use super::process::Process;
-use super::senders::Link;
-use super::stream::PeerStream;
-use quoin_node::messages::{PeerBody, ReplicaInput};
-use quoin_node::peer::frame::Frame;
+use super::stream::WorkerStream;
+use crate::runtime::async_io::task::yield_now;
+use crate::runtime::async_io::timer::sleep;
+use crate::runtime::channels::messages::WorkerInput;
+use crate::runtime::channels::queue::{Full, Sender};
+use quoin_node::messages::{PeerBody, PeerMessage, ReplicaInput};
+use quoin_node::peer::frame::{Frame, FrameError, HEADER_BYTES, Header};
 use quoin_node::peer::member_frame::Lane;
-use std::io::{self, BufReader, Read};
-use std::sync::atomic::{AtomicU64, Ordering};
+use quoin_state::limits;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-/// Counts the bytes that it reads.
-struct CountingReader<'m, R> {
-    stream: R,
-    received: &'m AtomicU64,
+/// After this many bytes, other tasks run first, such as the one that receives heartbeats.
+const BYTES_PER_TURN: usize = limits::MIB;
+
+/// The pause while the replica's inbox is full.
+const PAUSE: Duration = Duration::from_millis(1);
+
+/// A connection to receive on.
+pub struct Reception {
+    pub local: Arc<LocalMember>,
+    /// The inbox of the replica's worker.
+    pub inbox: Sender<WorkerInput>,
+    pub registration: Registration,
+    /// Whether a message has arrived.
+    pub has_messages: bool,
 }
 
-impl<R: Read> Read for CountingReader<'_, R> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let count = self.stream.read(into)?;
-        self.received.fetch_add(count as u64, Ordering::Relaxed);
-        Ok(count)
+impl Reception {
+    /// Passes messages to the replica until the connection ends, and logs why it did.
+    pub async fn run(mut self, mut stream: WorkerStream) {
+        let Err(failure) = self.receive(&mut stream).await;
+        let Registration { link, lane, .. } = &self.registration;
+        if !failure.is_ended() {
+            let failures = &link.metrics.receive_failures;
+            failures.fetch_add(1, Ordering::Relaxed);
+        }
+        // The urgent lane stands for both if the other member closes them. With a connection that has
+        // no messages, an earlier release only checks whether this member runs.
+        if !failure.is_ended() || *lane == Lane::Urgent && self.has_messages {
+            crate::log_warn!("a connection from another member ended: {failure}");
+        }
     }
-}
 
-/// Passes messages to the replica until the connection ends, and logs why it did.
-pub fn receive(
-    stream: PeerStream,
-    link: &Link,
-    lane: Lane,
-    local: &LocalMember,
-    process: &Process,
-) {
-    let (member, incoming) = (link.member(), &link.lanes[lane as usize].incoming);
-    let mut has_messages = false;
-    incoming.fetch_add(1, Ordering::Relaxed);
-    let received = pass_on(&stream, link, local, process, &mut has_messages);
-    incoming.fetch_sub(1, Ordering::Relaxed);
-    drop(stream);
-    let Err(failure) = received else {
-        return;
-    };
-    (link.metrics.receive_failures).fetch_add(u64::from(!failure.is_ended()), Ordering::Relaxed);
-    // A connection without messages may have been a check like the one below. If this member
-    // responded with a check of its own, the two would check each other without end.
-    if failure.is_ended() && !has_messages {
-        return;
+    async fn receive(
+        &mut self,
+        stream: &mut WorkerStream,
+    ) -> Result<std::convert::Infallible, PeerFailure> {
+        let mut frame = PartialFrame::default();
+        let mut bytes_in_turn = 0;
+        loop {
+            let mut bytes = stream.read().await?;
+            let received_bytes = &self.registration.link.metrics.received_bytes;
+            received_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+            bytes_in_turn += bytes.len();
+            while let Some(complete) = frame.extend(&mut bytes)? {
+                let message = self.check(complete)?;
+                self.pass_on(message).await;
+            }
+            if bytes_in_turn >= BYTES_PER_TURN {
+                bytes_in_turn = 0;
+                yield_now().await;
+            }
+        }
     }
-    // The other member has closed the connection, but may have opened a new one. So connect to it to
-    // check whether its process has ended: if it has, an election can begin before the election
-    // timeout. Its URLs may not work yet, so another connection from it counts more than the check.
-    if failure.is_ended()
-        && connect(&link.urls(), local, member).is_err_and(|check| check.is_ended())
-        && incoming.load(Ordering::Relaxed) == 0
-    {
-        process.pass_on(ReplicaInput::MemberEnded { member }, 0);
-    }
-    if lane == Lane::Urgent || !failure.is_ended() {
-        crate::log_warn!("a connection from another member ended: {failure}");
-    }
-}
 
-/// Returns when the connection fails, or when the other member has left the cluster. Sets
-/// `has_messages` when there is a message.
-fn pass_on(
-    stream: &PeerStream,
-    link: &Link,
-    local: &LocalMember,
-    process: &Process,
-    has_messages: &mut bool,
-) -> Result<(), PeerFailure> {
-    stream.limit_receiving(None)?;
-    let (stream, received) = (stream.reader(None), &link.metrics.received_bytes);
-    let mut stream = BufReader::with_capacity(64 << 10, CountingReader { stream, received });
-    while !link.is_closed.load(Ordering::Relaxed) {
-        let Frame::Message(message) = read_frame(&mut stream)? else {
+    /// Returns the message in a frame, if the other member has sent it to this one.
+    fn check(&mut self, frame: Frame) -> Result<PeerMessage, PeerFailure> {
+        let link = &self.registration.link;
+        let Frame::Message(message) = frame else {
             return Err(PeerFailure::Unexpected);
         };
-        if (message.from, message.to) != (link.member(), local.id) {
+        if message.from != link.member() || message.to != self.local.id {
             return Err(PeerFailure::Unexpected);
         }
-        *has_messages = true;
+        self.has_messages = true;
         if matches!(&message.body, PeerBody::Raft(message) if message.is_heartbeat_response()) {
             link.metrics.heartbeat_answered();
         }
-        if local.directories.takes_part() {
-            let bytes = message.body.data_bytes();
-            process.pass_on(ReplicaInput::Peer(Box::new(message)), bytes);
+        Ok(message)
+    }
+
+    /// Passes a message to the replica, and waits while its inbox is full.
+    async fn pass_on(&self, message: PeerMessage) {
+        if !self.local.directories.takes_part() {
+            return;
+        }
+        let bytes = message.body.data_bytes();
+        let mut input = WorkerInput::Replica(ReplicaInput::Peer(Box::new(message)));
+        while let Err(Full(rejected)) = self.inbox.try_send_sized(input, bytes) {
+            input = rejected;
+            sleep(PAUSE).await;
         }
     }
-    Ok(())
+}
+
+/// The bytes of a frame that have arrived so far.
+#[derive(Default)]
+struct PartialFrame {
+    bytes: Vec<u8>,
+    /// Present once the bytes contain it.
+    header: Option<Header>,
+}
+
+impl PartialFrame {
+    /// Takes bytes from the beginning of `input` until the frame is complete, and returns it. Returns
+    /// `None` if all of `input` was not enough.
+    fn extend(&mut self, input: &mut &[u8]) -> Result<Option<Frame>, FrameError> {
+        let header = match self.header {
+            Some(header) => header,
+            None => {
+                self.fill(input, HEADER_BYTES);
+                let Some(head) = self.bytes.first_chunk() else {
+                    return Ok(None);
+                };
+                let header = Header::decode(head)?;
+                let allocated = header.body_bytes().min(BODY_BYTES_ALLOCATED);
+                self.bytes.reserve_exact(allocated);
+                *self.header.insert(header)
+            }
+        };
+        let length = HEADER_BYTES + header.body_bytes();
+        self.fill(input, length);
+        if self.bytes.len() < length {
+            return Ok(None);
+        }
+        let complete = std::mem::take(self);
+        header.frame(complete.bytes.into()).map(Some)
+    }
+
+    /// Takes bytes from the beginning of `input` until the frame has `length` of them.
+    fn fill(&mut self, input: &mut &[u8], length: usize) {
+        let (taken, rest) = input.split_at(input.len().min(length - self.bytes.len()));
+        self.bytes.extend_from_slice(taken);
+        *input = rest;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quoin_node::messages::ClusterId;
+
+    #[test]
+    fn frames_are_complete_however_their_bytes_are_split() {
+        let mut stream = Vec::new();
+        for first in 1..=3 {
+            let message = PeerMessage {
+                cluster: ClusterId(7),
+                from: 1,
+                to: 2,
+                body: PeerBody::LogTruncated(first),
+            };
+            message.encode(&mut stream);
+        }
+        for piece_bytes in 1..=stream.len() {
+            let (mut frame, mut found) = (PartialFrame::default(), Vec::new());
+            for mut piece in stream.chunks(piece_bytes) {
+                while let Some(complete) = frame.extend(&mut piece).unwrap() {
+                    let Frame::Message(message) = complete else {
+                        panic!("all frames are messages");
+                    };
+                    message.encode(&mut found);
+                }
+                assert!(piece.is_empty());
+            }
+            assert_eq!(found, stream, "in pieces of {piece_bytes} bytes");
+        }
+    }
 }

@@ -3,13 +3,16 @@
 use super::fetch::{Fetcher, MissingStore};
 use super::follow::MemberFollower;
 use super::incoming::IncomingPeers;
+use super::link::LinkEvent;
 use super::links::Links;
 use super::local::LocalMember;
 use super::own_report::OwnReport;
 use super::process::Process;
+use super::progress::ProgressSignal;
 use super::reporter::Reporter;
-use super::senders::PeerSenders;
+use super::sockets::PeerSocketParts;
 use crate::config::Url;
+use crate::runtime::channels::queue::Receiver;
 use crate::runtime::machine::spawn::start_thread;
 use crate::runtime::network::listen::PeerListener;
 use quoin_data::start_error::StartError;
@@ -39,24 +42,26 @@ pub struct PeerSettings {
     pub leader_priority: i32,
 }
 
-/// Starts the threads. From then on, `senders` has a link to each other member.
+/// What the replica's worker needs to work with the threads.
+pub struct PeerParts {
+    pub sockets: PeerSocketParts,
+    pub progress: ProgressSignal,
+}
+
+/// Starts the threads. `link_events` receives what they send to [`Process::sockets`].
 pub fn start(
     settings: PeerSettings,
     process: Process,
-    senders: PeerSenders,
-) -> Result<(), StartError> {
+    link_events: Receiver<LinkEvent>,
+) -> Result<PeerParts, StartError> {
     let (local, process) = (Arc::new(settings.local), Arc::new(process));
     let book = local.book.get();
     process
         .metrics
         .repairs
         .store(book.repairs, Ordering::Relaxed);
-    let links = Arc::new(Links {
-        local: Arc::clone(&local),
-        process: Arc::clone(&process),
-        senders: senders.clone(),
-        guests: Default::default(),
-    });
+    let links = Arc::new(Links::new(Arc::clone(&local), Arc::clone(&process)));
+    let mut progress = ProgressSignal::default();
     let reporter = Arc::new(Reporter {
         local: Arc::clone(&local),
         process: Arc::clone(&process),
@@ -74,6 +79,7 @@ pub fn start(
             transfers: Arc::default(),
             checks_addresses: settings.checks_addresses,
         },
+        changes: progress.subscribe(),
         reader: process
             .tree
             .reader()
@@ -95,12 +101,19 @@ pub fn start(
     start_thread("quoin-members", &[], move || follower.run())?;
     start_thread("quoin-reports", &[], move || reporter.run())?;
     let cores = process.background_cores.clone();
+    let sockets = PeerSocketParts {
+        local: Arc::clone(&local),
+        events: link_events,
+        inbox: process.replica.clone(),
+    };
     let fetcher = Fetcher {
         local,
         process,
-        senders,
+        links,
+        changes: progress.subscribe(),
         disk: settings.disk,
         missing: settings.missing_store,
     };
-    start_thread("quoin-snapshot", &cores, move || fetcher.run())
+    start_thread("quoin-snapshot", &cores, move || fetcher.run())?;
+    Ok(PeerParts { sockets, progress })
 }

@@ -1,19 +1,27 @@
-//! The bytes of a connection between members, with or without TLS.
+//! The bytes of a connection between members, with or without TLS: on a thread, which blocks, and on
+//! the replica's worker, which never does.
 
 use crate::config::Side;
+use crate::runtime::async_io::socket::{AcceptedStream, AsyncStream};
 use crate::runtime::tls::{Admission, Alpn, HelloFilter, TlsContext, explain};
+use quoin_state::limits;
 use quoin_transport::sync::lock;
 use rustls::Connection;
 use socket2::{SockRef, TcpKeepalive};
-use std::io::{self, ErrorKind, Read, Write};
-use std::mem::MaybeUninit;
+use std::future::poll_fn;
+use std::io::{self, BufRead, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::os::fd::OwnedFd;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
+
+/// The bytes that a worker reads, or encrypts, at a time.
+const PIECE_BYTES: usize = 64 * limits::KIB;
 
 /// A connection between members. One thread uses it at a time.
 pub struct PeerStream {
-    pub socket: TcpStream,
+    socket: TcpStream,
     session: Option<(Mutex<Connection>, Arc<Admission>)>,
 }
 
@@ -99,7 +107,7 @@ impl PeerStream {
         Reader(self, deadline)
     }
 
-    /// Sends what [`PeerStream::send_now`] has left in the session, and then `bytes`.
+    /// Sends all of `bytes`.
     pub fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
         let Some((connection, admission)) = &self.session else {
             return (&self.socket).write_all(bytes);
@@ -118,37 +126,135 @@ impl PeerStream {
         }
     }
 
-    /// Sends `bytes` without waiting. If [`PeerStream::write_all`] has to follow, returns how many of
-    /// them it must leave out: they are sent, or encrypted, which cannot be done twice.
-    pub fn send_now(&self, bytes: &[u8]) -> Result<(), usize> {
-        let mut socket = NonBlocking(&self.socket);
-        // After an error, the next write finds out whether the connection is broken.
-        let (taken, is_sent) = match &self.session {
-            None => (socket.write(bytes).unwrap_or(0), true),
-            Some((connection, _)) => {
-                let mut connection = lock(connection);
-                let taken = connection.writer().write(bytes).unwrap_or(0);
-                (taken, send(&mut connection, &mut socket).is_ok())
+    /// Gives the connection to the executor of this thread.
+    pub fn bind(self) -> io::Result<WorkerStream> {
+        let cipher = self.session.map(|(connection, admission)| Cipher {
+            connection: (connection.into_inner()).unwrap_or_else(PoisonError::into_inner),
+            admission,
+            output: Vec::new(),
+            sent: 0,
+            encrypted: 0,
+        });
+        Ok(WorkerStream {
+            socket: AcceptedStream::from(OwnedFd::from(self.socket)).bind()?,
+            cipher,
+            received: Vec::new(),
+        })
+    }
+}
+
+/// A connection that belongs to a worker. It either sends or receives.
+pub struct WorkerStream {
+    socket: AsyncStream,
+    cipher: Option<Cipher>,
+    /// The buffer for reads from the socket.
+    received: Vec<u8>,
+}
+
+/// The TLS session of a worker's connection. It works on buffers, so that one system call moves many
+/// records.
+struct Cipher {
+    connection: Connection,
+    admission: Arc<Admission>,
+    /// The records for the socket, or the decrypted bytes for the caller.
+    output: Vec<u8>,
+    /// How many bytes of the records the socket has accepted.
+    sent: usize,
+    /// How many of the caller's bytes the records contain.
+    encrypted: usize,
+}
+
+impl WorkerStream {
+    pub fn socket(&self) -> &AsyncStream {
+        &self.socket
+    }
+
+    /// Waits for the next bytes, which may be none. The end of the stream is an error.
+    pub async fn read(&mut self) -> io::Result<&[u8]> {
+        // The handshake's thread may have received more than the introduction.
+        if self.received.is_empty() {
+            self.received = vec![0; PIECE_BYTES];
+            return match &mut self.cipher {
+                Some(cipher) => cipher.decrypt(&[]),
+                None => Ok(&[]),
+            };
+        }
+        let read = poll_fn(|cx| {
+            if let Some(cipher) = &self.cipher {
+                cipher.admission.watch(cx)?;
             }
+            self.socket.poll_read(cx, &mut self.received)
+        });
+        let received = match read.await? {
+            0 => return Err(closed()),
+            count => &self.received[..count],
         };
-        match is_sent && taken == bytes.len() {
-            true => Ok(()),
-            false => Err(taken),
+        match &mut self.cipher {
+            Some(cipher) => cipher.decrypt(received),
+            None => Ok(received),
         }
     }
 
-    /// Whether an outgoing connection is still open, which a write would not show: the first write to
-    /// a closed connection succeeds, and its messages are lost. The other side sends nothing after
-    /// its introduction, not even session tickets, so an open connection has nothing to read.
-    pub fn is_open(&self) -> bool {
-        let mut byte = [MaybeUninit::uninit()];
-        let flags = libc::MSG_DONTWAIT | libc::MSG_PEEK;
-        let read = SockRef::from(&self.socket).recv_with_flags(&mut byte, flags);
-        read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
-            && self
-                .admission()
-                .is_none_or(|admission| admission.check_open().is_ok())
+    /// Writes some of `bytes`; returns their number. After `Pending`, the bytes of the next call must
+    /// begin with the same ones.
+    pub fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let Some(cipher) = &mut self.cipher else {
+            return self.socket.poll_write(cx, bytes);
+        };
+        if cipher.encrypted == 0 {
+            cipher.encrypt(&bytes[..bytes.len().min(PIECE_BYTES)])?;
+        }
+        while cipher.sent < cipher.output.len() {
+            cipher.sent += ready!(self.socket.poll_write(cx, &cipher.output[cipher.sent..]))?;
+        }
+        Poll::Ready(Ok(std::mem::take(&mut cipher.encrypted)))
     }
+
+    /// Is ready when a connection to send on has ended, which a write would not show: the first write
+    /// to a closed connection succeeds, and its messages are lost. The other side sends nothing after
+    /// its introduction, not even session tickets, so an open connection has nothing to read.
+    pub fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if (self.cipher.as_ref()).is_some_and(|cipher| cipher.admission.watch(cx).is_err()) {
+            return Poll::Ready(());
+        }
+        self.socket.poll_read(cx, &mut [0]).map(drop)
+    }
+}
+
+impl Cipher {
+    /// Replaces the output by the records with some of `bytes`.
+    fn encrypt(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.admission.check_open()?;
+        self.output.clear();
+        self.sent = 0;
+        self.encrypted = self.connection.writer().write(bytes)?;
+        send(&mut self.connection, &mut self.output)
+    }
+
+    /// Returns the bytes of all records that are complete with `received`.
+    fn decrypt(&mut self, mut received: &[u8]) -> io::Result<&[u8]> {
+        self.output.clear();
+        loop {
+            let mut reader = self.connection.reader();
+            while let Ok(decrypted @ [_, ..]) = reader.fill_buf() {
+                self.output.extend_from_slice(decrypted);
+                let count = decrypted.len();
+                reader.consume(count);
+            }
+            if received.is_empty() {
+                return Ok(&self.output);
+            }
+            // The session takes nothing after the other side has announced its end.
+            if self.connection.read_tls(&mut received)? == 0 {
+                return Err(closed());
+            }
+            self.connection.process_new_packets().map_err(explained)?;
+        }
+    }
+}
+
+fn closed() -> io::Error {
+    io::Error::new(ErrorKind::UnexpectedEof, "that member has closed it")
 }
 
 fn explained(error: rustls::Error) -> io::Error {
@@ -212,18 +318,5 @@ impl Read for Timed<'_> {
                 read => return read,
             }
         }
-    }
-}
-
-/// A socket whose writes do not wait.
-struct NonBlocking<'s>(&'s TcpStream);
-
-impl Write for NonBlocking<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        SockRef::from(self.0).send_with_flags(bytes, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

@@ -36,7 +36,7 @@ impl<'h> Hold<'h> {
         transfers
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .ok()?;
-        process.pass_on(ReplicaInput::SendingSnapshot(TransferStage::Begun), 0);
+        process.pass_on(ReplicaInput::SendingSnapshot(TransferStage::Begun));
         // If the replica takes longer, and purges meanwhile, the snapshot notices that and fails.
         thread::sleep(TICK);
         Some(Hold {
@@ -50,7 +50,7 @@ impl<'h> Hold<'h> {
 impl Drop for Hold<'_> {
     fn drop(&mut self) {
         self.process
-            .pass_on(ReplicaInput::SendingSnapshot(self.end), 0);
+            .pass_on(ReplicaInput::SendingSnapshot(self.end));
         self.transfers.fetch_sub(1, Ordering::Relaxed);
     }
 }
@@ -148,13 +148,10 @@ fn claim(hello: &Hello, local: &LocalMember, process: &Process) -> Result<(), St
         }
         if !std::mem::replace(&mut has_asked, true) {
             let request = MemberRequest::Claim(hello.from, hello.directory);
-            process.pass_on(
-                ReplicaInput::ChangeMembers {
-                    waiter: None,
-                    request,
-                },
-                0,
-            );
+            process.pass_on(ReplicaInput::ChangeMembers {
+                waiter: None,
+                request,
+            });
         }
         thread::sleep(TICK / 4);
     }

@@ -11,7 +11,7 @@ use crate::runtime::machine::{bus_errors, os};
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::observability::notify;
 use crate::runtime::observability::tracing::exporter;
-use crate::runtime::peers::{self, PeerSenders};
+use crate::runtime::peers;
 use crate::runtime::startup::Node;
 use crate::runtime::threads::audit_threads::AuditThreads;
 use crate::runtime::threads::checkpoint_thread::CheckpointThread;
@@ -72,17 +72,18 @@ pub fn start(
     let metrics = Arc::new(Metrics::new(cores, node.metrics));
     notify::follow_leader(&metrics);
     let book = Arc::clone(&node.peers.local.book);
-    let peers = PeerSenders::default();
-    let (senders, receivers) = create_queues(placement, &inboxes, peers.clone());
+    let (senders, receivers) = create_queues(placement, &inboxes);
     forward_signals(senders.events.clone())?;
+    let (sockets, link_events) = queue::bounded(QueueBounds::items(limits::QUEUE_LINK_EVENTS, 0));
     let process = peers::Process {
         tree: node.tree.clone(),
         replica: replica.clone(),
+        sockets,
         events: senders.events.clone(),
         metrics: Arc::clone(&metrics),
         background_cores: placement.background_cores.clone(),
     };
-    peers::start(node.peers, process, peers)?;
+    let peers = peers::start(node.peers, process, link_events)?;
     let starter = Starter {
         tree: &node.tree,
         senders: &senders,
@@ -99,7 +100,7 @@ pub fn start(
     starter.start_tree_threads(receivers.checkpoints, records.clone())?;
     let mut replica = node.replica;
     replica.probe_with(node.tree.reader().expect("the first readers have slots"));
-    let mut replica = Some(replica);
+    let mut replica = Some((replica, peers));
     let workers = placement.workers.iter().zip(&metrics.workers);
     for (((worker, counters), (sender, inbox)), executor) in workers.zip(inboxes).zip(executors) {
         let parts = WorkerParts {
@@ -153,12 +154,8 @@ fn create_inbox() -> Inbox {
     })
 }
 
-/// Creates all queues except the inboxes of the workers and the queues to the other members.
-fn create_queues(
-    placement: &Placement,
-    inboxes: &[Inbox],
-    peers: PeerSenders,
-) -> (ThreadSenders, Receivers) {
+/// Creates all queues except the inboxes of the workers and that of the connections between members.
+fn create_queues(placement: &Placement, inboxes: &[Inbox]) -> (ThreadSenders, Receivers) {
     let (event_sender, events) = queue::bounded(QueueBounds::items(
         limits::QUEUE_EVENTS,
         limits::QUEUE_EVENTS,
@@ -177,7 +174,6 @@ fn create_queues(
         replica: inboxes[0].0.clone(),
         fronts: fronts.map(|(_, (sender, _))| sender.clone()).collect(),
         events: event_sender,
-        peers,
     };
     let receivers = Receivers {
         events,

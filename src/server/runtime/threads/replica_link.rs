@@ -2,6 +2,7 @@
 
 use crate::runtime::channels::messages::WorkerInput;
 use crate::runtime::channels::queue::Sender;
+use crate::runtime::peers::{PeerSockets, ProgressSignal};
 use quoin_node::messages::{ReplicaInput, ReplicaOutput};
 use quoin_node::replica::Replica;
 use std::cell::RefCell;
@@ -15,6 +16,9 @@ pub enum ReplicaLink {
         replica: Rc<RefCell<Replica>>,
         /// The messages that the replica has produced in this turn.
         outputs: Vec<ReplicaOutput>,
+        /// Its connections to the other members.
+        peers: Rc<PeerSockets>,
+        progress: ProgressSignal,
     },
     /// On another worker, with this inbox.
     Remote(Sender<WorkerInput>),
@@ -32,7 +36,9 @@ impl ReplicaLink {
     /// Passes a message to the replica.
     pub fn send(&mut self, input: ReplicaInput, now_ns: u64) {
         match self {
-            ReplicaLink::Local { replica, outputs } => {
+            ReplicaLink::Local {
+                replica, outputs, ..
+            } => {
                 replica.borrow_mut().step(now_ns, input, outputs);
             }
             ReplicaLink::Remote(inbox) => {

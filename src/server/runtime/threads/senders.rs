@@ -2,7 +2,6 @@
 
 use crate::runtime::channels::messages::{CheckpointJob, LifecycleEvent, LogTask, WorkerInput};
 use crate::runtime::channels::queue::Sender;
-use crate::runtime::peers::PeerSenders;
 
 /// The queues to all other threads.
 #[derive(Clone)]
@@ -14,6 +13,4 @@ pub struct ThreadSenders {
     /// The workers of the fronts, by number.
     pub fronts: Vec<Sender<WorkerInput>>,
     pub events: Sender<LifecycleEvent>,
-    /// The connections to the other members.
-    pub peers: PeerSenders,
 }

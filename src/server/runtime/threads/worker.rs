@@ -28,6 +28,7 @@ use crate::runtime::network::{client_log, serve};
 use crate::runtime::observability::log_limit::LogLimit;
 use crate::runtime::observability::metrics::{Metrics, WorkerMetrics};
 use crate::runtime::observability::slow_requests;
+use crate::runtime::peers::{PeerParts, PeerSockets};
 use crate::runtime::threads::lone_writer::LoneWriter;
 use crate::runtime::threads::replica_link::ReplicaLink;
 use quoin_node::front::{Front, FrontConfig, FrontOutput, Notice, Part};
@@ -55,8 +56,8 @@ const _: () = assert!(READERS_MAX >= 2 * limits::FRONTS_MAX as usize);
 pub struct WorkerParts {
     /// The settings of the front, if the worker has one.
     pub front: Option<FrontConfig>,
-    /// The replica, if it runs on this worker.
-    pub replica: Option<Replica>,
+    /// The replica and its connections to the other members, if it runs on this worker.
+    pub replica: Option<(Replica, PeerParts)>,
     pub tree: TreeHandle,
     /// The rules for HTTP clients.
     pub access: Arc<HttpAccess>,
@@ -127,7 +128,8 @@ impl Worker {
     pub fn new(parts: WorkerParts) -> Worker {
         let (metrics, counters) = parts.metrics;
         let log_limit = Rc::new(LogLimit::default());
-        let replica = parts.replica.map(|replica| Rc::new(RefCell::new(replica)));
+        let (replica, peers) = parts.replica.unzip();
+        let replica = replica.map(|replica| Rc::new(RefCell::new(replica)));
         let front = parts.front.map(|config| {
             let id = config.front;
             let reader = parts.tree.reader();
@@ -142,10 +144,12 @@ impl Worker {
                 replica.clone(),
             ))
         });
-        let replica = match replica {
-            Some(replica) => ReplicaLink::Local {
+        let replica = match replica.zip(peers) {
+            Some((replica, peers)) => ReplicaLink::Local {
                 replica,
                 outputs: Vec::new(),
+                peers: PeerSockets::start(peers.sockets),
+                progress: peers.progress,
             },
             None => ReplicaLink::Remote(parts.senders.replica.clone()),
         };
@@ -353,7 +357,10 @@ impl Worker {
     /// Runs a turn of the replica, if it runs on this worker, and carries out its outputs. Returns
     /// how long it can wait for the next turn; see [`Unfinished`].
     fn run_replica(&mut self, now_ns: u64) -> Option<Duration> {
-        let ReplicaLink::Local { replica, outputs } = &mut self.replica else {
+        let ReplicaLink::Local {
+            replica, outputs, ..
+        } = &mut self.replica
+        else {
             return None;
         };
         let (replica, mut outputs) = (Rc::clone(replica), std::mem::take(outputs));
@@ -390,6 +397,8 @@ impl Worker {
 
     /// Sends the outputs of the replica to their recipients.
     fn send_outputs(&mut self, outputs: &mut Vec<ReplicaOutput>, now_ns: u64) {
+        // A write waits longest for the other members, so their messages leave first.
+        self.send_to_peers(outputs);
         for output in outputs.drain(..) {
             match output {
                 // The replica bounds the number of appends, see `limits::LOG_QUEUE_REQUESTS`.
@@ -409,7 +418,7 @@ impl Worker {
                     .expect("the replica's worker has them")
                     .send(job),
                 ReplicaOutput::Front(id, input) => self.send_to_front(id, input, now_ns),
-                ReplicaOutput::Peer(message) => self.senders.peers.send(message),
+                ReplicaOutput::Peer(_) => unreachable!("these messages were sent first"),
                 ReplicaOutput::Ready => self.senders.events.send(LifecycleEvent::Ready),
                 ReplicaOutput::Drained => self.senders.events.send(LifecycleEvent::Drained),
                 ReplicaOutput::Damage(what) => {
@@ -431,6 +440,18 @@ impl Worker {
                 }
             }
         }
+    }
+
+    /// Takes the messages for other members out of the outputs of the replica, and sends them.
+    fn send_to_peers(&self, outputs: &mut Vec<ReplicaOutput>) {
+        let ReplicaLink::Local { peers, .. } = &self.replica else {
+            return;
+        };
+        let for_peers = outputs.extract_if(.., |output| matches!(output, ReplicaOutput::Peer(_)));
+        peers.send(for_peers.filter_map(|output| match output {
+            ReplicaOutput::Peer(message) => Some(*message),
+            _ => None,
+        }));
     }
 
     /// Records the duration of a turn of the replica; `request` is the most expensive command that
@@ -570,8 +591,13 @@ impl Worker {
             context.publish_prefixes();
             context.front.borrow_mut().step(FrontInput::Tick, now_ns);
         }
-        if let ReplicaLink::Local { replica, .. } = &self.replica {
-            self.counters.publish_replica(replica.borrow().counts());
+        if let ReplicaLink::Local {
+            replica, progress, ..
+        } = &mut self.replica
+        {
+            let counts = replica.borrow().counts();
+            self.counters.publish_replica(counts);
+            progress.update(&counts);
             self.replica.send(ReplicaInput::Tick, now_ns);
         }
     }

@@ -10,6 +10,7 @@ use quoin_transport::tls::pem::{self, FileStamps};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CommonState, Error};
 use std::sync::{Arc, Mutex, Weak};
+use std::task::Context;
 
 /// See the module.
 #[derive(Debug)]
@@ -62,6 +63,12 @@ impl Admission {
             )),
             false => Ok(()),
         }
+    }
+
+    /// Like [`Admission::check_open`], but also wakes the task when the connection has to end.
+    pub fn watch(&self, cx: &Context<'_>) -> std::io::Result<()> {
+        self.closer.wake_on_close(cx.waker());
+        self.check_open()
     }
 
     fn check(&self, credentials: &Credentials) -> Result<(), Error> {

@@ -1,0 +1,201 @@
+//! The thread that opens the connections to one other member, and hands them to the replica's worker.
+//! It sleeps while all connections are open.
+
+use super::connection::connect;
+use super::failure::PeerFailure;
+use super::link::{Direction, Link, LinkEvent, Registration};
+use super::local::LocalMember;
+use super::process::Process;
+use crate::config::Url;
+use crate::logger;
+use crate::logger::{Field, Level};
+use crate::runtime::channels::queue::Receiver;
+use quoin_node::messages::ReplicaInput;
+use quoin_node::peer::member_frame::{Lane, Purpose};
+use std::mem::{self, Discriminant};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The pause after an attempt to connect.
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+
+/// If the other member has not connected to this one for so long, it probably cannot, and this one
+/// opens the connection for it.
+const REVERSE_AFTER: Duration = Duration::from_secs(2);
+
+/// The lanes in the order in which they are dialled: elections must not wait for the lane of entries.
+const LANES: [Lane; 2] = [Lane::Urgent, Lane::Data];
+
+/// The thread and its data.
+pub struct Dialler {
+    local: Arc<LocalMember>,
+    process: Arc<Process>,
+    link: Arc<Link>,
+    /// No attempt to connect begins before this time.
+    retry_at: Instant,
+    /// The URLs of the last attempt, and the kinds of failures at them that the log already has.
+    tried: Vec<Url>,
+    logged: Vec<Discriminant<PeerFailure>>,
+    /// Whether the other member's system has refused the last attempt.
+    is_refused: bool,
+    /// Whether the replica knows that the other member's process has ended.
+    is_end_reported: bool,
+    /// Whether the release of the other member can send on a connection that this one opens.
+    can_reverse: bool,
+    /// For each lane without an incoming connection: when to open one for the other member.
+    reverse_at: [Option<Instant>; 2],
+}
+
+impl Dialler {
+    pub fn new(local: Arc<LocalMember>, process: Arc<Process>, link: Arc<Link>) -> Dialler {
+        Dialler {
+            local,
+            process,
+            link,
+            retry_at: Instant::now(),
+            tried: Vec::new(),
+            logged: Vec::new(),
+            is_refused: false,
+            is_end_reported: false,
+            can_reverse: false,
+            reverse_at: [None; 2],
+        }
+    }
+
+    /// Runs until the other member has left the cluster. `changes` is the queue of the link.
+    pub fn run(mut self, changes: &Receiver<()>) {
+        while !self.link.is_closed() {
+            if Instant::now() >= self.retry_at {
+                self.open_outgoing();
+            }
+            self.report_end();
+            for lane in LANES {
+                self.open_reverse(lane);
+            }
+            changes.wait_take(&mut Vec::new(), self.time_to_next_attempt());
+        }
+    }
+
+    /// Opens a connection for each lane that has none, or only one to former URLs. Operators change
+    /// the URLs before the member listens there, so the old connection stays until a new one works.
+    fn open_outgoing(&mut self) {
+        let urls = self.link.urls();
+        for lane in LANES {
+            if self.link.is_connected_for(lane, &urls) {
+                continue;
+            }
+            let dialled = self.dial(lane, &urls);
+            self.retry_at = Instant::now() + RETRY_AFTER;
+            self.is_refused = dialled.as_ref().is_err_and(PeerFailure::is_ended);
+            match dialled {
+                Ok(()) => self.logged.clear(),
+                Err(failure) => {
+                    self.log_failure(&urls, &failure);
+                    return self.report_unreachable();
+                }
+            }
+        }
+    }
+
+    fn dial(&mut self, lane: Lane, urls: &[Url]) -> Result<(), PeerFailure> {
+        let introduced = connect(urls, &self.local, self.link.member())?;
+        self.can_reverse = introduced.welcome.is_some();
+        let stream = introduced.state(&self.local, Purpose::Send(lane))?;
+        let registration = Registration::outgoing(&self.link, lane, urls.to_vec());
+        self.process.hand_over(stream, registration);
+        Ok(())
+    }
+
+    fn report_unreachable(&self) {
+        for lane in LANES {
+            if !self.link.is_connected(lane, Direction::Outgoing) {
+                let event = LinkEvent::Unreachable(self.link.member(), lane);
+                self.process.report(event);
+            }
+        }
+    }
+
+    /// Tells the replica once if the other member's process has ended, so that an election can begin
+    /// before the election timeout. The URLs of that member may not work yet, so a connection with
+    /// it counts more than a refused attempt.
+    fn report_end(&mut self) {
+        let has_ended = self.is_refused
+            && !self.link.is_connected(Lane::Urgent, Direction::Incoming)
+            && !self.link.is_connected(Lane::Urgent, Direction::Outgoing);
+        if has_ended && !self.is_end_reported {
+            let member = self.link.member();
+            self.process.pass_on(ReplicaInput::MemberEnded { member });
+        }
+        self.is_end_reported = has_ended;
+    }
+
+    /// Opens a connection on which the other member can send, if it has not opened one for long.
+    fn open_reverse(&mut self, lane: Lane) {
+        let is_needed = self.can_reverse
+            && self.link.is_connected(lane, Direction::Outgoing)
+            && !self.link.is_connected(lane, Direction::Incoming);
+        let reverse_at = &mut self.reverse_at[lane as usize];
+        if !is_needed {
+            *reverse_at = None;
+            return;
+        }
+        if Instant::now() < *reverse_at.get_or_insert_with(|| Instant::now() + REVERSE_AFTER) {
+            return;
+        }
+        let opened = connect(&self.link.urls(), &self.local, self.link.member())
+            .and_then(|introduced| introduced.state(&self.local, Purpose::Receive(lane)));
+        *reverse_at = Some(Instant::now() + REVERSE_AFTER);
+        // After a failure, the next attempt follows at that time.
+        if let Ok(stream) = opened {
+            let registration = Registration::incoming(&self.link, lane);
+            self.process.hand_over(stream, registration);
+        }
+    }
+
+    /// Returns how long the thread may sleep; `None` if it needs no further connection.
+    fn time_to_next_attempt(&self) -> Option<Duration> {
+        let urls = self.link.urls();
+        let is_connected = |lane: &Lane| self.link.is_connected_for(*lane, &urls);
+        let retry_at = (!LANES.iter().all(is_connected)).then_some(self.retry_at);
+        let next = self
+            .reverse_at
+            .into_iter()
+            .flatten()
+            .chain(retry_at)
+            .min()?;
+        Some(next.saturating_duration_since(Instant::now()))
+    }
+
+    /// Of several failures in a row at the same URLs, logs the first of each kind.
+    fn log_failure(&mut self, urls: &[Url], failure: &PeerFailure) {
+        if self.tried != urls {
+            self.tried = urls.to_vec();
+            self.logged.clear();
+        }
+        let kind = mem::discriminant(failure);
+        if self.logged.contains(&kind) {
+            return;
+        }
+        self.logged.push(kind);
+        let urls: Vec<String> = urls.iter().map(ToString::to_string).collect();
+        let urls = urls.join(" or ");
+        let member = self.link.member();
+        let kept = if self.link.is_connected(Lane::Urgent, Direction::Outgoing) {
+            "; the open connection stays until its new URL works"
+        } else {
+            ""
+        };
+        let fields: &[_] = match failure {
+            // Start scripts wait for etcd's field, and then delete the data. So, as in etcd, only the
+            // side that has dialled logs it.
+            PeerFailure::OtherCluster { .. } => &[("error", Field::Text("cluster ID mismatch"))],
+            _ => &[],
+        };
+        logger::log_with(
+            Level::Warn,
+            concat!(file!(), ":", line!()),
+            format_args!("member {member:x} cannot be reached at {urls}: {failure}{kept}"),
+            fields,
+        );
+    }
+}
