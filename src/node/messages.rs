@@ -56,6 +56,13 @@ pub enum ReplicaInput {
     /// This member sends a snapshot to another one. Meanwhile nothing is purged, and the log keeps
     /// more entries.
     SendingSnapshot(TransferStage),
+    /// This member has sent further bytes of such a snapshot.
+    SnapshotProgress {
+        /// The receiver.
+        member: u64,
+        /// The bytes since the last such input.
+        bytes: u64,
+    },
     /// Make this voter the leader, if this member leads and that voter can catch up in time. The
     /// fronts learn about a new leader from [`FrontInput::RaftStatus`].
     TransferLeader {
@@ -146,6 +153,17 @@ pub enum ReplicaInput {
     Drain,
     /// Like `Drain`, for a member that was removed: nothing that is in flight can finish.
     Abandon,
+}
+
+impl ReplicaInput {
+    /// Returns about how many bytes of writes the input contains.
+    pub fn write_bytes(&self) -> usize {
+        match self {
+            ReplicaInput::Propose(batch) => batch.bytes.len(),
+            ReplicaInput::Peer(message) => message.body.data_bytes(),
+            _ => 0,
+        }
+    }
 }
 
 /// How far a snapshot for another member is.

@@ -90,7 +90,7 @@ fn all_members_apply_the_last_write_before_the_next_clock_tick() {
     let (mut members, leader) = Members::start(3);
     members.put(leader);
     let written_ns = members.now_ns;
-    while let Some(at_ns) = members.nodes[leader].next.notice_ns {
+    while let Some(at_ns) = members.nodes[leader].next.timer_ns {
         assert!(at_ns > members.now_ns, "the leader asks for too many turns");
         members.now_ns = at_ns;
         members.settle();
@@ -111,5 +111,5 @@ fn a_sole_voter_informs_nobody() {
     let (mut members, leader) = Members::start(1);
     members.put(leader);
     assert_eq!(members.revisions(), [2]);
-    assert_eq!(members.nodes[leader].next.notice_ns, None);
+    assert_eq!(members.nodes[leader].next.timer_ns, None);
 }

@@ -195,7 +195,7 @@ impl Node {
             next: NextTurn {
                 now: true,
                 at_ns: now_ns,
-                notice_ns: None,
+                timer_ns: None,
             },
             reader,
             log: LogDriver::new(log),

@@ -53,6 +53,8 @@ struct Activity {
     now: u64,
     /// When the last message of each member arrived.
     heard: BTreeMap<u64, u64>,
+    /// The last entry that each of these members has applied, if it has reported that.
+    applied: BTreeMap<u64, u64>,
     /// The commit index at the last two multiples of half an election timeout, the older one first.
     commits: [u64; 2],
     /// The position and term of the last large probe for each member, and when it was sent.
@@ -239,10 +241,18 @@ impl RaftCore {
             let report = (message.term, message.reject);
             self.disk_reports.insert(message.from, report);
         }
+        if is_heartbeat_response {
+            self.receive_applied_index(&message);
+        }
         self.receive_priority(&message);
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
+        let is_empty_append =
+            message.get_msg_type() == MessageType::MsgAppend && message.entries.is_empty();
         // The crate refuses responses from members that were just removed; they can be ignored.
         let _ = self.node.step(message);
+        if is_empty_append && self.commit_index() > index {
+            self.drop_response_to_notice();
+        }
         if is_heartbeat && self.is_log_behind() {
             // The response would wait in memory for the disk, which may be full for hours. While
             // clients read, there are thousands of heartbeats a second.

@@ -310,6 +310,11 @@ impl Front {
             || shared.can_continue_waiting(|| router.congestion(&shared.budgets))
     }
 
+    /// Returns whether earlier turns have left events that the clients of watches have room for.
+    pub fn has_undelivered_events(&self) -> bool {
+        self.router.watches.registry.has_work()
+    }
+
     /// Returns whether, after [`FrontInput::Stop`], no request and no response is pending any more.
     pub fn is_drained(&self) -> bool {
         self.router.pending.len() == 0

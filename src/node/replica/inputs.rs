@@ -9,6 +9,7 @@ use crate::messages::{
 };
 use crate::propose::waiters::WaiterId;
 use quoin_etcd::cluster::MemberRequest;
+use quoin_storage::tree::CheckpointDone;
 
 impl Replica {
     /// Accepts one input. Most of the work is done in the next turn.
@@ -37,6 +38,9 @@ impl Replica {
             ReplicaInput::SendingSnapshot(stage) => {
                 self.applier.readers.count_transfer(stage, now_ns)
             }
+            ReplicaInput::SnapshotProgress { member, bytes } => {
+                self.proposals.pacing.snapshot_sent(member, bytes);
+            }
             ReplicaInput::Leases(requests) => {
                 let (leases, revision) =
                     (&mut self.leader_tasks.leases, self.applier.meta().revision);
@@ -47,11 +51,7 @@ impl Replica {
             ReplicaInput::EntriesRead(entries) => self.raft.entries_read(entries),
             ReplicaInput::LogTruncated { index } => self.raft.log_truncated(index),
             ReplicaInput::LogFull(full) => self.disks.set_log_full(full),
-            ReplicaInput::Checkpointed(done) => {
-                let retention = self.log_retention(now_ns);
-                self.applier.checkpoint_ended(*done, retention, now_ns, out);
-                self.proposals.checkpoint_ended(&self.applier);
-            }
+            ReplicaInput::Checkpointed(done) => self.checkpoint_ended(*done, now_ns, out),
             ReplicaInput::Peer(message) => {
                 if let Err(fatal) = self.accept_peer_message(*message, now_ns) {
                     self.fail(fatal, out);
@@ -96,6 +96,17 @@ impl Replica {
             let refused = FrontInput::MembersChanged(waiter, Err(refusal));
             out.push(ReplicaOutput::Front(front, refused));
         }
+    }
+
+    fn checkpoint_ended(
+        &mut self,
+        done: CheckpointDone,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) {
+        let retention = self.log_retention(now_ns);
+        self.applier.checkpoint_ended(done, retention, now_ns, out);
+        self.proposals.checkpoint_ended(&self.applier);
     }
 
     fn persisted(&mut self, number: u64, now_ns: u64) {

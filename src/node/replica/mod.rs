@@ -76,9 +76,9 @@ pub struct NextTurn {
     /// Run again at this time at the latest. The server runs a turn with each clock tick, which is
     /// often enough.
     pub at_ns: u64,
-    /// Run again at this time, to inform the followers of the commit index; `None` if all are
-    /// informed. The next clock tick would be too late for that.
-    pub notice_ns: Option<u64>,
+    /// Run again at this time, for which the next clock tick would be too late: to inform the
+    /// followers of the commit index, or to propose writes that were slowed.
+    pub timer_ns: Option<u64>,
 }
 
 /// The replica of a member; see the module.
@@ -171,7 +171,7 @@ impl Replica {
         NextTurn {
             now: false,
             at_ns: u64::MAX,
-            notice_ns: None,
+            timer_ns: None,
         }
     }
 
@@ -253,6 +253,8 @@ impl Replica {
             return;
         }
         self.members.tick(&self.raft);
+        let lagging = self.raft.lagging_voters();
+        (self.proposals.pacing).review(self.raft.commit_index(), lagging, now_ns);
         let is_healthy = self.start_barrier.has_passed()
             && !self.drain.has_begun()
             && !self.disks.has_stalled(self.config.election_ns());
@@ -554,8 +556,10 @@ impl Replica {
         }
         let applied = self.applier.meta().applied_index;
         at_ns = at_ns.min(self.corruption_check.next_ns(applied));
+        let paced_ns = self.proposals.paced_until(now_ns);
         let checks_space = self.leader_tasks.expiry_check.is_counting(now_ns)
-            || (self.proposals).can_be_checked(log_full, &self.raft, &self.applier);
+            || paced_ns.is_none()
+                && (self.proposals).can_be_checked(log_full, &self.raft, &self.applier);
         let has_work = self.applicable() > 0 && !self.applier.is_behind()
             || !self.applier.entries.is_empty()
             || background_ns <= now_ns
@@ -564,7 +568,10 @@ impl Replica {
             now: has_work && !self.applier.must_wait() && !self.applier.waits_for_pages()
                 || self.local_reads.can_propose(&self.raft),
             at_ns: at_ns.max(now_ns),
-            notice_ns: self.commit_notice.due_ns(),
+            timer_ns: paced_ns
+                .into_iter()
+                .chain(self.commit_notice.due_ns())
+                .min(),
         }
     }
 

@@ -38,6 +38,8 @@ pub const LOG_RETRY_MS: u64 = 100;
 /// Clients that connect during the start wait at most this long until the server is ready, as in
 /// etcd. After that, the server accepts them, but can serve only requests that need no leader.
 pub const START_CLIENTS_MS: u64 = 5_000;
+/// A member is ready once a linearizable read takes no longer than this, or than an election timeout.
+pub const READY_READ_MS: u64 = 1_000;
 /// How long clients may take to read their last responses when the server stops.
 pub const STOP_CLIENTS_MS: u64 = 5_000;
 /// How long a server that stops waits for requests that are on their way: until gRPC clients have

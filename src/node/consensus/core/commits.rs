@@ -9,6 +9,7 @@
 //! read also commits that entry.
 
 use super::RaftCore;
+use raft::eraftpb::MessageType;
 
 impl RaftCore {
     /// Returns the commit index that all followers were sent, except those that do not respond or
@@ -29,6 +30,20 @@ impl RaftCore {
             // then. It must not be repeated meanwhile.
             self.sent_commits.insert(member, commit);
         }
+    }
+
+    /// Takes back the response to an empty append that has advanced this follower's commit index. It
+    /// would only repeat the response to the last entries, and wake the leader. If that response was
+    /// lost, the leader sends another empty append after the next heartbeat; that one brings no new
+    /// commit index, so it is answered.
+    pub(super) fn drop_response_to_notice(&mut self) {
+        let response = self.node.raft.msgs.pop();
+        let kind = response.map(|response| (response.get_msg_type(), response.reject));
+        assert_eq!(
+            kind,
+            Some((MessageType::MsgAppendResponse, false)),
+            "an append that advances the commit index is accepted"
+        );
     }
 
     fn newest_sent(&self, member: u64) -> u64 {

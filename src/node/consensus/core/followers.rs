@@ -1,6 +1,7 @@
 //! Whether the other members run and keep up, and how a member continues after a snapshot.
 
 use super::{Activity, RaftCore};
+use crate::consensus::LaggingVoter;
 use quoin_state::limits;
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
@@ -19,17 +20,26 @@ impl RaftCore {
         }
     }
 
+    /// Records what the sender of a response to a heartbeat has applied. Earlier releases report 0.
+    pub(super) fn receive_applied_index(&mut self, response: &Message) {
+        if response.index > 0 && self.activity.heard.contains_key(&response.from) {
+            self.activity.applied.insert(response.from, response.index);
+        }
+    }
+
     pub(super) fn tick_activity(&mut self) {
         let (commit, ticks) = (self.commit_index(), self.config.election_ticks as u64);
         let Activity {
             now,
             heard,
+            applied,
             commits,
             probes,
             in_flight,
         } = &mut self.activity;
         *now += 1;
         heard.retain(|_, at| *at + ticks >= *now);
+        applied.retain(|member, _| heard.contains_key(member));
         probes.retain(|_, (_, at)| *at + ticks >= *now);
         in_flight.retain(|member, _| self.node.raft.prs().get(*member).is_some());
         if now.is_multiple_of(ticks.div_ceil(2)) {
@@ -88,6 +98,21 @@ impl RaftCore {
         self.is_leader()
             && self.is_active(member)
             && progress.is_some_and(|progress| progress.matched >= needed)
+    }
+
+    /// Returns the running voters that have not applied all that was committed an election timeout ago.
+    /// There are none unless this member leads.
+    pub fn lagging_voters(&self) -> impl Iterator<Item = LaggingVoter> {
+        let voters = self.membership.roles.voters.iter().copied();
+        let followers = voters.filter(|member| self.is_leader() && *member != self.config.member);
+        followers
+            .filter(|member| self.is_active(*member))
+            .filter_map(|member| {
+                let stored = self.node.raft.prs().get(member)?.matched;
+                let position = self.activity.applied.get(&member).map_or(stored, |it| *it);
+                Some(LaggingVoter { member, position })
+            })
+            .filter(|voter| voter.position < self.activity.commits[0])
     }
 
     /// Returns the last committed entry that is durable in this member's log or tree.

@@ -133,7 +133,8 @@ impl RaftCore {
     }
 
     /// Adds messages of the crate to `out`. A response to a heartbeat also reports whether this
-    /// member's disk is full, in a field that the crate uses only in other messages.
+    /// member's disk is full, and what it has applied, in fields that the crate uses only in other
+    /// messages.
     fn send(&mut self, messages: Vec<Message>, out: &mut Vec<RaftMessage>) {
         out.extend(messages.into_iter().map(|mut message| {
             match message.get_msg_type() {
@@ -142,7 +143,10 @@ impl RaftCore {
                     self.spare_slow_link(&mut message);
                     self.limit_bytes_in_flight(&message);
                 }
-                MessageType::MsgHeartbeatResponse => message.reject = self.disk_full,
+                MessageType::MsgHeartbeatResponse => {
+                    message.reject = self.disk_full;
+                    message.index = self.node.raft.raft_log.applied;
+                }
                 _ => {}
             }
             self.send_priority(&mut message);

@@ -4,8 +4,10 @@ use super::start_barrier::{START_BARRIER, StartBarrier};
 use crate::fatal::Fatal;
 use crate::messages::{FrontId, FrontInput, ReplicaOutput};
 use crate::replica::Replica;
+use crate::replica::config::MS;
 use crate::replica::leases::LEASE_BARRIER;
 use crate::replica::members::changes::roster;
+use quoin_state::limits;
 
 impl Replica {
     pub(in crate::replica) fn serve_reads(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
@@ -15,7 +17,7 @@ impl Replica {
         let has_leader = self.raft.leader() != 0;
         let is_term_applied = has_leader && self.applier.meta().applied_term == self.raft.term();
         if is_term_applied && !self.leadership.cannot_follow(&self.raft, &self.disks) {
-            self.start_barrier.request(&mut self.reads);
+            self.start_barrier.request(&mut self.reads, now_ns);
         }
         if self.reads.is_empty() {
             return;
@@ -26,18 +28,19 @@ impl Replica {
         }
         let meta = self.applier.meta();
         let leases = &mut self.leader_tasks.leases;
-        let mut is_ready = false;
+        let mut has_start_ended = false;
         self.reads
             .release(meta.applied_index, now_ns, |(front, token)| match front {
                 LEASE_BARRIER => leases.answer_held(token, meta.revision, now_ns),
-                START_BARRIER => is_ready = true,
+                START_BARRIER => has_start_ended = true,
                 _ => out.push(read_ready(front, token, true)),
             });
         let committed = &self.raft_output.committed;
         self.leader_tasks
             .renew_during_long_command(&self.reads, &self.applier, committed, now_ns);
-        if is_ready {
-            self.start_barrier = StartBarrier::Passed(now_ns);
+        if has_start_ended {
+            let limit_ns = self.config.election_ns().max(limits::READY_READ_MS * MS);
+            self.start_barrier.release(limit_ns, now_ns);
             // The fronts must know this before the first clients connect.
             self.send_status(now_ns, out);
         }

@@ -2,5 +2,6 @@
 
 pub mod forwarding;
 pub mod in_flight;
+mod pacing;
 pub mod proposals;
 pub mod times;

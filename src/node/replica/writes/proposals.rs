@@ -20,6 +20,7 @@ mod space;
 
 use super::forwarding::{self, ForwardedBatches};
 use super::in_flight::{InFlightBatch, InFlightBatches, ProposedBatch};
+use super::pacing::Pacing;
 use super::times::WriteTimes;
 use crate::consensus::{ProposeError, RaftCore};
 use crate::fatal::Fatal;
@@ -53,6 +54,7 @@ pub struct Proposals {
     run: MemberRun,
     in_flight: InFlightBatches,
     pub times: WriteTimes,
+    pub pacing: Pacing,
     space_wait: SpaceWait,
     /// Whether the extra part of the reserve is for the large changes of clients. Otherwise it is
     /// for the expiry of a lease.
@@ -82,6 +84,7 @@ impl Proposals {
             run: config.run,
             in_flight: InFlightBatches::new(config.in_flight_bytes, limits::COMMANDS_IN_FLIGHT),
             times: WriteTimes::default(),
+            pacing: Pacing::new(config),
             space_wait: SpaceWait::Off,
             owns_extra_reserve: false,
             space_estimator: SpaceEstimator::default(),
@@ -290,6 +293,9 @@ impl Proposals {
         if !raft.accepts_proposals() || raft.is_log_behind() {
             return Ok(());
         }
+        if self.pacing.paused_until(now_ns).is_some() {
+            return Ok(());
+        }
         let count = if log_full || applier.is_full() {
             self.count_freeing(raft, applier)?
         } else {
@@ -302,6 +308,9 @@ impl Proposals {
         let queued = &self.in_flight.queued()[..count];
         let error = match raft.propose(queued.iter().map(|batch| batch.bytes.clone())) {
             Ok(()) => {
+                let commands = queued.iter().map(|batch| u64::from(batch.count)).sum();
+                let bytes = queued.iter().map(|batch| batch.bytes.len() as u64).sum();
+                self.pacing.proposed(commands, bytes, now_ns);
                 self.in_flight.proposed(count, raft.term(), now_ns);
                 return Ok(());
             }
@@ -309,6 +318,12 @@ impl Proposals {
         };
         self.refuse_queued(error, applier);
         Ok(())
+    }
+
+    /// Returns until when batches wait so that a voter can catch up; `None` if none does.
+    pub fn paced_until(&self, now_ns: u64) -> Option<u64> {
+        let has_queued = !self.in_flight.queued().is_empty();
+        self.pacing.paused_until(now_ns).filter(|_| has_queued)
     }
 
     /// Refuses the batches that wait to be proposed.

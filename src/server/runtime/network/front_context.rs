@@ -44,10 +44,11 @@ impl TurnSignal {
         }
     }
 
-    /// Begins a turn: the next request wakes the event loop again.
-    pub fn begin_turn(&self, cx: &Context<'_>) {
+    /// Begins a turn: the next request wakes the event loop again. Returns whether a task has
+    /// requested this turn.
+    pub fn begin_turn(&self, cx: &Context<'_>) -> bool {
         store_waker(&mut self.waker.borrow_mut(), cx.waker());
-        self.raised.set(false);
+        self.raised.replace(false)
     }
 }
 

@@ -21,6 +21,9 @@ use std::time::{Duration, Instant};
 /// How long the cluster may take to record the data directory of a new member.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The replica learns of a snapshot's progress each time that this many bytes are sent.
+const PROGRESS_BYTES: u64 = limits::MIB as u64;
+
 const TICK: Duration = Duration::from_millis(limits::TICK_MS);
 
 /// Holds the purge and the log for a transfer, until it is dropped.
@@ -90,7 +93,7 @@ pub fn send(
     // The thread ends with the connection.
     let _ = os::pin_thread(&process.background_cores);
     os::lower_priority();
-    let copied = copy(source, &reader, stream, process);
+    let copied = copy(source, &reader, stream, member, process);
     if copied.is_ok() {
         hold.end = TransferStage::Sent;
         sending.succeed();
@@ -109,14 +112,21 @@ fn copy(
     mut source: SnapshotSource,
     reader: &Reader,
     stream: &PeerStream,
+    member: u64,
     process: &Process,
 ) -> Result<(), String> {
     let mut part = Vec::new();
+    let mut reported_at = source.remaining();
     while source.remaining() > 0 {
         part.clear();
         let read = source.step(reader, &mut part);
         read.map_err(|error| failed(error, process))?;
         stream.write_all(&part).map_err(|error| error.to_string())?;
+        let bytes = reported_at - source.remaining();
+        if bytes >= PROGRESS_BYTES {
+            process.pass_on(ReplicaInput::SnapshotProgress { member, bytes });
+            reported_at = source.remaining();
+        }
     }
     Ok(())
 }

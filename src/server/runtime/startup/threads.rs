@@ -11,7 +11,7 @@ use crate::runtime::machine::{bus_errors, os};
 use crate::runtime::observability::metrics::Metrics;
 use crate::runtime::observability::notify;
 use crate::runtime::observability::tracing::exporter;
-use crate::runtime::peers;
+use crate::runtime::peers::{self, PeerParts, PeerSettings};
 use crate::runtime::startup::Node;
 use crate::runtime::threads::audit_threads::AuditThreads;
 use crate::runtime::threads::checkpoint_thread::CheckpointThread;
@@ -66,24 +66,12 @@ pub fn start(
     clock: Clock,
 ) -> Result<RunningThreads, StartError> {
     let inboxes: Vec<Inbox> = placement.workers.iter().map(|_| create_inbox()).collect();
-    // The first worker runs the replica.
-    let (replica, _) = &inboxes[0];
     let cores = placement.workers.iter().map(|worker| worker.core);
     let metrics = Arc::new(Metrics::new(cores, node.metrics));
     notify::follow_leader(&metrics);
     let book = Arc::clone(&node.peers.local.book);
     let (senders, receivers) = create_queues(placement, &inboxes);
     forward_signals(senders.events.clone())?;
-    let (sockets, link_events) = queue::bounded(QueueBounds::items(limits::QUEUE_LINK_EVENTS, 0));
-    let process = peers::Process {
-        tree: node.tree.clone(),
-        replica: replica.clone(),
-        sockets,
-        events: senders.events.clone(),
-        metrics: Arc::clone(&metrics),
-        background_cores: placement.background_cores.clone(),
-    };
-    let peers = peers::start(node.peers, process, link_events)?;
     let starter = Starter {
         tree: &node.tree,
         senders: &senders,
@@ -91,6 +79,7 @@ pub fn start(
         metrics: &metrics,
         clock,
     };
+    let peers = starter.start_peers(node.peers)?;
     start_exporter(&metrics, placement, clock)?;
     let log_gate = starter.start_log(node.log, receivers.log)?;
     let start_audit =
@@ -171,6 +160,7 @@ fn create_queues(placement: &Placement, inboxes: &[Inbox]) -> (ThreadSenders, Re
     let senders = ThreadSenders {
         log: log_sender,
         checkpoint: checkpoint_sender,
+        // The first worker runs the replica.
         replica: inboxes[0].0.clone(),
         fronts: fronts.map(|(_, (sender, _))| sender.clone()).collect(),
         events: event_sender,
@@ -237,6 +227,21 @@ impl Starter<'_> {
                 WorkerInput::Replica(ReplicaInput::PagesLoaded(ok))
             })?,
         })
+    }
+
+    /// Starts the threads that open connections to the other members.
+    fn start_peers(&self, settings: PeerSettings) -> Result<PeerParts, StartError> {
+        let (sockets, link_events) =
+            queue::bounded(QueueBounds::items(limits::QUEUE_LINK_EVENTS, 0));
+        let process = peers::Process {
+            tree: self.tree.clone(),
+            replica: self.senders.replica.clone(),
+            sockets,
+            events: self.senders.events.clone(),
+            metrics: Arc::clone(self.metrics),
+            background_cores: self.placement.background_cores.clone(),
+        };
+        peers::start(settings, process, link_events)
     }
 
     /// Starts the log thread, and its helper.

@@ -18,4 +18,5 @@ mod replica_link;
 pub mod scrub_thread;
 pub mod senders;
 mod ticks;
+mod watch_turns;
 pub mod worker;

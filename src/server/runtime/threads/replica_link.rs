@@ -42,10 +42,7 @@ impl ReplicaLink {
                 replica.borrow_mut().step(now_ns, input, outputs);
             }
             ReplicaLink::Remote(inbox) => {
-                let bytes = match &input {
-                    ReplicaInput::Propose(batch) => batch.bytes.len(),
-                    _ => 0,
-                };
+                let bytes = input.write_bytes();
                 inbox.send_sized(WorkerInput::Replica(input), bytes);
             }
         }

@@ -20,6 +20,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The same for a member that can repair itself, and so gains more from finding damage soon.
 const PAUSE_MAX_IN_CLUSTER: Duration = Duration::from_secs(1);
 
+/// Such a member pauses longer after a large step: each page is a read of its own, which wakes the
+/// thread and would keep an idle machine from sleeping.
+const PAUSE_PER_PAGE: Duration = Duration::from_millis(50);
+
 /// Unless a pass would then take too long, a pause is this many times as long as the step before it,
 /// so that a slow disk stays free for the log.
 const PAUSE_FACTOR: u32 = 20;
@@ -40,17 +44,21 @@ impl ScrubThread {
             false => 0,
         };
         let (mut scrub, mut so_far, mut took) = (Scrub::default(), 0, Duration::ZERO);
+        let mut step_pages = 0;
         loop {
-            let longest = match lock(&self.metrics.peers).is_empty() {
-                true => PAUSE_MAX,
-                false => PAUSE_MAX_IN_CLUSTER.max(took * PAUSE_FACTOR),
+            let longest = if lock(&self.metrics.peers).is_empty() {
+                PAUSE_MAX
+            } else {
+                (PAUSE_MAX_IN_CLUSTER.max(took * PAUSE_FACTOR)).max(PAUSE_PER_PAGE * step_pages)
             };
             thread::sleep(pause(steps).min(longest));
             so_far += 1;
             let (began, waited_before) = (Instant::now(), process::waited_for_core());
+            let pages_before = self.pages();
             if self.step(&mut scrub) {
                 (steps, so_far) = (so_far, 0);
             }
+            step_pages = (self.pages() - pages_before) as u32;
             // On a busy machine this thread mostly waits for a core, which says nothing about the disk.
             let waited = process::waited_for_core().saturating_sub(waited_before);
             took = began.elapsed().saturating_sub(waited);

@@ -1,11 +1,11 @@
 //! Decides when a worker's clock ticks. Waking up is nearly all that an idle server does, so a worker
-//! that nothing else has woken for a while ticks less often.
+//! that has had nothing to do but heartbeats for a while ticks less often.
 
 use quoin_state::limits;
 
 const TICK_NS: u64 = limits::TICK_MS * 1_000_000;
 const IDLE_TICK_NS: u64 = 4 * TICK_NS;
-/// A worker is idle after this many ticks without a turn between them.
+/// A worker is idle after this many ticks without activity.
 const IDLE_AFTER_TICKS: u32 = 40;
 
 /// The schedule of a worker's ticks.
@@ -27,18 +27,20 @@ pub struct Tick {
 }
 
 impl Ticks {
+    /// Records that the worker has something to do, so that it ticks at the usual interval.
+    pub fn record_activity(&mut self) {
+        self.quiet_ticks = 0;
+    }
+
     /// Returns the tick of a turn, if it has one. After a stall, several ticks count as one.
     pub fn begin_turn(&mut self, now_ns: u64) -> Option<Tick> {
-        self.quiet_ticks = match now_ns < self.planned_ns {
-            true => 0,
-            false => self.quiet_ticks.saturating_add(1),
-        };
         if self
             .last_ns
             .is_some_and(|last_ns| now_ns < last_ns + TICK_NS)
         {
             return None;
         }
+        self.quiet_ticks = self.quiet_ticks.saturating_add(1);
         let last_ns = self.last_ns.replace(now_ns);
         Some(Tick {
             late_ns: last_ns.map_or(0, |_| now_ns.saturating_sub(self.planned_ns)),
@@ -76,9 +78,11 @@ mod tests {
             [0, 2, 9].map(|due| sleep(due * TICK_NS) / TICK_NS),
             [1, 2, 4]
         );
-        // A request arrives right after the last tick.
+        // A heartbeat arrives right after the last tick, and then a request.
         let last_ns = now_ns - IDLE_TICK_NS;
         assert_eq!(ticks.begin_turn(last_ns + 1), None);
+        assert_eq!(ticks.end_turn(u64::MAX), None, "it was only a heartbeat");
+        ticks.record_activity();
         assert_eq!(ticks.end_turn(u64::MAX), Some(last_ns + TICK_NS));
         assert_eq!(ticks.begin_turn(last_ns + 2), None);
         assert_eq!(ticks.end_turn(u64::MAX), None);

@@ -11,6 +11,7 @@ use super::core_share::CoreShare;
 use super::job_threads::JobThreads;
 use super::senders::ThreadSenders;
 use super::ticks::{Tick, Ticks};
+use super::watch_turns::WatchTurns;
 use crate::logger;
 use crate::runtime::async_io::socket;
 use crate::runtime::async_io::task::Task;
@@ -33,7 +34,7 @@ use crate::runtime::threads::lone_writer::LoneWriter;
 use crate::runtime::threads::replica_link::ReplicaLink;
 use quoin_node::front::{Front, FrontConfig, FrontOutput, Notice, Part};
 use quoin_node::login::passwords::PasswordJob;
-use quoin_node::messages::{FrontId, FrontInput, ReplicaInput, ReplicaOutput};
+use quoin_node::messages::{FrontId, FrontInput, PeerBody, ReplicaInput, ReplicaOutput};
 use quoin_node::replica::Replica;
 use quoin_state::limits;
 use quoin_storage::disk::PageFile;
@@ -110,6 +111,7 @@ pub struct Worker {
     /// Whether this turn has sent an append to the log, and has no output for any connection.
     awaits_log: bool,
     ticks: Ticks,
+    watch_turns: WatchTurns,
     /// When the replica needs its next turn at the latest.
     replica_due_ns: u64,
     has_stopped: bool,
@@ -174,6 +176,7 @@ impl Worker {
             core_share: parts.polls.then(CoreShare::default),
             awaits_log: false,
             ticks: Ticks::default(),
+            watch_turns: WatchTurns::default(),
             replica_due_ns: u64::MAX,
             has_stopped: false,
         };
@@ -213,8 +216,10 @@ impl Worker {
         let mut next_replica_turn = WakeAfterPoll::default();
         let mut next_tick = WakeAfterPoll::default();
         poll_fn(|cx| {
-            if let Some(context) = &self.front {
-                context.signal.begin_turn(cx);
+            if let Some(context) = &self.front
+                && context.signal.begin_turn(cx)
+            {
+                self.ticks.record_activity();
             }
             socket::submit_writes();
             self.inbox.take(&mut inputs);
@@ -254,12 +259,25 @@ impl Worker {
         if let Some(tick) = self.ticks.begin_turn(now_ns) {
             self.tick(&tick, now_ns);
         }
+        if self.has_undelivered_events() && self.watch_turns.take() {
+            self.end_front_turn(now_ns);
+            self.begin_loads();
+            return Unfinished {
+                front: true,
+                replica: None,
+            };
+        }
         self.send_requests(now_ns);
         let replica = self.run_replica(now_ns);
         let front = self.end_front_turn(now_ns);
         self.begin_loads();
         self.report_stopped();
         Unfinished { front, replica }
+    }
+
+    fn has_undelivered_events(&self) -> bool {
+        let context = self.front.as_ref();
+        context.is_some_and(|context| context.front.borrow().has_undelivered_events())
     }
 
     /// Asks for the pages that the work of this turn has found missing.
@@ -278,8 +296,14 @@ impl Worker {
     }
 
     fn handle(&mut self, input: WorkerInput, now_ns: u64) {
+        if !is_heartbeat(&input) {
+            self.ticks.record_activity();
+        }
         match input {
-            WorkerInput::Replica(input) => self.replica.send(input, now_ns),
+            WorkerInput::Replica(input) => {
+                self.watch_turns.earn(input.write_bytes());
+                self.replica.send(input, now_ns);
+            }
             WorkerInput::Front(input) => self.step_front(input, now_ns),
             WorkerInput::Connection(accepted) => serve::serve(self.own_front(), accepted),
             WorkerInput::Listen(listeners) => self.accept_connections(listeners),
@@ -350,6 +374,7 @@ impl Worker {
         while self.replica.has_capacity()
             && let Some(message) = front.take_message()
         {
+            self.watch_turns.earn(message.write_bytes());
             self.replica.send(message, now_ns);
         }
     }
@@ -390,7 +415,7 @@ impl Worker {
         self.replica_due_ns = next.at_ns;
         let wait_ns = match next.now {
             true => Some(0),
-            false => next.notice_ns.map(|at_ns| at_ns.saturating_sub(now_ns)),
+            false => next.timer_ns.map(|at_ns| at_ns.saturating_sub(now_ns)),
         };
         wait_ns.map(Duration::from_nanos)
     }
@@ -601,4 +626,12 @@ impl Worker {
             self.replica.send(ReplicaInput::Tick, now_ns);
         }
     }
+}
+
+/// Returns whether an input is a heartbeat or the response to one, which an idle cluster sends, too.
+fn is_heartbeat(input: &WorkerInput) -> bool {
+    let WorkerInput::Replica(ReplicaInput::Peer(message)) = input else {
+        return false;
+    };
+    matches!(&message.body, PeerBody::Raft(it) if it.is_heartbeat() || it.is_heartbeat_response())
 }
