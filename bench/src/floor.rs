@@ -1,10 +1,13 @@
 //! Measures the limits of this machine, which no server on it can exceed.
 
+mod replicated;
+
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
@@ -14,6 +17,8 @@ use crate::os::{cores, pin};
 use crate::record::histogram;
 use crate::report::{format_count, micros, time};
 use crate::values::{directory, number};
+
+pub use replicated::replicated_write;
 
 /// The flags of `floor`.
 #[derive(Debug, clap::Args)]
@@ -76,6 +81,9 @@ pub fn main(args: &FloorArgs) -> Result<(), String> {
         Some(file),
         duration,
     )?);
+    for (name, members) in [("one member", 1), ("three members", 3)] {
+        measurements.push(replicated_write(name, dir, block, members, duration)?);
+    }
     println!(
         "{:<22} {:>10} {:>10} {:>10} {:>12} {:>10}",
         "", "p50", "p99", "max", "serial rate", "p99.9"
@@ -96,6 +104,7 @@ pub fn main(args: &FloorArgs) -> Result<(), String> {
         { dir.display() }
     );
     println!("write over loopback: one client, and a server that does nothing but a synced write");
+    println!("members: the same, but each has a log thread, and a majority must have written");
     match &args.json {
         None => Ok(()),
         Some(file) => std::fs::write(file, format!("{}\n", to_json(&measurements)))
@@ -160,7 +169,12 @@ impl SyncedFile {
     /// Creates a new file in `dir`, written in blocks of `block` bytes.
     pub fn create(dir: &Path, block: usize) -> Result<SyncedFile, String> {
         const FILE_BYTES: usize = 16 << 20;
-        let path = dir.join(format!(".quoin-bench-floor.{}", std::process::id()));
+        static CREATED: AtomicU64 = AtomicU64::new(0);
+        let number = CREATED.fetch_add(1, Ordering::Relaxed);
+        let path = dir.join(format!(
+            ".quoin-bench-floor.{}.{number}",
+            std::process::id()
+        ));
         let blocks = (FILE_BYTES / block).max(1);
         let opened = write_zeros(&path, block, blocks).and_then(|()| {
             let flags = libc::O_DIRECT | libc::O_DSYNC;

@@ -75,7 +75,7 @@ fn dispatch(command: Command) -> Result<bool, String> {
         }
         Command::Sustained(args) => {
             let plan = sustained::SustainedPlan::from_args(&args)?;
-            report(&sustained::run(&plan)?.0, &plan.writes)
+            report(&sustained::run(&plan)?.whole, &plan.writes)
         }
         Command::Floor(args) => floor::main(&args).map(|()| true),
         Command::Storage(args) => {

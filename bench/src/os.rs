@@ -101,6 +101,16 @@ pub fn enlarge_receive_buffer(socket: &TcpStream) -> io::Result<()> {
     }
 }
 
+/// Creates a timer of the kernel, for which the tasks of this thread's tokio runtime can wait.
+#[cfg(feature = "etcd")]
+pub fn timer_file() -> io::Result<tokio::io::unix::AsyncFd<OwnedFd>> {
+    use rustix::time::{TimerfdClockId, TimerfdFlags, timerfd_create};
+    let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
+    let file = timerfd_create(TimerfdClockId::Monotonic, flags)?;
+    // SAFETY: the value owns its descriptor, which stays the same and open until it is dropped.
+    Ok(unsafe { tokio::io::unix::AsyncFd::register(file) }?)
+}
+
 /// Makes the timers of this thread fire on time instead of up to 50 us late.
 pub fn reduce_timer_slack() {
     // One nanosecond is the least. If the kernel refuses, the timers stay as they are.

@@ -43,6 +43,8 @@ pub enum Figure {
     BusiestThread,
     /// The processor time per request of the replica's thread, in microseconds.
     ReplicaThread,
+    /// How often a thread of the servers was put on a core, for each request.
+    Switches,
     /// The requests per second in the slowest period of a sustained load.
     SlowestRate,
     /// The bytes written to the device for each write.
@@ -83,6 +85,7 @@ impl Figure {
             Figure::DeviceBytes | Figure::FileRatio | Figure::FileGrowth => "bytes_per_byte",
             Figure::Seconds => "s",
             Figure::Failures => "calls",
+            Figure::Switches => "switches",
             Figure::Memory | Figure::MemoryEach | Figure::DiskSpace | Figure::BytesPerWrite => {
                 "bytes"
             }
@@ -101,6 +104,7 @@ impl Figure {
                 format!("{} B/B", digits(value))
             }
             Figure::Failures => format_count(value),
+            Figure::Switches => digits(value),
             Figure::Seconds => format!("{} s", digits(value)),
             Figure::Memory | Figure::DiskSpace => {
                 format!("{} MiB", digits(value / f64::from(1 << 20)))

@@ -116,6 +116,11 @@ impl Launch {
         Ok((dialer, *address))
     }
 
+    /// Returns the directory of the certificates, if the server has TLS.
+    pub fn certificates(&self) -> Option<&Path> {
+        self.tls.as_ref().map(|(_, dir)| dir.as_path())
+    }
+
     /// Returns the file with the server's output.
     pub fn log(&self) -> PathBuf {
         self.folder.join("output.log")

@@ -24,6 +24,7 @@ pub struct Programs {
     pub redis_benchmark: Option<PathBuf>,
     /// The programs in `bench/clients`.
     pub go_load: Option<PathBuf>,
+    pub deployed_load: Option<PathBuf>,
     pub python_load: Option<PathBuf>,
 }
 
@@ -57,6 +58,7 @@ impl Programs {
             redis: find("redis-server"),
             redis_benchmark: find("redis-benchmark"),
             go_load: find("quoin-go-load"),
+            deployed_load: find("quoin-deployed-load"),
             python_load: find("quoin-python-load"),
         }
     }

@@ -7,17 +7,18 @@
 use super::experiments::{
     Experiment, archive, backup::BACKUP, checkpoint::CHECKPOINT, clients, cold,
     command_line::COMMAND_LINE, compaction::COMPACTION, compaction::COMPACTION_LARGE,
-    conversion::CONVERSION, conversion::CONVERSION_LARGE, dashboard::DASHBOARD, epoll::EPOLL_GRPC,
-    epoll::EPOLL_PUT, expiry::EXPIRY, failover::FAILOVER, idle_watches::IDLE_WATCHES,
-    kubernetes::KUBERNETES, kubernetes::KUBERNETES_LONG, leases::LEASES, listing::LISTING_STREAM,
-    listing::LISTING_UNARY, live_move::LIVE_MOVE, neighbour, new_member::NEW_MEMBER,
-    new_member::NEW_MEMBER_LARGE, one_client, processor, ranges, restart::RESTART,
-    scraped::SCRAPED, sessions, stalled_watches::STALLED_WATCHES, storage::OVERWRITE,
-    storage::STORAGE, storage::STORAGE_LARGE, sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS,
-    tls::TLS_PUT, tracing, undo, users,
+    conversion::CONVERSION, conversion::CONVERSION_LARGE, dashboard::DASHBOARD, deployed,
+    epoll::EPOLL_GRPC, epoll::EPOLL_PUT, expiry::EXPIRY, failover::FAILOVER,
+    idle_watches::IDLE_WATCHES, kubernetes::KUBERNETES, kubernetes::KUBERNETES_LONG,
+    leases::LEASES, listing::LISTING_STREAM, listing::LISTING_UNARY, live_move::LIVE_MOVE,
+    neighbour, new_member::NEW_MEMBER, new_member::NEW_MEMBER_LARGE, one_client, processor, ranges,
+    restart::RESTART, returning_follower::RETURNING_FOLLOWER, scraped::SCRAPED, sessions,
+    stalled_watches::STALLED_WATCHES, storage::OVERWRITE, storage::STORAGE, storage::STORAGE_LARGE,
+    sustained, tls::TLS_CLUSTER, tls::TLS_CONNECTIONS, tls::TLS_PUT, tracing, undo, users,
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
+use super::sustained::EVENT_P99;
 use super::sustained::scenario::Scenario;
 
 /// A row: a figure of quoin, and what it is compared with.
@@ -198,7 +199,7 @@ const ROWS: &[Row] = {
     use Figure::{ByteRate, DeviceBytes, DiskSpace, GetRate, Max, Memory, MemoryEach};
     use Figure::{BusiestThread, ProcessorTime, ReplicaThread};
     use Figure::{BytesPerWrite, FileGrowth, FileRatio, SlowestRate};
-    use Figure::{P50, P99, P999, P99Of, Rate, Seconds, SyncP99};
+    use Figure::{P50, P99, P999, P99Of, Rate, Seconds, Switches, SyncP99};
     use Measurement::Experiment as run;
     use Peer::{Limit, Undisturbed};
     use Tool::{Benchmark, Grpc, H2load};
@@ -224,6 +225,7 @@ const ROWS: &[Row] = {
     const GROWTH: Peer = Limit("limit 1.05 B/B", 1.05);
     const START: Peer = Limit("limit 2 s", 2.0);
     const GOAL: Peer = Limit("goal 100 000/s", 1e5);
+    const FLOOR: Peer = Undisturbed("floor with a log thread");
     const LIST: Figure = neighbour::LIST_P99;
     const MIB: f64 = (1 << 20) as f64;
     &[
@@ -288,6 +290,23 @@ const ROWS: &[Row] = {
         row("cluster-get-64x1",       cluster(load(Get, 64, 1), false),           Rate, ETCD, Some(2.0)),
         row("cluster-get-follower",   cluster(load(Get, 64, 1), true),            Rate, ETCD, Some(2.0)),
         row("cluster-benchmark-put",  cluster(by(Benchmark, Put, 100, 10), false), Rate, ETCD, Some(1.8)),
+
+        // Three members with mutual TLS, and etcd's Go client. The names contain the updates per second.
+        row("deployed-200-cpu",       run(deployed::LIGHT),     ProcessorTime, BASELINE,                Some(1.0 / 0.55)),
+        row("deployed-200-cpu",       run(deployed::LIGHT),     ProcessorTime, ETCD,                    None),
+        row("deployed-200-switches",  run(deployed::LIGHT),     Switches,      Limit("limit 25", 25.0), Some(1.0)),
+        row("deployed-200-p50",       run(deployed::LIGHT),     P50,           BASELINE,                Some(1.0)),
+        row("deployed-200-p50",       run(deployed::LIGHT),     P50,           ETCD,                    None),
+        row("deployed-200-p99",       run(deployed::LIGHT),     P99,           BASELINE,                Some(1.0)),
+        row("deployed-200-p99",       run(deployed::LIGHT),     P99,           ETCD,                    None),
+        row("deployed-1000-cpu",      run(deployed::BUSY),      ProcessorTime, BASELINE,                Some(1.0 / 0.7)),
+        row("deployed-1000-cpu",      run(deployed::BUSY),      ProcessorTime, ETCD,                    None),
+        row("deployed-1000-p50",      run(deployed::BUSY),      P50,           BASELINE,                Some(1.0)),
+        row("deployed-1000-p50",      run(deployed::BUSY),      P50,           ETCD,                    None),
+        row("deployed-1000-p99",      run(deployed::BUSY),      P99,           BASELINE,                Some(1.0)),
+        row("deployed-1000-p99",      run(deployed::BUSY),      P99,           ETCD,                    None),
+        row("deployed-max",           run(deployed::SATURATED), Rate,          BASELINE,                Some(1.2)),
+        row("deployed-max",           run(deployed::SATURATED), Rate,          ETCD,                    None),
 
         row("restart",            run(RESTART),          Seconds,    START,                             Some(1.0)),
         row("restart-rss",        run(RESTART),          Memory,     ETCD,                              Some(4.0)),
@@ -378,7 +397,7 @@ const ROWS: &[Row] = {
         row("sustained-long-keys",        run(sustained::LONG_KEYS),  Rate,          BASELINE, Some(1.5)),
         row("sustained-mixed-keys",       run(sustained::MIXED_KEYS), Rate,          Undisturbed("short keys"), Some(0.9)),
 
-        row("sustained-cluster",          run(sustained::CLUSTER),    Rate,          BASELINE, Some(0.95)),
+        row("sustained-cluster",          run(sustained::CLUSTER),    Rate,          BASELINE, Some(1.2)),
         row("sustained-cluster-p99",      run(sustained::CLUSTER),    P99,           TAIL,     Some(0.95)),
         row("sustained-cluster-file",     run(sustained::CLUSTER),    FileRatio,     FILE,     Some(1.0)),
         row("sustained-cluster-growth",   run(sustained::CLUSTER),    FileGrowth,    GROWTH,   Some(1.0)),
@@ -405,12 +424,17 @@ const ROWS: &[Row] = {
         row("million-nodes-file",         run(sustained::NODES),      FileRatio,     FILE,     Some(1.0)),
         row("million-nodes-growth",       run(sustained::NODES),      FileGrowth,    GROWTH,   Some(1.0)),
 
+        row("million-nodes-grpc",         run(sustained::NODES_GRPC), Rate,          BASELINE, Some(1.25)),
         row("million-nodes-grpc",         run(sustained::NODES_GRPC), Rate,          ETCD,     Some(4.0)),
         row("million-nodes-grpc-slowest", run(sustained::NODES_GRPC), SlowestRate,   GOAL,     None),
         row("million-nodes-grpc-p99",     run(sustained::NODES_GRPC), P99,           TAIL,     Some(0.95)),
         row("million-nodes-grpc-bytes",   run(sustained::NODES_GRPC), BytesPerWrite, WEAR,     Some(1.0)),
         row("million-nodes-grpc-file",    run(sustained::NODES_GRPC), FileRatio,     FILE,     Some(1.0)),
         row("million-nodes-grpc-growth",  run(sustained::NODES_GRPC), FileGrowth,    GROWTH,   Some(1.0)),
+
+        // Overload slows the writers, and neither a watch nor a follower.
+        row("million-nodes-overload",     run(sustained::NODES_OVERLOAD), EVENT_P99, Limit("limit 1 s", 1e6),   Some(1.0)),
+        row("returning-follower",         run(RETURNING_FOLLOWER),        Seconds,   Limit("limit 60 s", 60.0), Some(1.0)),
 
         row("put-cpu-10m",                run(sustained::THREADS),    ReplicaThread, BASELINE, Some(0.95)),
         // This row fails unless all members have the same hash.
@@ -419,6 +443,7 @@ const ROWS: &[Row] = {
         row("baseline-put-50x32",     load(Put, 50, 32),        Rate,    BASELINE,                Some(0.95)),
         row("baseline-put-1x1",       load(Put, 1, 1),          Rate,    BASELINE,                Some(0.95)),
         row("baseline-get-50x32",     load(Get, 50, 32),        Rate,    BASELINE,                Some(0.95)),
+        row("baseline-cluster-put",   cluster(load(Put, 50, 32), false), Rate, BASELINE,          Some(1.2)),
         row("baseline-watch",         WATCH,                    P50,     BASELINE,                Some(0.95)),
 
         // Processor time per request. The busiest thread limits the puts on a machine of any size.
@@ -427,6 +452,15 @@ const ROWS: &[Row] = {
         row("get-cpu",                run(processor::GET),      ProcessorTime, ON_EPOLL,          Some(1.0)),
         row("get-cpu",                run(processor::GET),      ProcessorTime, ECHO,              Some(1.0 / 1.4)),
         row("idle-cpu",               run(processor::IDLE),     ProcessorTime, ETCD,              Some(1.0)),
+        row("idle-cluster-cpu",       run(processor::IDLE_CLUSTER), ProcessorTime, BASELINE,      Some(2.0)),
+
+        // One client that waits for each response, on servers that do not poll.
+        row("lone-writer",             run(one_client::WRITER),         P50,           FLOOR,    Some(1.0 / 1.2)),
+        row("lone-writer-cpu",         run(one_client::WRITER),         ProcessorTime, BASELINE, Some(1.0)),
+        row("lone-cluster-writer",     run(one_client::CLUSTER_WRITER), P50,           FLOOR,    Some(1.0 / 1.3)),
+        row("lone-cluster-writer-cpu", run(one_client::CLUSTER_WRITER), ProcessorTime, BASELINE, Some(1.0)),
+        row("lone-cluster-reader",     run(one_client::CLUSTER_READER), P50,           BASELINE, Some(1.0 / 0.7)),
+        row("lone-cluster-reader-cpu", run(one_client::CLUSTER_READER), ProcessorTime, BASELINE, Some(1.0)),
 
         row("poll-get",               run(one_client::POLLED_GET), P50,  Undisturbed("blocking echo"), Some(1.0)),
         row("lone-get",               run(one_client::GET),     P50,     Undisturbed("blocking echo"), None),
@@ -549,7 +583,7 @@ mod tests {
         assert_eq!(count(&["neighbour"]), 14);
         assert_eq!((count(&["archive"]), count(&["undo-million"])), (6, 2));
         assert_eq!((count(&["cold"]), count(&["cpu"])), (5, 5));
-        assert_eq!((count(&["sustained-3m"]), count(&["baseline"])), (7, 4));
+        assert_eq!((count(&["sustained-3m"]), count(&["baseline"])), (7, 5));
         assert_eq!((count(&["go"]), count(&["python"])), (2 * 5 + 6, 2 * 2));
         assert_eq!(count(&["neighbour-calls", "failover"]), 2 + 2);
         let short = select(None).unwrap();

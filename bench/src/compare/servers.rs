@@ -342,11 +342,20 @@ impl Server {
         &self,
         load: impl FnOnce() -> Result<ToolResult, String>,
     ) -> Result<(ToolResult, ThreadTimes), String> {
-        let processes: Vec<u32> = self.members().map(Server::process).collect();
-        let before = Threads::read_all(&processes)?;
+        let before = self.threads()?;
         let found = load()?;
-        let times = threads::of_members(&before, &Threads::read_all(&processes)?, found.requests);
+        let times = threads::of_members(&before, &self.threads()?, found.requests);
         Ok((found, times))
+    }
+
+    /// Reads the counters of the threads of this server and its followers.
+    pub fn threads(&self) -> Result<Vec<Threads>, String> {
+        Threads::read_all(&self.members().map(Server::process).collect::<Vec<_>>())
+    }
+
+    /// Returns the directory of the certificates of a server with TLS.
+    pub fn certificates(&self) -> Option<&Path> {
+        self.launch.certificates()
     }
 
     /// Returns this server and its followers.

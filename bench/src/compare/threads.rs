@@ -6,9 +6,33 @@ use std::path::Path;
 
 use super::figure::{Figure, Figures, ThreadTimes};
 
-/// The threads of a process at one moment: by id, the name and the nanoseconds on a processor.
+/// The threads of a process at one moment, by id.
 #[derive(Debug)]
-pub struct Threads(BTreeMap<u32, (String, u64)>);
+pub struct Threads(BTreeMap<u32, Thread>);
+
+/// The name and the counters of a thread.
+#[derive(Debug)]
+struct Thread {
+    name: String,
+    /// Its time on a core.
+    nanoseconds: u64,
+    /// How often it was put on a core.
+    switches: u64,
+}
+
+impl Thread {
+    /// Reads a thread; `task` is its directory below /proc. Returns `None` if it has ended.
+    fn read(task: &Path) -> Option<Thread> {
+        let name = fs::read_to_string(task.join("comm")).ok()?;
+        let counters = fs::read_to_string(task.join("schedstat")).ok()?;
+        let counter = |at| counters.split_whitespace().nth(at)?.parse().ok();
+        Some(Thread {
+            name: name.trim_end().into(),
+            nanoseconds: counter(0)?,
+            switches: counter(2)?,
+        })
+    }
+}
 
 impl Threads {
     /// Reads the counters of all threads of a process.
@@ -18,13 +42,9 @@ impl Threads {
         // A thread may end while the others are read.
         let threads = tasks.flatten().filter_map(|task| {
             let id = task.file_name().to_str()?.parse().ok()?;
-            let name = fs::read_to_string(task.path().join("comm")).ok()?;
-            Some((
-                id,
-                (name.trim_end().into(), nanoseconds(&task.path()).ok()?),
-            ))
+            Some((id, Thread::read(&task.path())?))
         });
-        let threads: BTreeMap<u32, (String, u64)> = threads.collect();
+        let threads: BTreeMap<u32, Thread> = threads.collect();
         match threads.is_empty() {
             true => Err(format!("{folder}: no thread has a file schedstat")),
             false => Ok(Threads(threads)),
@@ -41,19 +61,32 @@ impl Threads {
     pub fn per_request_since(&self, before: &Threads, requests: u64) -> ThreadTimes {
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         let mut times = ThreadTimes::new();
-        for (id, (name, now)) in &self.0 {
+        for (
+            id,
+            Thread {
+                name, nanoseconds, ..
+            },
+        ) in &self.0
+        {
             let count = counts.entry(name).or_default();
             *count += 1;
             let name = match *count {
                 1 => name.clone(),
                 count => format!("{name} {count}"),
             };
-            let ran = now.saturating_sub(before.0.get(id).map_or(0, |thread| thread.1));
+            let ran = nanoseconds.saturating_sub(before.0.get(id).map_or(0, |it| it.nanoseconds));
             if ran > 0 {
                 times.insert(name, ran as f64 / 1000.0 / requests.max(1) as f64);
             }
         }
         times
+    }
+
+    /// Returns how often its threads were put on a core since `before`.
+    pub fn switches_since(&self, before: &Threads) -> u64 {
+        let earlier = |id| before.0.get(id).map_or(0, |thread| thread.switches);
+        let threads = self.0.iter();
+        (threads.map(|(id, thread)| thread.switches.saturating_sub(earlier(id)))).sum()
     }
 }
 
@@ -98,7 +131,12 @@ mod tests {
     #[test]
     fn each_thread_that_ran_has_its_own_time() {
         let threads = |list: &[(u32, &str, u64)]| {
-            Threads(list.iter().map(|it| (it.0, (it.1.into(), it.2))).collect())
+            let thread = |name: &str, nanoseconds| Thread {
+                name: name.into(),
+                nanoseconds,
+                switches: nanoseconds / 100,
+            };
+            Threads(list.iter().map(|it| (it.0, thread(it.1, it.2))).collect())
         };
         let before = threads(&[(1, "main", 500), (2, "front", 1000)]);
         let after = threads(&[(1, "main", 500), (2, "front", 7000), (3, "front", 2000)]);
@@ -107,5 +145,6 @@ mod tests {
         assert_eq!(times, ThreadTimes::from(expected));
         assert_eq!(figures(&times)[&Figure::ProcessorTime], 4.0);
         assert_eq!(figures(&times)[&Figure::BusiestThread], 3.0);
+        assert_eq!(after.switches_since(&before), 80);
     }
 }

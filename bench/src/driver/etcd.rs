@@ -1,7 +1,4 @@
 //! Drives etcd over gRPC through its client library, with one task for each request in flight.
-//!
-//! In an open loop, the intended times are accurate to a millisecond, because of the client
-//! library's timers.
 
 use std::cell::{RefCell, RefMut};
 use std::net::SocketAddr;
@@ -18,6 +15,7 @@ use tokio::sync::Mutex;
 use tokio::task::LocalSet;
 use tonic::transport::Endpoint;
 
+use super::timer::Timer;
 use super::worker::{Task, Worker, servers};
 use crate::dialer::Dialer;
 use crate::options::Options;
@@ -161,7 +159,7 @@ impl Worker for Etcd {
             last_response,
             running,
         }));
-        let send_lock = Rc::new(Mutex::new(()));
+        let send_lock = Rc::new(Mutex::new(Timer::default()));
         let local = LocalSet::new();
         for client in &self.clients {
             for _ in 0..depth {
@@ -212,7 +210,7 @@ fn check_progress(shared: &RefCell<Shared>, timeout: u64) -> bool {
 async fn send_requests(
     mut task_client: TaskClient,
     shared: &RefCell<Shared>,
-    send_lock: &Mutex<()>,
+    send_lock: &Mutex<Timer>,
 ) {
     let clock = || shared.borrow().task.now();
     let pacer = || RefMut::map(shared.borrow_mut(), |shared| &mut shared.task.pacer);
@@ -232,11 +230,11 @@ async fn send_requests(
 /// Of the tasks with the same schedule, the one that holds the lock waits for the next intended
 /// time; the others wait for the lock.
 pub async fn next_start<'a>(
-    send_lock: &Mutex<()>,
+    send_lock: &Mutex<Timer>,
     clock: impl Fn() -> u64,
     pacer: impl Fn() -> RefMut<'a, Pacer>,
 ) -> Option<u64> {
-    let _send_lock = send_lock.lock().await;
+    let mut timer = send_lock.lock().await;
     loop {
         let now = clock();
         let due = {
@@ -250,7 +248,7 @@ pub async fn next_start<'a>(
             pacer.next_due(now)?
         };
         let wait = Duration::from_nanos(due.saturating_sub(now));
-        tokio::time::sleep(wait.min(MAX_SLEEP)).await;
+        timer.sleep(wait.min(MAX_SLEEP)).await;
     }
 }
 

@@ -12,6 +12,8 @@ mod redis;
 mod renewal;
 mod stream;
 mod tickets;
+#[cfg(feature = "etcd")]
+pub mod timer;
 mod worker;
 
 use std::sync::Arc;

@@ -9,6 +9,7 @@ use tokio::sync::Mutex;
 
 use super::KubernetesPlan;
 use crate::driver::etcd::next_start;
+use crate::driver::timer::Timer;
 use crate::pacer::Pacer;
 use crate::record::{Failure, Recorder, StatsCollector};
 use crate::run::nanos;
@@ -96,7 +97,7 @@ pub struct Lane {
     recorder: RefCell<Recorder>,
     /// The records of all calls together, and the failures of watches.
     calls: Rc<RefCell<Recorder>>,
-    send_lock: Mutex<()>,
+    send_lock: Mutex<Timer>,
 }
 
 impl Lane {
@@ -120,7 +121,7 @@ impl Lane {
             recorder: RefCell::new(Recorder::new(collector.clone(), warmup_end, end)),
             collector,
             calls: calls.clone(),
-            send_lock: Mutex::new(()),
+            send_lock: Mutex::default(),
         }
     }
 

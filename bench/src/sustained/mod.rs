@@ -39,9 +39,19 @@ pub fn fill(load: &Options) -> Result<(), String> {
     run::preload(&options, &mut run::connect(&options)?)
 }
 
-/// Runs a load; returns the outcome of the whole run, and its periods, of which there is at least one.
-/// A failed request ends the run with an error; failures of the watch are part of the outcome.
-pub fn run(plan: &SustainedPlan) -> Result<(Outcome, Vec<Period>), String> {
+/// The result of a sustained load.
+pub struct SustainedOutcome {
+    /// The outcome of the whole run.
+    pub whole: Outcome,
+    /// Its periods, of which there is at least one.
+    pub periods: Vec<Period>,
+    /// The 99th percentile of the time from a write to its event, in nanoseconds, if there is a watch.
+    pub event_p99: Option<u64>,
+}
+
+/// Runs a load. A failed request ends the run with an error; failures of the watch are part of the
+/// outcome.
+pub fn run(plan: &SustainedPlan) -> Result<SustainedOutcome, String> {
     let writes = &plan.writes;
     crate::os::raise_open_file_limit();
     if writes.preload {
@@ -73,16 +83,24 @@ pub fn run(plan: &SustainedPlan) -> Result<(Outcome, Vec<Period>), String> {
         store::key_versions(writes, &watch.layout())
     });
     let failure = checked.err();
-    let (mut outcome, periods) = written.ok_or_else(|| failure.clone().unwrap_or_default())?;
+    let SustainedOutcome {
+        whole: mut outcome,
+        periods,
+        ..
+    } = written.ok_or_else(|| failure.clone().unwrap_or_default())?;
     outcome.errors.extend(failure.map(|why| (why, 1)));
     let events = events.totals();
     let errors = events.errors.iter();
     outcome
         .errors
         .extend(errors.map(|(failure, count)| (failure.to_string(), *count)));
-    let p99 = time(events.latencies.value_at_quantile(0.99));
-    outcome.extra_figures.push(("event p99", p99));
-    Ok((outcome, periods))
+    let event_p99 = events.latencies.value_at_quantile(0.99);
+    outcome.extra_figures.push(("event p99", time(event_p99)));
+    Ok(SustainedOutcome {
+        whole: outcome,
+        periods,
+        event_p99: Some(event_p99),
+    })
 }
 
 /// Reads what the load needs from the store; returns its generator and, for renewals, all versions.
@@ -125,7 +143,7 @@ fn write(
     mut worker: Box<dyn driver::Worker>,
     generator: Generator,
     origin: Instant,
-) -> Result<(Outcome, Vec<Period>), String> {
+) -> Result<SustainedOutcome, String> {
     let (began, observer) = (SystemTime::now(), Observer::new(plan)?);
     let run = Run {
         plan,
@@ -178,7 +196,11 @@ fn write(
         figures.push(("threads", half.describe_threads()));
     }
     outcome.periods = periods.iter().map(Period::to_json).collect();
-    Ok((outcome, periods))
+    Ok(SustainedOutcome {
+        whole: outcome,
+        periods,
+        event_p99: None,
+    })
 }
 
 /// What the threads of a run share.

@@ -9,7 +9,7 @@ use crate::compare::load::{DataSet, Side};
 use crate::compare::setup::Setup;
 use crate::compare::tools::ours;
 use crate::driver::blocking::BlockingConnection;
-use crate::floor::{SyncedFile, repeat, round_trip};
+use crate::floor::{SyncedFile, repeat, replicated_write, round_trip};
 use crate::options::{Options, Stop, Target, Workload};
 use crate::os::{cores, pin};
 use crate::report::micros;
@@ -24,6 +24,53 @@ pub const GET: Experiment = Experiment::alone("lone-get", |setup| gets(setup, &[
 
 /// Puts, and synced writes over loopback.
 pub const PUT: Experiment = Experiment::prepared("lone-put", prepare_puts);
+
+/// Puts on one member, and the floor with a log thread.
+pub const WRITER: Experiment = Experiment::prepared("lone-writer", |setup, _| {
+    prepare_lone_client(setup, 1, Workload::Put)
+});
+
+/// The same on the leader of three members.
+pub const CLUSTER_WRITER: Experiment = Experiment::prepared("lone-cluster-writer", |setup, _| {
+    prepare_lone_client(setup, 3, Workload::Put)
+});
+
+/// Linearizable gets from the leader of three members.
+pub const CLUSTER_READER: Experiment = Experiment::prepared("lone-cluster-reader", |setup, _| {
+    prepare_lone_client(setup, 3, Workload::Get)
+});
+
+fn prepare_lone_client(
+    setup: &Setup,
+    members: usize,
+    workload: Workload,
+) -> Result<Round<'_>, String> {
+    let data = DataSet {
+        members,
+        ..DataSet::SMALL
+    };
+    let server = setup.start_with(Target::Quoin, Mode::Usual, data)?;
+    let options = Options {
+        workload,
+        stop: Stop::After(setup.span),
+        ..server.puts(data, 1, 1)
+    };
+    Ok(Box::new(move || {
+        server.settle()?;
+        let mut sample = Sample::of("one client over the native protocol");
+        if workload == Workload::Put {
+            let floor = replicated_write("floor", &setup.data, 4096, members, setup.span)?;
+            (sample.undisturbed).insert(Figure::P50, micros(floor.median()));
+        }
+        let (found, times) = server.time_threads(|| ours::run(&options))?;
+        Ok(Sample {
+            threads: times.clone(),
+            ..sample
+                .with(Figure::P50, found.figures[&Figure::P50])
+                .with(Figure::ProcessorTime, times.values().sum())
+        })
+    }))
+}
 
 fn gets(setup: &Setup, flags: &'static [&'static str]) -> Result<Sample, String> {
     let [server_core, client_core, ..] = cores()[..] else {

@@ -1,13 +1,16 @@
 //! Processor time per request. Unlike a rate, it does not depend on the cores that the load tool
 //! leaves to the server.
 
+use std::time::Duration;
+
 use super::{Experiment, Round};
 use crate::compare::echo;
 use crate::compare::figure::{Figure, Sample};
 use crate::compare::launch::Mode;
-use crate::compare::load::{Call, Load, Side, Tool};
+use crate::compare::load::{Call, DataSet, Load, Side, Tool};
+use crate::compare::servers::Server;
 use crate::compare::setup::Setup;
-use crate::compare::threads::{self, Threads};
+use crate::compare::threads;
 use crate::compare::tools;
 use crate::options::Target;
 
@@ -17,6 +20,9 @@ pub const PUT: Experiment =
 
 /// The time per second of a server without clients.
 pub const IDLE: Experiment = Experiment::prepared("idle-cpu", prepare_idle);
+
+/// The same of three members with some keys.
+pub const IDLE_CLUSTER: Experiment = Experiment::prepared("idle-cluster-cpu", prepare_idle_cluster);
 
 /// The puts of [`PUT`] over gRPC.
 pub const GRPC_PUT: Experiment =
@@ -32,19 +38,35 @@ fn puts(setup: &Setup, tool: Tool) -> Result<Sample, String> {
 
 fn prepare_idle(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
     let server = setup.start(side.target().ok_or("this side has no server")?, Mode::Usual)?;
+    Ok(idle_rounds(server, setup.span))
+}
+
+fn prepare_idle_cluster(setup: &Setup, side: Side) -> Result<Round<'_>, String> {
+    let data = DataSet {
+        members: 3,
+        ..DataSet::SMALL
+    };
+    let target = side.target().ok_or("this side has no server")?;
+    let cluster = setup.start_with(target, Mode::Usual, data)?;
+    // Long enough for a step of each member's scrub.
+    let span = setup.span.max(Duration::from_secs(13));
+    Ok(idle_rounds(cluster, span))
+}
+
+/// Returns rounds that measure a server and its followers for `span` each.
+fn idle_rounds(server: Server, span: Duration) -> Round<'static> {
     // A new quoin first prepares the segments of its log.
-    std::thread::sleep(std::time::Duration::from_secs(20));
-    Ok(Box::new(move || {
-        let before = Threads::read(server.process())?;
-        std::thread::sleep(setup.span);
-        let times =
-            Threads::read(server.process())?.per_request_since(&before, setup.span.as_secs());
+    std::thread::sleep(Duration::from_secs(20));
+    Box::new(move || {
+        let before = server.threads()?;
+        std::thread::sleep(span);
+        let times = threads::of_members(&before, &server.threads()?, span.as_secs());
         let sample = Sample::of("a second without clients").with_all(threads::figures(&times));
         Ok(Sample {
             threads: times,
             ..sample
         })
-    }))
+    })
 }
 
 fn prepare_gets(setup: &Setup, side: Side) -> Result<Round<'_>, String> {

@@ -2,7 +2,7 @@
 
 use super::Experiment;
 use crate::compare::sustained::scenario::Variant::{
-    Cluster, Grpc, Kills, LongKeys, MixedKeys, Single, Threads,
+    Cluster, Grpc, Kills, LongKeys, MixedKeys, Overload, Single, Threads,
 };
 use crate::compare::sustained::scenario::{Scenario, Variant};
 use crate::sustained::Writes::{self, Churn, Put, Renew};
@@ -25,6 +25,8 @@ pub const CHURN: Experiment = new("sustained-churn", Churn, 3_000_000, Single);
 pub const NODES: Experiment = new("million-nodes", Renew, 1_000_000, Single);
 /// The same over gRPC.
 pub const NODES_GRPC: Experiment = new("million-nodes-grpc", Renew, 1_000_000, Grpc);
+/// The same with more writers than a worker can serve.
+pub const NODES_OVERLOAD: Experiment = new("million-nodes-overload", Renew, 1_000_000, Overload);
 /// The processor time of overwrites in a large store.
 pub const THREADS: Experiment = new("put-cpu-10m", Put, 10_000_000, Threads).in_group("cpu");
 /// Overwrites in a large store while members are killed.

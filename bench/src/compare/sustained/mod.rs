@@ -17,11 +17,14 @@ use super::rows::Row;
 use super::samples::Samples;
 use super::setup::Setup;
 use crate::options::{Options, Target};
-use crate::report::{Outcome, micros};
-use crate::sustained::{Period, SustainedPlan, Writes};
+use crate::report::micros;
+use crate::sustained::{Period, SustainedOutcome, SustainedPlan, Writes};
 use crate::values::{fraction, number, positive_duration};
 use scenario::{Scenario, Variant};
 use stores::Stores;
+
+/// The 99th percentile of the time from a write to its event.
+pub const EVENT_P99: Figure = Figure::P99Of("event");
 
 /// The flags of the sustained rows.
 #[derive(Debug, clap::Args)]
@@ -108,9 +111,11 @@ fn measure_side(
     } = scenario;
     let target = side.target().ok_or("this side has no server")?;
     let (members, mode) = match variant {
-        Variant::Single | Variant::LongKeys | Variant::MixedKeys | Variant::Grpc => {
-            (1, Mode::Usual)
-        }
+        Variant::Single
+        | Variant::LongKeys
+        | Variant::MixedKeys
+        | Variant::Grpc
+        | Variant::Overload => (1, Mode::Usual),
         Variant::Threads => (1, Mode::Flags(&["--fronts", "1"])),
         Variant::Cluster | Variant::Kills => (3, Mode::Usual),
     };
@@ -144,34 +149,37 @@ fn measure_side(
     };
     match variant {
         Variant::Single | Variant::LongKeys | Variant::MixedKeys | Variant::Cluster => {}
-        // With more in flight, a single watch over gRPC gets too small a share of a saturated worker.
+        // With more in flight, the watch of the release would fall behind.
         Variant::Grpc => (plan.writes.target, plan.writes.in_flight) = (Target::Etcd, 8),
+        Variant::Overload => plan.writes.target = Target::Etcd,
         Variant::Threads => {
             plan.duration /= 3;
             (plan.overwrites, plan.compact_every) = (0.0, None);
         }
         Variant::Kills => return kills::run(server, load, period, flags.kills_duration),
     }
-    let (outcome, periods) = crate::sustained::run(&plan)?;
+    let outcome = crate::sustained::run(&plan)?;
     // A peer that loses its watch has less work, so the comparison does not favour quoin.
-    let doubt = (side == Side::Quoin && outcome.failed() > 0).then_some("the watch failed");
+    let doubt = (side == Side::Quoin && outcome.whole.failed() > 0).then_some("the watch failed");
     // The check of a watch gives the server time to rest, so a restart would show too little.
     let restarts = target == Target::Quoin && variant == Variant::Single && !plan.watch;
     let restart = restarts.then(|| server.kill_and_resume()).transpose()?;
     let restart = restart.map(|took| (Figure::Seconds, took.as_secs_f64()));
     Ok(Sample {
         doubt,
-        ..sample(outcome, &periods).with_all(restart)
+        ..sample(outcome).with_all(restart)
     })
 }
 
-fn sample(outcome: Outcome, periods: &[Period]) -> Sample {
+fn sample(sustained: SustainedOutcome) -> Sample {
+    let (outcome, periods) = (sustained.whole, &sustained.periods);
     let half = Period::second_half(periods);
     let threads = half.threads_per_write();
     let figures = [
         (Figure::Rate, Some(half.rate())),
         (Figure::SlowestRate, Some(Period::slowest(periods))),
         (Figure::P99, Some(micros(half.p99()))),
+        (EVENT_P99, sustained.event_p99.map(micros)),
         (Figure::BytesPerWrite, half.bytes_per_write()),
         (
             Figure::FileRatio,

@@ -20,8 +20,10 @@ pub enum Variant {
     LongKeys,
     /// The same with one key of 512 bytes in a hundred, and for comparison without these.
     MixedKeys,
-    /// One server, over gRPC.
+    /// One server, over gRPC, with 50 x 8 requests in flight.
     Grpc,
+    /// The same with 50 x 32, which saturate a worker.
+    Overload,
     /// One server with the threads of a large machine, for a third of the time, without compactions.
     Threads,
     /// The leader of three members.
