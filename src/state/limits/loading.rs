@@ -1,7 +1,8 @@
 //! Pages of the tree that are not in memory.
 
-/// While all pages seem to be in memory, samples of the work are probed, with this pause.
-pub const SAMPLE_MS: u64 = 1;
+/// While all pages seem to be in memory, samples of the work are probed, with this pause. It is
+/// longer than the time between the requests of an ordinary load, which would otherwise all be probed.
+pub const SAMPLE_MS: u64 = 16;
 /// Samples that make no system call follow each other up to this number. Otherwise the first work of
 /// each turn would hide what follows it.
 pub const SAMPLES_IN_A_ROW: u8 = 4;

@@ -4,6 +4,9 @@
 use quoin_state::limits;
 
 const TICK_NS: u64 = limits::TICK_MS * 1_000_000;
+/// A worker that is not idle wakes for a tick only this late. Usually a request wakes it before, and
+/// the tick needs no wake-up of its own.
+const BUSY_TICK_NS: u64 = TICK_NS * 3 / 2;
 const IDLE_TICK_NS: u64 = 4 * TICK_NS;
 /// A worker is idle after this many ticks without activity.
 const IDLE_AFTER_TICKS: u32 = 40;
@@ -52,10 +55,12 @@ impl Ticks {
     /// connection needs the next tick.
     pub fn end_turn(&mut self, needed_ns: u64) -> Option<u64> {
         let last_ns = self.last_ns?;
-        let planned_ns = match self.quiet_ticks < IDLE_AFTER_TICKS {
-            true => last_ns + TICK_NS,
-            false => needed_ns.clamp(last_ns + TICK_NS, last_ns + IDLE_TICK_NS),
+        let pause_max_ns = if self.quiet_ticks < IDLE_AFTER_TICKS {
+            BUSY_TICK_NS
+        } else {
+            IDLE_TICK_NS
         };
+        let planned_ns = needed_ns.clamp(last_ns + TICK_NS, last_ns + pause_max_ns);
         (std::mem::replace(&mut self.planned_ns, planned_ns) != planned_ns).then_some(planned_ns)
     }
 }
@@ -73,7 +78,7 @@ mod tests {
             now_ns += pause_ns;
             pause_ns
         };
-        assert!((1..IDLE_AFTER_TICKS).all(|_| sleep(9 * TICK_NS) == TICK_NS));
+        assert!((1..IDLE_AFTER_TICKS).all(|_| sleep(9 * TICK_NS) == BUSY_TICK_NS));
         assert_eq!(
             [0, 2, 9].map(|due| sleep(due * TICK_NS) / TICK_NS),
             [1, 2, 4]
@@ -83,12 +88,12 @@ mod tests {
         assert_eq!(ticks.begin_turn(last_ns + 1), None);
         assert_eq!(ticks.end_turn(u64::MAX), None, "it was only a heartbeat");
         ticks.record_activity();
-        assert_eq!(ticks.end_turn(u64::MAX), Some(last_ns + TICK_NS));
+        assert_eq!(ticks.end_turn(u64::MAX), Some(last_ns + BUSY_TICK_NS));
         assert_eq!(ticks.begin_turn(last_ns + 2), None);
         assert_eq!(ticks.end_turn(u64::MAX), None);
         assert_eq!(
             ticks.begin_turn(last_ns + 9 * TICK_NS).unwrap().late_ns,
-            8 * TICK_NS
+            9 * TICK_NS - BUSY_TICK_NS
         );
     }
 }

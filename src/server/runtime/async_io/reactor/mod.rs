@@ -119,6 +119,7 @@ impl Reactor {
                 std::thread::yield_now();
             }
         }
+        sockets.direct_writes = 0;
         for completion in completions.drain(..) {
             match completion.token {
                 MAILBOX if completion.is_last => {

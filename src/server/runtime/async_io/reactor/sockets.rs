@@ -2,8 +2,8 @@
 //!
 //! The kernel receives short messages into the ring's buffers, and the short writes of a round leave
 //! in one submission. Everything else uses a system call, and the ring only reports when that is
-//! worthwhile: long messages, which would be copied once more; a socket that is full; and any socket
-//! while the buffers are scarce or missing.
+//! worthwhile: long messages, which would be copied once more; the first writes of a round; a socket
+//! that is full; and any socket while the buffers are scarce or missing.
 
 use super::wakers::store_waker;
 use crate::runtime::async_io::ring::{BUFFER_BYTES, BUFFERS, Completion, Received, Ring};
@@ -27,6 +27,9 @@ const UNREAD_BUFFERS_MAX: usize = 8;
 const FREE_BUFFERS_MIN: usize = BUFFERS / 8;
 /// The longest write that is copied for the ring.
 const SEND_BYTES_MAX: usize = 4_096;
+/// So many writes of a round use system calls. A send in the ring saves calls only among many: its task
+/// has to run once more to learn the result.
+pub(super) const DIRECT_WRITES: u32 = 4;
 
 thread_local! {
     static CURRENT: RefCell<Option<Rc<RefCell<Sockets>>>> = const { RefCell::new(None) };
@@ -130,13 +133,19 @@ impl State {
 pub(in crate::runtime::async_io) struct Sockets {
     pub(super) ring: Ring,
     states: Slab<State>,
+    /// The writes with a system call since the reactor has last entered the ring.
+    pub(super) direct_writes: u32,
 }
 
 impl Sockets {
     /// Makes the sockets of the calling thread use `ring`.
     pub fn install(ring: Ring) -> Rc<RefCell<Sockets>> {
         let states = Slab::new();
-        let sockets = Rc::new(RefCell::new(Sockets { ring, states }));
+        let sockets = Rc::new(RefCell::new(Sockets {
+            ring,
+            states,
+            direct_writes: 0,
+        }));
         CURRENT.set(Some(Rc::clone(&sockets)));
         sockets
     }
@@ -203,7 +212,7 @@ impl RingSocket {
 
     /// Accepts a connection of a listening socket.
     pub fn poll_accept(&self, cx: &Context<'_>) -> Poll<io::Result<OwnedFd>> {
-        let Sockets { ring, states } = &mut *self.sockets.borrow_mut();
+        let Sockets { ring, states, .. } = &mut *self.sockets.borrow_mut();
         let state = &mut states[self.key];
         if state.reading == Reading::None {
             match SockRef::from(&self.socket).accept() {
@@ -219,7 +228,7 @@ impl RingSocket {
 
     /// Reads into `bytes`; returns how many were read, and 0 at the end of the stream.
     pub fn poll_read(&mut self, cx: &Context<'_>, bytes: &mut [u8]) -> Poll<io::Result<usize>> {
-        let Sockets { ring, states } = &mut *self.sockets.borrow_mut();
+        let Sockets { ring, states, .. } = &mut *self.sockets.borrow_mut();
         let state = &mut states[self.key];
         if !state.unread.is_empty() {
             return Poll::Ready(Ok(state.read_buffers(bytes, ring)));
@@ -254,7 +263,11 @@ impl RingSocket {
     /// Writes as many of `bytes` as the socket accepts; returns their number. After `Pending`, the
     /// bytes of the next call must begin with the same ones, because they may have been sent.
     pub fn poll_write(&mut self, cx: &Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let Sockets { ring, states } = &mut *self.sockets.borrow_mut();
+        let Sockets {
+            ring,
+            states,
+            direct_writes,
+        } = &mut *self.sockets.borrow_mut();
         let state = &mut states[self.key];
         match state.sent.take() {
             None => {}
@@ -262,10 +275,12 @@ impl RingSocket {
             Some(sent) => return Poll::Ready(sent.map(|count| count.min(bytes.len()))),
         }
         if state.writing == Writing::None {
-            if !self.is_full && bytes.len() <= SEND_BYTES_MAX && ring.can_send() {
+            let is_one_of_many = *direct_writes >= DIRECT_WRITES;
+            if is_one_of_many && !self.is_full && bytes.len() <= SEND_BYTES_MAX && ring.can_send() {
                 ring.send(write_token(self.key), self.socket.as_fd(), bytes);
                 state.writing = Writing::Send;
             } else {
+                *direct_writes = direct_writes.saturating_add(1);
                 let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
                 let sent = SockRef::from(&self.socket).send_with_flags(bytes, flags);
                 self.is_full = !matches!(sent, Ok(count) if count == bytes.len());
@@ -288,7 +303,7 @@ impl RingSocket {
 
     /// Closes the sending half, after a write that waits for the next submission.
     pub fn close_write(&mut self) -> io::Result<()> {
-        let Sockets { ring, states } = &mut *self.sockets.borrow_mut();
+        let Sockets { ring, states, .. } = &mut *self.sockets.borrow_mut();
         if states[self.key].writing == Writing::Send {
             ring.enter(Some(Duration::ZERO));
         }
@@ -304,7 +319,7 @@ impl AsFd for RingSocket {
 
 impl Drop for RingSocket {
     fn drop(&mut self) {
-        let Sockets { ring, states } = &mut *self.sockets.borrow_mut();
+        let Sockets { ring, states, .. } = &mut *self.sockets.borrow_mut();
         let state = &mut states[self.key];
         state.is_closed = true;
         (state.reader, state.writer) = (None, None);

@@ -164,7 +164,9 @@ fn a_queued_write_precedes_the_end_and_never_reaches_the_next_connection() {
         for closes_half in [false, true] {
             let (mut server, client) = tcp_pair();
             begin_read(&mut server).await;
-            let _ = poll_fn(|cx| Poll::Ready(server.poll_write(cx, b"last"))).await;
+            Sockets::current().borrow_mut().direct_writes = super::sockets::DIRECT_WRITES;
+            let written = poll_fn(|cx| Poll::Ready(server.poll_write(cx, b"last"))).await;
+            assert!(written.is_pending(), "it is queued");
             if closes_half {
                 server.close_write().unwrap();
             }
