@@ -18,8 +18,7 @@ use super::experiments::{
 };
 use super::figure::Figure;
 use super::load::{Call, DataSet, Load, Side, Tool};
-use super::sustained::EVENT_P99;
-use super::sustained::scenario::Scenario;
+use super::sustained::scenario::{EVENT_P99, Scenario};
 
 /// A row: a figure of quoin, and what it is compared with.
 #[derive(Debug, Clone, Copy)]

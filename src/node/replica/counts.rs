@@ -48,6 +48,8 @@ pub struct ReplicaCounts {
     pub disk_full: bool,
     /// Whether writes cannot be applied, or cannot enter the log, before a checkpoint ends.
     pub waits_for_checkpoint: bool,
+    /// Whether this member leads, and slows its writers so that a voter can catch up.
+    pub slows_writers: bool,
     /// The work of the purge.
     pub purge: PurgeCounts,
     /// The requests to promote a learner.

@@ -630,6 +630,7 @@ impl Replica {
             waits_for_checkpoint: self.applier.must_wait()
                 || self.applier.defragmentation.is_running()
                 || self.proposals.need_checkpoint(&self.raft),
+            slows_writers: self.proposals.pacing.is_slowing(),
             purge: self.purge_counts(),
             promotions: self.members.promotions,
         }

@@ -9,7 +9,8 @@ pub const ELECTION_MS_DEFAULT: u64 = 1_000;
 pub const LEADERLESS_ELECTION_TIMEOUTS: u64 = 3;
 /// The largest `--election-timeout`, as in etcd.
 pub const ELECTION_MS_CEILING: u64 = 50_000;
-/// Interval of the clock ticks of a worker that is not idle.
+/// Interval of the clock ticks of a worker that is not idle. A tick may wait half as long again for a
+/// turn that it can share.
 pub const TICK_MS: u64 = 25;
 /// How long an executor runs ready tasks before it polls its sockets and the messages of other
 /// threads. While one client keeps the executor busy, every message of another client waits this

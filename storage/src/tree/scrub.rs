@@ -31,6 +31,8 @@ pub struct Scrub {
 pub struct ScrubReport {
     /// Number of pages whose bytes in the file were checked.
     pub pages: u64,
+    /// The number of reads for these pages. A long key or value takes one for all its pages.
+    pub reads: u32,
     /// The damage found.
     pub damage: Vec<TreeError>,
     /// Whether the pass is complete; the next step then starts a new one.
@@ -113,7 +115,10 @@ impl ScrubWalk<'_, '_> {
         let copy = (pages.frames().is_in_file(pointer.id))
             .then(|| pages.frames().copy(Stored::page(pointer)?, self.medium));
         let read = copy.transpose().and_then(|copy| {
-            self.step.pages += u64::from(copy.is_some());
+            if copy.is_some() {
+                self.step.pages += 1;
+                self.step.reads += 1;
+            }
             let page = match &copy {
                 Some(copy) => as_page(copy),
                 None => pages.page(pointer, level)?,
@@ -193,6 +198,7 @@ impl ScrubWalk<'_, '_> {
         if !frames.is_run_in_file(run) {
             return;
         }
+        self.step.reads += 1;
         match frames.copy(Stored::run(run), self.medium) {
             Ok(_) => self.step.pages += run.pages().len(),
             Err(damage) => self.report_damage(damage),

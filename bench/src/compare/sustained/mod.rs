@@ -20,11 +20,8 @@ use crate::options::{Options, Target};
 use crate::report::micros;
 use crate::sustained::{Period, SustainedOutcome, SustainedPlan, Writes};
 use crate::values::{fraction, number, positive_duration};
-use scenario::{Scenario, Variant};
+use scenario::{EVENT_P99, Scenario, Variant};
 use stores::Stores;
-
-/// The 99th percentile of the time from a write to its event.
-pub const EVENT_P99: Figure = Figure::P99Of("event");
 
 /// The flags of the sustained rows.
 #[derive(Debug, clap::Args)]

@@ -1,6 +1,10 @@
 //! What the sustained rows measure.
 
+use crate::compare::figure::Figure;
 use crate::sustained::Writes;
+
+/// The 99th percentile of the time from a write to its event.
+pub const EVENT_P99: Figure = Figure::P99Of("event");
 
 /// A sustained load with 50 x 32 requests in flight, and its servers.
 #[derive(Debug, Clone, Copy)]

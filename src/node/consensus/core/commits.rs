@@ -33,9 +33,9 @@ impl RaftCore {
     }
 
     /// Takes back the response to an empty append that has advanced this follower's commit index. It
-    /// would only repeat the response to the last entries, and wake the leader. If that response was
-    /// lost, the leader sends another empty append after the next heartbeat; that one brings no new
-    /// commit index, so it is answered.
+    /// would usually only repeat the response to the last entries, and wake the leader. A leader that
+    /// does need it sends an empty append after each heartbeat, and the first one without a new commit
+    /// index is answered.
     pub(super) fn drop_response_to_notice(&mut self) {
         let response = self.node.raft.msgs.pop();
         let kind = response.map(|response| (response.get_msg_type(), response.reject));

@@ -94,6 +94,11 @@ impl Pacing {
         }
     }
 
+    /// Returns whether the writers are slowed.
+    pub fn is_slowing(&self) -> bool {
+        self.slowdown.is_some()
+    }
+
     /// Returns when proposals may continue; `None` if they may now.
     pub fn paused_until(&self, now_ns: u64) -> Option<u64> {
         (now_ns < self.resume_ns).then_some(self.resume_ns)

@@ -100,7 +100,7 @@ impl ConnectionTasks {
         self.timers.borrow_mut().set(id.slot(), at_ns);
     }
 
-    /// The number of clock ticks so far, one every [`limits::TICK_MS`] unless the worker is idle.
+    /// The number of clock ticks so far, about one every [`limits::TICK_MS`] unless the worker is idle.
     ///
     /// [`limits::TICK_MS`]: quoin_state::limits::TICK_MS
     pub fn tick_count(&self) -> u64 {

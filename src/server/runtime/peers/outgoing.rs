@@ -7,7 +7,6 @@ use super::link::{Link, Registration};
 use super::stream::WorkerStream;
 use crate::runtime::async_io::task::store_waker;
 use crate::runtime::async_io::timer::WakeAfterPoll;
-use crate::runtime::machine::os;
 use quoin_node::messages::{PeerBody, PeerMessage};
 use quoin_node::peer::member_frame::Lane;
 use quoin_state::limits;
@@ -64,8 +63,8 @@ struct Connection {
 struct Stall {
     /// When the other member must have received something.
     deadline: Instant,
-    /// The bytes that it had not received when that time was set.
-    unreceived: i32,
+    /// [`WorkerStream::delivered`] when that time was set.
+    delivered: i64,
     timer: WakeAfterPoll,
 }
 
@@ -225,18 +224,18 @@ impl Connection {
     /// link, a socket may stay full for longer than that although its bytes arrive.
     fn check_stall(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let is_waiting = |stall: &Stall| Instant::now() < stall.deadline;
-        if !self.stream.socket().is_full() || self.stall.as_ref().is_some_and(is_waiting) {
+        if !self.stream.is_full() || self.stall.as_ref().is_some_and(is_waiting) {
             return Ok(());
         }
-        let unreceived = os::unreceived(self.stream.socket())?;
-        if (self.stall.as_ref()).is_some_and(|stall| unreceived >= stall.unreceived) {
+        let delivered = self.stream.delivered()?;
+        if (self.stall.as_ref()).is_some_and(|stall| delivered <= stall.delivered) {
             let why = "that member receives nothing";
             return Err(io::Error::new(ErrorKind::TimedOut, why));
         }
         let limit = stall_limit(self.registration.lane);
         let stall = self.stall.insert(Stall {
             deadline: Instant::now() + limit,
-            unreceived,
+            delivered,
             timer: WakeAfterPoll::default(),
         });
         stall.timer.request(cx, limit);

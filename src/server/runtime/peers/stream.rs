@@ -3,6 +3,7 @@
 
 use crate::config::Side;
 use crate::runtime::async_io::socket::{AcceptedStream, AsyncStream};
+use crate::runtime::machine::os;
 use crate::runtime::tls::{Admission, Alpn, HelloFilter, TlsContext, explain};
 use quoin_state::limits;
 use quoin_transport::sync::lock;
@@ -139,6 +140,7 @@ impl PeerStream {
             socket: AcceptedStream::from(OwnedFd::from(self.socket)).bind()?,
             cipher,
             received: Vec::new(),
+            written: 0,
         })
     }
 }
@@ -149,6 +151,8 @@ pub struct WorkerStream {
     cipher: Option<Cipher>,
     /// The buffer for reads from the socket.
     received: Vec<u8>,
+    /// The bytes that the socket has accepted.
+    written: i64,
 }
 
 /// The TLS session of a worker's connection. It works on buffers, so that one system call moves many
@@ -165,8 +169,14 @@ struct Cipher {
 }
 
 impl WorkerStream {
-    pub fn socket(&self) -> &AsyncStream {
-        &self.socket
+    /// Whether a pending write waits for the other member.
+    pub fn is_full(&self) -> bool {
+        self.socket.is_full()
+    }
+
+    /// Returns a number that grows whenever the other member receives something.
+    pub fn delivered(&self) -> io::Result<i64> {
+        Ok(self.written - i64::from(os::unreceived(&self.socket)?))
     }
 
     /// Waits for the next bytes, which may be none. The end of the stream is an error.
@@ -199,13 +209,17 @@ impl WorkerStream {
     /// begin with the same ones.
     pub fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let Some(cipher) = &mut self.cipher else {
-            return self.socket.poll_write(cx, bytes);
+            let count = ready!(self.socket.poll_write(cx, bytes))?;
+            self.written += count as i64;
+            return Poll::Ready(Ok(count));
         };
         if cipher.encrypted == 0 {
             cipher.encrypt(&bytes[..bytes.len().min(PIECE_BYTES)])?;
         }
         while cipher.sent < cipher.output.len() {
-            cipher.sent += ready!(self.socket.poll_write(cx, &cipher.output[cipher.sent..]))?;
+            let count = ready!(self.socket.poll_write(cx, &cipher.output[cipher.sent..]))?;
+            cipher.sent += count;
+            self.written += count as i64;
         }
         Poll::Ready(Ok(std::mem::take(&mut cipher.encrypted)))
     }

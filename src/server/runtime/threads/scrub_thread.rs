@@ -4,7 +4,7 @@
 use crate::runtime::machine::{os, process};
 use crate::runtime::observability::metrics::Metrics;
 use quoin_state::limits;
-use quoin_storage::tree::{Reader, Scrub};
+use quoin_storage::tree::{Reader, Scrub, ScrubReport};
 use quoin_transport::sync::lock;
 use std::sync::Arc;
 use std::thread;
@@ -20,9 +20,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The same for a member that can repair itself, and so gains more from finding damage soon.
 const PAUSE_MAX_IN_CLUSTER: Duration = Duration::from_secs(1);
 
-/// Such a member pauses longer after a large step: each page is a read of its own, which wakes the
-/// thread and would keep an idle machine from sleeping.
-const PAUSE_PER_PAGE: Duration = Duration::from_millis(50);
+/// Such a member pauses longer after a step with many reads. Each wakes the thread, so they would keep
+/// an idle machine from sleeping.
+const PAUSE_PER_READ: Duration = Duration::from_millis(50);
 
 /// Unless a pass would then take too long, a pause is this many times as long as the step before it,
 /// so that a slow disk stays free for the log.
@@ -44,21 +44,21 @@ impl ScrubThread {
             false => 0,
         };
         let (mut scrub, mut so_far, mut took) = (Scrub::default(), 0, Duration::ZERO);
-        let mut step_pages = 0;
+        let mut reads = 0;
         loop {
             let longest = if lock(&self.metrics.peers).is_empty() {
                 PAUSE_MAX
             } else {
-                (PAUSE_MAX_IN_CLUSTER.max(took * PAUSE_FACTOR)).max(PAUSE_PER_PAGE * step_pages)
+                (PAUSE_MAX_IN_CLUSTER.max(took * PAUSE_FACTOR)).max(PAUSE_PER_READ * reads)
             };
             thread::sleep(pause(steps).min(longest));
             so_far += 1;
             let (began, waited_before) = (Instant::now(), process::waited_for_core());
-            let pages_before = self.pages();
-            if self.step(&mut scrub) {
+            let report = self.step(&mut scrub);
+            if report.pass_complete {
                 (steps, so_far) = (so_far, 0);
             }
-            step_pages = (self.pages() - pages_before) as u32;
+            reads = report.reads;
             // On a busy machine this thread mostly waits for a core, which says nothing about the disk.
             let waited = process::waited_for_core().saturating_sub(waited_before);
             took = began.elapsed().saturating_sub(waited);
@@ -72,7 +72,7 @@ impl ScrubThread {
         let started = Instant::now();
         let most = process::available_bytes().unwrap_or(0) / 2;
         loop {
-            let ended = self.step(scrub);
+            let ended = self.step(scrub).pass_complete;
             let read = self.pages() * PAGE_BYTES;
             if ended || read >= most {
                 crate::log_debug!(
@@ -92,8 +92,8 @@ impl ScrubThread {
         self.metrics.scrub.pages.get()
     }
 
-    /// Reads the next pages; returns whether that completed a pass.
-    fn step(&self, scrub: &mut Scrub) -> bool {
+    /// Reads the next pages, and counts and logs what it finds.
+    fn step(&self, scrub: &mut Scrub) -> ScrubReport {
         let read = scrub.step(&self.reader.pin(), STEP_PAGES);
         let counters = &self.metrics.scrub;
         counters.pages.add(read.pages);
@@ -102,7 +102,7 @@ impl ScrubThread {
         for damage in &read.damage {
             crate::log_error!("{damage} (quoin explain 'The data is damaged')");
         }
-        read.pass_complete
+        read
     }
 }
 

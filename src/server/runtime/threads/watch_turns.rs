@@ -3,8 +3,8 @@
 //! A turn takes all writes that have arrived, but delivers only as many events as fit in the buffers
 //! of the watches' connections. So heavy writes *earn* turns in which the worker only delivers events,
 //! and the writers wait meanwhile. Such a turn is taken only if there is room for further events: a
-//! client that does not read slows nobody. And a watch that reads old history beside a light load
-//! gets no such turns.
+//! client that does not read slows nobody. And a watch that reads old history gets only as many as
+//! the writes have earned, which are few beside a light load.
 
 use quoin_state::limits;
 
@@ -12,7 +12,7 @@ use quoin_state::limits;
 /// which leaves room for previous values, and for a watch that has to catch up.
 const BYTES_PER_TURN: usize = limits::WATCH_OUTPUT_PER_CONNECTION / 8;
 
-/// The most turns in a row, which bounds the delay of Raft's messages.
+/// The most turns that can be saved up.
 const TURNS_MAX: usize = 64;
 
 /// The turns that watches have earned and not taken.

@@ -32,6 +32,7 @@ use crate::runtime::observability::slow_requests;
 use crate::runtime::peers::{PeerParts, PeerSockets};
 use crate::runtime::threads::lone_writer::LoneWriter;
 use crate::runtime::threads::replica_link::ReplicaLink;
+use quoin_node::consensus::RaftMessage;
 use quoin_node::front::{Front, FrontConfig, FrontOutput, Notice, Part};
 use quoin_node::login::passwords::PasswordJob;
 use quoin_node::messages::{FrontId, FrontInput, PeerBody, ReplicaInput, ReplicaOutput};
@@ -256,10 +257,12 @@ impl Worker {
         for input in inputs.drain(..) {
             self.handle(input, now_ns);
         }
-        if let Some(tick) = self.ticks.begin_turn(now_ns) {
-            self.tick(&tick, now_ns);
+        let tick = self.ticks.begin_turn(now_ns);
+        if let Some(tick) = &tick {
+            self.tick(tick, now_ns);
         }
-        if self.has_undelivered_events() && self.watch_turns.take() {
+        // A turn with a tick is always a whole one, so that Raft's heartbeats never wait for events.
+        if tick.is_none() && self.has_undelivered_events() && self.watch_turns.take() {
             self.end_front_turn(now_ns);
             self.begin_loads();
             return Unfinished {
@@ -298,6 +301,9 @@ impl Worker {
     fn handle(&mut self, input: WorkerInput, now_ns: u64) {
         if !is_heartbeat(&input) {
             self.ticks.record_activity();
+        }
+        if is_read_of_other_member(&input) {
+            self.lone_writer.interrupt();
         }
         match input {
             WorkerInput::Replica(input) => {
@@ -621,6 +627,9 @@ impl Worker {
         } = &mut self.replica
         {
             let counts = replica.borrow().counts();
+            if counts.slows_writers && !self.counters.replica().slows_writers {
+                crate::log_info!("this leader slows its writers, so that a voter can catch up");
+            }
             self.counters.publish_replica(counts);
             progress.update(&counts);
             self.replica.send(ReplicaInput::Tick, now_ns);
@@ -630,8 +639,20 @@ impl Worker {
 
 /// Returns whether an input is a heartbeat or the response to one, which an idle cluster sends, too.
 fn is_heartbeat(input: &WorkerInput) -> bool {
+    raft_message(input).is_some_and(|it| it.is_heartbeat() || it.is_heartbeat_response())
+}
+
+/// Returns whether another member asks this one to confirm the reads of its clients.
+fn is_read_of_other_member(input: &WorkerInput) -> bool {
+    raft_message(input).is_some_and(RaftMessage::asks_for_read_index)
+}
+
+fn raft_message(input: &WorkerInput) -> Option<&RaftMessage> {
     let WorkerInput::Replica(ReplicaInput::Peer(message)) = input else {
-        return false;
+        return None;
     };
-    matches!(&message.body, PeerBody::Raft(it) if it.is_heartbeat() || it.is_heartbeat_response())
+    match &message.body {
+        PeerBody::Raft(message) => Some(message),
+        _ => None,
+    }
 }
