@@ -50,11 +50,6 @@ impl RaftMessage {
         )
     }
 
-    /// Returns whether a follower asks for the index of its reads with this message.
-    pub fn asks_for_read_index(&self) -> bool {
-        self.message.get_msg_type() == MessageType::MsgReadIndex
-    }
-
     /// Returns whether this is the heartbeat of a leader.
     pub fn is_heartbeat(&self) -> bool {
         self.message.get_msg_type() == MessageType::MsgHeartbeat

@@ -81,6 +81,11 @@ impl PeerSockets {
         sockets
     }
 
+    /// Returns whether there is no other member.
+    pub fn is_empty(&self) -> bool {
+        self.members.borrow().is_empty()
+    }
+
     /// Sends messages, as far as the sockets accept them now; the others wait. A message that cannot
     /// be sent is dropped, and consensus sends it again.
     pub fn send(&self, messages: impl Iterator<Item = PeerMessage>) {

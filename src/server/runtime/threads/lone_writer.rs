@@ -25,11 +25,6 @@ impl LoneWriter {
         };
     }
 
-    /// Records a request that does not count in the worker's activity, such as the read of a follower.
-    pub fn interrupt(&mut self) {
-        self.lone_appends = 0;
-    }
-
     /// If the writer is alone, polls the inbox until a message arrives, for about [`LONE_WAIT_US`]
     /// at most, and moves the messages to `inputs`. No socket is served meanwhile.
     pub fn wait<T>(&mut self, inbox: &Receiver<T>, inputs: &mut Vec<T>) {
@@ -76,8 +71,6 @@ mod tests {
         let mut writer = LoneWriter::default();
         assert_eq!(write_alone(&mut writer), Some(LONE_APPENDS));
         assert_eq!(write_alone(&mut writer), Some(1));
-        writer.interrupt();
-        assert_eq!(write_alone(&mut writer), Some(LONE_APPENDS));
         // Two requests have arrived; or none, as on a follower.
         for requests in [2, 0] {
             writer.appended(writer.activity + requests);

@@ -33,6 +33,11 @@ impl ReplicaLink {
         }
     }
 
+    /// Whether the replica runs on this worker, and knows no other member.
+    pub fn is_alone(&self) -> bool {
+        matches!(self, ReplicaLink::Local { peers, .. } if peers.is_empty())
+    }
+
     /// Passes a message to the replica.
     pub fn send(&mut self, input: ReplicaInput, now_ns: u64) {
         match self {

@@ -32,7 +32,6 @@ use crate::runtime::observability::slow_requests;
 use crate::runtime::peers::{PeerParts, PeerSockets};
 use crate::runtime::threads::lone_writer::LoneWriter;
 use crate::runtime::threads::replica_link::ReplicaLink;
-use quoin_node::consensus::RaftMessage;
 use quoin_node::front::{Front, FrontConfig, FrontOutput, Notice, Part};
 use quoin_node::login::passwords::PasswordJob;
 use quoin_node::messages::{FrontId, FrontInput, PeerBody, ReplicaInput, ReplicaOutput};
@@ -109,7 +108,8 @@ pub struct Worker {
     lone_writer: LoneWriter,
     /// Present if the worker polls.
     core_share: Option<CoreShare>,
-    /// Whether this turn has sent an append to the log, and has no output for any connection.
+    /// Whether this turn has sent an append to the log of a single server, and has no output for any
+    /// connection.
     awaits_log: bool,
     ticks: Ticks,
     watch_turns: WatchTurns,
@@ -302,9 +302,6 @@ impl Worker {
         if !is_heartbeat(&input) {
             self.ticks.record_activity();
         }
-        if is_read_of_other_member(&input) {
-            self.lone_writer.interrupt();
-        }
         match input {
             WorkerInput::Replica(input) => {
                 self.watch_turns.earn(input.write_bytes());
@@ -437,7 +434,8 @@ impl Worker {
                     self.senders.log.send(LogTask::Append(request));
                     let activity = self.front.as_ref().map_or(0, |context| context.activity());
                     self.lone_writer.appended(activity);
-                    self.awaits_log = true;
+                    // In a cluster, the write also waits for sockets, which that wait does not serve.
+                    self.awaits_log = self.replica.is_alone();
                 }
                 ReplicaOutput::TruncateLog { index, retention } => {
                     let task = LogTask::Truncate { index, retention };
@@ -639,20 +637,8 @@ impl Worker {
 
 /// Returns whether an input is a heartbeat or the response to one, which an idle cluster sends, too.
 fn is_heartbeat(input: &WorkerInput) -> bool {
-    raft_message(input).is_some_and(|it| it.is_heartbeat() || it.is_heartbeat_response())
-}
-
-/// Returns whether another member asks this one to confirm the reads of its clients.
-fn is_read_of_other_member(input: &WorkerInput) -> bool {
-    raft_message(input).is_some_and(RaftMessage::asks_for_read_index)
-}
-
-fn raft_message(input: &WorkerInput) -> Option<&RaftMessage> {
     let WorkerInput::Replica(ReplicaInput::Peer(message)) = input else {
-        return None;
+        return false;
     };
-    match &message.body {
-        PeerBody::Raft(message) => Some(message),
-        _ => None,
-    }
+    matches!(&message.body, PeerBody::Raft(it) if it.is_heartbeat() || it.is_heartbeat_response())
 }
