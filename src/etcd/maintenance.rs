@@ -40,6 +40,7 @@ pub fn respond(
             let mut status = *context.status;
             if pb::numbers_of(message, [member::HISTORY_ID_FIELD]) != Ok([1]) {
                 status.history_id = 0;
+                status.parent = None;
             }
             member::encode_status(header, &status, context.alarms, out);
         }

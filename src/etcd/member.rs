@@ -28,6 +28,8 @@ const NEEDS_SNAPSHOT: &str =
 
 /// quoin's own field of `Status`. If a request sets it, the response has [`MemberStatus::history_id`] there.
 pub const HISTORY_ID_FIELD: u32 = 1000;
+/// Such a response has [`MemberStatus::parent`] in this field.
+pub const PARENT_FIELD: u32 = 1001;
 
 /// The state of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -59,6 +61,8 @@ pub struct MemberStatus {
     pub cluster_version: u8,
     /// The id of the store's history; 0 until the leader of a new cluster has chosen it.
     pub history_id: u64,
+    /// From where in an archive the store was restored, if it was.
+    pub parent: Option<[u8; 24]>,
 }
 
 impl MemberStatus {
@@ -111,6 +115,9 @@ pub fn encode_status(
         put_u64(out, 12, member_status.quota_bytes as u64);
         put_message(out, 13, |_| {});
         put_u64(out, HISTORY_ID_FIELD, member_status.history_id);
+        if let Some(parent) = &member_status.parent {
+            put_bytes(out, PARENT_FIELD, parent);
+        }
     });
 }
 

@@ -240,6 +240,12 @@ impl NewStore {
         Ok(self.contents.set_users(users)?)
     }
 
+    /// Records from where in an archive the store was restored.
+    pub fn set_parent(&mut self, record: &[u8; 24]) -> Result<(), RestoreError> {
+        let tree = &mut self.contents.tree;
+        Ok(tree.edit(|txn, _| apply::set_parent(txn, record))?)
+    }
+
     /// Reads the store.
     pub fn read<T>(
         &mut self,

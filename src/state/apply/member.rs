@@ -5,6 +5,7 @@ use super::envelope::Origin;
 use super::failure::Failure;
 use super::progress::CommandStatus;
 use quoin_protocol::api::{PublishMemberRequest, Request};
+use quoin_storage::mvcc;
 use quoin_storage::mvcc::state::{self, StateKind};
 use quoin_storage::tree::{TreeRead, TreeWrite};
 
@@ -46,6 +47,21 @@ pub(super) fn renews_history(request: &Request<'_>, origin: &Origin<'_>) -> bool
 pub fn history_id(tree: &impl TreeRead) -> Result<Option<u64>, Failure> {
     let bytes = member_record(tree, HISTORY)?.and_then(<[u8]>::first_chunk);
     Ok(bytes.copied().map(u64::from_le_bytes))
+}
+
+/// No member has this id either. Its record says from where in an archive the store was restored; only
+/// `quoinctl` interprets it.
+const PARENT: u64 = u64::MAX;
+
+/// Records from where a new store was restored.
+pub fn set_parent(tree: &mut impl TreeWrite, record: &[u8; 24]) -> Result<(), mvcc::Error> {
+    state::put(tree, StateKind::MEMBER, &PARENT.to_be_bytes(), record)
+}
+
+/// Returns the record of [`set_parent`].
+pub fn parent(tree: &impl TreeRead) -> Result<Option<[u8; 24]>, Failure> {
+    let record = member_record(tree, PARENT)?;
+    Ok(record.and_then(<[u8]>::first_chunk).copied())
 }
 
 /// What a change of the membership stores besides the roles.

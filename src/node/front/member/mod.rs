@@ -21,7 +21,7 @@ use quoin_etcd::{Code, Member, MemberStatus, Method, Status};
 use quoin_protocol::api::{AlarmKind, PublishMemberRequest, Request};
 use quoin_protocol::wire::{self, Kind};
 use quoin_state::apply::{
-    Envelope, Failure, alarms, history_id, is_raised, member_record, set_history_id,
+    Envelope, Failure, alarms, history_id, is_raised, member_record, parent, set_history_id,
 };
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
@@ -327,6 +327,7 @@ impl MemberState {
                 Ok(None) if roster.members.len() == 1 => self.config.history_id,
                 stored => stored.ok().flatten().unwrap_or(0),
             },
+            parent: parent(&reader.pin()).ok().flatten(),
         };
         let users = AuthState::decode(&meta.extra).unwrap_or_default();
         MemberMetrics {
