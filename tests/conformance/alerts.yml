@@ -141,6 +141,10 @@ tests:
         values: 0x20
       - series: quoin_archive_damaged_files{instance="a", dir="damaged"}
         values: 0 0 1x20
+      - series: quoin_archive_failing_tasks{instance="a", dir="full"}
+        values: 0 1x20
+      - series: quoin_archive_unreadable_files{instance="a", dir="full"}
+        values: 0x20
     promql_expr_test:
       - expr: count by (alertname, dir) (ALERTS{alertstate="firing"})
         eval_time: 15m
@@ -152,6 +156,8 @@ tests:
           - labels: '{alertname="QuoinArchiveUnmonitored", dir="unscraped"}'
             value: 1
           - labels: '{alertname="QuoinArchiveDamaged", dir="damaged"}'
+            value: 1
+          - labels: '{alertname="QuoinArchiveFailing", dir="full"}'
             value: 1
 
   - interval: 5m

@@ -13,6 +13,8 @@ pub enum CommandError {
     Damaged(String),
     /// The command could not be carried out on the files.
     Failed(String),
+    /// A file is there, but cannot be read, which says nothing about its contents.
+    Unreadable(String),
     /// A command for a server failed; the codes are etcdctl's.
     Exit {
         code: u8,
@@ -168,7 +170,7 @@ impl CommandError {
     /// Returns the exit code of the program.
     pub fn exit_code(&self) -> u8 {
         match self {
-            CommandError::Damaged(_) => 1,
+            CommandError::Damaged(_) | CommandError::Unreadable(_) => 1,
             CommandError::Failed(_) => 2,
             // For etcdctl, the login is part of opening a connection.
             _ if self.is_failed_login() => exit_code::BAD_CONNECTION,
@@ -201,6 +203,7 @@ impl Display for CommandError {
         match self {
             CommandError::Damaged(what)
             | CommandError::Failed(what)
+            | CommandError::Unreadable(what)
             | CommandError::Exit { message: what, .. } => f.write_str(what),
             CommandError::Unanswered { reason, step, .. } => {
                 f.write_str(reason)?;

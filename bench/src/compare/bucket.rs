@@ -47,6 +47,7 @@ impl Bucket {
             ("AWS_ACCESS_KEY_ID", SECRET),
             ("AWS_SECRET_ACCESS_KEY", SECRET),
         ]);
-        command.env("AWS_ENDPOINT_URL", format!("http://{}", self.address));
+        let url = format!("http://{}", self.address);
+        command.envs([("AWS_ENDPOINT_URL", &url), ("AWS_METADATA_ENDPOINT", &url)]);
     }
 }

@@ -154,13 +154,21 @@ groups:
           summary: "The archive {{ $labels.dir }} on {{ $labels.instance }} has damaged or missing files"
           description: "'quoinctl archive check' names them. Everything before them can still be restored."
 
+      - alert: QuoinArchiveFailing
+        expr: quoin_archive_failing_tasks + quoin_archive_unreadable_files > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The archive {{ $labels.dir }} on {{ $labels.instance }} has unreadable files, or its archiver cannot do all its work"
+          description: "'quoinctl archive status' names the files and the errors."
+
       - alert: QuoinArchiveUndecided
         expr: quoin_archive_undecided > 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "The archive {{ $labels.dir }} on {{ $labels.instance }} has a history that nobody has accepted"
-          description: "A server was wiped or restored. 'quoinctl archive accept' lists the histories."
+          description: "A server was wiped or restored, or has another hash. 'quoinctl archive accept' lists the histories."
 
       - alert: QuoinArchiveUnchecked
         # A new archive has had no check yet.

@@ -1,10 +1,10 @@
 //! What a whole archive can restore, and what it lacks.
 
 use super::chain::Chain;
-use super::histories::{Histories, History};
+use super::histories::{Histories, History, needs_beginnings};
 use super::place::Place;
-use super::problems::{FileId, Problems};
-use super::span::{Base, ChainState, Markers, Span};
+use super::problems::{FileId, Problem, Problems};
+use super::span::{Base, ChainState, Markers, Reach, Span};
 use super::time::Time;
 use crate::error::{CommandError, refusal};
 use std::fmt::{self, Display};
@@ -37,32 +37,50 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// Reads the catalog of an archive.
+    /// Reads the whole catalog of an archive.
     pub fn read(dir: &Place) -> Result<Catalog, CommandError> {
-        Catalog::settled(dir, &Problems::default(), Markers::Trusted)
+        Catalog::settled(dir, &Problems::default(), Markers::Trusted, Reach::Whole)
     }
 
-    /// Like [`Catalog::read`], for a caller that reads the files itself, and has found these damaged.
-    pub fn without(dir: &Place, damaged: &Problems) -> Result<Catalog, CommandError> {
-        Catalog::settled(dir, damaged, Markers::Ignored)
+    /// Reads only as much as the newest state of each interval needs.
+    pub fn newest(dir: &Place) -> Result<Catalog, CommandError> {
+        Catalog::settled(dir, &Problems::default(), Markers::Trusted, Reach::Newest)
     }
 
-    /// Reads until the problems repeat: an archiver may add, merge or delete files while they are listed.
-    fn settled(dir: &Place, damaged: &Problems, markers: Markers) -> Result<Catalog, CommandError> {
-        let mut seen = damaged.clone();
+    /// For a caller that reads the files itself, and has found these problems.
+    pub fn without(dir: &Place, known: &Problems, reach: Reach) -> Result<Catalog, CommandError> {
+        Catalog::settled(dir, known, Markers::Ignored, reach)
+    }
+
+    /// Reads until the damage repeats: an archiver may add, merge or delete files while they are listed.
+    fn settled(
+        dir: &Place,
+        known: &Problems,
+        markers: Markers,
+        reach: Reach,
+    ) -> Result<Catalog, CommandError> {
+        let (mut known, mut seen) = (known.clone(), known.clone());
         for _ in 1..ATTEMPTS {
-            match Catalog::once(dir, damaged.clone(), markers) {
-                Ok(catalog) if catalog.problems != seen && catalog.problems != *damaged => {
-                    seen = catalog.problems
-                }
-                Err(CommandError::Failed(_)) => {}
-                read => return read,
+            let catalog = match Catalog::once(dir, known.clone(), markers, reach) {
+                Err(CommandError::Failed(_)) => continue,
+                read => read?,
+            };
+            let repeats = |other: &Problems| catalog.problems.damaged().eq(other.damaged());
+            if repeats(&seen) || repeats(&known) {
+                return Ok(catalog);
             }
+            known.add_unreadable_of(&catalog.problems);
+            seen = catalog.problems;
         }
-        Catalog::once(dir, damaged.clone(), markers)
+        Catalog::once(dir, known, markers, reach)
     }
 
-    fn once(dir: &Place, problems: Problems, markers: Markers) -> Result<Catalog, CommandError> {
+    fn once(
+        dir: &Place,
+        problems: Problems,
+        markers: Markers,
+        reach: Reach,
+    ) -> Result<Catalog, CommandError> {
         let names = dir.names()?;
         let chains = Chain::among(dir, names.clone());
         let mut catalog = Catalog {
@@ -79,17 +97,11 @@ impl Catalog {
             if !states.is_empty() && next < chain.sequence {
                 let chain = format!("chain-{next:04}-*");
                 let text = format!("{} is missing", dir.join(&chain));
-                catalog.problems.0.insert(
-                    FileId {
-                        chain,
-                        number: 0,
-                        extension: "",
-                    },
-                    text,
-                );
+                let missing = FileId::outside_chains(&chain);
+                catalog.problems.0.insert(missing, Problem::Damaged(text));
             }
             next = chain.sequence.saturating_add(1);
-            let state = ChainState::read(chain, &mut catalog.problems, markers)?;
+            let state = ChainState::read(chain, &mut catalog.problems, markers, reach)?;
             let (name, revision) = (&state.chain.name, state.end.revision);
             catalog.highest = catalog.highest.max(state.highest);
             catalog.unfinished = (state.is_empty() && revision > 0).then(|| {
@@ -100,7 +112,10 @@ impl Catalog {
                 false => states.push(state),
             }
         }
-        catalog.histories = Histories::read(dir, names, states)?;
+        if reach != Reach::Whole && needs_beginnings(&states) {
+            return Catalog::once(dir, catalog.problems, markers, Reach::Whole);
+        }
+        catalog.histories = Histories::read(dir, names, states, &mut catalog.problems)?;
         Ok(catalog)
     }
 
@@ -111,13 +126,15 @@ impl Catalog {
 
     /// Prints what the archive lacks, for a command that goes on without it.
     pub fn warn(&self) {
-        for problem in self
-            .problems
-            .texts()
-            .into_iter()
-            .chain(self.unfinished.as_deref())
-        {
+        let damaged = self.problems.damage_texts();
+        for problem in damaged.into_iter().chain(self.unfinished.as_deref()) {
             eprintln!("Warning: {problem}");
+        }
+        for problem in self.problems.unreadable_texts() {
+            eprintln!("Warning: unreadable: {problem}");
+        }
+        for dispute in self.histories.disputes() {
+            eprintln!("Warning: {dispute}");
         }
     }
 
@@ -134,7 +151,13 @@ impl Display for Catalog {
             Some(_) => "these intervals can be restored:",
         })?;
         for (number, history) in self.histories.all.iter().enumerate() {
-            for (at, Span { chain, bases, end }) in history.spans().enumerate() {
+            for (
+                at,
+                Span {
+                    chain, bases, end, ..
+                },
+            ) in history.spans().enumerate()
+            {
                 f.write_str(match (number, at) {
                     (0, 0) => "",
                     (_, 0) => "\n  (another history)",
@@ -157,9 +180,12 @@ impl Display for Catalog {
         self.unfinished
             .iter()
             .try_for_each(|text| write!(f, "\n{text}"))?;
-        self.problems
-            .texts()
-            .iter()
-            .try_for_each(|problem| write!(f, "\ndamaged: {problem}"))
+        for problem in self.problems.damage_texts() {
+            write!(f, "\ndamaged: {problem}")?;
+        }
+        for problem in self.problems.unreadable_texts() {
+            write!(f, "\nunreadable: {problem}")?;
+        }
+        (self.histories.disputes()).try_for_each(|dispute| write!(f, "\n{dispute}"))
     }
 }

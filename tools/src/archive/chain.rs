@@ -36,6 +36,8 @@ struct Cache {
     files: Arc<Listing>,
     /// The last file with segments and the last snapshot, so that a second pass fetches nothing.
     open: BTreeMap<&'static str, (String, Arc<LocalFile>)>,
+    /// The errors of the files that could not be read. Each attempt may take many seconds.
+    unreadable: BTreeMap<String, String>,
 }
 
 /// Returns the number in a name of the form `PREFIX-SEQUENCE-RANDOM`.
@@ -137,6 +139,23 @@ impl Chain {
         Arc::clone(&self.cache().files)
     }
 
+    /// Reads a file. It counts as unreadable only if its folder can still be listed.
+    fn read_file<T>(
+        &self,
+        name: &str,
+        read: impl FnOnce(&Place) -> Result<T, CommandError>,
+    ) -> Result<T, CommandError> {
+        if let Some(text) = self.cache().unreadable.get(name) {
+            return Err(CommandError::Unreadable(text.clone()));
+        }
+        let read = read(&self.dir.join(name));
+        if let Err(CommandError::Unreadable(text)) = &read {
+            self.dir.each_file(|_, _| {})?;
+            (self.cache().unreadable).insert(name.to_owned(), text.clone());
+        }
+        read
+    }
+
     fn fetch(
         &self,
         kind: &'static str,
@@ -150,7 +169,7 @@ impl Chain {
             .filter(|(open, _)| *open == name);
         let file = match open {
             Some((_, file)) => file,
-            None => Arc::new(self.dir.join(&name).fetch(bytes, bytes)?),
+            None => Arc::new(self.read_file(&name, |place| place.fetch(bytes, bytes))?),
         };
         self.cache().open.insert(kind, (name, Arc::clone(&file)));
         Ok(file)
@@ -196,7 +215,7 @@ impl Chain {
         self.with_file(number, |file| {
             Ok(self
                 .locate(file, number, &|range| {
-                    self.dir.join(&file.name()).read(range)
+                    self.read_file(&file.name(), |place| place.read(range))
                 })?
                 .1)
         })
@@ -260,14 +279,14 @@ impl Chain {
     fn with_snapshot<T>(
         &self,
         number: u64,
-        fetch: impl FnOnce(&Place, u64) -> Result<Arc<LocalFile>, CommandError>,
+        fetch: impl FnOnce(String, u64) -> Result<Arc<LocalFile>, CommandError>,
         read: impl FnOnce(&Path) -> Result<T, CommandError>,
     ) -> Result<T, FileError> {
         let place = self.path(number, SNAPSHOT);
         let bytes = self.files().snapshots.get(&number).copied();
         let file = bytes
             .ok_or_else(|| place.error(ErrorKind::NotFound.into()))
-            .and_then(|bytes| fetch(&place, bytes));
+            .and_then(|bytes| fetch(file_name(number, SNAPSHOT), bytes));
         let read = file.and_then(|file| {
             read(&file.path).map_err(|mut error| {
                 if let CommandError::Damaged(text) | CommandError::Failed(text) = &mut error {
@@ -283,7 +302,10 @@ impl Chain {
     pub fn snapshot_revisions(&self, number: u64) -> Result<RangeInclusive<i64>, FileError> {
         self.with_snapshot(
             number,
-            |place, bytes| place.fetch(bytes, SNAPSHOT_HEAD_BYTES).map(Arc::new),
+            |name, bytes| {
+                let head = self.read_file(&name, |place| place.fetch(bytes, SNAPSHOT_HEAD_BYTES));
+                head.map(Arc::new)
+            },
             |path| match File::open(path).map(SupplementedFile::read_header) {
                 Ok(Ok(Some(header))) => Ok(header.compacted..=header.revision),
                 _ => read_revisions(path),
@@ -298,7 +320,7 @@ impl Chain {
         activity: &str,
         visit: &mut Visit<'_>,
     ) -> Result<(), FileError> {
-        let fetch = |_: &Place, bytes| self.fetch(SNAPSHOT, file_name(number, SNAPSHOT), bytes);
+        let fetch = |name, bytes| self.fetch(SNAPSHOT, name, bytes);
         self.with_snapshot(number, fetch, |path| {
             let (mut count, last) = (0, *read_revisions(path)?.end());
             read_changes(path, &mut |event| {

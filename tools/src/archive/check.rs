@@ -8,12 +8,13 @@ use super::place::Place;
 use super::problems::Problems;
 use super::proof::{self, Proof};
 use super::replay::Replay;
+use super::span::Reach;
 use crate::context::Context;
 use crate::data::scratch::Scratch;
 use crate::error::{CommandError, refusal};
 use crate::remote::Remote;
 
-/// Reads all files, and returns those that are damaged. The others lose their markers of damage.
+/// Reads all files, and returns those that are damaged or unreadable. The others lose their markers of damage.
 pub fn find_damage(dir: &Place) -> Result<Problems, CommandError> {
     let mut problems = Problems::default();
     for chain in Chain::all(dir)? {
@@ -52,7 +53,7 @@ pub fn check(
     dir: &Place,
     chain: Option<&str>,
 ) -> Result<(), CommandError> {
-    let catalog = Catalog::without(dir, &find_damage(dir)?)?;
+    let catalog = Catalog::without(dir, &find_damage(dir)?, Reach::Whole)?;
     context.line_now(&catalog)?;
     catalog.problems.refuse()?;
     let history = catalog.histories.chosen(chain)?;
@@ -70,7 +71,7 @@ pub fn check(
         }
         Ok(Proof::Different(how)) => {
             return Err(refusal(format_args!(
-                "the archive is not of this server's history: {how}\nname the archived cluster with --endpoints, or archive this one and accept its history"
+                "the archive is not of this server's history, or one of them has a wrong value: {how}\nname the archived cluster with --endpoints, or archive this one and accept its history"
             )));
         }
         Ok(Proof::Compacted) => "the server has compacted the archive's newest revision",

@@ -7,26 +7,27 @@
 //! 3. "Newest" means the current history. A time or a revision means the only history that has it, provided
 //!    that this is the followed one or a rejected one. An undo means the history of its server.
 //! 4. The archiver *follows* the current history, or the one that was current last.
+//! 5. A history is *disputed* if a server has had another hash. Either may be wrong, so nothing of it is
+//!    deleted until an operator has accepted a history.
 //!
 //! Wherever this does not decide, the command fails, and lists the choices.
 
-use super::chain::{next_name, sequence_of};
-use super::listing::Label;
+use super::decision::{Decision, decisions};
+use super::listing::{Label, Marker};
+use super::parent::Parent;
 use super::place::Place;
+use super::problems::Problems;
 use super::span::{ChainState, Span};
 use crate::error::{CommandError, refusal};
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-
-/// The prefix of the files that record an operator's decisions.
-const ACCEPTED: &str = "accepted";
 
 /// What a server says about its history.
 #[derive(Debug, Clone, Copy)]
 pub struct Position {
     /// `None` up to release 0.3.0, and in the first second of a cluster.
     pub id: Option<u64>,
+    /// Only a server that was restored from an archive has it.
+    pub parent: Option<Parent>,
     pub cluster_id: u64,
     pub revision: i64,
 }
@@ -77,6 +78,8 @@ pub struct History {
     /// At least one; the oldest first.
     pub chains: Vec<ChainState>,
     verdict: Verdict,
+    /// Whether it has a dispute that no operator has settled.
+    pub is_disputed: bool,
 }
 
 impl History {
@@ -114,6 +117,7 @@ impl History {
         let end = self.newest().end;
         Position {
             id: self.label().id,
+            parent: None,
             cluster_id: end.cluster_id,
             revision: end.revision,
         }
@@ -122,6 +126,16 @@ impl History {
     /// Returns whether an operator has accepted another history instead.
     pub fn is_rejected(&self) -> bool {
         self.verdict == Verdict::Rejected
+    }
+
+    /// Returns the path of each marker of a dispute, within the archive.
+    fn dispute_markers(&self) -> Vec<String> {
+        let mut paths = Vec::new();
+        for ChainState { chain, .. } in &self.chains {
+            let path = |number| format!("{}/{}", chain.name, Marker::Disputed(number).name());
+            paths.extend(chain.files().disputes().map(path));
+        }
+        paths
     }
 
     /// Returns the chain with this name.
@@ -150,29 +164,15 @@ fn are_related(one: &ChainState, other: &ChainState, is_merged: bool) -> bool {
         }
 }
 
-/// Returns the names of the newest decisions. Only a merged copy has several.
-pub fn decisions(mut names: Vec<String>) -> Vec<String> {
-    let newest = names
-        .iter()
-        .filter_map(|name| sequence_of(ACCEPTED, name))
-        .max();
-    names.retain(|name| newest.is_some() && sequence_of(ACCEPTED, name) == newest);
-    names.sort_unstable();
-    names
+/// Returns whether the archive has the chains of several folders.
+fn is_merged(chains: &[ChainState]) -> bool {
+    let mut pairs = chains.windows(2);
+    pairs.any(|pair| pair[0].chain.sequence == pair[1].chain.sequence)
 }
 
-/// The revisions at which chains were rejected, by their names.
-type Rejected = BTreeMap<String, i64>;
-
-fn encode(rejected: &Rejected) -> String {
-    format!("{}\n", json!({"format": 1, "rejected": rejected}))
-}
-
-fn decode(bytes: &[u8]) -> Option<Rejected> {
-    let decision = serde_json::from_slice::<Value>(bytes)
-        .ok()
-        .filter(|it| it["format"] == 1)?;
-    serde_json::from_value(decision["rejected"].clone()).ok()
+/// Returns whether only their oldest snapshots tell which of these chains belong together.
+pub fn needs_beginnings(chains: &[ChainState]) -> bool {
+    is_merged(chains) || chains.len() > 1 && chains.iter().any(|it| it.label.id.is_none())
 }
 
 /// All histories of an archive.
@@ -182,7 +182,7 @@ pub struct Histories {
     pub all: Vec<History>,
     /// See [`decisions`].
     pub decisions: Vec<String>,
-    rejected: Rejected,
+    decided: Decision,
 }
 
 impl Histories {
@@ -191,20 +191,15 @@ impl Histories {
         dir: &Place,
         names: Vec<String>,
         chains: Vec<ChainState>,
+        problems: &mut Problems,
     ) -> Result<Histories, CommandError> {
+        let decisions = decisions(names);
         let mut found = Histories {
-            decisions: decisions(names),
-            ..Histories::default()
+            all: Vec::new(),
+            decided: Decision::read(dir, &decisions, problems)?,
+            decisions,
         };
-        for name in &found.decisions {
-            // A damaged decision rejects nothing, so the operator is asked again.
-            found
-                .rejected
-                .extend(decode(&dir.join(name).read_small()?).unwrap_or_default());
-        }
-        let is_merged = chains
-            .windows(2)
-            .any(|pair| pair[0].chain.sequence == pair[1].chain.sequence);
+        let is_merged = is_merged(&chains);
         for state in chains {
             let fits = |history: &&mut History| {
                 history
@@ -217,12 +212,18 @@ impl Histories {
                 None => found.all.push(History {
                     chains: vec![state],
                     verdict: Verdict::None,
+                    is_disputed: false,
                 }),
             }
         }
-        for History { chains, verdict } in &mut found.all {
+        for history in &mut found.all {
+            let mut disputes = history.dispute_markers().into_iter();
+            history.is_disputed = disputes.any(|it| !found.decided.settled.contains(&it));
+            let History {
+                chains, verdict, ..
+            } = history;
             chains.sort_by_key(|it| (it.end.revision, it.end.time));
-            let rejected_at = |it: &ChainState| found.rejected.get(&it.chain.name);
+            let rejected_at = |it: &ChainState| found.decided.rejected.get(&it.chain.name);
             // A merged copy has older chains that the decision does not name.
             if chains
                 .last()
@@ -236,15 +237,40 @@ impl Histories {
         Ok(found)
     }
 
-    /// Makes the history of a chain the current one.
+    /// Makes the history of a chain the current one, and settles all disputes.
     pub fn accept(&self, dir: &Place, chain: &str) -> Result<(), CommandError> {
         // A copy of the archive may still have chains that were rejected earlier.
-        let (accepted, mut rejected) = (self.named(chain)?, self.rejected.clone());
+        let (accepted, mut rejected) = (self.named(chain)?, self.decided.rejected.clone());
         let chains = self.all.iter().flat_map(|history| &history.chains);
         rejected.extend(chains.map(|it| (it.chain.name.clone(), it.end.revision)));
         rejected.retain(|name, _| accepted.chain(name).is_none());
-        dir.join(&next_name(ACCEPTED, &self.decisions))
-            .write_small(encode(&rejected).as_bytes())
+        let settled = self.all.iter().flat_map(History::dispute_markers).collect();
+        Decision { rejected, settled }.write(dir, &self.decisions)
+    }
+
+    /// Returns a sentence for each disputed history.
+    pub fn disputes(&self) -> impl Iterator<Item = String> {
+        self.all.iter().filter(|it| it.is_disputed).map(|history| {
+            let chain = &history.newest().chain.name;
+            format!(
+                "disputed: {chain} and a server have had different hashes, and either may be wrong"
+            )
+        })
+    }
+
+    /// Fails if a history is disputed.
+    pub fn refuse_disputes(&self) -> Result<(), CommandError> {
+        if self.disputes().next().is_none() {
+            return Ok(());
+        }
+        Err(self.choices(
+            "the archive and a server have had different hashes; find the right state, and accept it with 'quoinctl archive accept'",
+        ))
+    }
+
+    /// Returns whether a history has the id that a server has.
+    pub fn has_id_of(&self, server: &Position) -> bool {
+        server.id.is_some() && self.all.iter().any(|it| it.label().id == server.id)
     }
 
     /// Returns the history of a chain.
@@ -352,21 +378,5 @@ impl Display for History {
         } else {
             ""
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_decision_has_these_bytes() {
-        let golden = "{\"format\":1,\"rejected\":{\"chain-0002-0123abcd\":7}}\n";
-        let rejected = Rejected::from([("chain-0002-0123abcd".to_owned(), 7)]);
-        assert_eq!(
-            (&*encode(&rejected), decode(golden.as_bytes())),
-            (golden, Some(rejected.clone()))
-        );
-        assert_eq!(decode(golden.replace(":1,", ":2,").as_bytes()), None);
     }
 }

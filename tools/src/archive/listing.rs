@@ -40,8 +40,8 @@ pub enum Marker {
     Clock(Time, Time),
     /// An archiver has found the file with this number and extension damaged.
     Damaged(u64, &'static str),
-    /// The replay from this snapshot had sound files, but not the server's hash.
-    Wrong(u64),
+    /// At this segment or a later one, sound files and a server had different hashes.
+    Disputed(u64),
 }
 
 impl Marker {
@@ -52,7 +52,7 @@ impl Marker {
             Marker::Deleting(number) => file_name(number, "deleting"),
             Marker::History(id) => format!("{id:016x}.history"),
             Marker::Branch(id) => format!("{id:016x}.branch"),
-            Marker::Wrong(number) => file_name(number, "wrong"),
+            Marker::Disputed(number) => file_name(number, "wrong"),
             Marker::Timed(number) => file_name(number, "timed"),
             Marker::Clock(to, from) => format!("{}-{}.clock", to.0, from.0),
             Marker::Damaged(number, extension) => file_name(number, extension) + ".damaged",
@@ -66,7 +66,7 @@ impl Marker {
             "deleting" => Marker::Deleting(number?),
             "history" => Marker::History(id?),
             "branch" => Marker::Branch(id?),
-            "wrong" => Marker::Wrong(number?),
+            "wrong" => Marker::Disputed(number?),
             "timed" => Marker::Timed(number?),
             "clock" => {
                 let (to, from) = stem.split_once('-')?;
@@ -221,6 +221,14 @@ impl Listing {
         label
     }
 
+    /// Returns the numbers of the markers of disputes.
+    pub fn disputes(&self) -> impl Iterator<Item = u64> {
+        self.markers.iter().filter_map(|marker| match *marker {
+            Marker::Disputed(number) => Some(number),
+            _ => None,
+        })
+    }
+
     /// Returns whether each step back of the clock has a marker, from this segment on.
     pub fn is_timed_from(&self, number: u64) -> bool {
         self.markers
@@ -255,7 +263,7 @@ mod tests {
             (Marker::Deleting(7), "000000000007.deleting"),
             (Marker::History(0xab), "00000000000000ab.history"),
             (Marker::Branch(0xab), "00000000000000ab.branch"),
-            (Marker::Wrong(7), "000000000007.wrong"),
+            (Marker::Disputed(7), "000000000007.wrong"),
             (Marker::Timed(7), "000000000007.timed"),
             (Marker::Clock(Time(5), Time(60)), "5-60.clock"),
             (Marker::Damaged(7, SEGMENT), "000000000007.segment.damaged"),

@@ -11,16 +11,19 @@
 mod catalog;
 mod chain;
 mod check;
+mod decision;
 mod histories;
 mod listing;
 mod mark;
 mod moment;
 mod pack;
+mod parent;
 mod place;
 mod problems;
 mod proof;
 mod reader;
 mod replay;
+mod report;
 mod restore;
 mod run;
 mod segment;
@@ -29,6 +32,7 @@ mod status;
 mod time;
 
 pub use place::Place;
+pub use proof::position_as_reader_of;
 pub use reader::{ArchiveReader, Doubt, Seen};
 pub use replay::Replay;
 pub use time::Period;
@@ -49,8 +53,8 @@ pub enum ArchiveCommand {
     Run(run::RunArgs),
     /// Shows the intervals that can be restored, and the age of the newest change
     ///
-    /// The exit code is not 0 if the archive is too old, lacks a file, or has a history that nobody has
-    /// accepted.
+    /// The exit code is not 0 if the archive is too old, lacks a file or cannot read one, has a history that
+    /// nobody has accepted, or if a part of the archiver's work keeps failing.
     Status(status::StatusArgs),
     /// Reads all files, and compares the newest state with the server's hash
     ///
@@ -62,7 +66,7 @@ pub enum ArchiveCommand {
         #[arg(long, value_name = "NAME")]
         chain: Option<String>,
     },
-    /// Decides which of several histories is the right one, as after a restore
+    /// Decides which of several histories is the right one, as after a restore or a difference of hashes
     ///
     /// From then on, --keep deletes the others when they are old enough.
     Accept {

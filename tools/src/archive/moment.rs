@@ -8,7 +8,7 @@ use super::place::Place;
 use super::problems::{FileError, Problems};
 use super::replay::Replay;
 use super::segment::damaged;
-use super::span::{Base, Span};
+use super::span::{Base, Reach, Span};
 use super::time::Time;
 use crate::error::{CommandError, refusal};
 use clap::Args;
@@ -56,28 +56,45 @@ impl Moment {
 }
 
 impl Target {
-    /// Finds the moment in an archive, and checks its files. If one is damaged, it looks for a way without.
+    /// Finds the moment in an archive, and checks its files. If one is damaged or unreadable, it looks
+    /// for a way to the same moment without.
     pub fn find(&self, dir: &Place) -> Result<(Moment, Catalog), CommandError> {
-        let mut damaged = Problems::default();
+        let (mut problems, mut reach) = (Problems::default(), self.reach());
         loop {
-            let (catalog, known) = (Catalog::without(dir, &damaged)?, damaged.0.len());
-            if let Some(moment) = self.choose(&catalog, &mut damaged)? {
+            let catalog = Catalog::without(dir, &problems, reach)?;
+            let known = problems.0.len();
+            problems.add_unreadable_of(&catalog.problems);
+            let chosen = match self.choose(&catalog, &mut problems) {
+                // The error lists the choices, so it needs all intervals from their beginnings.
+                Err(_) if reach != Reach::Whole => {
+                    reach = Reach::Whole;
+                    continue;
+                }
+                chosen => chosen?,
+            };
+            if let Some(moment) = chosen {
                 let Replay { chain, base, .. } = &moment.replay;
-                if damaged
-                    .sound(chain.read_snapshot(base.number, "checking", &mut |_| Ok(())))?
-                    .is_some()
-                {
+                let read = chain.read_snapshot(base.number, "checking", &mut |_| Ok(()));
+                if problems.sound(read)?.is_some() {
                     return Ok((moment, catalog));
                 }
             }
             assert!(
-                damaged.0.len() > known,
+                problems.0.len() > known,
                 "a catalog has no file that is known to be damaged"
             );
         }
     }
 
-    /// Returns `None` if it has added a damaged file.
+    fn reach(&self) -> Reach {
+        match (self.time, self.revision) {
+            (Some(time), _) => Reach::Time(time),
+            (_, Some(revision)) => Reach::Revision(revision),
+            (None, None) => Reach::Newest,
+        }
+    }
+
+    /// Returns `None` if it has added a file that is damaged or unreadable.
     fn choose(
         &self,
         catalog: &Catalog,
@@ -105,6 +122,17 @@ impl Target {
             .any(|(_, all)| all.iter().any(Moment::is_watched))
         {
             found.retain(|(_, all)| all.iter().any(|it| it.is_watched() || !it.has_clock_jumped));
+        }
+        let may_hide_it = |history: &History| {
+            let mut unreadable = catalog.problems.unreadable();
+            unreadable.any(|file| history.chain(&file.chain).is_some())
+                && found.iter().all(|(it, _)| !std::ptr::eq(*it, history))
+        };
+        if !is_chosen && !found.is_empty() && histories.all.iter().any(may_hide_it) {
+            return Err(histories.choices(format_args!(
+                "a history with unreadable files may have {}, too; name the one that you mean",
+                self.wanted()
+            )));
         }
         let moments = match is_chosen {
             true => found.pop().map(|(_, moments)| moments),

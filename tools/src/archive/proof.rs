@@ -1,12 +1,13 @@
 //! Compares an archive with a server, by the hash of the whole store.
 
 use super::histories::Position;
+use super::parent::Parent;
 use super::replay::Replay;
 use crate::data::scratch::Scratch;
 use crate::data::store_hash::hash_history;
 use crate::error::CommandError;
 use crate::remote::Connection;
-use quoin_etcd::member::HISTORY_ID_FIELD;
+use quoin_etcd::member::{HISTORY_ID_FIELD, PARENT_FIELD};
 use quoin_etcd::{Method, pb};
 use quoin_protocol::api::{AuthError, Error, Header};
 use std::time::Duration;
@@ -43,7 +44,7 @@ fn count(
 pub enum Proof {
     /// Both have this hash.
     Same(u32),
-    /// The server has another history, as this text shows.
+    /// The server has another history, or one of the two has a wrong value, as this text shows.
     Different(String),
     /// The server has compacted what would be needed.
     Compacted,
@@ -64,12 +65,15 @@ pub fn position_as_reader_of(server: &Connection, key: &[u8]) -> Result<Position
     } = count(server, key, 0, server.remote.timeout)?;
     let mut request = Vec::new();
     pb::put_bool(&mut request, HISTORY_ID_FIELD, true);
-    let [id] = match server.call(Method::Status, &request, server.remote.timeout) {
-        Err(error) if error.auth_error() == Some(AuthError::PermissionDenied) => [0],
-        status => pb::numbers_of(&status?, [HISTORY_ID_FIELD])?,
+    let status = match server.call(Method::Status, &request, server.remote.timeout) {
+        Err(error) if error.auth_error() == Some(AuthError::PermissionDenied) => Default::default(),
+        status => status?,
     };
+    let [id] = pb::numbers_of(&status, [HISTORY_ID_FIELD])?;
+    let [parent] = pb::bytes_of(&status, [PARENT_FIELD])?;
     Ok(Position {
         id: (id != 0).then_some(id as u64),
+        parent: Parent::decode(parent),
         cluster_id,
         revision,
     })

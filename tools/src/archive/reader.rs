@@ -1,14 +1,13 @@
 //! One history of an archive, across its gaps, as `history` and `undo` read it.
 
 use super::catalog::Catalog;
-use super::histories::History;
+use super::histories::{History, Position};
 use super::moment::{MARKS_APART_MAX, Target};
 use super::place::Place;
-use super::proof;
 use super::replay::Replay;
+use super::span::Span;
 use super::time::{Period, Time};
 use crate::error::{CommandError, bad_arguments, refusal};
-use crate::remote::Connection;
 use crate::remote::watch::Visit;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -50,19 +49,28 @@ pub enum Doubt {
     Refuse,
 }
 
-/// Reads one history.
+/// Reads one history, and for a restored server also the one from which it was restored.
 pub struct ArchiveReader {
     catalog: Catalog,
+    /// For a restored server that was never archived itself, this is the inherited one.
     history: History,
+    inherited: Option<Inherited>,
+}
+
+/// The history from which a server was restored. Only its beginning is the server's past.
+struct Inherited {
+    history: History,
+    last_revision: i64,
 }
 
 impl ArchiveReader {
-    /// Opens the history of a chain. Without one, it is that of a server, on which the user may read the
-    /// given key, and without that the current one.
+    /// Opens the history of a chain. Without one, it is that of a server, and without that the current
+    /// one. If the server `may_differ`, a history that it does not have is no error.
     pub fn open(
         address: &Path,
         chain: Option<&str>,
-        server: Option<(&Connection, &[u8])>,
+        server: Option<&Position>,
+        may_differ: bool,
     ) -> Result<ArchiveReader, CommandError> {
         if address.is_file() {
             return Err(bad_arguments(format_args!(
@@ -72,41 +80,100 @@ impl ArchiveReader {
         }
         let catalog = Catalog::read(&Place::open(address)?)?;
         catalog.warn();
-        let history = match server.filter(|_| chain.is_none()) {
-            Some((server, key)) => catalog
-                .histories
-                .of_server(&proof::position_as_reader_of(server, key)?)?,
-            None => catalog.histories.chosen(chain)?,
-        };
+        let histories = &catalog.histories;
+        let mut inherited = server.and_then(|it| it.parent).and_then(|parent| {
+            let history = histories.all.iter().find(|it| it.label() == parent.label)?;
+            Some(Inherited {
+                history: history.clone(),
+                last_revision: parent.revision,
+            })
+        });
+        let history = match (chain, server, &inherited) {
+            (Some(chain), _, _) => histories.named(chain)?,
+            (None, Some(server), Some(inherited)) if !histories.has_id_of(server) => {
+                &inherited.history
+            }
+            (None, Some(server), _) if inherited.is_some() || !may_differ => {
+                histories.of_server(server)?
+            }
+            (None, _, _) => histories.chosen(None)?,
+        }
+        .clone();
+        let is_own = server.is_some_and(|it| it.id == history.label().id);
+        inherited.take_if(|it| !is_own && it.history.label() != history.label());
         Ok(ArchiveReader {
-            history: history.clone(),
             catalog,
+            history,
+            inherited,
         })
     }
 
-    /// Returns the id of the archived cluster.
-    pub fn cluster_id(&self) -> u64 {
-        self.history.position().cluster_id
+    /// Returns the id of the archived cluster; `None` if the server says itself that it was restored from
+    /// this archive.
+    pub fn cluster_id(&self) -> Option<u64> {
+        let position = self.history.position();
+        self.inherited.is_none().then_some(position.cluster_id)
+    }
+
+    /// Returns the server's own history, if that is archived.
+    fn own(&self) -> Option<&History> {
+        let is_inherited = |it: &Inherited| it.history.label() == self.history.label();
+        (!self.inherited.as_ref().is_some_and(is_inherited)).then_some(&self.history)
+    }
+
+    /// Returns the intervals of the server's past, the oldest first.
+    fn past(&self) -> Vec<Span> {
+        let mut spans = Vec::new();
+        if let Some(inherited) = &self.inherited {
+            let shared = |span: &Span| span.up_to(inherited.last_revision);
+            spans.extend(inherited.history.spans().filter_map(shared));
+        }
+        spans.extend(self.own().into_iter().flat_map(History::spans).cloned());
+        spans
+    }
+
+    /// Returns whether revisions after an interval may lie in a file that cannot be read. Then the
+    /// interval must not stand in for them.
+    fn hides_later_revisions(&self, span: &Span) -> bool {
+        let history = self.catalog.histories.named(&span.chain.name);
+        let is_later = |chain: &str, number: u64| {
+            let Some(state) = history.as_ref().ok().and_then(|it| it.chain(chain)) else {
+                return false;
+            };
+            (state.chain.sequence, number) > (span.chain.sequence, span.end.number)
+        };
+        let mut unreadable = self.catalog.problems.unreadable();
+        unreadable.any(|file| is_later(&file.chain, file.number))
     }
 
     /// Returns the longest replay of each interval, the newest first.
-    pub fn replays(&self) -> impl Iterator<Item = Replay> {
-        self.history
-            .spans()
-            .rev()
+    pub fn replays(&self) -> Vec<Replay> {
+        let past = self.past();
+        let usable = past.iter().rev();
+        usable
+            .take_while(|span| !self.hides_later_revisions(span))
             .map(|span| Replay::to_end(span, span.bases[0]))
+            .collect()
     }
 
     /// Returns the shortest replay that passes through a revision, or else the last that ends before it.
     pub fn replay_through(&self, revision: i64) -> Result<Replay, CommandError> {
-        let found = self.history.spans().rev().find_map(|span| {
+        let past = self.past();
+        let found = past.iter().rev().find_map(|span| {
             let base = span.bases.iter().rfind(|base| base.compacted <= revision)?;
-            Some(Replay::to_end(span, *base))
+            Some((span, *base))
         });
-        found.ok_or_else(|| {
-            self.catalog
-                .refusal("the archive lacks the keys as they were before the change")
-        })
+        match found {
+            Some((span, base))
+                if revision <= span.end.revision || !self.hides_later_revisions(span) =>
+            {
+                Ok(Replay::to_end(span, base))
+            }
+            _ => {
+                Err((self.catalog)
+                    .refusal("the archive lacks the keys as they were before the change"))
+            }
+        }
     }
 
     /// Visits the changes of some revisions in order, and says which of them the archive lacks.
@@ -183,10 +250,27 @@ impl ArchiveReader {
         period: Period,
         doubt: Doubt,
     ) -> Result<RangeInclusive<i64>, CommandError> {
-        let end = self.history.newest().end;
-        let first = self.revision_at(Time(period.first.0 - 1), doubt)?.start() + 1;
+        let is_own = |own: &History| own.chains[0].start().1 <= period.first;
+        match &self.inherited {
+            Some(inherited) if !self.own().is_some_and(is_own) => {
+                let seen = self.revisions_of(&inherited.history, period, doubt)?;
+                Ok(*seen.start()..=inherited.last_revision.min(*seen.end()))
+            }
+            _ => self.revisions_of(&self.history, period, doubt),
+        }
+    }
+
+    fn revisions_of(
+        &self,
+        history: &History,
+        period: Period,
+        doubt: Doubt,
+    ) -> Result<RangeInclusive<i64>, CommandError> {
+        let end = history.newest().end;
+        let before = self.revision_at(history, Time(period.first.0 - 1), doubt)?;
+        let first = before.start() + 1;
         if let Some(last) = period.last.filter(|last| *last <= end.time) {
-            return Ok(first..=*self.revision_at(last, doubt)?.end());
+            return Ok(first..=*self.revision_at(history, last, doubt)?.end());
         }
         eprintln!(
             "The archive is complete only up to {}, {}.",
@@ -197,15 +281,20 @@ impl ArchiveReader {
     }
 
     /// Returns the revisions that the store may have had at a time.
-    fn revision_at(&self, time: Time, doubt: Doubt) -> Result<RangeInclusive<i64>, CommandError> {
+    fn revision_at(
+        &self,
+        history: &History,
+        time: Time,
+        doubt: Doubt,
+    ) -> Result<RangeInclusive<i64>, CommandError> {
         let target = Target {
             time: Some(time),
             ..Target::default()
         };
-        let candidates = target.candidates(&self.history, true)?;
+        let candidates = target.candidates(history, true)?;
         if candidates.is_empty() && doubt == Doubt::Include {
-            let before = self.history.spans().rfind(|span| span.end.time < time);
-            let after = self.history.spans().find(|span| span.end.time >= time);
+            let before = history.spans().rfind(|span| span.end.time < time);
+            let after = history.spans().find(|span| span.end.time >= time);
             return Ok(before.map_or(0, |it| it.end.revision)
                 ..=after.map_or(i64::MAX, |it| it.bases[0].revision));
         }

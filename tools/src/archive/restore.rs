@@ -2,6 +2,7 @@
 
 use super::catalog::Catalog;
 use super::moment::{Moment, Target};
+use super::parent::Parent;
 use super::place::Place;
 use crate::data::snapshots::{LogDirectory, report_auth};
 use crate::error::{CommandError, failed};
@@ -62,6 +63,10 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     store
         .add_users(users.summary, &users.records)
         .map_err(failed)?;
+    let label = catalog.histories.named(&replay.chain.name)?.label();
+    if let Some(record) = (Parent { label, revision }).encode() {
+        store.set_parent(&record).map_err(failed)?;
+    }
     if arguments.mark_compacted || !arguments.keep_history {
         options.bump_revision =
             (catalog.highest - revision).saturating_add(arguments.bump_revision);

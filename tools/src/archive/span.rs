@@ -3,7 +3,7 @@
 use super::chain::Chain;
 use super::listing::{Label, Listing, Marker, SEGMENT, SNAPSHOT};
 use super::mark::Mark;
-use super::problems::{FileError, Problems};
+use super::problems::{FileError, Problem, Problems};
 use super::segment::{Kind, Trailer, damaged};
 use super::time::Time;
 use crate::error::CommandError;
@@ -24,7 +24,9 @@ pub struct Base {
 #[derive(Debug, Clone)]
 pub struct Span {
     pub chain: Chain,
-    /// At least one; the oldest first.
+    /// The number of its first segment.
+    pub first: u64,
+    /// At least one; the oldest first. Some [`Reach`] leaves out older ones.
     pub bases: Vec<Base>,
     pub end: Trailer,
 }
@@ -33,6 +35,14 @@ impl Span {
     /// Returns the snapshot that leaves the least to replay.
     pub fn newest_base(&self) -> Base {
         self.bases[self.bases.len() - 1]
+    }
+
+    /// Returns the part that ends with a revision, unless the interval begins after it.
+    pub fn up_to(&self, revision: i64) -> Option<Span> {
+        let mut part = self.clone();
+        part.bases.retain(|base| base.revision <= revision);
+        part.end.revision = part.end.revision.min(revision);
+        (!part.bases.is_empty()).then_some(part)
     }
 
     /// Visits the marks from a snapshot's segment on, while `visit` returns true.
@@ -77,25 +87,47 @@ pub enum Markers {
     Ignored,
 }
 
+/// How far back the snapshots of an interval are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    Whole,
+    /// To the newest one that can be used.
+    Newest,
+    /// To the newest one from which this revision can be restored.
+    Revision(i64),
+    /// The same for a time.
+    Time(Time),
+}
+
+impl Reach {
+    /// Returns whether the snapshots before this one are not needed.
+    fn ends_at(self, base: Base, files: &Listing) -> bool {
+        match self {
+            Reach::Whole => false,
+            Reach::Newest => true,
+            Reach::Revision(revision) => base.revision <= revision,
+            // A time that the clock may have shown twice is searched everywhere.
+            Reach::Time(time) => {
+                base.time <= time
+                    && files.is_timed_from(*files.expected().start())
+                    && !files.has_jump_over(time)
+            }
+        }
+    }
+}
+
 impl ChainState {
     /// Reads a chain without the files in `problems`, and adds those that it finds.
     pub fn read(
         chain: Chain,
         problems: &mut Problems,
         markers: Markers,
+        reach: Reach,
     ) -> Result<ChainState, CommandError> {
         let files = chain.list()?;
         let expected = files.expected();
         for marker in &files.markers {
-            if let Marker::Wrong(number) = *marker {
-                let text = format!(
-                    "{} and its segments did not give the server's hash",
-                    chain.path(number, SNAPSHOT)
-                );
-                problems.0.insert(chain.id(number, SNAPSHOT), text);
-            } else if let (Marker::Damaged(number, extension), Markers::Trusted) =
-                (*marker, markers)
-            {
+            if let (Marker::Damaged(number, extension), Markers::Trusted) = (*marker, markers) {
                 let pack = files.find(number).filter(|_| extension == SEGMENT);
                 let place = pack.map_or_else(
                     || chain.path(number, extension),
@@ -103,7 +135,7 @@ impl ChainState {
                 );
                 problems.0.insert(
                     chain.id(number, extension),
-                    format!("{place} has failed the archiver's check"),
+                    Problem::Damaged(format!("{place} has failed the archiver's check")),
                 );
             }
         }
@@ -123,6 +155,7 @@ impl ChainState {
             state,
             files: &files,
             problems,
+            reach,
         };
         reader
             .runs()
@@ -154,6 +187,7 @@ struct Reader<'r> {
     state: ChainState,
     files: &'r Listing,
     problems: &'r mut Problems,
+    reach: Reach,
 }
 
 impl Reader<'_> {
@@ -198,9 +232,19 @@ impl Reader<'_> {
         };
         (self.state.end, self.state.highest) = (end, self.state.highest.max(end.revision));
         self.state.lacks_newest |= end.snapshot > 0;
+        let (mut bases, mut oldest) = (Vec::new(), *run.start());
+        for (&number, _) in self.files.snapshots.range(oldest..=end.number).rev() {
+            let base = self.base(number, end.number)?;
+            bases.extend(base);
+            if base.is_some_and(|base| self.reach.ends_at(base, self.files)) {
+                oldest = number + 1;
+                break;
+            }
+        }
+        bases.reverse();
         // The segment of each snapshot names the snapshot before.
         let mut snapshot = end.snapshot;
-        while snapshot >= (*run.start()).max(1) {
+        while snapshot >= oldest.max(1) {
             self.report_missing(
                 snapshot,
                 (!self.files.snapshots.contains_key(&snapshot)).into(),
@@ -208,14 +252,14 @@ impl Reader<'_> {
             );
             snapshot = self.trailer(snapshot)?.map_or(0, |it| it.snapshot);
         }
-        let mut bases = Vec::new();
-        for (number, _) in self.files.snapshots.range(*run.start()..=end.number) {
-            bases.extend(self.base(*number, end.number)?);
-        }
         if !bases.is_empty() {
             self.state.lacks_newest = end.number < *self.files.expected().end();
-            let chain = self.state.chain.clone();
-            self.state.spans.push(Span { chain, bases, end });
+            self.state.spans.push(Span {
+                chain: self.state.chain.clone(),
+                first: *run.start(),
+                bases,
+                end,
+            });
         }
         Ok(())
     }
@@ -230,7 +274,7 @@ impl Reader<'_> {
         self.problems
             .0
             .entry(self.state.chain.id(first, extension))
-            .or_insert(text);
+            .or_insert(Problem::Damaged(text));
     }
 
     fn trailer(&mut self, number: u64) -> Result<Option<Trailer>, CommandError> {
@@ -240,9 +284,10 @@ impl Reader<'_> {
     /// Returns a snapshot, if a segment up to `last` has a mark of its revision or a later one.
     fn base(&mut self, number: u64, last: u64) -> Result<Option<Base>, CommandError> {
         let chain = &self.state.chain;
+        if self.problems.0.contains_key(&chain.id(number, SNAPSHOT)) {
+            return Ok(None);
+        }
         let revisions = self.problems.sound(chain.snapshot_revisions(number))?;
-        let revisions =
-            revisions.filter(|_| !self.problems.0.contains_key(&chain.id(number, SNAPSHOT)));
         let Some((compacted, revision)) = revisions.map(RangeInclusive::into_inner) else {
             return Ok(None);
         };

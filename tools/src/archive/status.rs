@@ -3,6 +3,7 @@
 use super::catalog::Catalog;
 use super::histories::History;
 use super::place::Place;
+use super::report::{self, Failing};
 use super::segment::{Trailer, file_error};
 use super::span::Span;
 use super::time::{Time, parse_period};
@@ -35,20 +36,20 @@ pub fn status(
     is_json: bool,
     out: &mut dyn Write,
 ) -> Result<(), CommandError> {
-    let catalog = Place::open(&arguments.dir).and_then(|dir| Catalog::read(&dir));
+    let read = |dir: Place| Ok((Catalog::read(&dir)?, report::read(&dir)?));
+    let found = Place::open(&arguments.dir).and_then(read);
     let prints_metrics = arguments.prometheus.as_deref() == Some(Path::new("-"));
     if let Some(path) = &arguments.prometheus {
         // An archive that cannot be read must cause an alert, too.
-        let text = metrics(
-            &arguments.dir,
-            catalog.as_ref().unwrap_or(&Catalog::default()),
-        );
+        let nothing = Default::default();
+        let (catalog, failing) = found.as_ref().unwrap_or(&nothing);
+        let text = metrics(&arguments.dir, catalog, failing);
         match prints_metrics {
             true => out.write_all(text.as_bytes())?,
             false => publish(path, &text).map_err(|error| file_error(path, error))?,
         }
     }
-    let catalog = catalog?;
+    let (catalog, failing) = found?;
     let Trailer {
         time,
         changed,
@@ -57,7 +58,7 @@ pub fn status(
     } = end_of(&catalog);
     match is_json {
         _ if prints_metrics => {}
-        true => writeln!(out, "{}", to_json(&catalog))?,
+        true => writeln!(out, "{}", to_json(&catalog, &failing))?,
         false if catalog.spans().next().is_none() => writeln!(out, "{catalog}")?,
         false => writeln!(
             out,
@@ -71,17 +72,34 @@ pub fn status(
             }
         )?,
     }
+    refuse_faults(&catalog, &failing, arguments.max_age)
+}
+
+/// Fails if the archive needs an operator.
+fn refuse_faults(
+    catalog: &Catalog,
+    failing: &Failing,
+    max_age: Duration,
+) -> Result<(), CommandError> {
     catalog.problems.refuse()?;
-    let fault = if catalog.histories.current()?.open_span().is_none() {
+    catalog.histories.refuse_disputes()?;
+    let failures = failing.iter();
+    let failures = String::from_iter(failures.map(|(task, why)| format!("\n  {task}: {why}")));
+    let current = catalog.histories.current();
+    let current = current.map_err(|error| refusal(format_args!("{error}{failures}")))?;
+    let time = end_of(catalog).time;
+    let fault = if current.open_span().is_none() {
         "the archive lacks a snapshot for its newest state; 'quoinctl archive run' saves one"
-    } else if Time::now().since(time) > arguments.max_age {
+    } else if Time::now().since(time) > max_age {
         "the archive is older than --max-age; start 'quoinctl archive run', or read its log"
-    } else if time.since(Time::now()) > arguments.max_age {
+    } else if time.since(Time::now()) > max_age {
         "the archive ends in the future; set the clocks of this machine and the archiver's"
+    } else if !failing.is_empty() {
+        "the archiver saves the changes, but another part of its work keeps failing"
     } else {
         return Ok(());
     };
-    Err(refusal(fault))
+    Err(refusal(format_args!("{fault}{failures}")))
 }
 
 /// Returns the end of the current history, or while there is none, of the one that was archived last.
@@ -94,10 +112,12 @@ fn end_of(catalog: &Catalog) -> Trailer {
 }
 
 fn is_undecided(catalog: &Catalog) -> bool {
-    !catalog.histories.all.is_empty() && catalog.histories.current().is_err()
+    let histories = &catalog.histories;
+    !histories.all.is_empty() && histories.current().is_err()
+        || histories.refuse_disputes().is_err()
 }
 
-fn to_json(catalog: &Catalog) -> Value {
+fn to_json(catalog: &Catalog, failing: &Failing) -> Value {
     let interval = |span: &Span| {
         json!({
             "chain": span.chain.name,
@@ -112,6 +132,7 @@ fn to_json(catalog: &Catalog) -> Value {
             "id": history.label().id.map(|id| format!("{id:016x}")),
             "chains": Value::from_iter(history.chains.iter().map(|it| &*it.chain.name)),
             "rejected": history.is_rejected(),
+            "disputed": history.is_disputed,
         })
     };
     let end = end_of(catalog);
@@ -120,24 +141,34 @@ fn to_json(catalog: &Catalog) -> Value {
         "age_seconds": Time::now().since(end.time).as_secs_f64(),
         "change_age_seconds": Time::now().since(end.changed).as_secs_f64(),
         "intervals": Value::from_iter(catalog.spans().map(interval)),
-        "damaged": catalog.problems.texts(),
+        "damaged": catalog.problems.damage_texts(),
+        "unreadable": catalog.problems.unreadable_texts(),
+        "failing": failing,
         "histories": Value::from_iter(catalog.histories.all.iter().map(history)),
         "undecided": is_undecided(catalog),
         "check_age_seconds": (catalog.checked.0 != 0).then(|| Time::now().since(catalog.checked).as_secs_f64()),
     })
 }
 
-fn metrics(dir: &Path, catalog: &Catalog) -> String {
+fn metrics(dir: &Path, catalog: &Catalog, failing: &Failing) -> String {
     let dir = dir
         .to_string_lossy()
         .replace('\\', "\\\\")
         .replace('"', "\\\"")
         .replace('\n', "\\n");
+    let lines = |(name, value, help): (&str, f64, &str)| {
+        format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name}{{dir=\"{dir}\"}} {value}\n")
+    };
+    gauges(catalog, failing).map(lines).concat()
+}
+
+/// Returns the name, the value and the description of each metric.
+fn gauges(catalog: &Catalog, failing: &Failing) -> [(&'static str, f64, &'static str); 10] {
     let (end, oldest) = (
         end_of(catalog),
         catalog.spans().map(|span| span.bases[0].time).min(),
     );
-    let gauges = [
+    [
         (
             "quoin_archive_complete_timestamp_seconds",
             end.time.seconds(),
@@ -165,7 +196,7 @@ fn metrics(dir: &Path, catalog: &Catalog) -> String {
         ),
         (
             "quoin_archive_damaged_files",
-            catalog.problems.texts().len() as f64,
+            catalog.problems.damage_texts().len() as f64,
             "The files that were found damaged or missing.",
         ),
         (
@@ -176,14 +207,19 @@ fn metrics(dir: &Path, catalog: &Catalog) -> String {
         (
             "quoin_archive_undecided",
             is_undecided(catalog).into(),
-            "1 while an operator has to accept one of several histories.",
+            "1 while an operator has to accept a history.",
         ),
-    ];
-    gauges
-        .map(|(name, value, help)| {
-            format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name}{{dir=\"{dir}\"}} {value}\n")
-        })
-        .concat()
+        (
+            "quoin_archive_unreadable_files",
+            catalog.problems.unreadable_texts().len() as f64,
+            "The files that are listed, but could not be read.",
+        ),
+        (
+            "quoin_archive_failing_tasks",
+            failing.len() as f64,
+            "The parts of the archiver's work that keep failing.",
+        ),
+    ]
 }
 
 /// Replaces a file that another user's collector may read at any moment.

@@ -131,7 +131,7 @@ fn version_before(
 
 pub fn history(context: &mut Context<'_>, arguments: &HistoryArgs) -> Result<(), CommandError> {
     let open = |address| {
-        let archive = ArchiveReader::open(address, arguments.chain.as_deref(), None)?;
+        let archive = ArchiveReader::open(address, arguments.chain.as_deref(), None, true)?;
         let revisions = arguments.time.map_or(Ok(1..=i64::MAX), |it| {
             archive.revisions_in(it, Doubt::Include)
         });

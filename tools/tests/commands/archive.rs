@@ -3,9 +3,15 @@
 mod buckets;
 mod contents;
 mod crashes;
+mod disputes;
+mod gateway;
 mod histories;
 mod model;
+mod providers;
+mod restored_stores;
+mod rivals;
 mod upkeep;
+mod variables;
 
 use self::contents::restored;
 use super::store::Store;

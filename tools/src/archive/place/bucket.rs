@@ -1,23 +1,24 @@
 //! Blocking calls to a bucket of S3. docs/internals/decisions/archive.md lists what they rely on.
 
+use super::failure::{demands_checksum, io_error, is_lasting};
+use super::settings::Settings;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, future, stream};
 use hyper::header::{HeaderMap, HeaderValue, IF_NONE_MATCH};
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Setting};
-use object_store::multipart::MultipartStore as _;
+use object_store::aws::AmazonS3;
+use object_store::multipart::{MultipartStore as _, PartId};
 use object_store::path::Path as Key;
 use object_store::{
-    Certificate, ClientOptions, Error, ObjectStore as _, ObjectStoreExt as _, PutMode, RetryConfig,
-    UpdateVersion,
+    ClientOptions, Error, MultipartId, ObjectStore as _, ObjectStoreExt as _, PutMode,
 };
 use quoin_transport::sync::lock;
-use std::env;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
-use std::sync::{Mutex, OnceLock};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
 
@@ -32,145 +33,53 @@ const QUICK_BYTES: u64 = 1 << 20;
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
 /// The most bytes that are read of the id of an upload.
 const UPLOAD_ID_BYTES: u64 = 4096;
+/// The most bytes that are read of the lock of release 0.4.0.
+const OLD_LOCK_BYTES: u64 = 256;
+/// How often a write is sent while it fails and leaves no file.
+const WRITE_ATTEMPTS: u32 = 4;
+/// The last bytes of a large file, which have its checksum.
+const TAIL_BYTES: u64 = 4096;
 
 /// Is told how many bytes a transfer has begun; an error ends it.
 pub type Report<'r> = dyn Fn(u64) -> io::Result<()> + 'r;
 
+/// What a client is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Purpose {
+    Quick,
+    /// Its time limit allows a slow link.
+    Transfer,
+    /// It sends `If-None-Match`, for which the crate has no option at the end of an upload.
+    Completion,
+}
+
+/// Each client reads the authorities of the system, so they are built when they are needed.
+#[derive(Debug, Default)]
+struct Clients {
+    built: BTreeMap<Purpose, AmazonS3>,
+    /// Some servers refuse checksums, so only those that demand them get them.
+    sends_checksums: bool,
+}
+
+/// How far the holder of a lease can be sure that no other archiver writes.
+#[derive(Debug, Clone)]
+pub struct Fence {
+    /// The time from which another process may have the lease.
+    pub until: Instant,
+    /// The name of the lock of release 0.4.0, which knows no other.
+    pub old_lock: String,
+    /// The text that a holder has left there when it ended; perhaps empty.
+    pub abandoned: Bytes,
+}
+
 /// A client of one bucket, which threads can share.
 #[derive(Debug)]
 pub struct Bucket {
-    store: AmazonS3,
-    name: String,
-    /// Each client reads the authorities of the system, so these are built when they are needed.
-    patient: OnceLock<AmazonS3>,
-    exclusive: OnceLock<AmazonS3>,
-    /// If a lock was taken: the time from which another process may have it.
-    fence: Mutex<Option<Instant>>,
+    settings: Settings,
+    clients: Mutex<Clients>,
+    /// Present once a lease was taken.
+    fence: Mutex<Option<Fence>>,
     runtime: Runtime,
-}
-
-fn io_error(error: Error) -> io::Error {
-    let kind = match error {
-        Error::NotFound { .. } => ErrorKind::NotFound,
-        Error::AlreadyExists { .. } | Error::Precondition { .. } => ErrorKind::AlreadyExists,
-        Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => {
-            ErrorKind::PermissionDenied
-        }
-        _ => ErrorKind::Other,
-    };
-    // The crate's own text has the URL and the times of all attempts, and often lacks the cause.
-    let causes = std::iter::successors(Some(&error as &dyn std::error::Error), |it| it.source());
-    let cause = causes.last().map(ToString::to_string).unwrap_or_default();
-    let element = |name| Some(cause.split_once(name)?.1.split_once('<')?.0);
-    match (element("<Code>"), element("<Message>")) {
-        (Some(code), Some(message)) => io::Error::new(kind, format!("{code}: {message}")),
-        _ => io::Error::new(kind, cause),
-    }
-}
-
-fn client(bucket: &str, options: ClientOptions) -> io::Result<AmazonS3> {
-    // Plain HTTP is used only if the endpoint names it.
-    let mut options = options.with_allow_http(true);
-    if let Some(path) = env::var_os("AWS_CA_BUNDLE").filter(|it| !it.is_empty()) {
-        let read = std::fs::read(path)
-            .and_then(|pem| Certificate::from_pem_bundle(&pem).map_err(io_error));
-        let authorities =
-            read.map_err(|error| io::Error::other(format!("AWS_CA_BUNDLE: {error}")))?;
-        options = authorities
-            .into_iter()
-            .fold(options, ClientOptions::with_root_certificate);
-    }
-    let mut retry = RetryConfig {
-        retry_timeout: Duration::from_secs(40),
-        ..RetryConfig::default()
-    };
-    retry.backoff.max_backoff = Duration::from_secs(2);
-    let mut builder = AmazonS3Builder::new()
-        .with_client_options(options)
-        .with_retry(retry);
-    for (name, value) in env::vars_os() {
-        if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
-            && name.starts_with("AWS_")
-            && !value.is_empty()
-            && let Ok(setting) = name.to_ascii_lowercase().parse()
-        {
-            check_setting(setting, value)
-                .map_err(|form| io::Error::other(format!("{name} must be {form}")))?;
-            builder = builder.with_config(setting, value);
-        }
-    }
-    check_credentials(&builder)?;
-    builder.with_bucket_name(bucket).build().map_err(io_error)
-}
-
-fn built_once(
-    cell: &OnceLock<AmazonS3>,
-    build: impl FnOnce() -> io::Result<AmazonS3>,
-) -> io::Result<AmazonS3> {
-    let store = cell.get().cloned().map_or_else(build, Ok)?;
-    Ok(cell.get_or_init(|| store).clone())
-}
-
-/// Refuses values with which the crate would panic when it signs a request.
-fn check_setting(setting: Setting, value: &str) -> Result<(), &'static str> {
-    let is_url = |url: hyper::Uri| {
-        let has_port = url
-            .authority()
-            .is_some_and(|it| !it.as_str().ends_with(it.host()));
-        matches!(url.scheme_str(), Some("http" | "https")) && has_port == url.port_u16().is_some()
-    };
-    match setting {
-        Setting::Endpoint | Setting::S3Endpoint if !value.parse().is_ok_and(is_url) => {
-            Err("a URL such as https://host:9000")
-        }
-        Setting::Region | Setting::DefaultRegion if !is_name(value) => {
-            Err("a name such as us-east-1")
-        }
-        Setting::AccessKeyId | Setting::SecretAccessKey | Setting::Token
-            if value.contains(char::is_control) =>
-        {
-            Err("a single line")
-        }
-        _ => Ok(()),
-    }
-}
-
-fn is_name(text: &str) -> bool {
-    !text.is_empty()
-        && text
-            .chars()
-            .all(|it| it.is_ascii_alphanumeric() || "-._".contains(it))
-}
-
-/// Without credentials, the crate takes those of the machine, even if the user has asked for others.
-fn check_credentials(builder: &AmazonS3Builder) -> io::Result<()> {
-    use Setting::{
-        AccessKeyId, ContainerCredentialsFullUri, ContainerCredentialsRelativeUri, SkipSignature,
-        WebIdentityTokenFile,
-    };
-    let has = |setting| {
-        builder
-            .get_config_value(&setting)
-            .is_some_and(|it| it != "false")
-    };
-    let sources = [
-        WebIdentityTokenFile,
-        ContainerCredentialsRelativeUri,
-        ContainerCredentialsFullUri,
-        SkipSignature,
-    ];
-    let variable = |name| env::var(name).unwrap_or_default();
-    let names_file = ["AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE"]
-        .into_iter()
-        .any(|it| !variable(it).is_empty());
-    let has_no_role = variable("AWS_EC2_METADATA_DISABLED").eq_ignore_ascii_case("true")
-        && !sources.into_iter().any(has);
-    match !has(AccessKeyId) && (names_file || has_no_role) {
-        true => Err(io::Error::other(
-            "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; the files in ~/.aws and their profiles are not read",
-        )),
-        false => Ok(()),
-    }
 }
 
 fn parse_key(text: &str) -> io::Result<Key> {
@@ -197,66 +106,94 @@ pub fn random() -> u64 {
 impl Bucket {
     /// Reads the settings from the environment; sends nothing.
     pub fn open(name: &str, prefix: &str) -> io::Result<Bucket> {
-        if !is_name(name) {
-            return Err(io::Error::other(
-                "write s3://BUCKET/FOLDER, and name a server with AWS_ENDPOINT_URL",
-            ));
-        }
-        parse_key(prefix)?;
-        Ok(Bucket {
-            store: client(name, ClientOptions::new())?,
-            name: name.to_owned(),
-            patient: OnceLock::new(),
-            exclusive: OnceLock::new(),
+        let bucket = Bucket {
+            settings: Settings::read(name).map_err(io::Error::other)?,
+            clients: Mutex::default(),
             fence: Mutex::new(None),
             runtime: Builder::new_current_thread().enable_all().build()?,
-        })
+        };
+        parse_key(prefix)?;
+        bucket.client(Purpose::Quick)?;
+        Ok(bucket)
+    }
+
+    fn client(&self, purpose: Purpose) -> io::Result<AmazonS3> {
+        let mut clients = lock(&self.clients);
+        if let Some(client) = clients.built.get(&purpose) {
+            return Ok(client.clone());
+        }
+        let patient = ClientOptions::new().with_timeout(TRANSFER_TIMEOUT);
+        let options = match purpose {
+            Purpose::Quick => ClientOptions::new(),
+            Purpose::Transfer => patient,
+            Purpose::Completion => {
+                let condition = (IF_NONE_MATCH, HeaderValue::from_static("*"));
+                patient.with_default_headers(HeaderMap::from_iter([condition]))
+            }
+        };
+        let client = self.settings.client(options, clients.sends_checksums)?;
+        clients.built.insert(purpose, client.clone());
+        Ok(client)
     }
 
     /// Returns a client for a file of this size.
-    fn store_for(&self, bytes: u64) -> io::Result<AmazonS3> {
-        match bytes {
-            ..=QUICK_BYTES => Ok(self.store.clone()),
-            _ => built_once(&self.patient, || {
-                client(
-                    &self.name,
-                    ClientOptions::new().with_timeout(TRANSFER_TIMEOUT),
-                )
-            }),
-        }
-    }
-
-    /// Returns a client that sends `If-None-Match`, for which the crate has no option at the end of an upload.
-    fn exclusive(&self) -> io::Result<AmazonS3> {
-        let headers = HeaderMap::from_iter([(IF_NONE_MATCH, HeaderValue::from_static("*"))]);
-        let options = ClientOptions::new()
-            .with_timeout(TRANSFER_TIMEOUT)
-            .with_default_headers(headers);
-        built_once(&self.exclusive, || client(&self.name, options))
+    fn client_for(&self, bytes: u64) -> io::Result<AmazonS3> {
+        self.client(match bytes {
+            ..=QUICK_BYTES => Purpose::Quick,
+            _ => Purpose::Transfer,
+        })
     }
 
     fn call<T>(&self, call: impl Future<Output = Result<T, Error>>) -> io::Result<T> {
         self.runtime.block_on(call).map_err(io_error)
     }
 
-    /// Lets files be created and removed only until this time.
-    pub fn set_fence(&self, until: Instant) {
-        *lock(&self.fence) = Some(until);
+    /// Lets files be created and removed only within a fence.
+    pub fn set_fence(&self, fence: Fence) {
+        *lock(&self.fence) = Some(fence);
     }
 
-    /// Fails if that time has passed.
+    /// Moves the end of the fence to this time, if that is earlier.
+    pub fn shorten_fence(&self, until: Instant) {
+        if let Some(fence) = &mut *lock(&self.fence) {
+            fence.until = fence.until.min(until);
+        }
+    }
+
+    /// Fails if the time of the fence has passed.
     pub fn check_fence(&self) -> io::Result<()> {
-        match *lock(&self.fence) {
-            Some(until) if until <= Instant::now() => {
+        match &*lock(&self.fence) {
+            Some(fence) if fence.until <= Instant::now() => {
                 Err(io::Error::other("the lock was not renewed in time"))
             }
             _ => Ok(()),
         }
     }
 
+    /// Like [`Bucket::check_fence`], and also fails if an archiver of release 0.4.0 has begun.
+    pub fn check_alone(&self) -> io::Result<()> {
+        let fence = lock(&self.fence).clone();
+        if let Some(fence) = fence {
+            let text = self.read_old_lock(&fence.old_lock)?;
+            if !text.is_empty() && text != fence.abandoned {
+                return Err(io::Error::other("another archiver has begun"));
+            }
+        }
+        self.check_fence()
+    }
+
+    /// Returns the text of the lock of release 0.4.0; it is empty if that is missing or free.
+    pub fn read_old_lock(&self, key: &str) -> io::Result<Bytes> {
+        match self.read_small(key, OLD_LOCK_BYTES) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Bytes::new()),
+            read => read,
+        }
+    }
+
     /// Returns the names of the files and folders in a folder.
     pub fn names(&self, folder: &str) -> io::Result<Vec<String>> {
-        let found = self.call(self.store.list_with_delimiter(Some(&parse_key(folder)?)))?;
+        let client = self.client(Purpose::Quick)?;
+        let found = self.call(client.list_with_delimiter(Some(&parse_key(folder)?)))?;
         let keys = found
             .objects
             .iter()
@@ -267,8 +204,8 @@ impl Bucket {
 
     /// Visits the name and the length of each file below a folder, a page of the list at a time.
     pub fn each_file(&self, folder: &str, mut visit: impl FnMut(&str, u64)) -> io::Result<()> {
-        let folder = parse_key(folder)?;
-        self.call(self.store.list(Some(&folder)).try_for_each(|file| {
+        let (folder, client) = (parse_key(folder)?, self.client(Purpose::Quick)?);
+        self.call(client.list(Some(&folder)).try_for_each(|file| {
             visit(
                 file.location
                     .as_ref()
@@ -282,18 +219,27 @@ impl Bucket {
 
     /// Reads a part of a file.
     pub fn read(&self, key: &str, range: Range<u64>) -> io::Result<Bytes> {
-        self.call(self.store.get_range(&parse_key(key)?, range))
+        self.call(
+            self.client(Purpose::Quick)?
+                .get_range(&parse_key(key)?, range),
+        )
     }
 
-    /// Returns a file and its version. One that is longer than `bytes_max` counts as empty.
-    pub fn read_small(&self, key: &str, bytes_max: u64) -> io::Result<(Bytes, UpdateVersion)> {
-        let found = self.call(self.store.get(&parse_key(key)?))?;
-        let version = UpdateVersion {
-            e_tag: found.meta.e_tag.clone(),
-            version: None,
-        };
-        let bytes = (found.meta.size <= bytes_max).then(|| self.call(found.bytes()));
-        Ok((bytes.transpose()?.unwrap_or_default(), version))
+    /// Returns a file. One that is longer than `bytes_max` counts as empty.
+    pub fn read_small(&self, key: &str, bytes_max: u64) -> io::Result<Bytes> {
+        let found = self.call(self.client_for(bytes_max)?.get(&parse_key(key)?))?;
+        if found.meta.size > bytes_max {
+            return Ok(Bytes::new());
+        }
+        self.call(found.bytes())
+    }
+
+    /// Returns the length of a file; `None` if it does not exist.
+    fn length(&self, key: &Key) -> io::Result<Option<u64>> {
+        match self.call(self.client(Purpose::Quick)?.head(key)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            found => Ok(Some(found?.size)),
+        }
     }
 
     /// Copies the first bytes of a file.
@@ -304,7 +250,7 @@ impl Bucket {
         into: &File,
         report: &Report<'_>,
     ) -> io::Result<()> {
-        let (key, store) = (&parse_key(key)?, &self.store_for(bytes)?);
+        let (key, store) = (&parse_key(key)?, &self.client_for(bytes)?);
         let copies = stream::iter(parts(bytes, PART_BYTES)).map(async |range| {
             report(range.start)?;
             let part = store.get_range(key, range.clone()).await;
@@ -317,70 +263,142 @@ impl Bucket {
         )
     }
 
-    /// Writes a file if it has this version, or without one, if it does not exist. Ignores the fence.
-    pub fn replace(
-        &self,
-        key: &str,
-        version: Option<UpdateVersion>,
-        bytes: Vec<u8>,
-    ) -> io::Result<()> {
-        let mode = version.map_or(PutMode::Create, PutMode::Update);
-        self.call(self.store_for(bytes.len() as u64)?.put_opts(
-            &parse_key(key)?,
-            bytes.into(),
-            mode.into(),
-        ))
-        .map(drop)
+    /// Sends one write of a file that must not exist. Ignores the fence.
+    pub fn put_once(&self, key: &str, bytes: Bytes) -> io::Result<()> {
+        let client = self.client_for(bytes.len() as u64)?;
+        let key = parse_key(key)?;
+        self.call(client.put_opts(&key, bytes.into(), PutMode::Create.into()))
+            .map(drop)
     }
 
-    /// Writes a short file, unless its name is taken. After an error, it may exist nevertheless.
+    /// Writes a short file, unless its name is taken by one with other bytes. Ignores the fence. After an
+    /// error, the file may exist nevertheless.
+    pub fn put(&self, key: &str, bytes: &Bytes) -> io::Result<()> {
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let had_checksum = lock(&self.clients).sends_checksums;
+            let Err(error) = self.put_once(key, bytes.clone()) else {
+                return Ok(());
+            };
+            if demands_checksum(&error) && !had_checksum {
+                *lock(&self.clients) = Clients {
+                    built: BTreeMap::new(),
+                    sends_checksums: true,
+                };
+                continue;
+            }
+            if is_lasting(&error) || error.kind() == ErrorKind::ConnectionRefused {
+                return Err(error);
+            }
+            // The write may have been stored although its response was lost, or was an error.
+            match self.read_small(key, bytes.len() as u64) {
+                Ok(stored) if stored == bytes => return Ok(()),
+                Ok(_) => {
+                    let why = "another archiver has written this file";
+                    return Err(io::Error::new(ErrorKind::AlreadyExists, why));
+                }
+                Err(read) if read.kind() == ErrorKind::NotFound && attempts < WRITE_ATTEMPTS => {}
+                Err(_) => return Err(error),
+            }
+        }
+    }
+
+    /// Like [`Bucket::put`], within the fence.
     pub fn create(&self, key: &str, bytes: Vec<u8>) -> io::Result<()> {
-        self.check_fence()
-            .and_then(|()| self.replace(key, None, bytes))
+        self.check_fence()?;
+        self.put(key, &bytes.into())
     }
 
     /// Like [`Bucket::create`], for any length.
     pub fn upload(&self, name: &str, file: &File, report: &Report<'_>) -> io::Result<()> {
-        let (key, bytes) = (&parse_key(name)?, file.metadata()?.len());
-        if bytes <= PART_BYTES {
-            return self.create(name, read_range(file, 0..bytes)?);
+        match file.metadata()?.len() {
+            bytes @ ..=PART_BYTES => self.create(name, read_range(file, 0..bytes)?),
+            _ => self.upload_in_parts(name, file, report),
         }
+    }
+
+    /// Uploads a file that is not empty, as S3 demands for large ones.
+    pub fn upload_in_parts(&self, name: &str, file: &File, report: &Report<'_>) -> io::Result<()> {
+        let (key, client) = (parse_key(name)?, self.client(Purpose::Quick)?);
+        let id = self.call(client.create_multipart(&key))?;
         // Parts are billed until their upload ends. With this note, the next process can abort it.
-        let (id, note) = (
-            &self.call(self.store.create_multipart(key))?,
-            format!("{name}.{:x}.part", random()),
-        );
+        let note = format!("{name}.{:x}.part", random());
+        let completed = self
+            .create(&note, id.clone().into())
+            .and_then(|()| self.send_parts(&key, &id, file, report))
+            .and_then(|parts| self.complete(&key, &id, parts, file));
+        if completed.is_ok() || self.call(client.abort_multipart(&key, &id)).is_ok() {
+            // A note that stays does no harm.
+            let _ = self.remove([note]);
+        }
+        completed
+    }
+
+    fn send_parts(
+        &self,
+        key: &Key,
+        id: &MultipartId,
+        file: &File,
+        report: &Report<'_>,
+    ) -> io::Result<Vec<PartId>> {
+        let bytes = file.metadata()?.len();
+        let client = self.client_for(bytes)?;
         let part_bytes = PART_BYTES.max(bytes.div_ceil(PARTS_MAX));
         let uploads =
             stream::iter(parts(bytes, part_bytes).enumerate()).map(async |(number, range)| {
                 report(range.start)?;
                 let part = read_range(file, range)?.into();
-                self.store_for(bytes)?
-                    .put_part(key, id, number, part)
-                    .await
-                    .map_err(io_error)
+                let sent = client.put_part(key, id, number, part).await;
+                sent.map_err(io_error)
             });
         let uploads = uploads.buffered((TRANSFER_BYTES / part_bytes).max(1) as usize);
-        let completed = self.create(&note, id.clone().into()).and_then(|()| {
-            let parts = self.runtime.block_on(uploads.try_collect())?;
-            self.check_fence()?;
-            self.call(self.exclusive()?.complete_multipart(key, id, parts))
-        });
-        if completed.is_ok() || self.call(self.store.abort_multipart(key, id)).is_ok() {
-            // A note that stays does no harm.
-            let _ = self.remove([note]);
-        }
-        completed.map(drop)
+        self.runtime.block_on(uploads.try_collect())
     }
 
-    /// Aborts the upload of which [`Bucket::upload`] has left a note.
+    /// Gives an upload its name, unless another file has that.
+    fn complete(
+        &self,
+        key: &Key,
+        id: &MultipartId,
+        parts: Vec<PartId>,
+        file: &File,
+    ) -> io::Result<()> {
+        let complete_with = |purpose| {
+            self.check_fence()?;
+            let client = self.client(purpose)?;
+            self.call(client.complete_multipart(key, id, parts.clone()))
+        };
+        let Err(error) = complete_with(Purpose::Completion) else {
+            return Ok(());
+        };
+        let bytes = file.metadata()?.len();
+        let tail = bytes.saturating_sub(TAIL_BYTES)..bytes;
+        match self.length(key)? {
+            // Some servers have conditions only for single writes. Two archivers that chose this name
+            // at once would both write a right file.
+            None if error.kind() == ErrorKind::Unsupported => {
+                complete_with(Purpose::Transfer).map(drop)
+            }
+            // Only the response was lost.
+            Some(stored)
+                if stored == bytes
+                    && self.read(key.as_ref(), tail.clone())? == read_range(file, tail)? =>
+            {
+                Ok(())
+            }
+            _ => Err(error),
+        }
+    }
+
+    /// Aborts the upload of which [`Bucket::upload_in_parts`] has left a note.
     pub fn abort(&self, note: &str) -> io::Result<()> {
-        let id = String::from_utf8_lossy(&self.read_small(note, UPLOAD_ID_BYTES)?.0).into_owned();
+        let id = String::from_utf8_lossy(&self.read_small(note, UPLOAD_ID_BYTES)?).into_owned();
         let key = parse_key(note.rsplitn(3, '.').last().unwrap_or(note))?;
         self.check_fence()?;
         // The upload may be complete, or the note may be the copy of an unfinished local file.
         if !id.is_empty() {
-            let _ = self.call(self.store.abort_multipart(&key, &id));
+            let _ = self.call(self.client(Purpose::Quick)?.abort_multipart(&key, &id));
         }
         Ok(())
     }
@@ -392,7 +410,8 @@ impl Bucket {
             .map(|key| parse_key(&key))
             .collect::<Result<_, _>>()?;
         self.check_fence()?;
-        let removals = self.store.delete_stream(stream::iter(keys).map(Ok).boxed());
+        let client = self.client(Purpose::Quick)?;
+        let removals = client.delete_stream(stream::iter(keys).map(Ok).boxed());
         let removals =
             removals.filter(|it| future::ready(!matches!(it, Err(Error::NotFound { .. }))));
         self.call(removals.try_for_each(|_| future::ok(())))

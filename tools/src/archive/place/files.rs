@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 /// The time between two lines of progress.
 const PROGRESS_PAUSE: Duration = Duration::from_secs(1);
 /// The longest file that is read into memory.
-const SMALL_BYTES: u64 = 16 << 20;
+const SMALL_BYTES: u64 = 1 << 20;
 
 /// What becomes of the reports of long work.
 #[derive(Debug, Clone)]
@@ -144,6 +144,24 @@ impl Place {
         }
     }
 
+    /// Like [`Place::error`], for a read of this file.
+    fn read_error(&self, error: io::Error) -> CommandError {
+        let is_unreadable = match error.kind() {
+            ErrorKind::NotFound | ErrorKind::Interrupted => false,
+            ErrorKind::PermissionDenied => true,
+            _ => self.bucket.is_some(),
+        };
+        if is_unreadable {
+            return CommandError::Unreadable(format!("{self}: {error}"));
+        }
+        self.error(error)
+    }
+
+    /// Fails if another archiver may be deleting files, too. Each might rely on what the other deletes.
+    pub fn check_alone(&self) -> Result<(), CommandError> {
+        self.call(|_| Ok(()), |bucket, _| bucket.check_alone())
+    }
+
     fn call<T>(
         &self,
         in_folder: impl FnOnce(&Path) -> io::Result<T>,
@@ -210,24 +228,24 @@ impl Place {
 
     /// Reads a short part of this file.
     pub fn read(&self, range: Range<u64>) -> Result<Vec<u8>, CommandError> {
-        self.call(
-            |path| read_range(&File::open(path)?, range.clone()),
-            |bucket, key| Ok(bucket.read(key, range.clone())?.into()),
-        )
+        let read = match &self.bucket {
+            Some(bucket) => bucket.read(self.key(), range).map(Vec::from),
+            None => File::open(&self.path).and_then(|file| read_range(&file, range)),
+        };
+        read.map_err(|error| self.read_error(error))
     }
 
     /// Reads a file that [`Place::write_small`] has written.
     pub fn read_small(&self) -> Result<Vec<u8>, CommandError> {
-        let mut bytes = Vec::new();
-        self.call(
-            |path| {
-                File::open(path)?
-                    .take(SMALL_BYTES)
-                    .read_to_end(&mut bytes)
-                    .map(|_| bytes)
-            },
-            |bucket, key| Ok(bucket.read_small(key, SMALL_BYTES)?.0.into()),
-        )
+        let read = match &self.bucket {
+            Some(bucket) => bucket.read_small(self.key(), SMALL_BYTES).map(Vec::from),
+            None => File::open(&self.path).and_then(|file| {
+                let mut bytes = Vec::new();
+                file.take(SMALL_BYTES).read_to_end(&mut bytes)?;
+                Ok(bytes)
+            }),
+        };
+        read.map_err(|error| self.read_error(error))
     }
 
     /// Creates a short file without secrets, which an archiver can read even if root has written it.
@@ -245,7 +263,7 @@ impl Place {
     /// Opens this file, which has `length` bytes. All but the first `needed` may read as zeros.
     pub fn fetch(&self, length: u64, needed: u64) -> Result<LocalFile, CommandError> {
         let Some(bucket) = &self.bucket else {
-            let file = File::open(&self.path).map_err(|error| self.error(error))?;
+            let file = File::open(&self.path).map_err(|error| self.read_error(error))?;
             return Ok(LocalFile {
                 file,
                 path: self.path.clone(),
@@ -257,7 +275,9 @@ impl Place {
             self.transferred(done, length)
         }) {
             Err(error) if error.raw_os_error().is_some() => Err(refusal(scratch_error(error))),
-            copied => copied.map(|()| copy).map_err(|error| self.error(error)),
+            copied => copied
+                .map(|()| copy)
+                .map_err(|error| self.read_error(error)),
         }
     }
 

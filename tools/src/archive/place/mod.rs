@@ -1,9 +1,15 @@
 //! Where an archive lies: in a folder, or in a bucket. No other module knows the difference.
 
 mod bucket;
+mod connector;
+mod failure;
 mod files;
+mod lease;
 mod lock;
+mod profile;
+mod settings;
 
 pub use bucket::random;
 pub use files::{Draft, LocalFile, Place};
+pub use lease::Holder;
 pub use lock::Lock;

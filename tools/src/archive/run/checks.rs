@@ -1,81 +1,148 @@
 //! Does regularly what `archive check` does, and marks the damaged files. If the newest state needs one of
-//! them, a new snapshot follows.
+//! them, a new snapshot follows. If the server has another hash, its state is saved as another history.
 
-use super::shared::{Shared, mark_damage, say};
+use super::shared::{Shared, say};
+use super::tasks::Task;
 use crate::archive::catalog::{CHECKED, Catalog, last_check};
 use crate::archive::check::find_damage;
 use crate::archive::listing::Marker;
 use crate::archive::place::Place;
+use crate::archive::problems::Problems;
 use crate::archive::proof::{self, Proof};
 use crate::archive::replay::Replay;
+use crate::archive::span::{Base, Reach, Span};
 use crate::archive::time::Time;
-use crate::error::CommandError;
+use crate::error::{CommandError, refusal};
+use quoin_transport::sync::lock;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// How often the time of the last check is read. A new archiver waits that long, and catches up first.
-const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// The pause after a check that has failed. A new archiver waits that long, too, and catches up first.
+const PAUSE: Duration = Duration::from_secs(300);
+/// So often in each interval, the time of the last check is read. While a file is unreadable, a check
+/// follows each time.
+const LOOKS_PER_INTERVAL: u32 = 12;
 /// How long the server may take for its hash.
 const HASH_PATIENCE: Duration = Duration::from_secs(3600);
 
 /// Checks until the session ends.
 pub fn run(shared: &Shared<'_>) {
-    let (dir, interval) = (shared.dir(), shared.archiver.arguments.check_interval);
-    let mut pause = PAUSE_MAX
+    let (archiver, dir) = (shared.archiver, shared.dir());
+    let interval = archiver.arguments.check_interval;
+    let mut pause = PAUSE
         .min(interval)
-        .saturating_sub(shared.archiver.started.elapsed());
+        .saturating_sub(archiver.started.elapsed());
     while !shared.ended.wait(pause) {
         let began = Instant::now();
-        let checked = dir.names().and_then(|names| {
-            match Time::now().distance(last_check(&names)) < interval {
-                true => Ok(()),
-                false => check(shared, &dir, names),
-            }
-        });
-        // A check that fails late must not take all the time.
-        pause = (PAUSE_MAX + began.elapsed() * 10).min(interval);
+        let left = check_if_due(shared, &dir);
+        pause = match left {
+            Ok(left) => left.min(interval / LOOKS_PER_INTERVAL),
+            // A check that fails late must not take all the time.
+            Err(_) => (PAUSE + began.elapsed() * 10).min(interval),
+        };
         if !shared.ended.is_set() {
-            shared
-                .archiver
-                .attempt("the archive was not checked", checked);
+            archiver.record(Task::Checking, left.map(drop));
         }
     }
 }
 
-fn check(shared: &Shared<'_>, dir: &Place, mut names: Vec<String>) -> Result<(), CommandError> {
-    let damaged = find_damage(dir)?;
-    let catalog = Catalog::without(dir, &damaged)?;
-    for (id, text) in catalog
-        .problems
-        .0
-        .iter()
-        .filter(|(id, _)| damaged.0.contains_key(id))
-    {
-        mark_damage(dir, id, text)?;
+/// Returns the time until the next check is due.
+fn check_if_due(shared: &Shared<'_>, dir: &Place) -> Result<Duration, CommandError> {
+    let mut interval = shared.archiver.arguments.check_interval;
+    if shared.archiver.tasks.is_reported(Task::Reading) {
+        interval /= LOOKS_PER_INTERVAL;
     }
-    let own = catalog
-        .spans()
-        .rfind(|span| span.chain.name == shared.chain.name);
-    let mut result = format!(
-        "{} files are damaged or missing",
-        catalog.problems.texts().len()
-    );
-    if let Some(replay) = own.map(|span| Replay::to_end(span, span.newest_base())) {
-        match proof::compare(&shared.server, &replay, HASH_PATIENCE)? {
-            Proof::Same(_) => {
-                result += &format!(
-                    "; the server has the same hash at revision {}",
-                    replay.revision
-                )
-            }
-            Proof::Compacted => {}
-            Proof::Different(how) => {
-                result += &format!("; {how}");
-                replay.chain.mark(Marker::Wrong(replay.base.number))?;
-            }
+    let names = dir.names()?;
+    match interval.checked_sub(Time::now().distance(last_check(&names))) {
+        Some(left) => Ok(left),
+        None => check(shared, dir, names).map(|()| interval),
+    }
+}
+
+fn check(shared: &Shared<'_>, dir: &Place, mut names: Vec<String>) -> Result<(), CommandError> {
+    let found = find_damage(dir)?;
+    let catalog = Catalog::without(dir, &found, Reach::Whole)?;
+    for (file, text) in catalog.problems.damaged() {
+        if found.0.contains_key(file) {
+            shared.archiver.mark_damage(file, text)?;
         }
+    }
+    record_unreadable(shared, &catalog.problems)?;
+
+    let damaged = catalog.problems.damage_texts().len();
+    let mut result = format!("{damaged} files are damaged or missing");
+    let mut spans = catalog.spans();
+    if let Some(span) = spans.rfind(|span| span.chain.name == shared.chain.name)
+        && let Some(comparison) = compare(shared, span, catalog.checked)?
+    {
+        result += &format!("; {comparison}");
     }
     dir.join(&format!("{CHECKED}{}", Time::now().0)).mark()?;
     say(format_args!("checked the archive: {result}"));
     names.retain(|name| last_check(std::slice::from_ref(name)).0 != 0);
-    dir.remove(&names)
+    let removed = dir.remove(&names);
+    (shared.archiver).attempt("the times of earlier checks were not deleted", removed);
+    Ok(())
+}
+
+/// Reports the files that cannot be read, and asks for a snapshot if the newest state needs one.
+fn record_unreadable(shared: &Shared<'_>, problems: &Problems) -> Result<(), CommandError> {
+    let first = problems.unreadable_texts().first().map(refusal);
+    let is_sound = first.is_none();
+    (shared.archiver).record(Task::Reading, first.map_or(Ok(()), Err));
+    if is_sound {
+        return Ok(());
+    }
+    let files = shared.chain.reopen(&shared.dir()).list()?;
+    let newest = files.snapshots.keys().next_back().copied().unwrap_or(0);
+    let mut unreadable = problems.unreadable();
+    if unreadable.any(|file| file.chain == shared.chain.name && file.number >= newest) {
+        shared.needs_snapshot.store(true, Ordering::Relaxed);
+        shared.archiver.activity.record_news();
+    }
+    Ok(())
+}
+
+/// Compares an interval with the server; returns a sentence, unless the server has compacted too much.
+fn compare(
+    shared: &Shared<'_>,
+    span: &Span,
+    checked: Time,
+) -> Result<Option<String>, CommandError> {
+    let mut result = None;
+    for base in bases_to_compare(span, checked) {
+        let replay = Replay::to_end(span, base);
+        match proof::compare(&shared.server, &replay, HASH_PATIENCE)? {
+            Proof::Same(_) => {
+                let revision = replay.revision;
+                result = Some(format!(
+                    "the server has the same hash at revision {revision}"
+                ));
+            }
+            Proof::Compacted => break,
+            Proof::Different(how) => {
+                span.chain.mark(Marker::Disputed(span.end.number))?;
+                if base.number == span.newest_base().number {
+                    // No snapshot has the server's state.
+                    let endpoint = shared.server.remote.endpoint.clone();
+                    *lock(&shared.archiver.dissenter) = Some(endpoint);
+                    shared.outdated.set();
+                }
+                return Ok(Some(format!("{how}; both states are kept")));
+            }
+        }
+    }
+    Ok(result)
+}
+
+/// Returns the newest snapshot. If that was taken since the last check, it may have copied a wrong value
+/// from the server, which only the one before it shows; that follows, unless it is disputed already.
+fn bases_to_compare(span: &Span, checked: Time) -> Vec<Base> {
+    let is_disputed = |base: Base| span.chain.files().disputes().any(|at| at >= base.number);
+    match span.bases[..] {
+        [.., before, newest] if newest.time > checked && !is_disputed(before) => {
+            vec![newest, before]
+        }
+        _ => vec![span.newest_base()],
+    }
 }

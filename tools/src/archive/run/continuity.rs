@@ -33,9 +33,22 @@ pub enum Continuity {
     Differs(String),
 }
 
+/// How much of an interval is compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rigour {
+    /// Of a large archive, only the newest revisions.
+    Usual,
+    /// The hash of the whole store, since a server has had another one.
+    WholeStore,
+}
+
 /// Compares an interval with a server that has reached its revision.
-pub fn judge(server: &History<'_>, span: &Span) -> Result<Continuity, CommandError> {
-    match while_alive(&server.connection, || compare(server, span)) {
+pub fn judge(
+    server: &History<'_>,
+    span: &Span,
+    rigour: Rigour,
+) -> Result<Continuity, CommandError> {
+    match while_alive(&server.connection, || compare(server, span, rigour)) {
         // A new chain depends neither on the old files nor on temporary ones. But a full disk must not end a
         // chain, which could go on later.
         Err(CommandError::Damaged(what) | CommandError::Failed(what)) => {
@@ -53,10 +66,11 @@ pub fn check_space(dir: &Place) -> Result<(), CommandError> {
     written.map_err(|error| file_error(&dir, error))
 }
 
-fn compare(server: &History<'_>, span: &Span) -> Result<Continuity, CommandError> {
+fn compare(server: &History<'_>, span: &Span, rigour: Rigour) -> Result<Continuity, CommandError> {
     let replay = Replay::to_end(span, span.newest_base());
     let (snapshot, segments) = span.chain.files().replay_bytes(replay.base.number);
-    if snapshot + segments > REPLAY_BYTES && has_same_tail(server, span)? {
+    if rigour == Rigour::Usual && snapshot + segments > REPLAY_BYTES && has_same_tail(server, span)?
+    {
         return Ok(Continuity::Continues);
     }
     Ok(
@@ -81,8 +95,13 @@ fn has_same_tail(history: &History<'_>, span: &Span) -> Result<bool, CommandErro
     };
     let (mut ours, mut theirs, last) = (BTreeMap::new(), BTreeMap::new(), span.end.revision);
     let mut bytes = 0;
-    for number in (span.bases[0].number..=span.end.number).rev() {
-        let (segment, mut position) = (span.chain.segment(number)?, Revision::NONE);
+    for number in (span.first..=span.end.number).rev() {
+        let segment = match span.chain.segment(number) {
+            // The newest state does not need this one.
+            Err(_) if number < span.newest_base().number => break,
+            segment => segment?,
+        };
+        let mut position = Revision::NONE;
         if segment.trailer.revision <= last - TAIL_MAX
             || bytes > REPLAY_BYTES && ours.len() > TAIL_MIN
         {

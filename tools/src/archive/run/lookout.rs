@@ -1,16 +1,20 @@
 //! Notices when a session should be begun again, because its server or its chain may be the wrong one.
 
 use super::shared::{Shared, say};
-use crate::archive::histories::{Position, decisions};
+use crate::archive::decision::decisions;
+use crate::archive::histories::Position;
 use crate::archive::place::Place;
 use crate::archive::proof;
 use crate::remote::Remote;
+use std::sync::Arc;
 use std::thread;
 
 /// The intervals of segments between two rounds.
 const PAUSE_INTERVALS: u32 = 5;
 /// Without a reason, the servers are asked only in one of these many rounds.
 const ROUTINE_ROUNDS: u64 = 12;
+/// While the store is idle, the decisions are listed only in one of these many rounds.
+const IDLE_ROUNDS: u64 = 60;
 
 /// What was known when a session began.
 pub struct Lookout {
@@ -33,15 +37,21 @@ impl Lookout {
             .arguments
             .interval
             .saturating_mul(PAUSE_INTERVALS);
+        let activity = Arc::clone(&shared.archiver.activity);
         thread::spawn(move || {
+            let is_outdated = |round: u64| {
+                let lists = round.is_multiple_of(IDLE_ROUNDS) || !activity.is_idle();
+                self.has_better_server(round.is_multiple_of(ROUTINE_ROUNDS))
+                    || lists && self.has_new_decision()
+            };
             let mut rounds = (0..).take_while(|_| !ended.wait(pause));
-            if rounds.any(|round| self.is_outdated(round % ROUTINE_ROUNDS == 0)) {
+            if rounds.any(is_outdated) {
                 outdated.set();
             }
         });
     }
 
-    fn is_outdated(&self, is_routine: bool) -> bool {
+    fn has_better_server(&self, is_routine: bool) -> bool {
         for remote in &self.remotes {
             let is_own = remote.endpoint == self.endpoint;
             let lacks_id = is_own && self.archived.id.is_none();
@@ -63,6 +73,10 @@ impl Lookout {
                 }
             }
         }
+        false
+    }
+
+    fn has_new_decision(&self) -> bool {
         // Only another server could have the history that an operator has accepted.
         self.remotes.len() > 1
             && self

@@ -2,11 +2,10 @@
 //!
 //! A pack is complete, and read again, before the files that it covers are deleted. Readers prefer it to them.
 
-use super::shared::mark_damage;
+use super::shared::Archiver;
 use crate::archive::chain::Chain;
 use crate::archive::listing::{Listing, Marker, PACK_SEGMENTS_MAX, SEGMENT, SegmentFile};
 use crate::archive::pack;
-use crate::archive::place::Place;
 use crate::archive::problems::FileError;
 use crate::error::{CommandError, refusal};
 use std::io::{self, BufWriter, Write as _};
@@ -19,30 +18,40 @@ const SMALL_FILE_BYTES: u64 = 1 << 20;
 /// The longest pack. A reader fetches all of it for any of its segments.
 const PACK_BYTES: u64 = 256 << 20;
 
-/// Merges in all chains.
-pub fn merge(dir: &Place) -> Result<(), CommandError> {
-    for chain in Chain::all(dir)? {
-        match merge_chain(&chain, &*chain.list()?) {
-            Err(error) if error.is_damage() => mark_damage(dir, &error.0, &error.1.to_string())?,
-            merged => merged?,
+/// Merges in these chains. Files that cannot be read stay as they are, and make it fail at its end.
+pub fn merge(archiver: &Archiver<'_>, chains: &[Chain]) -> Result<(), CommandError> {
+    let mut unreadable = None;
+    for chain in chains {
+        let files = chain.list()?;
+        for merged in merges(chain, &files) {
+            match merged {
+                Err(FileError(_, error @ CommandError::Unreadable(_))) => unreadable = Some(error),
+                Err(error) if error.is_damage() => {
+                    archiver.mark_damage(&error.0, &error.1.to_string())?;
+                    break;
+                }
+                merged => merged?,
+            }
         }
     }
-    Ok(())
+    unreadable.map_or(Ok(()), Err)
 }
 
-fn merge_chain(chain: &Chain, files: &Listing) -> Result<(), FileError> {
-    for covered in files
-        .covered
-        .chunk_by(|one, next| files.find(one.last) == files.find(next.last))
-    {
+/// Carries out one merge for each item: first those that were interrupted, then the new ones.
+fn merges<'f>(
+    chain: &'f Chain,
+    files: &'f Listing,
+) -> impl Iterator<Item = Result<(), FileError>> + 'f {
+    let have_one_pack =
+        |one: &SegmentFile, next: &SegmentFile| files.find(one.last) == files.find(next.last);
+    let interrupted = files.covered.chunk_by(have_one_pack).filter_map(|covered| {
         let pack = files
             .find(covered[0].last)
-            .filter(|it| is_sound(files, it) && it.first <= covered[0].first);
-        pack.map_or(Ok(()), |pack| replace(chain, covered, pack))?;
-    }
-    groups(files)
-        .into_iter()
-        .try_for_each(|group| replace(chain, group, write(chain, group)?))
+            .filter(|it| is_sound(files, it) && it.first <= covered[0].first)?;
+        Some(replace(chain, covered, pack))
+    });
+    let new = groups(files).into_iter();
+    interrupted.chain(new.map(|group| replace(chain, group, write(chain, group)?)))
 }
 
 fn is_sound(files: &Listing, file: &SegmentFile) -> bool {

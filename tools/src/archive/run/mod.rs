@@ -3,8 +3,10 @@
 //! A `session` lasts as long as its connection and its disk work. `resume` decides which server it reads and
 //! which chain it writes, with the help of `continuity`, and the `lookout` notices when that should change.
 //! Its watch, its `observer`, its `snapshots` and its `checks` each have a thread, and share a `recorder`.
-//! `retention` and `merge` run beside the sessions, so that they can free a disk that is full.
+//! The `upkeep` runs `retention` and `merge` beside the sessions, so that they can free a disk that is full.
+//! All of them follow the `activity`, and tell `tasks` how they fare.
 
+mod activity;
 mod checks;
 mod continuity;
 mod lookout;
@@ -16,14 +18,15 @@ mod retention;
 mod session;
 mod shared;
 mod snapshots;
+mod tasks;
+mod upkeep;
 
 pub use shared::RunArgs;
 
 use self::resume::Resumer;
-use self::retention::Retention;
-use self::session::End;
-use self::shared::{Archiver, Flag, QUIET};
-use super::place::{Lock, Place};
+use self::session::{End, STOP_PATIENCE};
+use self::shared::{Archiver, Flag, QUIET, say};
+use super::place::{Holder, Lock, Place};
 use crate::context::Context;
 use crate::error::{CommandError, exit_code, failed, refusal};
 use crate::signals::catch_signals;
@@ -33,6 +36,10 @@ use std::time::{Duration, Instant};
 /// The pause before the next session. It doubles while sessions fail at once.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// After a signal, the archiver waits this long for a lease whose holder may have ended.
+const LEASE_PATIENCE: Duration = Duration::from_secs(20);
+/// After a signal and [`STOP_PATIENCE`], calls that are under way get this much more time.
+const LAST_CALLS: Duration = Duration::from_secs(5);
 
 /// Archives until a signal arrives. Succeeds only if all earlier writes are saved then, or if that is
 /// another archiver's task.
@@ -41,20 +48,28 @@ pub fn run(context: &Context<'_>, arguments: &RunArgs) -> Result<(), CommandErro
     // Later, a missing folder means a missing disk, whose place must not be filled.
     dir.create_dir(true)?;
     let stop = Flag(catch_signals().map_err(|error| failed(format_args!("signals: {error}")))?);
+    end_soon_after(stop.clone());
     let archiver = &Archiver::new(arguments, &dir, stop);
     let mut lock = Lock::new(&dir, arguments.interval);
     let mut resumer = Resumer::new(context, archiver)?;
     loop {
         // A signal during a failure allows one more attempt, for the last changes.
         let is_last = archiver.stop.is_set();
-        let error = match lock.hold() {
-            Ok(true) => match with_lock(archiver, &mut lock, &mut resumer) {
+        if is_last {
+            lock.look_again();
+        }
+        let error = match lock.hold(false) {
+            Ok(Holder::ThisProcess) => match with_lock(archiver, &mut lock, &mut resumer) {
                 Ok(()) => return Ok(()),
                 Err(error) if archiver.stop.is_set() => return Err(unsaved(error)),
                 Err(error) => error,
             },
-            Ok(false) if is_last && lock.has_live_holder() => return Ok(()),
-            Ok(false) => refusal("another archiver writes this archive"),
+            Ok(Holder::Running) if is_last => return Ok(()),
+            Ok(Holder::Unknown(left)) if is_last && left > LEASE_PATIENCE => {
+                let why = "another archiver has the lock, and is not known to run";
+                return Err(unsaved(refusal(why)));
+            }
+            Ok(_) => refusal("another archiver writes this archive"),
             Err(error) if is_last => return Err(unsaved(error)),
             Err(error) => error,
         };
@@ -62,8 +77,19 @@ pub fn run(context: &Context<'_>, arguments: &RunArgs) -> Result<(), CommandErro
             return Err(error);
         }
         archiver.report(format_args!("waiting: {error}"));
-        thread::sleep(lock.pause().min(PAUSE_MAX));
+        thread::sleep(Lock::PAUSE);
     }
+}
+
+/// Ends the process soon after a signal, even if a call to a bucket or a disk never returns.
+fn end_soon_after(signal: Flag) {
+    thread::spawn(move || {
+        signal.wait(Duration::MAX);
+        thread::sleep(STOP_PATIENCE + LAST_CALLS);
+        let error = unsaved(refusal("the archive does not answer"));
+        error.report();
+        std::process::exit(error.exit_code().into());
+    });
 }
 
 fn unsaved(error: CommandError) -> CommandError {
@@ -82,41 +108,28 @@ fn with_lock(
     lock: &mut Lock,
     resumer: &mut Resumer<'_, '_>,
 ) -> Result<(), CommandError> {
+    for warning in lock.take_warnings() {
+        say(format_args!("warning: {warning}"));
+    }
     let released = Flag::default();
     thread::scope(|scope| {
         scope.spawn(|| {
-            while !released.wait(lock.pause()) && lock.hold().unwrap_or(false) {}
+            let mut keeps = || {
+                let holder = lock.hold(archiver.activity.is_idle());
+                matches!(holder, Ok(Holder::ThisProcess))
+            };
+            while !released.wait(Lock::PAUSE) && keeps() {}
             released.set();
         });
         archiver.attempt(
             "unfinished files were not deleted",
             retention::remove_parts(&archiver.dir),
         );
-        scope.spawn(|| maintain(archiver, &released));
+        scope.spawn(|| upkeep::run(archiver, &released));
         let ended = sessions(archiver, resumer, &released);
         released.set();
         ended
     })
-}
-
-/// Deletes and merges old files from time to time.
-fn maintain(archiver: &Archiver<'_>, released: &Flag) {
-    let dir = archiver.dir.until(&released.0);
-    let RunArgs { interval, keep, .. } = *archiver.arguments;
-    let (mut retention, mut merged) = (keep.map(Retention::new), Instant::now());
-    loop {
-        let expired = retention.as_mut().map_or(Ok(()), |it| {
-            it.expire_if_due(&dir, archiver.chain().as_deref())
-        });
-        let is_due = merged.elapsed() >= interval.saturating_mul(merge::SMALL_PACK as u32);
-        let packed = if is_due { merge::merge(&dir) } else { Ok(()) };
-        merged = if is_due { Instant::now() } else { merged };
-        if released.wait(interval) {
-            return;
-        }
-        archiver.attempt("old files were not deleted", expired);
-        archiver.attempt("old segments were not merged", packed);
-    }
 }
 
 fn sessions(

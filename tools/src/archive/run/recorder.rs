@@ -141,6 +141,11 @@ impl Recorder {
         self.open.is_err() || self.opened.is_none_or(|at| at.elapsed() >= limit)
     }
 
+    /// Returns whether the open segment has had only times for a whole [`HEARTBEAT`].
+    pub fn is_heartbeat(&self) -> bool {
+        !self.has_news && self.opened.is_some_and(|at| at.elapsed() >= HEARTBEAT)
+    }
+
     /// Ends the open segment. The caller completes its file, and after any error no other.
     pub fn seal(&mut self) -> Result<(Draft, Trailer), CommandError> {
         let mut trailer = self.end;

@@ -1,6 +1,6 @@
 //! Begins a session: chooses the server, and the chain that its changes belong to.
 
-use super::continuity::{Continuity, check_space, judge};
+use super::continuity::{Continuity, Rigour, check_space, judge};
 use super::lookout::Lookout;
 use super::observer::Observer;
 use super::recorder::Recorder;
@@ -8,7 +8,7 @@ use super::retention;
 use super::shared::{Archiver, Flag, Shared, say};
 use crate::archive::catalog::Catalog;
 use crate::archive::chain::Chain;
-use crate::archive::histories::{Histories, History, Position};
+use crate::archive::histories::{History, Position};
 use crate::archive::listing::Marker;
 use crate::archive::place::random;
 use crate::archive::proof;
@@ -19,6 +19,7 @@ use crate::commands::kv::Interval;
 use crate::context::Context;
 use crate::error::{CommandError, bad_arguments};
 use crate::remote::{Connection, Remote};
+use quoin_transport::sync::lock;
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
@@ -26,6 +27,8 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_millis(1_500);
 /// How long the other endpoints may be away before a minority's history is archived.
 const MAJORITY_PATIENCE: Duration = Duration::from_secs(15);
+/// For so many intervals, unreadable files at the end of a chain are waited for, before a new one begins.
+const UNREADABLE_INTERVALS: u32 = 60;
 
 /// A server that has answered.
 struct Candidate<'c, 'k> {
@@ -57,6 +60,8 @@ pub struct Resumer<'a, 'o> {
     ended: Option<(String, String)>,
     /// Since when only a minority of the endpoints has answered, with another history.
     minority_since: Option<Instant>,
+    /// Since when unreadable files have kept a session from beginning.
+    unreadable_since: Option<Instant>,
 }
 
 impl<'a, 'o> Resumer<'a, 'o> {
@@ -73,6 +78,7 @@ impl<'a, 'o> Resumer<'a, 'o> {
             remotes,
             ended: None,
             minority_since: None,
+            unreadable_since: None,
         })
     }
 
@@ -84,7 +90,12 @@ impl<'a, 'o> Resumer<'a, 'o> {
     /// Connects, and chooses the chain.
     pub fn begin(&mut self) -> Result<(Shared<'a>, Observer), CommandError> {
         let (archiver, keys) = (self.archiver, Interval::prefix(b""));
-        let catalog = Catalog::read(&archiver.dir)?;
+        // A single server is compared again below, which has the same result.
+        let dissenter = lock(&archiver.dissenter).take();
+        if let Some(endpoint) = dissenter.filter(|_| self.remotes.len() > 1) {
+            return self.begin_branch(&endpoint);
+        }
+        let catalog = Catalog::newest(&archiver.dir)?;
         archiver.attempt(
             "an unfinished chain was not deleted",
             retention::remove_unfinished(&archiver.dir, &catalog),
@@ -93,6 +104,7 @@ impl<'a, 'o> Resumer<'a, 'o> {
         let mut others = Vec::new();
         let (chosen, start) = self.choose(&catalog, &keys, &mut others)?;
         self.minority_since = None;
+        self.unreadable_since = None;
         let followed = catalog.histories.followed().map(History::position);
         // A copy of the followed history may look like it, and differ only in its hash.
         let is_alike = |it: &Candidate<'_, '_>| {
@@ -110,6 +122,20 @@ impl<'a, 'o> Resumer<'a, 'o> {
         };
         let (shared, observer) = self.open(chosen.server.connection, chosen.position, start)?;
         lookout.start(&shared);
+        Ok((shared, observer))
+    }
+
+    /// Begins a session that saves the state of a server whose hash has differed. Otherwise another
+    /// member would continue the archive, and only one of the two states would be kept.
+    fn begin_branch(&self, endpoint: &str) -> Result<(Shared<'a>, Observer), CommandError> {
+        let connection = self.context.remote(endpoint)?.connect()?;
+        let position = proof::position(&connection)?;
+        let start = Start::New {
+            branch: Some(random()),
+            notice: Some(another_history(&format!("{endpoint} has another hash"))),
+        };
+        let (mut shared, observer) = self.open(connection, position, start)?;
+        shared.ends_with_snapshot = true;
         Ok((shared, observer))
     }
 
@@ -144,7 +170,7 @@ impl<'a, 'o> Resumer<'a, 'o> {
                 difference: None,
                 start: None,
             };
-            self.identify(histories, &mut candidate)?;
+            self.identify(catalog, &mut candidate)?;
             if let Some(how) = &candidate.difference {
                 self.archiver.report(format_args!(
                     "warning: {} has another history: {how}",
@@ -170,9 +196,7 @@ impl<'a, 'o> Resumer<'a, 'o> {
         if let Some(start) = chosen.start.take() {
             return Ok((chosen, start));
         }
-        let notice = chosen.difference.as_ref().map(|how| {
-            format!("another history begins: {how}; 'quoinctl archive status' fails until 'quoinctl archive accept' has decided")
-        });
+        let notice = chosen.difference.as_deref().map(another_history);
         let is_alike = histories
             .all
             .iter()
@@ -189,14 +213,15 @@ impl<'a, 'o> Resumer<'a, 'o> {
     /// Finds the history of a server. A gap proves nothing, so of several that it may have, it is the one that
     /// it provably continues, or else the one that was archived last.
     fn identify<'c>(
-        &self,
-        histories: &'c Histories,
+        &mut self,
+        catalog: &'c Catalog,
         candidate: &mut Candidate<'c, '_>,
     ) -> Result<(), CommandError> {
+        let histories = &catalog.histories;
         let (mut all, mut found) = (Vec::from_iter(&histories.all), None);
         all.sort_by_key(|it| (it.is_rejected(), Reverse(it.newest().end.time)));
         for history in all {
-            match self.start_in(history, candidate)? {
+            match self.start_in(catalog, history, candidate)? {
                 Ok(start @ Start::After(_)) => {
                     found = Some((history, start));
                     break;
@@ -216,22 +241,28 @@ impl<'a, 'o> Resumer<'a, 'o> {
 
     /// Returns how a server continues a history, or why it does not.
     fn start_in<'c>(
-        &self,
+        &mut self,
+        catalog: &Catalog,
         history: &'c History,
         candidate: &Candidate<'_, '_>,
     ) -> Result<Result<Start<'c>, String>, CommandError> {
         if let Some(how) = candidate.position.contradiction(&history.position()) {
             return Ok(Err(how));
         }
-        let why = match (&self.ended, history.open_span()) {
-            (Some((chain, why)), _) if *chain == history.newest().chain.name => why.clone(),
-            (_, None) => "the newest files are damaged or missing".to_owned(),
-            (_, Some(span)) => match judge(&candidate.server, span)? {
-                Continuity::Continues => return Ok(Ok(Start::After(span))),
-                Continuity::Differs(how) => return Ok(Err(how)),
-                Continuity::Gap(why) => why,
-            },
+        let why = match self.continuity(catalog, history, candidate) {
+            Ok(Continuity::Continues) => {
+                let span = history.open_span().expect("it was compared");
+                return Ok(Ok(Start::After(span)));
+            }
+            Ok(Continuity::Differs(how)) => return Ok(Err(how)),
+            Ok(Continuity::Gap(why)) => why,
+            Err(CommandError::Unreadable(why)) if self.has_waited_for_files() => why,
+            Err(error) => return Err(error),
         };
+        if history.is_disputed {
+            // The server's state must not pass for the newest one of this history.
+            return Ok(Err(format!("the hashes have differed, and {why}")));
+        }
         let notice = Some(format!(
             "the archive has a gap, and a new chain begins: {why}"
         ));
@@ -239,6 +270,38 @@ impl<'a, 'o> Resumer<'a, 'o> {
             branch: history.label().branch,
             notice,
         }))
+    }
+
+    fn continuity(
+        &self,
+        catalog: &Catalog,
+        history: &History,
+        candidate: &Candidate<'_, '_>,
+    ) -> Result<Continuity, CommandError> {
+        let newest = &history.newest().chain.name;
+        if let Some((_, why)) = self.ended.as_ref().filter(|(chain, _)| chain == newest) {
+            return Ok(Continuity::Gap(why.clone()));
+        }
+        if let Some(span) = history.open_span() {
+            let rigour = match catalog.histories.disputes().next() {
+                Some(_) => Rigour::WholeStore,
+                None => Rigour::Usual,
+            };
+            return judge(&candidate.server, span, rigour);
+        }
+        let mut unreadable = catalog.problems.unreadable();
+        if unreadable.any(|file| history.chain(&file.chain).is_some()) {
+            let why = catalog.problems.unreadable_texts().join("; ");
+            return Err(CommandError::Unreadable(why));
+        }
+        let why = "the newest files are damaged or missing";
+        Ok(Continuity::Gap(why.to_owned()))
+    }
+
+    fn has_waited_for_files(&mut self) -> bool {
+        let interval = self.archiver.arguments.interval;
+        let since = self.unreadable_since.get_or_insert_with(Instant::now);
+        since.elapsed() >= interval.saturating_mul(UNREADABLE_INTERVALS)
     }
 
     fn open(
@@ -300,11 +363,19 @@ impl<'a, 'o> Resumer<'a, 'o> {
             chain,
             recorder: recorder.into(),
             is_downloading: false.into(),
+            needs_snapshot: false.into(),
+            ends_with_snapshot: false,
             outdated: Flag::default(),
             ended: Flag::default(),
         };
         Ok((shared, observer))
     }
+}
+
+fn another_history(how: &str) -> String {
+    format!(
+        "another history begins: {how}; 'quoinctl archive status' fails until 'quoinctl archive accept' has decided"
+    )
 }
 
 /// Returns the first of the servers with which most of them agree.

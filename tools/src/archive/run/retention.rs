@@ -1,11 +1,12 @@
 //! Deletes the files that `--keep` does not need, and those that an archiver has left unfinished.
 
-use super::shared::say;
+use super::shared::{Archiver, say};
 use crate::archive::catalog::Catalog;
 use crate::archive::chain::Chain;
 use crate::archive::histories::History;
-use crate::archive::listing::{Listing, Marker, SNAPSHOT, file_name};
+use crate::archive::listing::{Listing, Marker, SEGMENT, SNAPSHOT, file_name};
 use crate::archive::place::Place;
+use crate::archive::span::ChainState;
 use crate::archive::time::Time;
 use crate::error::CommandError;
 use std::time::{Duration, Instant};
@@ -18,32 +19,44 @@ pub struct Retention {
     keep: Duration,
     /// The last look, by both clocks.
     looked: Option<(Instant, Time)>,
+    has_failed: bool,
 }
 
 impl Retention {
     /// Keeps what is needed to restore this long a past.
     pub fn new(keep: Duration) -> Retention {
-        Retention { keep, looked: None }
+        Retention {
+            keep,
+            looked: None,
+            has_failed: false,
+        }
+    }
+
+    /// Returns `None` if no look is due. While the store is idle, the next one follows the next snapshot.
+    pub fn expire_if_due(
+        &mut self,
+        archiver: &Archiver<'_>,
+        dir: &Place,
+    ) -> Option<Result<(), CommandError>> {
+        let pause = PAUSE_MAX.min(self.keep / 8);
+        let is_recent = self.looked.is_some_and(|(at, _)| at.elapsed() < pause);
+        if is_recent || archiver.activity.is_idle() && !self.has_failed {
+            return None;
+        }
+        let result = self.look(dir, archiver.chain().as_deref());
+        self.has_failed = result.is_err();
+        Some(result)
     }
 
     /// Deletes in the history of the chain that is being written, or without one in the current history.
-    /// Others stay whole until an operator has rejected them.
-    pub fn expire_if_due(
-        &mut self,
-        dir: &Place,
-        written: Option<&str>,
-    ) -> Result<(), CommandError> {
-        if self
-            .looked
-            .is_some_and(|(at, _)| at.elapsed() < PAUSE_MAX.min(self.keep / 8))
-        {
-            return Ok(());
-        }
+    /// Others stay whole until an operator has rejected them, and so does a disputed one.
+    fn look(&mut self, dir: &Place, written: Option<&str>) -> Result<(), CommandError> {
         let (before, catalog) = (
             self.looked.replace((Instant::now(), Time::now())),
             Catalog::read(dir)?,
         );
-        let Ok(history) = catalog.histories.chosen(written) else {
+        let history = catalog.histories.chosen(written).ok();
+        let Some(history) = history.filter(|it| !it.is_disputed) else {
             return Ok(());
         };
         // A clock that is ahead for a moment must not make everything old, so two readings have to agree.
@@ -67,33 +80,12 @@ impl Retention {
         let Some((span, base)) = dated.take_while(|(_, base)| is_old(base.time)).last() else {
             return Ok(());
         };
-        let (histories, chain) = (&catalog.histories, &span.chain);
-        let is_current = histories
-            .current()
-            .is_ok_and(|it| std::ptr::eq(it, history));
-        let rejected = histories
-            .all
-            .iter()
-            .filter(|it| is_current && it.is_rejected())
-            .flat_map(|it| &it.chains);
-        // In an undecided archive, the first chains tell which history was current last.
-        let older = history
-            .chains
-            .iter()
-            .take_while(|it| is_current && it.chain.name != chain.name);
-        let mut expired = Vec::from_iter(
-            older
-                .chain(rejected.filter(|it| is_old(it.end.time)))
-                .map(|it| &it.chain),
-        );
-        let all = histories
-            .all
-            .iter()
-            .flat_map(|it| &it.chains)
-            .map(|it| &it.chain);
+        let chain = &span.chain;
+        let mut expired = expired_chains(catalog, history, chain, is_old);
+        let all = catalog.histories.all.iter().flat_map(|it| &it.chains);
         let kept = all
-            .filter(|it| expired.iter().all(|old| old.name != it.name))
-            .map(|it| it.sequence);
+            .filter(|it| expired.iter().all(|old| old.name != it.chain.name))
+            .map(|it| it.chain.sequence);
         let (lowest_kept, highest_kept) = (kept.clone().min(), kept.max());
         expired.extend(
             catalog
@@ -122,6 +114,39 @@ impl Retention {
     }
 }
 
+/// Returns the chains of a history before the one that is `kept`, and the old ones of rejected histories.
+fn expired_chains<'c>(
+    catalog: &'c Catalog,
+    history: &'c History,
+    kept: &Chain,
+    is_old: impl Fn(Time) -> bool,
+) -> Vec<&'c Chain> {
+    let histories = &catalog.histories;
+    // In an undecided archive, the first chains tell which history was current last.
+    if !histories
+        .current()
+        .is_ok_and(|it| std::ptr::eq(it, history))
+    {
+        return Vec::new();
+    }
+    let older = (history.chains.iter()).take_while(|it| it.chain.name != kept.name);
+    let rejected = histories.all.iter().filter(|it| it.is_rejected());
+    let rejected = rejected.flat_map(|it| &it.chains);
+    // A chain whose last segments cannot be read may be newer than it seems.
+    let has_known_end = |state: &&ChainState| {
+        !catalog.problems.unreadable().any(|file| {
+            file.chain == state.chain.name
+                && file.extension == SEGMENT
+                && file.number > state.end.number
+        })
+    };
+    older
+        .chain(rejected.filter(|it| is_old(it.end.time)))
+        .filter(has_known_end)
+        .map(|it| &it.chain)
+        .collect()
+}
+
 /// Returns whether the clock has come back to a time from one that has passed by now, and is not old yet.
 fn is_doubtful(files: &Listing, time: Time, is_old: impl Fn(Time) -> bool) -> bool {
     let is_recent = |from| from <= Time::now() && !is_old(from);
@@ -139,7 +164,7 @@ fn below(files: &Listing, first: u64) -> Vec<String> {
         .iter()
         .chain(&files.covered)
         .filter(|it| it.last < first);
-    let is_older = |marker: &&Marker| matches!(marker, Marker::First(at) | Marker::Deleting(at) | Marker::Damaged(at, _) | Marker::Wrong(at) if *at < first);
+    let is_older = |marker: &&Marker| matches!(marker, Marker::First(at) | Marker::Deleting(at) | Marker::Damaged(at, _) | Marker::Disputed(at) if *at < first);
     snapshots
         .chain(segments.map(|it| it.name()))
         .chain(files.markers.iter().filter(is_older).map(|it| it.name()))
@@ -149,6 +174,7 @@ fn below(files: &Listing, first: u64) -> Vec<String> {
 /// Deletes the files of a chain below a number. The intent is durable first, so that no file seems lost
 /// after a crash.
 fn delete_below(chain: &Chain, first: u64) -> Result<(), CommandError> {
+    chain.dir.check_alone()?;
     let marked = chain.mark(Marker::Deleting(first));
     // On a disk that is too full even for an empty file, to delete is what helps.
     if !matches!(marked, Err(CommandError::Failed(_))) {

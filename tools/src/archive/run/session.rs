@@ -19,7 +19,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// How long a watch may be silent although the server has newer revisions.
 const STALL_MAX: Duration = Duration::from_secs(60);
 /// How long a stop waits for the last changes.
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
+pub const STOP_PATIENCE: Duration = Duration::from_secs(30);
 
 /// How a session has ended, unless with an error.
 #[derive(Clone)]
@@ -91,13 +91,21 @@ fn write_segments(shared: &Shared<'_>, released: &Flag) -> Outcome {
 
 /// Makes the open segment durable. The watch goes on meanwhile.
 fn publish(shared: &Shared<'_>) -> Result<(), CommandError> {
-    let (part, trailer) = shared.recorder().seal()?;
-    let markers = std::mem::take(&mut shared.recorder().markers);
+    let mut recorder = shared.recorder();
+    let is_heartbeat = recorder.is_heartbeat();
+    let (part, trailer) = recorder.seal()?;
+    let markers = std::mem::take(&mut recorder.markers);
+    drop(recorder);
     markers
         .into_iter()
         .try_for_each(|marker| shared.chain.mark(marker))?;
     part.complete()?;
     shared.recorder().durable = trailer;
+    if is_heartbeat {
+        shared.archiver.activity.record_heartbeat();
+    } else {
+        shared.archiver.activity.record_segment();
+    }
     Ok(())
 }
 

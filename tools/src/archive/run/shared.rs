@@ -1,6 +1,8 @@
 //! What the threads of an archiver share.
 
+use super::activity::Activity;
 use super::recorder::Recorder;
+use super::tasks::{Task, Tasks};
 use crate::archive::chain::Chain;
 use crate::archive::listing::Marker;
 use crate::archive::place::Place;
@@ -43,14 +45,6 @@ pub struct RunArgs {
 /// Logs a line.
 pub fn say(text: impl Display) {
     eprintln!("{} {text}", Time::now());
-}
-
-/// Records damage in the archive, where `status` and the other threads find it.
-pub fn mark_damage(dir: &Place, file: &FileId, text: &str) -> Result<(), CommandError> {
-    say(format_args!("damaged: {text}"));
-    dir.join(&file.chain)
-        .join(&Marker::Damaged(file.number, file.extension).name())
-        .mark()
 }
 
 /// Tells threads to end.
@@ -103,6 +97,10 @@ pub struct Archiver<'a> {
     pub started: Instant,
     /// Is set by a signal.
     pub stop: Flag,
+    pub activity: Arc<Activity>,
+    pub tasks: Tasks,
+    /// The endpoint whose hash has differed from the archive's, until a session has begun to save its state.
+    pub dissenter: Mutex<Option<String>>,
     chain: Mutex<Option<String>>,
     logged: Mutex<Vec<(String, Instant)>>,
 }
@@ -115,6 +113,9 @@ impl<'a> Archiver<'a> {
             dir: dir.until(&Arc::default()),
             started: Instant::now(),
             stop,
+            activity: Arc::default(),
+            tasks: Tasks::new(arguments.interval),
+            dissenter: Mutex::default(),
             chain: Mutex::default(),
             logged: Mutex::default(),
         }
@@ -146,6 +147,21 @@ impl<'a> Archiver<'a> {
     pub fn attempt(&self, consequence: &str, result: Result<(), CommandError>) {
         result.unwrap_or_else(|error| self.report(format_args!("{consequence}: {error}")));
     }
+
+    /// Like [`Archiver::attempt`], for work whose lasting failure makes `status` fail.
+    pub fn record(&self, task: Task, result: Result<(), CommandError>) {
+        self.tasks.record(task, &result);
+        self.attempt(task.consequence(), result);
+    }
+
+    /// Records damage in the archive, where `status` and the other threads find it.
+    pub fn mark_damage(&self, file: &FileId, text: &str) -> Result<(), CommandError> {
+        say(format_args!("damaged: {text}"));
+        let marker = Marker::Damaged(file.number, file.extension);
+        self.dir.join(&file.chain).join(&marker.name()).mark()?;
+        self.activity.record_news();
+        Ok(())
+    }
 }
 
 /// The state of a session.
@@ -158,6 +174,10 @@ pub struct Shared<'a> {
     pub patience: Duration,
     /// Whether a snapshot is being received, which delays answers and would be lost with the member.
     pub is_downloading: AtomicBool,
+    /// Is set if the newest state needs a file that cannot be read.
+    pub needs_snapshot: AtomicBool,
+    /// Whether the session only saves the state of a dissenting server, and so ends with its snapshot.
+    pub ends_with_snapshot: bool,
     /// Asks for a new choice of the server and the chain.
     pub outdated: Flag,
     pub ended: Flag,

@@ -1,11 +1,12 @@
 //! Adds snapshots to a chain, so that a restore has little to replay, and old files can be deleted.
 
 use super::shared::{POLL, Shared, say};
+use super::tasks::Task;
 use crate::archive::listing::SNAPSHOT;
 use crate::archive::place::{Draft, Place};
 use crate::archive::problems::Problems;
 use crate::archive::segment::file_error;
-use crate::archive::span::{ChainState, Markers};
+use crate::archive::span::{ChainState, Markers, Reach};
 use crate::archive::time::Time;
 use crate::data::backup_file::{read_changes, read_revisions};
 use crate::error::CommandError;
@@ -24,46 +25,91 @@ const AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 const PATIENCE: Duration = Duration::from_secs(3600);
 /// A snapshot is synced in parts of this size, because one long sync would delay those of the segments.
 const SYNC_BYTES: usize = 32 << 20;
+/// While nothing happens, the files of the newest state are looked at after this many intervals.
+const ROUTINE_INTERVALS: u32 = 1800;
 
 /// Takes snapshots until the session ends. The changes are archived even if this fails.
 pub fn run(shared: &Shared<'_>) {
+    let archiver = shared.archiver;
+    let interval = archiver.arguments.interval;
+    let routine = interval.saturating_mul(ROUTINE_INTERVALS);
+    let mut saved: Option<Instant> = None;
     loop {
-        let began = Instant::now();
-        let is_due = is_due(shared);
+        let (began, news) = (Instant::now(), archiver.activity.news());
+        let due = next_due(shared);
         // To look takes longer the more files there are.
-        let mut pause = shared.archiver.arguments.interval.max(began.elapsed() * 50);
-        if let Err(error) = is_due.and_then(|is_due| if is_due { take(shared) } else { Ok(()) }) {
-            pause = (pause + began.elapsed()) * 5;
-            if !shared.ended.is_set() {
-                say(format_args!("no snapshot was saved, trying again: {error}"));
+        let mut pause = interval.max(began.elapsed() * 50);
+        let left = due.and_then(|due| match due {
+            Due::After(left) => Ok(left.min(routine)),
+            // Where no new file can be read either, snapshots must not follow each other all the time.
+            Due::Unreadable if saved.is_some_and(|at| at.elapsed() < routine) => Ok(routine),
+            Due::Unreadable | Due::Now => {
+                take(shared)?;
+                saved = Some(Instant::now());
+                Ok(Duration::ZERO)
             }
+        });
+        if shared.ended.is_set() {
+            return;
         }
-        if shared.ended.wait(pause) {
+        let next = began + *left.as_ref().unwrap_or(&Duration::ZERO);
+        if left.is_err() {
+            pause = (pause + began.elapsed()) * 5;
+        }
+        archiver.record(Task::Snapshots, left.map(drop));
+        if shared.ends_with_snapshot {
+            return shared.outdated.set();
+        }
+        let has_reason = || archiver.activity.news() != news || Instant::now() >= next;
+        if shared.ended.wait(pause) || wait(shared, || has_reason().then_some(())).is_none() {
             return;
         }
     }
 }
 
-fn is_due(shared: &Shared<'_>) -> Result<bool, CommandError> {
-    let (chain, durable) = (
-        shared.chain.reopen(&shared.dir()),
-        shared.recorder().durable.number,
-    );
-    let read = || ChainState::read(chain.clone(), &mut Problems::default(), Markers::Trusted);
-    let newest =
-        |mut state: ChainState| state.spans.pop().filter(|span| span.end.number >= durable);
+/// When the next snapshot is needed.
+enum Due {
+    Now,
+    /// Now, unless the files can be read again soon.
+    Unreadable,
+    /// After this time, unless the segments grow.
+    After(Duration),
+}
+
+fn next_due(shared: &Shared<'_>) -> Result<Due, CommandError> {
+    let chain = shared.chain.reopen(&shared.dir());
+    let durable = shared.recorder().durable.number;
+    let mut problems = Problems::default();
+    let mut newest_base = || {
+        problems = Problems::default();
+        let state = ChainState::read(
+            chain.clone(),
+            &mut problems,
+            Markers::Trusted,
+            Reach::Newest,
+        );
+        let span = state?.spans.pop().filter(|span| span.end.number >= durable);
+        Ok::<_, CommandError>(span.map(|span| span.newest_base()))
+    };
     // A list may miss files that are being merged.
-    let span = newest(read()?).map_or_else(|| read().map(newest), |span| Ok(Some(span)))?;
-    let Some(base) = span.map(|span| span.newest_base()) else {
-        return Ok(true);
+    let base = match newest_base()? {
+        None => newest_base()?,
+        found => found,
+    };
+    let is_needed = |number: u64| base.is_none_or(|base| number >= base.number);
+    if problems.unreadable().any(|file| is_needed(file.number)) {
+        return Ok(Due::Unreadable);
+    }
+    let Some(base) = base.filter(|_| !shared.needs_snapshot.load(Ordering::Relaxed)) else {
+        return Ok(Due::Now);
     };
     let (snapshot, segments) = chain.files().replay_bytes(base.number);
-    let age_max = shared
-        .archiver
-        .arguments
-        .keep
-        .map_or(AGE_MAX, |keep| AGE_MAX.min(keep / 2));
-    Ok(segments > snapshot.max(SEGMENT_BYTES_MIN) || Time::now().distance(base.time) > age_max)
+    let keep = shared.archiver.arguments.keep;
+    let age_max = keep.map_or(AGE_MAX, |keep| AGE_MAX.min(keep / 2));
+    Ok(match age_max.checked_sub(Time::now().distance(base.time)) {
+        Some(left) if segments <= snapshot.max(SEGMENT_BYTES_MIN) => Due::After(left),
+        _ => Due::Now,
+    })
 }
 
 /// Waits until `poll` has a result; `None` if the session ends first.
@@ -93,6 +139,7 @@ fn take(shared: &Shared<'_>) -> Result<(), CommandError> {
     };
     if wait(shared, durable).is_some() {
         part.complete()?;
+        shared.needs_snapshot.store(false, Ordering::Relaxed);
         shared.recorder().add_snapshot(number);
         say(format_args!("saved a snapshot of revision {revision}"));
     }

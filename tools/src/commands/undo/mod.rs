@@ -16,7 +16,7 @@ use self::report::Report;
 use self::source::Source;
 use super::changes::History;
 use super::kv::Interval;
-use crate::archive::{ArchiveReader, Doubt, Period, Place};
+use crate::archive::{ArchiveReader, Doubt, Period, Place, position_as_reader_of};
 use crate::context::Context;
 use crate::error::{CommandError, refusal};
 use crate::input::stdin_line;
@@ -173,9 +173,9 @@ fn open_source<'a>(
     };
     let chain = arguments.chain.as_deref();
     let source = if Place::is_archive(path) || chain.is_some() || arguments.time.is_some() {
-        let server =
-            (!arguments.ignore_cluster_id).then_some((&history.connection, &history.keys.key[..]));
-        Source::Archive(ArchiveReader::open(path, chain, server)?.into())
+        let server = position_as_reader_of(&history.connection, &history.keys.key)?;
+        let reader = ArchiveReader::open(path, chain, Some(&server), arguments.ignore_cluster_id)?;
+        Source::Archive(reader.into())
     } else {
         Source::Backup(path)
     };

@@ -26,7 +26,7 @@ impl<'p> Source<'p> {
     pub fn parts(&self) -> Vec<Part<'p>> {
         match self {
             Source::Backup(path) => vec![Part::Backup(path)],
-            Source::Archive(archive) => archive.replays().map(Part::Archive).collect(),
+            Source::Archive(archive) => archive.replays().into_iter().map(Part::Archive).collect(),
         }
     }
 
@@ -41,7 +41,10 @@ impl<'p> Source<'p> {
     /// Fails if the source names another cluster than the server does.
     pub fn check_cluster(&self, history: &History<'_>) -> Result<(), CommandError> {
         let ours = match self {
-            Source::Archive(archive) => archive.cluster_id(),
+            Source::Archive(archive) => match archive.cluster_id() {
+                Some(id) => id,
+                None => return Ok(()),
+            },
             Source::Backup(path) => match backup_file::open(path)? {
                 Backup::Own(input) => input.reader(path)?.header().cluster_id,
                 Backup::Etcd(_) => return Ok(()),

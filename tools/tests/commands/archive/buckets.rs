@@ -1,19 +1,32 @@
 //! Archives in a real S3 server. Every command has credentials and an endpoint on the loopback interface,
 //! so none asks a cloud's metadata service.
 
+use super::gateway::{Gateway, Habit};
 use crate::store::Store;
 use crate::workplace::assert_says;
 use quoin_testkit::programs::program;
 use quoin_testkit::server::ports::free_address;
+use std::net::SocketAddr;
 
-const ARCHIVE: &str = "s3://backups/quoin";
+pub const ARCHIVE: &str = "s3://backups/quoin";
 /// Sends signed requests.
-const CURL: &str = "curl -sSf --aws-sigv4 aws:amz:us-east-1:s3 -u tester:password -H x-amz-content-sha256:UNSIGNED-PAYLOAD";
+pub const CURL: &str = "curl -sSf --aws-sigv4 aws:amz:us-east-1:s3 -u tester:password -H x-amz-content-sha256:UNSIGNED-PAYLOAD";
 
 /// Starts a server, and MinIO with an empty bucket, whose number is 1. Its objects are folders below `s3`.
-fn with_bucket(flags: &str) -> Option<Store> {
-    let (minio, mut store) = (program("minio")?, Store::start(flags));
+pub fn with_bucket(flags: &str) -> Option<Store> {
+    bucket_at(flags, free_address())
+}
+
+/// Like `with_bucket`; the commands reach MinIO through a gateway with a habit.
+pub fn behind_gateway(flags: &str, habit: impl Habit) -> Option<(Store, Gateway)> {
     let address = free_address();
+    let (mut store, gateway) = (bucket_at(flags, address)?, Gateway::start(address, habit));
+    store.exports += &format!(" AWS_ENDPOINT_URL=http://{}", gateway.address);
+    Some((store, gateway))
+}
+
+fn bucket_at(flags: &str, address: SocketAddr) -> Option<Store> {
+    let (minio, mut store) = (program("minio")?, Store::start(flags));
     store.exports += &format!(
         "; unset ${{!AWS_@}}; minio={} s3={address}; export no_proxy=127.0.0.0/8 NO_PROXY=127.0.0.0/8 \
          AWS_ENDPOINT_URL=http://$s3 AWS_ACCESS_KEY_ID=tester AWS_SECRET_ACCESS_KEY=password AWS_METADATA_ENDPOINT=http://$s3",
@@ -25,10 +38,10 @@ fn with_bucket(flags: &str) -> Option<Store> {
     Some(store)
 }
 
-fn start_minio(store: &mut Store) -> usize {
+pub fn start_minio(store: &mut Store) -> usize {
     let settings = "HOME=$PWD MINIO_ROOT_USER=tester MINIO_ROOT_PASSWORD=password MINIO_UPDATE=off MINIO_BROWSER=off";
     (**store).start(&format!(
-        "env {settings} $minio server --quiet --address $s3 s3"
+        "env {settings} $minio server --quiet --certs-dir certs --address $s3 s3"
     ))
 }
 

@@ -17,7 +17,8 @@ pub struct Contents {
 /// Restores the archive with these flags.
 #[track_caller]
 pub fn restored(store: &Store, flags: &str) -> Contents {
-    store.run(&format!("quoinctl archive restore archive --data-dir copy {flags}; quoinctl data save copy copy.db; rm -r copy"));
+    let archive = store.archive;
+    store.run(&format!("quoinctl archive restore {archive} --data-dir copy {flags}; quoinctl data save copy copy.db; rm -r copy"));
     let mut reader =
         SnapshotReader::open(File::open(store.dir.path().join("copy.db")).unwrap()).unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

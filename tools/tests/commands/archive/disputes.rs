@@ -1,0 +1,89 @@
+//! The archive and a server have different hashes. Either may be wrong, so both states are kept.
+
+use super::contents::restored;
+use crate::store::Store;
+use quoin_testkit::Cluster;
+
+const RUN: &str = "quoinctl archive run archive --interval 100ms --check-interval 300ms";
+
+/// Replaces the snapshot by that of a twin with another value. To the archiver, that looks the same as
+/// a value that has changed in the server's memory.
+fn make_snapshot_differ(store: &Store) {
+    let twin = Store::start("");
+    twin.ctl("put a archived; snapshot save twin.db");
+    let twin = twin.dir.path().display();
+    store.run(&format!(
+        "cp {twin}/twin.db .; mv twin.db archive/*/*.snapshot"
+    ));
+}
+
+fn chain(number: u32) -> String {
+    format!("--chain $(ls archive | grep chain-000{number})")
+}
+
+#[test]
+fn both_states_stay_until_an_operator_has_decided() {
+    let mut store = Store::start("");
+    store.ctl("put a served");
+    let archiver = (*store).start(RUN);
+    store.wait_for_log(archiver, "same hash", 1);
+    make_snapshot_differ(&store);
+    store.wait_for_log(archiver, "saved a snapshot", 2);
+    store.stop(archiver);
+
+    let archiver = (*store).start(&format!("{RUN} --keep 500ms"));
+    store.wait_for_log(archiver, "deleted the files", 2);
+    let choices = [
+        "different hashes",
+        "--chain chain-0001",
+        "--chain chain-0002",
+    ];
+    store.refusal("quoinctl archive status archive", &choices);
+    store.stop(archiver);
+    store.refusal(
+        "quoinctl archive restore archive --data-dir new",
+        &choices[1..],
+    );
+    assert_eq!(restored(&store, &chain(1)).keys["a"].0, "archived");
+    assert_eq!(restored(&store, &chain(2)).keys["a"].0, "served");
+
+    store.ctl(&format!("archive accept archive {}", chain(2)));
+    (*store).start(&format!("{RUN} --keep 500ms"));
+    store.wait_for(
+        "! ls archive | grep chain-0001 && quoinctl archive status archive",
+        "",
+    );
+}
+
+#[test]
+fn the_state_of_a_dissenting_member_is_saved_beside_the_archived_one() {
+    let (cluster, mut store) = (Cluster::direct(3).started(), Store::new());
+    store.exports += &format!(" QUOINCTL_ENDPOINTS={}", cluster.endpoints(0).join(","));
+    store.ctl("put a served");
+    let archiver = (*store).start(RUN);
+    store.wait_for_log(archiver, "same hash", 1);
+    make_snapshot_differ(&store);
+    store.wait_for_log(archiver, "has another hash", 1);
+    store.wait_for_log(archiver, "archiving", 3);
+    store.stop(archiver);
+    assert_eq!(restored(&store, &chain(1)).keys["a"].0, "archived");
+    assert_eq!(restored(&store, &chain(2)).keys["a"].0, "served");
+}
+
+#[test]
+fn a_snapshot_that_release_0_4_0_has_blamed_is_restored_and_kept() {
+    let mut store = Store::start("");
+    let archiver = store.archive();
+    store.wait_for_archive();
+    store.ctl("put a 1; put a 2");
+    store.stop(archiver);
+    store.run("touch $(echo archive/chain*)/000000000001.wrong");
+    assert_eq!(restored(&store, "").keys["a"].0, "2");
+
+    let archiver = (*store).start(&format!("{RUN} --keep 500ms"));
+    store.wait_for_log(archiver, "saved a snapshot", 5);
+    store.refusal("quoinctl archive status archive", &["different hashes"]);
+    assert_eq!(restored(&store, "--revision 2").keys["a"].0, "1");
+    store.ctl(&format!("archive accept archive {}", chain(1)));
+    store.wait_for_log(archiver, "deleted the files", 1);
+}
