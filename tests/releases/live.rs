@@ -171,6 +171,42 @@ fn upgrade_under_load(release: &Programs) {
 
 #[test]
 #[ignore = "builds a release from the repository's history, which takes minutes"]
+fn members_of_two_releases_evict_the_same_sessions() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut cluster = ReleaseCluster::start(&Programs::of_release("1c5bc396"), dir.path());
+    let value = vec![1; 200_000];
+    let put = PutRequest {
+        prev_kv: true,
+        ..PutRequest::new(b"large", &value)
+    };
+    for (upgraded, version) in [4, 4, 5].into_iter().enumerate() {
+        cluster.upgrade(upgraded);
+        let sample = format!("quoin_cluster_version {version}");
+        wait_until(&sample, || (0..3).all(|at| cluster.shows(at, &sample)));
+        // Their results exceed the space of all sessions. A member that has evicted another session than
+        // the others executes other writes in the second round.
+        let clients = Vec::from_iter((0..100).map(|at| cluster.client(at % 3)));
+        for client in clients.iter().chain(&clients) {
+            client.put_with(put.clone()).expect("no write fails");
+        }
+        drop(clients);
+        for member in 0..3 {
+            let stored = retry(|| cluster.client(member).get("large")).body;
+            assert_eq!(
+                stored.expect("it exists").version,
+                200 * (upgraded as i64 + 1)
+            );
+        }
+        let hash =
+            |at| cluster.post(at, "maintenance/hash", &serde_json::json!({}))["hash"].as_u64();
+        wait_until("the states are equal", || {
+            hash(0).is_some() && hash(0) == hash(1) && hash(0) == hash(2)
+        });
+    }
+}
+
+#[test]
+#[ignore = "builds a release from the repository's history, which takes minutes"]
 fn a_transaction_deletes_many_keys_once_all_members_are_upgraded() {
     let release = Programs::of_release("7a8a845a");
     let dir = tempfile::tempdir().expect("a temporary directory");

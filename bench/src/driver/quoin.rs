@@ -110,7 +110,7 @@ impl NativeCodec {
         let id = self
             .tickets
             .as_mut()
-            .map_or(u64::from(id) + 1, |tickets| tickets.issue(id));
+            .map_or(u64::from(id) + 1, |tickets| tickets.issue(id, out));
         wire::encode_request(&request, id, out)
             .map_err(|error| format!("the request cannot be encoded: {error}"))
     }

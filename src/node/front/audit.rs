@@ -136,7 +136,7 @@ fn is_recorded_when_permitted(operation: &Operation<'_>) -> bool {
     match operation {
         ChangeMembers(_) | MoveLeader(_) | Snapshot { .. } => true,
         // Changes carry their user in their stamps, and logins have records of their own.
-        Store(_) | Lock(_) | Auth(_) | UseToken | Session => false,
+        Store(_) | Lock(_) | Auth(_) | UseToken | Session(_) => false,
         ServerInfo(_) | Cancel | Watch(_) | WatchHealth(_) | Hash { .. } => false,
         ListMembers(_) | SearchAudit(_) | Defragment | Member(..) => false,
     }
@@ -193,7 +193,7 @@ fn name(operation: &Operation<'_>) -> &'static str {
         Operation::Auth(AuthCall::Query(Query::Role(_))) => "RoleGet",
         Operation::Auth(_) => "Auth",
         Operation::UseToken => "UseToken",
-        Operation::Session => "Session",
+        Operation::Session(_) => "Session",
         Operation::SearchAudit(_) => "Audit",
         Operation::Member(method, _) => method.name().1,
         Operation::ServerInfo(_) | Operation::Cancel | Operation::WatchHealth(_) => "Status",

@@ -16,11 +16,12 @@ use super::turn::TurnContext;
 use quoin_etcd::Method;
 use quoin_etcd::election::election_denial;
 use quoin_protocol::api::{self, WatchRequest};
-use quoin_protocol::wire::{Frame, Login};
-use quoin_state::apply::{Envelope, SessionTag};
+use quoin_protocol::wire::{Frame, Login, Malformed, SessionFrame, Ticket};
+use quoin_state::apply::{Envelope, SessionCommand, SessionTag, TagVersion};
 use quoin_state::auth::calls::{AuthCall, Query};
 use quoin_state::auth::{Change, Class};
 use quoin_storage::mvcc::Meta;
+use std::num::NonZeroU64;
 use std::rc::Rc;
 
 /// Whether a request has been dealt with.
@@ -88,19 +89,58 @@ impl Router {
         self.serve(client, info, freshness, &operation, turn)
     }
 
-    /// Serves the frame with which a native client continues or opens a session.
-    pub fn serve_session(
+    /// Serves a frame of this id and length with which a native client manages its session.
+    pub fn serve_session_frame(
         &mut self,
         client: &mut Client<'_>,
-        named: SessionTag,
-        freshness: Freshness,
+        frame: SessionFrame,
+        id: u64,
+        bytes: usize,
         turn: &mut TurnContext<'_>,
     ) -> Served {
-        let caller = client.connection.identity.native_caller();
-        let mut info =
-            RequestInfo::new(named.ticket.id(), size_of::<SessionTag>(), caller.as_ref());
-        info.envelope.tag = Some(named);
-        self.serve(client, info, freshness, &Operation::Session, turn)
+        let connection = &mut *client.connection;
+        if connection.tag_version == TagVersion::Four {
+            connection.tag_version = self.member.tag_version(turn.reader);
+        }
+        let version = connection.tag_version;
+        let (session, command) = match (frame, version) {
+            (
+                SessionFrame::Request {
+                    session,
+                    own_writes,
+                },
+                _,
+            ) => {
+                let attach = SessionCommand::Attach {
+                    new_id: self.writes.new_session_id(),
+                    own_writes: own_writes.filter(|_| version != TagVersion::Four),
+                };
+                (session, attach)
+            }
+            (SessionFrame::Close, TagVersion::Five { .. }) => {
+                (connection.session.unwrap_or(0), SessionCommand::Close)
+            }
+            (SessionFrame::Nonce, TagVersion::Five { .. }) => {
+                let nonce = NonZeroU64::new(id);
+                connection.tag_version = TagVersion::Five { nonce };
+                return Served::Yes;
+            }
+            // Another member would not understand them.
+            (SessionFrame::Close | SessionFrame::Nonce, TagVersion::Four) => return Served::Yes,
+        };
+        let Some(ticket) = Ticket::from_id(id) else {
+            client.refuse_undecodable(id, Malformed::BadValue("ticket"));
+            return Served::Yes;
+        };
+        let freshness = connection.identity.freshness(bytes);
+        let caller = connection.identity.native_caller();
+        let mut info = RequestInfo::new(id, bytes, caller.as_ref());
+        info.envelope.tag = Some(SessionTag {
+            session,
+            ticket,
+            version,
+        });
+        self.serve(client, info, freshness, &Operation::Session(command), turn)
     }
 
     /// Lets the next `bytes` of a native connection's frames wait for a barrier.
@@ -272,7 +312,7 @@ impl Router {
         {
             return (freshness == Freshness::Unconfirmed).then_some(Err(api::Error::NoLeader));
         }
-        if matches!(operation, Operation::Session)
+        if matches!(operation, Operation::Session(_))
             && admitted.is_ok()
             && !self.member.supports_sessions(turn.reader)
         {
@@ -329,7 +369,7 @@ impl Router {
             MoveLeader(_) => self.member.is_leader(),
             // These are checked again when they are applied, or by each newer root that they read.
             Store(_) | Lock(_) | Watch(_) | Auth(AuthCall::Change(..)) => false,
-            Snapshot { .. } | ListMembers(_) | Session => false,
+            Snapshot { .. } | ListMembers(_) | Session(_) => false,
             // These change nothing in the cluster, and this member answers them alone.
             ServerInfo(_) | WatchHealth(_) | Member(..) | Hash { .. } | Defragment => false,
             Cancel | UseToken | Auth(AuthCall::Invalid(_)) => false,

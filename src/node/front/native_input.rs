@@ -9,9 +9,8 @@ use super::turn::TurnContext;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{
     self, Decoded, Features, FrameDecoder, HelloStatus, Kind, Malformed, ServerHello,
-    SniffedProtocol, Ticket,
+    SniffedProtocol,
 };
-use quoin_state::apply::SessionTag;
 use quoin_state::limits;
 use quoin_storage::tree::WARM_KEYS;
 
@@ -297,7 +296,6 @@ impl FrontConnection<'_> {
 
     /// Answers a frame that the frame decoder refuses because of `what`, which includes the frames that
     /// have no [`Kind`].
-    #[cold]
     fn serve_unsupported(
         &mut self,
         id: u64,
@@ -314,22 +312,15 @@ impl FrontConnection<'_> {
             client.connection.trace = parent.map(|parent| (id, Box::new(parent)));
             return Served::Yes;
         }
-        let session = wire::decode_session(frame);
-        if client.connection.has_feature(Features::SESSIONS) && !session.is_err_and(unknown) {
-            let ticket = Ticket::from_id(id).ok_or(Malformed::BadValue("ticket"));
-            match session.and_then(|session| {
-                Ok(SessionTag {
-                    session,
-                    ticket: ticket?,
-                })
-            }) {
-                Ok(named) => {
-                    let freshness = client.connection.identity.freshness(frame.len());
-                    return self.router.serve_session(client, named, freshness, turn);
-                }
-                Err(malformed) => client.refuse_undecodable(id, malformed),
+        match wire::decode_session_frame(frame, client.connection.features.unwrap_or_default()) {
+            Ok(None) => {}
+            Ok(Some(decoded)) => {
+                return (self.router).serve_session_frame(client, decoded, id, frame.len(), turn);
             }
-            return Served::Yes;
+            Err(malformed) => {
+                client.refuse_undecodable(id, malformed);
+                return Served::Yes;
+            }
         }
         let may_log_in = client.connection.has_feature(Features::LOGIN);
         match (wire::decode_negotiate(frame), wire::decode_login(frame)) {

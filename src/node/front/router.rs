@@ -163,8 +163,8 @@ impl Router {
             Operation::SearchAudit(query) => {
                 return (self.audit_searches).add(client, &mut self.pending, info, query);
             }
-            Operation::Session => {
-                return self.writes.propose_session(client, &mut self.pending, info);
+            Operation::Session(command) => {
+                return sessions::propose(client, &mut self.pending, info, command);
             }
             Operation::UseToken => {
                 let header = client.shared.header;

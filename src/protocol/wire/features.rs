@@ -36,6 +36,8 @@ impl Features {
     pub const SESSIONS: Features = Features(1 << 6);
     /// The client may name the [parent](super::TraceParent) of a request's span.
     pub const TRACES: Features = Features(1 << 7);
+    /// The client may send [nonces](super::encode_nonce), and close its session.
+    pub const NONCES: Features = Features(1 << 8);
     /// The features of clients and servers that do not negotiate. Each of them supports either all
     /// of these or none, so this set never changes.
     pub const IMPLIED: Features = Features::TIMEOUTS
@@ -47,7 +49,8 @@ impl Features {
         .union(Features::LOGIN)
         .union(Features::REQUIRE_LEADER)
         .union(Features::SESSIONS)
-        .union(Features::TRACES);
+        .union(Features::TRACES)
+        .union(Features::NONCES);
 
     /// Returns whether this set has every feature of `other`.
     pub const fn contains(self, other: Features) -> bool {

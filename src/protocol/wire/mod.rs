@@ -65,7 +65,9 @@ pub use request::{
     encode_request, encode_request_within, encode_status, request_kind, write_body,
 };
 pub use session::{
-    Ticket, decode_session, decode_session_reply, encode_session, encode_session_reply, renumber,
+    OwnWrites, SessionFrame, Ticket, decode_session, decode_session_frame, decode_session_reply,
+    encode_long_session, encode_nonce, encode_session, encode_session_close, encode_session_reply,
+    renumber,
 };
 pub use trace::{TraceParent, decode_trace, encode_trace};
 pub use validator::decode_empty;

@@ -1,6 +1,6 @@
 //! A command of the log, decoded.
 
-use super::{Envelope, LargeChange, large_changes, validate};
+use super::{Envelope, LargeChange, SessionCommand, large_changes, validate};
 use crate::auth::Change;
 use crate::command;
 use crate::command::{CommandKind, TxnBound};
@@ -25,8 +25,8 @@ pub enum Action<'e> {
     Store(Request<'e>, TxnBound),
     /// It changes users or roles.
     Auth(Box<Change>),
-    /// It continues the session of its envelope, or else opens one with this id.
-    Session(u64),
+    /// It continues, opens or closes the session of its envelope.
+    Session(SessionCommand),
 }
 
 impl<'e> Action<'e> {
@@ -37,11 +37,7 @@ impl<'e> Action<'e> {
             CommandKind::Auth => Change::decode(command.body)
                 .map(|change| Action::Auth(Box::new(change)))
                 .ok_or(Malformed::BadValue("change of users")),
-            CommandKind::Session => command
-                .body
-                .try_into()
-                .map(|id| Action::Session(u64::from_le_bytes(id)))
-                .map_err(|_| Malformed::BadValue("session")),
+            CommandKind::Session => SessionCommand::decode(command.body).map(Action::Session),
             kind => Ok(Action::Store(command.request()?, kind.txn_bound())),
         }
     }

@@ -7,11 +7,13 @@
 use crate::auth::Stamp;
 use crate::command::{BatchId, Command, INTERNAL_FRONT, stamped_bytes};
 use quoin_protocol::wire::{Malformed, Ticket};
+use std::num::NonZeroU64;
 
-/// The first byte of an envelope that has a tag. A stamp begins with 0 or 1.
-const WITH_TAG: u8 = 2;
-/// The bytes of that mark and a tag.
-const TAG_BYTES: usize = 17;
+/// The first byte of an envelope that has a tag of each [`TagVersion`]. A stamp begins with 0 or 1.
+const TAG_OF_VERSION_4: u8 = 2;
+const TAG_OF_VERSION_5: u8 = 3;
+/// The most bytes of a tag, with that first one.
+const TAG_BYTES: usize = 25;
 
 /// What a command carries beside its request; see the module.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -30,22 +32,66 @@ pub struct SessionTag {
     pub session: u64,
     /// The id of the client's frame.
     pub ticket: Ticket,
+    /// Which rules apply to the command.
+    pub version: TagVersion,
+}
+
+/// The cluster version for which a front has written a tag. It is part of the command, so that all
+/// members evict the same sessions, whenever they apply it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TagVersion {
+    /// An eviction removes whole sessions.
+    Four,
+    /// An eviction begins with closed sessions and long results.
+    Five {
+        /// The client's nonce, if it sends them.
+        nonce: Option<NonZeroU64>,
+    },
 }
 
 impl SessionTag {
+    /// Returns the nonce of the write, if it has one.
+    #[inline]
+    pub fn nonce(&self) -> Option<NonZeroU64> {
+        match self.version {
+            TagVersion::Four => None,
+            TagVersion::Five { nonce } => nonce,
+        }
+    }
+
+    #[inline]
+    fn encode(&self, out: &mut Vec<u8>) {
+        match self.version {
+            TagVersion::Four => out.push(TAG_OF_VERSION_4),
+            TagVersion::Five { nonce } => {
+                out.push(TAG_OF_VERSION_5);
+                out.extend(nonce.map_or(0, NonZeroU64::get).to_le_bytes());
+            }
+        }
+        out.extend(self.session.to_le_bytes());
+        out.extend(self.ticket.id().to_le_bytes());
+    }
+
     /// Returns the tag at the start of `bytes`, and the rest.
     #[inline]
     fn decode(bytes: &[u8]) -> Option<(SessionTag, &[u8])> {
-        let (session, rest) = bytes.split_first_chunk()?;
+        let (version, rest) = match bytes {
+            [TAG_OF_VERSION_4, rest @ ..] => (TagVersion::Four, rest),
+            [TAG_OF_VERSION_5, rest @ ..] => {
+                let (nonce, rest) = rest.split_first_chunk()?;
+                let nonce = NonZeroU64::new(u64::from_le_bytes(*nonce));
+                (TagVersion::Five { nonce }, rest)
+            }
+            _ => return None,
+        };
+        let (session, rest) = rest.split_first_chunk()?;
         let (id, rest) = rest.split_first_chunk()?;
-        let ticket = Ticket::from_id(u64::from_le_bytes(*id))?;
-        Some((
-            SessionTag {
-                session: u64::from_le_bytes(*session),
-                ticket,
-            },
-            rest,
-        ))
+        let tag = SessionTag {
+            session: u64::from_le_bytes(*session),
+            ticket: Ticket::from_id(u64::from_le_bytes(*id))?,
+            version,
+        };
+        Some((tag, rest))
     }
 }
 
@@ -109,10 +155,8 @@ impl<'e> Envelope<'e> {
     /// Appends the bytes that the log stores as the command's stamp; none if the envelope is empty.
     #[inline]
     pub fn encode(&self, out: &mut Vec<u8>) {
-        if let Some(SessionTag { session, ticket }) = self.tag {
-            out.push(WITH_TAG);
-            out.extend(session.to_le_bytes());
-            out.extend(ticket.id().to_le_bytes());
+        if let Some(tag) = &self.tag {
+            tag.encode(out);
         }
         if let Some(stamp) = self.stamp() {
             stamp.encode(out);
@@ -123,8 +167,9 @@ impl<'e> Envelope<'e> {
     #[inline]
     pub fn decode(batch: BatchId, command: &Command<'e>) -> Result<Envelope<'e>, Malformed> {
         let (tag, stamp) = match command.stamp {
-            [WITH_TAG, rest @ ..] => {
-                let (tag, stamp) = SessionTag::decode(rest).ok_or(Malformed::BadValue("tag"))?;
+            [TAG_OF_VERSION_4 | TAG_OF_VERSION_5, ..] => {
+                let (tag, stamp) =
+                    SessionTag::decode(command.stamp).ok_or(Malformed::BadValue("tag"))?;
                 (Some(tag), stamp)
             }
             stamp => (None, stamp),

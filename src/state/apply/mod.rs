@@ -50,7 +50,7 @@ pub use command::{Action, Command};
 pub use compaction_hash::CompactionHash;
 pub use counts::Counts;
 pub use damage::Damage;
-pub use envelope::{Envelope, Origin, SessionTag};
+pub use envelope::{Envelope, Origin, SessionTag, TagVersion};
 pub use execute::execute;
 pub use failure::Failure;
 pub use history_hash::{HistoryHash, hashed_change};
@@ -69,7 +69,7 @@ pub use restore::{
     RestoreError, RestorePurpose, check_state, check_store, finish_restore, restore_batch,
     set_restored_revision,
 };
-pub use sessions::Sessions;
+pub use sessions::{SessionCommand, Sessions};
 pub use space_estimate::{LargeChange, SpaceEstimate, large_changes};
 pub use state_machine::{BatchLimits, Entry, ResponseBudget, StateMachine};
 pub use store::{Store, StoreTxn};

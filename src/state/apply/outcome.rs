@@ -37,7 +37,7 @@ pub enum OutcomeKind {
 /// The result of a session request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionReply {
-    /// The session that was named, or a new one.
+    /// The session that was named, or a new one; 0 if it is closed, or a copy of the client has used it.
     pub session: u64,
     /// The kept results of its writes, in order.
     pub results: Vec<(Ticket, Outcome)>,

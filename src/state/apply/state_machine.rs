@@ -617,9 +617,9 @@ fn run_command<W>(
                 execute(tree, meta, request, *bound, budget, unfinished, steps)
             })?
         }
-        (Action::Session(fresh), None) => {
+        (Action::Session(session_command), None) => {
             let before = *budget;
-            let outcome = sessions.resume(tree, meta, envelope, *fresh, budget)?;
+            let outcome = sessions.execute(tree, meta, envelope, session_command, budget)?;
             *steps = steps.saturating_sub(((before - *budget) / BYTES_PER_STEP) as u64);
             Some(outcome)
         }

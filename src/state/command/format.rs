@@ -45,7 +45,7 @@ macro_rules! command_kinds {
             $($(#[$doc])* $kind = $code,)*
             /// Change users or roles. No frame has such a body.
             Auth = 13,
-            /// Continue or open a session. The body is the id for a new one.
+            /// Continue, open or close a session.
             Session = 14,
         }
 

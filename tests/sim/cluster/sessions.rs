@@ -8,14 +8,15 @@ use super::order::Front;
 use super::{MS, SECOND};
 use crate::values::{value, writer_of};
 use quoin_node::messages::{FrontId, FrontInput, Outcome, OutcomeKind, ReplicaInput};
-use quoin_node::peer::cluster_version::SESSIONS;
+use quoin_node::peer::cluster_version::{NONCES, SESSIONS};
 use quoin_node::propose::waiters::WaiterId;
 use quoin_protocol::api::{Error, PutRequest, Request, Response};
-use quoin_protocol::wire::{self, Ticket};
-use quoin_state::apply::{Envelope, SessionTag};
+use quoin_protocol::wire::{self, OwnWrites, Ticket};
+use quoin_state::apply::{Envelope, SessionCommand, SessionTag, TagVersion};
 use quoin_state::command::CommandKind;
 use quoin_state::rng::Rng;
 use std::collections::{BTreeMap, VecDeque};
+use std::num::NonZeroU64;
 
 /// The waiters of these clients begin here. Each has its client in the lowest byte, and its number above.
 const FIRST_WAITER: u64 = 1 << 40;
@@ -31,6 +32,15 @@ enum Ending {
     Unknown,
 }
 
+/// The state of a session, as in docs/reference/protocol.md. These clients wait while sessions are unavailable.
+#[derive(Clone, Copy, Default)]
+enum State {
+    #[default]
+    Detached,
+    Attaching(Front),
+    Attached(Front),
+}
+
 #[derive(Default)]
 struct Client {
     id: u8,
@@ -38,16 +48,26 @@ struct Client {
     /// How many disasters there had been when the session was requested.
     disasters: u64,
     number: u64,
-    /// Its connection, and whether that has the session.
-    front: Option<(Front, bool)>,
+    state: State,
     /// When it turns to another member.
     leaves_ns: u64,
-    /// The calls without a result, by their numbers, and those that wait for one.
-    sent: BTreeMap<u64, usize>,
-    held: VecDeque<usize>,
+    /// The calls that are sent or in doubt, by their numbers. These clients take rejected ones for in doubt.
+    attempts: BTreeMap<u64, usize>,
+    queued: VecDeque<usize>,
     calls: Vec<Ending>,
     /// How many results it has got from a session request.
     recovered: u64,
+}
+
+/// Returns the nonce of a write. Several share one, as in a batch.
+fn nonce_of(number: u64) -> u64 {
+    1 + number / 3
+}
+
+fn supports(member: &mut Member, cluster_version: u8) -> bool {
+    member
+        .roster()
+        .is_some_and(|it| it.version >= cluster_version)
 }
 
 impl Client {
@@ -55,14 +75,39 @@ impl Client {
         FIRST_WAITER | number << 8 | u64::from(self.id)
     }
 
+    /// Returns the front to which it has a connection.
+    fn front(&self) -> Option<Front> {
+        match self.state {
+            State::Detached => None,
+            State::Attaching(front) | State::Attached(front) => Some(front),
+        }
+    }
+
+    fn attach(&mut self, member: &mut Member, now_ns: u64, rng: &mut Rng) {
+        self.state = State::Attaching(member.front());
+        self.leaves_ns = now_ns + 100 * MS + rng.below(3 * SECOND);
+        self.number += 1;
+        let oldest = *self.attempts.keys().next().unwrap_or(&self.number);
+        let nonces = (nonce_of(oldest)..=nonce_of(self.number)).collect();
+        let attach = SessionCommand::Attach {
+            new_id: rng.next_u64(),
+            own_writes: supports(member, NONCES).then_some(OwnWrites { oldest, nonces }),
+        };
+        self.send(member, self.number, CommandKind::Session, &attach.encode());
+    }
+
     fn send(&self, member: &mut Member, oldest: u64, kind: CommandKind, body: &[u8]) {
-        let (tag, mut stamp) = (
-            SessionTag {
-                session: self.session,
-                ticket: Ticket::new(self.number, oldest),
+        let nonce = NonZeroU64::new(nonce_of(self.number));
+        let tag = SessionTag {
+            session: self.session,
+            ticket: Ticket::new(self.number, oldest),
+            version: if supports(member, NONCES) {
+                TagVersion::Five { nonce }
+            } else {
+                TagVersion::Four
             },
-            Vec::new(),
-        );
+        };
+        let mut stamp = Vec::new();
         Envelope::default().with_tag(Some(tag)).encode(&mut stamp);
         while member
             .builder
@@ -74,43 +119,32 @@ impl Client {
     }
 
     fn act(&mut self, members: &mut [Member], now_ns: u64, rng: &mut Rng) {
-        let is_open =
-            |it: &Member| it.is_up() && Some(it.front()) == self.front.map(|(front, _)| front);
+        let is_open = |it: &Member| it.is_up() && Some(it.front()) == self.front();
         let is_late = now_ns > self.leaves_ns || rng.one_in(100);
         let Some(at) = members.iter().position(is_open).filter(|_| !is_late) else {
-            self.front = None;
+            self.state = State::Detached;
             let member = &mut members[rng.below(members.len() as u64) as usize];
-            if rng.one_in(4) && member.roster().is_some_and(|it| it.version >= SESSIONS) {
-                (self.front, self.leaves_ns) = (
-                    Some((member.front(), false)),
-                    now_ns + 100 * MS + rng.below(3 * SECOND),
-                );
-                self.number += 1;
-                self.send(
-                    member,
-                    self.number,
-                    CommandKind::Session,
-                    &rng.next_u64().to_le_bytes(),
-                );
+            if rng.one_in(4) && supports(member, SESSIONS) {
+                self.attach(member, now_ns, rng);
             }
             return;
         };
         let member = &mut members[at];
         if rng.one_in(100)
-            && let Some(&number) = self.sent.keys().nth(rng.below(WINDOW as u64) as usize)
+            && let Some(&number) = self.attempts.keys().nth(rng.below(WINDOW as u64) as usize)
         {
             // Its caller gives up.
-            self.sent.remove(&number);
+            self.attempts.remove(&number);
             member.send(ReplicaInput::Withdraw {
                 front: FrontId(0),
                 waiters: vec![WaiterId(self.waiter(number))],
             });
         }
-        while self.front.is_some_and(|(_, has_session)| has_session)
-            && let Some(call) = self.held.pop_front()
+        while let State::Attached(_) = self.state
+            && let Some(call) = self.queued.pop_front()
         {
             self.number += 1;
-            self.sent.insert(self.number, call);
+            self.attempts.insert(self.number, call);
             let (key, value, mut body) = ([LEASED + 50 + self.id], value(call), Vec::new());
             let put = PutRequest {
                 prev_kv: true,
@@ -121,7 +155,7 @@ impl Client {
             if !rng.one_in(50) {
                 self.send(
                     member,
-                    *self.sent.keys().next().expect("it has one"),
+                    *self.attempts.keys().next().expect("it has one"),
                     CommandKind::Put,
                     &body,
                 );
@@ -130,29 +164,28 @@ impl Client {
     }
 
     fn receive(&mut self, number: u64, outcome: &Outcome, disasters: u64) {
-        let is_request =
-            self.front.is_some_and(|(_, has_session)| !has_session) && number == self.number;
+        let is_request = matches!(self.state, State::Attaching(_)) && number == self.number;
         let ending = match &outcome.kind {
             OutcomeKind::Session(reply) if is_request => {
-                let before = self.sent.len();
+                let before = self.attempts.len();
                 for (ticket, outcome) in &reply.results {
                     self.receive(ticket.number(), outcome, disasters);
                 }
-                self.recovered += (before - self.sent.len()) as u64;
-                let rest = std::mem::take(&mut self.sent).into_values();
+                self.recovered += (before - self.attempts.len()) as u64;
+                let rest = std::mem::take(&mut self.attempts).into_values();
                 assert_eq!(
                     reply.session == self.session,
                     self.session != 0 && disasters == self.disasters,
                     "a session ends with its history, and only then"
                 );
                 if reply.session == self.session {
-                    rest.rev().for_each(|call| self.held.push_front(call));
+                    rest.rev().for_each(|call| self.queued.push_front(call));
                 }
                 (self.session, self.disasters) = (reply.session, disasters);
-                self.front = self.front.map(|(front, _)| (front, true));
+                self.state = self.front().map_or(State::Detached, State::Attached);
                 return;
             }
-            _ if !is_request && !self.sent.contains_key(&number) => return,
+            _ if !is_request && !self.attempts.contains_key(&number) => return,
             OutcomeKind::Done(response) => match &**response {
                 Response::Put(put) => Ending::Done(
                     put.prev_kv
@@ -162,9 +195,9 @@ impl Client {
                 other => panic!("nobody has asked for {other:?}"),
             },
             OutcomeKind::Failed(Error::NoSpace) if !is_request => Ending::Refused,
-            _ => return self.front = None,
+            _ => return self.state = State::Detached,
         };
-        self.calls[self.sent.remove(&number).expect("it waits")] = ending;
+        self.calls[self.attempts.remove(&number).expect("it waits")] = ending;
     }
 
     /// Checks that the calls have taken place once and in order, and no others but those that are unknown.
@@ -218,11 +251,14 @@ impl SessionClients {
     pub fn act(&mut self, members: &mut [Member], now_ns: u64) {
         for client in &mut self.clients {
             let is_due = !self.is_paused && self.rng.one_in(20);
-            while is_due && client.sent.len() + client.held.len() < WINDOW && !self.rng.one_in(4) {
-                client.held.push_back(client.calls.len());
+            while is_due
+                && client.attempts.len() + client.queued.len() < WINDOW
+                && !self.rng.one_in(4)
+            {
+                client.queued.push_back(client.calls.len());
                 client.calls.push(Ending::Unknown);
             }
-            if client.sent.len() + client.held.len() > 0 {
+            if client.attempts.len() + client.queued.len() > 0 {
                 client.act(members, now_ns, &mut self.rng);
             }
         }
@@ -239,10 +275,7 @@ impl SessionClients {
                 .extract_if(.., |it| it.waiter.0 / FIRST_WAITER == 1)
             {
                 let client = &mut self.clients[usize::from(reply.waiter.0 as u8)];
-                if client
-                    .front
-                    .is_some_and(|(front, _)| front == member.front())
-                {
+                if client.front() == Some(member.front()) {
                     client.receive(
                         (reply.waiter.0 - FIRST_WAITER) >> 8,
                         &reply.outcome,
@@ -257,7 +290,7 @@ impl SessionClients {
     pub fn are_served(&self) -> bool {
         self.clients
             .iter()
-            .all(|it| it.sent.is_empty() && it.held.is_empty())
+            .all(|it| it.attempts.is_empty() && it.queued.is_empty())
     }
 
     /// Checks all results; returns how many of them a session has kept for a lost reply.

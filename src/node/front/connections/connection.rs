@@ -8,6 +8,7 @@ use crate::front::ids::LockWorkflowId;
 use crate::front::response_streams::task::ConnectionStreams;
 use crate::watch::StreamId;
 use quoin_protocol::wire::{Features, TraceParent};
+use quoin_state::apply::TagVersion;
 use quoin_state::limits;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -106,6 +107,8 @@ pub struct Connection {
     pub features: Option<Features>,
     /// The session that the last session reply has named.
     pub session: Option<u64>,
+    /// The version of the tags for the writes of that session, with the last nonce.
+    pub tag_version: TagVersion,
     /// The id of the next request, and the parent that the client has named for its span.
     pub trace: Option<(u64, Box<TraceParent>)>,
     /// Received and unprocessed bytes: the beginning of a frame, or whole frames while `held`.
@@ -157,6 +160,7 @@ impl Connection {
             identity: Identity::default(),
             features: None,
             session: None,
+            tag_version: TagVersion::Four,
             trace: None,
             input: Vec::new(),
             flow: FlowState::default(),

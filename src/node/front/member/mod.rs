@@ -13,7 +13,7 @@ use super::requests::pending::Pending;
 use super::turn::TurnContext;
 use crate::cluster::roster::Roster;
 use crate::messages::{FrontId, RaftStatus};
-use crate::peer::cluster_version::{SESSIONS, USERS};
+use crate::peer::cluster_version::{NONCES, SESSIONS, USERS};
 use crate::propose::waiters::WaiterId;
 use quoin_etcd::http::MemberMetrics;
 use quoin_etcd::maintenance::{self, MemberContext};
@@ -21,7 +21,8 @@ use quoin_etcd::{Code, Member, MemberStatus, Method, Status};
 use quoin_protocol::api::{AlarmKind, PublishMemberRequest, Request};
 use quoin_protocol::wire::{self, Kind};
 use quoin_state::apply::{
-    Envelope, Failure, alarms, history_id, is_raised, member_record, parent, set_history_id,
+    Envelope, Failure, TagVersion, alarms, history_id, is_raised, member_record, parent,
+    set_history_id,
 };
 use quoin_state::auth::AuthState;
 use quoin_state::limits;
@@ -99,6 +100,14 @@ impl MemberState {
     pub fn supports_sessions(&self, reader: &Reader) -> bool {
         self.roster(reader)
             .is_ok_and(|roster| roster.version >= SESSIONS)
+    }
+
+    /// Returns the newest form of a session's tags that all members understand.
+    pub fn tag_version(&self, reader: &Reader) -> TagVersion {
+        match self.roster(reader) {
+            Ok(roster) if roster.version >= NONCES => TagVersion::Five { nonce: None },
+            _ => TagVersion::Four,
+        }
     }
 
     /// Returns whether the store has the entry of a first leader, so that the cluster exists.

@@ -6,7 +6,7 @@ use quoin_etcd::member::Health;
 use quoin_etcd::{DecodeError, DecodedRequest, Method, Status};
 use quoin_protocol::api::{Error, Request, WatchRequest};
 use quoin_protocol::wire::{self, Frame, Kind, Malformed};
-use quoin_state::apply;
+use quoin_state::apply::{self, SessionCommand};
 use quoin_state::audit::Query;
 use quoin_state::auth::calls::AuthCall;
 use quoin_state::auth::{Class, Subject};
@@ -41,8 +41,8 @@ pub enum Operation<'a> {
     Auth(AuthCall<'a>),
     /// A native login with a token, which is the request's caller.
     UseToken,
-    /// A native request that continues or opens a session; its envelope names that.
-    Session,
+    /// A native request that concerns the session which its envelope names.
+    Session(SessionCommand),
     /// A step of a search of the audit log.
     SearchAudit(Query),
     /// Another call about the member or its cluster, with its message.
@@ -85,7 +85,7 @@ impl<'a> Operation<'a> {
             | Operation::Watch(
                 WatchRequest::Cancel { .. } | WatchRequest::Progress | WatchRequest::Close,
             ) => Class::Public,
-            Operation::ListMembers(_) | Operation::UseToken | Operation::Session => Class::User,
+            Operation::ListMembers(_) | Operation::UseToken | Operation::Session(_) => Class::User,
             Operation::MoveLeader(_)
             | Operation::Snapshot { .. }
             | Operation::Hash { .. }
@@ -105,7 +105,7 @@ impl<'a> Operation<'a> {
                 Request::Txn(txn) => !(apply::is_read_only(txn) && apply::is_serializable(txn)),
                 _ => true,
             },
-            Lock(_) | Auth(_) | Session => true,
+            Lock(_) | Auth(_) | Session(_) => true,
             ServerInfo(_) | Cancel | Watch(_) | WatchHealth(_) | UseToken | Member(..) => false,
             MoveLeader(_) | ListMembers(_) | ChangeMembers(_) | SearchAudit(_) => false,
             Snapshot { .. } | Hash { .. } | Defragment => false,

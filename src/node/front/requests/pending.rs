@@ -13,7 +13,7 @@ use crate::propose::waiters::{WaiterId, Waiters};
 use quoin_etcd::Method;
 use quoin_protocol::api::{self, Request};
 use quoin_protocol::wire::{self, Kind};
-use quoin_state::apply::{Envelope, large_changes};
+use quoin_state::apply::{Envelope, SessionCommand, large_changes};
 use quoin_state::auth::Change;
 use quoin_state::command::{BatchBuilder, BatchFull, CommandKind, EncodedBatch, MemberRun};
 use quoin_state::limits;
@@ -485,18 +485,17 @@ impl Pending {
         self.push(|batch| batch.push_stamped(waiter.0, envelope, CommandKind::Auth, &body));
     }
 
-    /// Adds a session request to the batch of this turn, with the id for a new session.
-    pub fn propose_session(&mut self, waiter: WaiterId, envelope: &Envelope<'_>, fresh: u64) {
+    /// Adds a command that concerns a session to the batch of this turn.
+    pub fn propose_session(
+        &mut self,
+        waiter: WaiterId,
+        envelope: &Envelope<'_>,
+        command: &SessionCommand,
+    ) {
         let mut encoded = Vec::new();
         envelope.encode(&mut encoded);
-        self.push(|batch| {
-            batch.push_stamped(
-                waiter.0,
-                &encoded,
-                CommandKind::Session,
-                &fresh.to_le_bytes(),
-            )
-        });
+        let body = command.encode();
+        self.push(|batch| batch.push_stamped(waiter.0, &encoded, CommandKind::Session, &body));
     }
 
     #[inline]

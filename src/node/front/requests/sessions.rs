@@ -1,11 +1,12 @@
 //! A front's part in sessions: it remembers which one a connection has, and repeats the kept results.
 
+use super::pending::{Pending, RequestInfo, Waiter};
 use super::response_size;
 use crate::front::connections::clients::Client;
 use crate::front::connections::respond;
 use quoin_protocol::api::Error;
 use quoin_protocol::wire::{self, Ticket};
-use quoin_state::apply::{OutcomeKind, SessionReply, SessionTag};
+use quoin_state::apply::{OutcomeKind, SessionCommand, SessionReply, SessionTag};
 
 /// About the length of a reply without pairs.
 const SHORT_REPLY_BYTES: usize = 64;
@@ -16,7 +17,26 @@ pub fn tag_of(client: &Client<'_>, id: u64) -> Option<SessionTag> {
     Some(SessionTag {
         session: client.connection.session?,
         ticket: Ticket::from_id(id)?,
+        version: client.connection.tag_version,
     })
+}
+
+/// Proposes a command that concerns a session itself.
+pub fn propose(
+    client: &mut Client<'_>,
+    pending: &mut Pending,
+    info: &RequestInfo<'_>,
+    command: &SessionCommand,
+) -> Result<(), Error> {
+    let waiter = Waiter {
+        // A client that closes its session closes its connection right after.
+        outlives_call: *command == SessionCommand::Close,
+        ..Waiter::new(client, info)
+    };
+    let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
+    let waiter = pending.add(client, waiter, deadline_ns)?;
+    pending.propose_session(waiter, &info.envelope, command);
+    Ok(())
 }
 
 /// Answers a session request that was applied at this revision.

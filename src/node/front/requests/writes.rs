@@ -67,20 +67,12 @@ impl Writes {
         })
     }
 
-    /// Proposes a session request. The id for a new session is chosen here, so that no late or repeated
-    /// request can bring back one that the store has forgotten.
-    pub fn propose_session(
-        &mut self,
-        client: &mut Client<'_>,
-        pending: &mut Pending,
-        info: &RequestInfo<'_>,
-    ) -> Result<(), api::Error> {
-        let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
-        let waiter = pending.add(client, Waiter::new(client, info), deadline_ns)?;
+    /// Returns an id for a new session, which is not 0. The server chooses it, so that no late or repeated
+    /// request can bring back a session that the store has forgotten.
+    pub fn new_session_id(&mut self) -> u64 {
         let drawn = hmac::sign(&self.session_key, &self.rng.next_u64().to_le_bytes());
-        let fresh = drawn.as_ref().first_chunk().expect("a hash has 32 bytes");
-        pending.propose_session(waiter, &info.envelope, u64::from_le_bytes(*fresh) | 1);
-        Ok(())
+        let bytes = drawn.as_ref().first_chunk().expect("a hash has 32 bytes");
+        u64::from_le_bytes(*bytes) | 1
     }
 
     /// Proposes a client's write, or refuses it.

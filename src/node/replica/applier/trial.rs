@@ -85,7 +85,7 @@ fn run(
             })?
         }
         Action::Auth(change) => Some(change_users(tree, meta, change)?),
-        Action::Session(fresh) => Some(sessions.resume(tree, meta, envelope, *fresh, &mut 0)?),
+        Action::Session(command) => Some(sessions.execute(tree, meta, envelope, command, &mut 0)?),
     };
     sessions.store(tree)?;
     Ok(outcome)

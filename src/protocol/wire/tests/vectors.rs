@@ -316,7 +316,44 @@ fn ours() -> BTreeMap<String, Vec<u8>> {
     });
     ours.extend(login_frames());
     ours.extend(session_and_trace_frames());
+    ours.extend(frames_of_nonces());
     ours
+}
+
+fn frames_of_nonces() -> [(String, Vec<u8>); 3] {
+    use wire::{Features, SessionFrame};
+    let mut frames =
+        ["session-long", "nonce", "session-close"].map(|name| (name.to_owned(), Vec::new()));
+    let [(_, request), (_, nonce), (_, close)] = &mut frames;
+    let session = 0x1122_3344_5566_7788;
+    let ticket = wire::Ticket::new(5, 5);
+    let own = wire::OwnWrites {
+        oldest: 3,
+        nonces: vec![0x0807_0605_0403_0201],
+    };
+    wire::encode_long_session(session, &own, ticket, request);
+    wire::encode_nonce(own.nonces[0], nonce);
+    wire::encode_session_close(ticket, close);
+
+    let decode = |frame: &[u8]| wire::decode_session_frame(frame, Features::SUPPORTED);
+    let own_writes = Some(own);
+    assert_eq!(
+        decode(request),
+        Ok(Some(SessionFrame::Request {
+            session,
+            own_writes
+        }))
+    );
+    assert_eq!(decode(nonce), Ok(Some(SessionFrame::Nonce)));
+    assert_eq!(decode(close), Ok(Some(SessionFrame::Close)));
+    assert_eq!(decode(&request[..43]), Err(Malformed::BadArchive));
+    let too_many = [&request[..], &[1; 8 * 4096]].concat();
+    assert_eq!(decode(&too_many), Err(Malformed::BadArchive));
+    assert_eq!(
+        wire::decode_session_frame(close, Features::SESSIONS),
+        Ok(None)
+    );
+    frames
 }
 
 fn session_and_trace_frames() -> [(String, Vec<u8>); 3] {

@@ -1,16 +1,22 @@
 //! Sessions, with which clients make each write happen once. docs/reference/protocol.md has the rules,
 //! and docs/internals/decisions/sessions.md the reasons.
 
+mod command;
 mod eviction;
+mod kept_result;
 mod record;
+
+pub use command::SessionCommand;
 
 use super::envelope::{Envelope, SessionTag};
 use super::execute::allowance;
 use super::failure::Failure;
 use super::outcome::{Outcome, OutcomeKind, SessionReply};
-use super::replicated_limits::{RESULT_BYTES_MAX, SESSIONS_COST_KEPT, SESSIONS_COST_MAX};
+use super::replicated_limits::{RESULT_BYTES_MAX, SESSIONS_COST_MAX};
 use crate::limits;
+use eviction::Eviction;
 use quoin_protocol::api::Error;
+use quoin_protocol::wire::OwnWrites;
 use quoin_storage::mvcc::state::{self, StateKind};
 use quoin_storage::mvcc::{self, Meta};
 use quoin_storage::tree::{TreeRead, TreeWrite};
@@ -21,8 +27,8 @@ use std::collections::btree_map::Entry;
 /// A response that takes more of a budget than this is too long to keep when it is encoded.
 const RESULT_BUDGET: usize = 8 * RESULT_BYTES_MAX;
 
-/// The error of a command whose number is not the next one. It tells clients to send the write again.
-const OUT_OF_ORDER: Error = Error::LeaderChanged;
+/// Decoded results take about this many times their stored size.
+const DECODED_SIZE_FACTOR: usize = 2;
 
 /// The sessions that one transaction of the tree uses. Each is read and written once, not for each write.
 #[derive(Debug, Default)]
@@ -32,6 +38,16 @@ pub struct Sessions {
     stored_cost: Option<u64>,
     cost: u64,
     buffer: Vec<u8>,
+}
+
+/// What a session request gets.
+enum Choice {
+    /// The session with this id.
+    Session(u64),
+    /// Nothing, but a request with another number may succeed.
+    SendAgain,
+    /// Nothing, because a copy of the client has used the session.
+    UsedByCopy,
 }
 
 impl Sessions {
@@ -46,97 +62,153 @@ impl Sessions {
         budget: &mut usize,
         execute: impl FnOnce(&mut T, &mut Meta, &mut usize) -> Result<Option<Outcome>, Failure>,
     ) -> Result<Option<Outcome>, Failure> {
-        let Some(SessionTag { session, ticket }) = envelope.tag else {
+        let Some(tag) = &envelope.tag else {
             return execute(tree, meta, budget);
         };
         self.read_cost(tree)?;
-        let (user, number) = (envelope.checked_user(), ticket.number());
-        let is_next = |last: u64| number == last + 1 || number > last && ticket.oldest() == number;
-        let found = find(&mut self.used, tree, session)?;
-        let Some(record) = found.filter(|it| it.is_open_to(user) && is_next(it.head.last)) else {
-            return Ok(Some(OutcomeKind::Failed(OUT_OF_ORDER).at(meta.revision)));
+        let user = envelope.checked_user();
+        let found = find(&mut self.used, tree, tag.session)?;
+        let Some(record) = found.filter(|it| it.is_open_to(user) && it.is_next(tag.ticket)) else {
+            return Ok(Some(send_again().at(meta.revision)));
         };
+
         // Budgets differ between members, and what is kept must not.
         let granted = (*budget).max(limits::RESPONSE_BYTES_KEPT + RESULT_BUDGET);
         let mut left = granted;
-        let Some(mut outcome) = execute(tree, meta, &mut left)? else {
+        let Some(outcome) = execute(tree, meta, &mut left)? else {
             return Ok(None);
         };
-        let (bytes, too_large) = (
-            granted - left,
-            OutcomeKind::Failed(Error::ResponseTooLarge).at(outcome.revision),
-        );
-        self.cost -= record.head.cost();
-        record.advance(ticket, meta.applied_index + 1, user);
-        record.forget_below(tree, ticket.oldest())?;
-        let kept = if bytes <= RESULT_BUDGET {
+        let response_bytes = granted - left;
+        let too_large = OutcomeKind::Failed(Error::ResponseTooLarge).at(outcome.revision);
+
+        let kept = if response_bytes <= RESULT_BUDGET {
             &outcome
         } else {
             &too_large
         };
-        record.keep(tree, ticket, kept, &mut self.buffer)?;
+        self.cost -= record.head.cost();
+        record.advance(tag.ticket, entry_index(meta), user);
+        record.forget_below(tree, tag.ticket.oldest())?;
+        record.keep(tree, tag, kept, &mut self.buffer)?;
         self.cost += record.head.cost();
-        match bytes <= allowance(*budget) {
-            true => *budget -= bytes,
-            false => outcome = too_large,
+        self.evict_if_full(tree, meta, tag)?;
+
+        if response_bytes > allowance(*budget) {
+            return Ok(Some(too_large));
         }
-        self.limit(tree)?;
+        *budget -= response_bytes;
         Ok(Some(outcome))
     }
 
-    /// Executes a session request. If the store does not know the session, it opens the `fresh` one.
-    pub fn resume(
+    /// Executes a command that concerns a session itself.
+    pub fn execute(
         &mut self,
         tree: &mut impl TreeWrite,
         meta: &Meta,
         envelope: &Envelope<'_>,
-        fresh: u64,
+        command: &SessionCommand,
         budget: &mut usize,
     ) -> Result<Outcome, Failure> {
-        let refused = |error| Ok(OutcomeKind::Failed(error).at(meta.revision));
-        let Some(SessionTag {
-            mut session,
-            ticket,
-        }) = envelope.tag.filter(|tag| tag.ticket.number() > 0)
-        else {
-            return refused(OUT_OF_ORDER);
+        let Some(tag) = envelope.tag.filter(|tag| tag.ticket.number() > 0) else {
+            return Ok(send_again().at(meta.revision));
         };
         self.read_cost(tree)?;
         let user = envelope.checked_user();
-        if !find(&mut self.used, tree, session)?.is_some_and(|it| it.is_open_to(user)) {
-            if find(&mut self.used, tree, fresh)?.is_some() {
-                return refused(OUT_OF_ORDER);
+        let kind = match command {
+            SessionCommand::Attach { new_id, own_writes } => {
+                match self.choose(tree, &tag, user, *new_id, own_writes.as_ref())? {
+                    Choice::Session(session) => {
+                        self.attach(tree, meta, &SessionTag { session, ..tag }, user, budget)?
+                    }
+                    Choice::SendAgain => send_again(),
+                    Choice::UsedByCopy => no_session(),
+                }
             }
-            session = fresh;
-            self.cost += self
-                .used
-                .entry(session)
-                .or_insert(Record::new(session))
-                .head
-                .cost();
+            SessionCommand::Close => {
+                self.close(tree, &tag, user)?;
+                no_session()
+            }
+        };
+        Ok(kind.at(meta.revision))
+    }
+
+    /// Decides which session a request gets. Opens one with `new_id` if the user has none of that tag.
+    fn choose(
+        &mut self,
+        tree: &impl TreeRead,
+        tag: &SessionTag,
+        user: &str,
+        new_id: u64,
+        own_writes: Option<&OwnWrites>,
+    ) -> Result<Choice, mvcc::Error> {
+        let found = find(&mut self.used, tree, tag.session)?;
+        let Some(record) = found.filter(|it| it.is_open_to(user)) else {
+            return self.open(tree, new_id);
+        };
+        // A member that was frozen may also propose a request that the client has long replaced. Nobody
+        // waits for the reply to that one.
+        let is_late = record.has_passed(tag.ticket);
+        Ok(match own_writes {
+            Some(own) if is_late || record.has_foreign_write(own) => Choice::UsedByCopy,
+            None if is_late => Choice::SendAgain,
+            Some(_) | None => Choice::Session(tag.session),
+        })
+    }
+
+    fn open(&mut self, tree: &impl TreeRead, id: u64) -> Result<Choice, mvcc::Error> {
+        if find(&mut self.used, tree, id)?.is_some() {
+            return Ok(Choice::SendAgain);
         }
-        // A member that was frozen may propose a request that the client has long replaced.
-        let Some(record) = self
-            .used
-            .get_mut(&session)
-            .filter(|it| ticket.number() > it.head.last)
-        else {
-            return refused(OUT_OF_ORDER);
-        };
-        self.cost -= record.head.cost();
-        record.advance(ticket, meta.applied_index + 1, user);
+        let record = Record::new(id);
         self.cost += record.head.cost();
-        // The budget also bounds the work of a turn. Decoded results take about twice their stored size.
-        let bytes = 2 * record.head.result_bytes as usize;
-        let results = (bytes <= allowance(*budget))
-            .then(|| record.results(tree))
-            .transpose()?;
-        self.limit(tree)?;
-        let Some(results) = results else {
-            return refused(Error::TooManyRequests);
+        self.used.insert(id, record);
+        Ok(Choice::Session(id))
+    }
+
+    /// Makes the session refuse all lower numbers, and returns its results.
+    fn attach(
+        &mut self,
+        tree: &mut impl TreeWrite,
+        meta: &Meta,
+        tag: &SessionTag,
+        user: &str,
+        budget: &mut usize,
+    ) -> Result<OutcomeKind, mvcc::Error> {
+        let record = self.used.get_mut(&tag.session).expect("it was chosen");
+        self.cost -= record.head.cost();
+        record.advance(tag.ticket, entry_index(meta), user);
+        self.cost += record.head.cost();
+
+        // The budget also bounds the work of a turn.
+        let response_bytes = DECODED_SIZE_FACTOR * record.head.result_bytes as usize;
+        let kind = if response_bytes <= allowance(*budget) {
+            *budget -= response_bytes;
+            OutcomeKind::Session(Box::new(SessionReply {
+                session: tag.session,
+                results: record.results(tree)?,
+            }))
+        } else {
+            OutcomeKind::Failed(Error::TooManyRequests)
         };
-        *budget -= bytes;
-        Ok(OutcomeKind::Session(Box::new(SessionReply { session, results })).at(meta.revision))
+        self.evict_if_full(tree, meta, tag)?;
+        Ok(kind)
+    }
+
+    fn close(
+        &mut self,
+        tree: &mut impl TreeWrite,
+        tag: &SessionTag,
+        user: &str,
+    ) -> Result<(), mvcc::Error> {
+        if let Some(record) = find(&mut self.used, tree, tag.session)?
+            && record.is_open_to(user)
+            && !record.has_passed(tag.ticket)
+        {
+            self.cost -= record.head.cost();
+            record.close(tree)?;
+            self.cost += record.head.cost();
+        }
+        Ok(())
     }
 
     /// Writes the sessions to the tree. This must precede the commit of the transaction.
@@ -154,38 +226,30 @@ impl Sessions {
 
     /// Forgets all sessions.
     pub(super) fn clear(&mut self, tree: &mut impl TreeWrite) -> Result<(), mvcc::Error> {
-        self.evict(tree, None)
+        self.begin_eviction(tree)?.remove_all(tree)?;
+        self.cost = 0;
+        Ok(())
     }
 
     #[inline]
-    fn limit(&mut self, tree: &mut impl TreeWrite) -> Result<(), mvcc::Error> {
-        match self.cost > SESSIONS_COST_MAX {
-            true => self.evict(tree, Some(self.cost - SESSIONS_COST_KEPT)),
-            false => Ok(()),
-        }
-    }
-
-    /// Forgets sessions of at least this cost, or all.
-    #[cold]
-    fn evict(&mut self, tree: &mut impl TreeWrite, cost: Option<u64>) -> Result<(), mvcc::Error> {
-        self.store(tree)?;
-        self.read_cost(tree)?;
-        let mut sessions = eviction::all(tree)?;
-        assert_eq!(
-            self.cost,
-            sessions.iter().map(|(_, head)| head.cost()).sum::<u64>(),
-            "the cost of the sessions"
-        );
-        if let Some(cost) = cost {
-            eviction::choose(&mut sessions, cost);
-        }
-        for (id, head) in sessions {
-            Record::load(tree, id)?
-                .expect("it was just listed")
-                .remove(tree)?;
-            self.cost -= head.cost();
+    fn evict_if_full(
+        &mut self,
+        tree: &mut impl TreeWrite,
+        meta: &Meta,
+        tag: &SessionTag,
+    ) -> Result<(), mvcc::Error> {
+        if self.cost > SESSIONS_COST_MAX {
+            let eviction = self.begin_eviction(tree)?;
+            self.cost = eviction.free_space(tree, tag.version, entry_index(meta))?;
         }
         Ok(())
+    }
+
+    #[cold]
+    fn begin_eviction(&mut self, tree: &mut impl TreeWrite) -> Result<Eviction, mvcc::Error> {
+        self.store(tree)?;
+        self.read_cost(tree)?;
+        Eviction::begin(tree, self.cost)
     }
 
     #[inline]
@@ -199,6 +263,27 @@ impl Sessions {
     }
 }
 
+/// Refuses a command that is out of order. The protocol has one error for "not executed; send it again on
+/// this connection", which is named after its most frequent cause.
+fn send_again() -> OutcomeKind {
+    OutcomeKind::Failed(Error::LeaderChanged)
+}
+
+/// Returns the reply which says that the client cannot use its session any more.
+fn no_session() -> OutcomeKind {
+    OutcomeKind::Session(Box::new(SessionReply {
+        session: 0,
+        results: Vec::new(),
+    }))
+}
+
+/// Returns the index of the entry that is being applied.
+#[inline]
+fn entry_index(meta: &Meta) -> u64 {
+    meta.applied_index + 1
+}
+
+/// Returns a session, which is read from the tree at its first use.
 #[inline]
 fn find<'u>(
     used: &'u mut BTreeMap<u64, Record>,

@@ -1,16 +1,21 @@
 //! What the store keeps of one session. docs/reference/formats.md describes the bytes.
 
+use super::kept_result::{INLINE_BYTES_MAX, KeptReply, KeptResult, NO_ERROR};
+use crate::apply::envelope::SessionTag;
 use crate::apply::outcome::{Outcome, OutcomeKind};
 use crate::apply::replicated_limits::{RESULT_BYTES_MAX, SESSION_BYTES_MAX, SESSION_COST};
 use quoin_protocol::api::{self, Header, Response};
-use quoin_protocol::wire::{self, Decoded, FrameDecoder, Ticket};
+use quoin_protocol::wire::{self, Decoded, FrameDecoder, OwnWrites, Ticket};
 use quoin_storage::mvcc::Error;
 use quoin_storage::mvcc::state::{self, StateKind};
 use quoin_storage::tree::{TreeId, TreeRead, TreeWrite};
+use std::collections::BTreeSet;
+use std::num::NonZeroU64;
 
-/// A record is rewritten for each batch of writes, so longer replies are stored beside it.
-const INLINE_BYTES_MAX: usize = 256;
-const RESULT_HEADER: usize = 22;
+/// The last number of a closed session. No ticket has a higher one, so nothing is executed after it.
+const CLOSED: u64 = u64::MAX;
+/// The id in a kept reply. A front replaces it by the ticket.
+const KEPT_REPLY_ID: u64 = 1;
 
 /// The fixed fields of a record.
 #[derive(Debug, Clone, Copy, Default)]
@@ -40,6 +45,11 @@ impl Head {
         Some((head, rest))
     }
 
+    /// Returns whether the client has closed the session.
+    pub fn is_closed(&self) -> bool {
+        self.last == CLOSED
+    }
+
     /// Returns what the session counts against the limit of all.
     #[inline]
     pub fn cost(&self) -> u64 {
@@ -47,40 +57,10 @@ impl Head {
     }
 }
 
-/// The result of a write, within a record.
-struct Kept<'r> {
-    ticket: Ticket,
-    revision: i64,
-    /// 0 for success.
-    error: u16,
-    reply_bytes: usize,
-    /// `None` if it is stored beside the record.
-    reply: Option<&'r [u8]>,
-    /// The later results.
-    rest: &'r [u8],
-}
-
-impl Kept<'_> {
-    #[inline]
-    fn first(results: &[u8]) -> Option<Kept<'_>> {
-        let (ticket, rest) = results.split_first_chunk()?;
-        let (revision, rest) = rest.split_first_chunk()?;
-        let (error, rest) = rest.split_first_chunk()?;
-        let (reply_bytes, mut rest) = rest.split_first_chunk()?;
-        let reply_bytes = u32::from_le_bytes(*reply_bytes) as usize;
-        let reply = match reply_bytes {
-            ..=INLINE_BYTES_MAX => Some(rest.split_off(..reply_bytes)?),
-            _ => None,
-        };
-        Some(Kept {
-            ticket: Ticket::from_id(u64::from_le_bytes(*ticket))?,
-            revision: i64::from_le_bytes(*revision),
-            error: u16::from_le_bytes(*error),
-            reply_bytes,
-            reply,
-            rest,
-        })
-    }
+/// Returns the length of the replies that are stored beside a record, given what follows its head.
+pub fn long_reply_bytes(head: &Head, rest: &[u8]) -> u64 {
+    let inline_bytes = rest.len().saturating_sub(head.user_bytes.into());
+    u64::from(head.result_bytes).saturating_sub(inline_bytes as u64)
 }
 
 /// A session.
@@ -93,6 +73,8 @@ pub struct Record {
     results: Vec<u8>,
     /// The results before this offset are no longer kept.
     start: usize,
+    /// The nonce whose entry ends `results`, if one does.
+    last_nonce: Option<NonZeroU64>,
 }
 
 impl Record {
@@ -118,6 +100,7 @@ impl Record {
                 user: user.to_vec(),
                 results,
                 start: 0,
+                last_nonce: KeptResult::all(kept).last().and_then(|it| it.as_nonce()),
             })
         };
         let stored = state::get(tree, StateKind::SESSION, &id.to_be_bytes())?;
@@ -162,6 +145,36 @@ impl Record {
         user.is_empty() || self.user.is_empty() || self.user == user.as_bytes()
     }
 
+    /// Returns whether the session has executed the number of a ticket, or a higher one.
+    #[inline]
+    pub fn has_passed(&self, ticket: Ticket) -> bool {
+        ticket.number() <= self.head.last
+    }
+
+    /// Returns whether a write is in order: it has the next number, or its client waits for no earlier one.
+    #[inline]
+    pub fn is_next(&self, ticket: Ticket) -> bool {
+        let may_leave_gap = ticket.oldest() == ticket.number();
+        !self.has_passed(ticket) && (ticket.number() == self.head.last + 1 || may_leave_gap)
+    }
+
+    /// Returns whether a copy of the client has written with a number whose result the client needs, or a
+    /// later one.
+    pub fn has_foreign_write(&self, own: &OwnWrites) -> bool {
+        let own_nonces = BTreeSet::from_iter(&own.nonces);
+        KeptResult::all(&self.results[self.start..])
+            .skip_while(|result| result.ticket.number() < own.oldest)
+            .filter_map(|result| result.as_nonce())
+            .any(|nonce| !own_nonces.contains(&nonce.get()))
+    }
+
+    /// Drops all results, and refuses all later commands. The record stays until its space is needed, so
+    /// that a copy of the client does not take the session for an evicted one.
+    pub fn close(&mut self, tree: &mut impl TreeWrite) -> Result<(), Error> {
+        self.head.last = CLOSED;
+        self.forget_below(tree, CLOSED)
+    }
+
     /// Records that the entry at `index` has executed a frame of this user.
     #[inline]
     pub fn advance(&mut self, ticket: Ticket, index: u64, user: &str) {
@@ -169,7 +182,8 @@ impl Record {
             ticket.number() > self.head.last,
             "a number was executed twice"
         );
-        (self.head.last, self.head.used_at) = (ticket.number(), index);
+        self.head.last = ticket.number();
+        self.head.used_at = index;
         if self.user.is_empty() && !user.is_empty() {
             self.user = user.into();
             self.head.user_bytes = u16::try_from(user.len()).expect("it is part of a stamp");
@@ -179,102 +193,148 @@ impl Record {
     /// Drops the results with lower numbers.
     #[inline]
     pub fn forget_below(&mut self, tree: &mut impl TreeWrite, number: u64) -> Result<(), Error> {
-        while let Some(kept) =
-            Kept::first(&self.results[self.start..]).filter(|it| it.ticket.number() < number)
+        while let Some((result, rest)) = KeptResult::split_first(&self.results[self.start..])
+            && result.ticket.number() < number
         {
-            if kept.reply.is_none() {
-                state::remove(
-                    tree,
-                    StateKind::SESSION_REPLY,
-                    &self.reply_name(kept.ticket),
-                )?;
+            if let KeptReply::Long { .. } = result.reply {
+                self.remove_long_reply(tree, result.ticket)?;
             }
-            self.head.result_bytes -= (RESULT_HEADER + kept.reply_bytes) as u32;
-            self.start = self.results.len() - kept.rest.len();
+            self.head.result_bytes -= result.stored_bytes();
+            self.start = self.results.len() - rest.len();
+        }
+        if self.start == self.results.len() {
+            self.last_nonce = None;
         }
         Ok(())
     }
 
-    /// Adds the result of a write. `reply` is a buffer.
+    /// Replaces each long reply by the error which says that the write was applied.
+    pub fn drop_long_replies(&mut self, tree: &mut impl TreeWrite) -> Result<(), Error> {
+        let mut shortened = Vec::new();
+        for mut result in KeptResult::all(&self.results[self.start..]) {
+            if let KeptReply::Long { .. } = result.reply {
+                self.remove_long_reply(tree, result.ticket)?;
+                result.error = api::Error::ResponseTooLarge.code();
+                result.reply = KeptReply::Inline(&[]);
+            }
+            result.encode(&mut shortened);
+        }
+        self.head.result_bytes = shortened.len() as u32;
+        self.results = shortened;
+        self.start = 0;
+        Ok(())
+    }
+
+    /// Adds the result of a write. `frame` is a buffer.
     #[inline]
     pub fn keep(
         &mut self,
         tree: &mut impl TreeWrite,
-        ticket: Ticket,
+        tag: &SessionTag,
         outcome: &Outcome,
-        reply: &mut Vec<u8>,
+        frame: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        reply.clear();
-        let bytes_max =
-            RESULT_BYTES_MAX.min(SESSION_BYTES_MAX.saturating_sub(self.head.result_bytes as usize));
-        let error = match &outcome.kind {
-            OutcomeKind::NoResponse => 0,
-            OutcomeKind::Done(response) => {
-                match wire::encode_response(&Header::default(), response, 1, reply) {
-                    // The number of results bounds the short ones.
-                    Ok(()) if reply.len() <= bytes_max.max(INLINE_BYTES_MAX) => 0,
-                    _ => {
-                        reply.clear();
-                        api::Error::ResponseTooLarge.code()
-                    }
-                }
+        let mut error = NO_ERROR;
+        let reply = match self.encode_reply(&outcome.kind, frame) {
+            Ok(()) if frame.len() <= INLINE_BYTES_MAX => KeptReply::Inline(frame),
+            Ok(()) => {
+                let name = self.reply_name(tag.ticket);
+                state::put(tree, StateKind::SESSION_REPLY, &name, frame)?;
+                KeptReply::Long { bytes: frame.len() }
             }
-            OutcomeKind::Failed(error) => error.code(),
+            Err(failure) => {
+                error = failure.code();
+                KeptReply::Inline(&[])
+            }
+        };
+        let result = KeptResult {
+            ticket: tag.ticket,
+            revision: outcome.revision,
+            error,
+            reply,
+        };
+        self.append(result, tag.nonce());
+        Ok(())
+    }
+
+    /// Appends a result. Consecutive ones with the same nonce share the entry for that.
+    #[inline]
+    fn append(&mut self, result: KeptResult<'_>, nonce: Option<NonZeroU64>) {
+        let nonce_entry = nonce.map(KeptResult::nonce_entry);
+        if let Some(shared) = nonce_entry
+            && nonce == self.last_nonce
+        {
+            let bytes = shared.stored_bytes();
+            self.results.truncate(self.results.len() - bytes as usize);
+            self.head.result_bytes -= bytes;
+        }
+        for entry in [Some(result), nonce_entry].iter().flatten() {
+            entry.encode(&mut self.results);
+            self.head.result_bytes += entry.stored_bytes();
+        }
+        self.last_nonce = nonce;
+    }
+
+    /// Writes the reply to keep into `frame`, or returns the error to keep instead.
+    #[inline]
+    fn encode_reply(&self, kind: &OutcomeKind, frame: &mut Vec<u8>) -> Result<(), api::Error> {
+        frame.clear();
+        let response = match kind {
+            OutcomeKind::Done(response) => response,
+            OutcomeKind::NoResponse => return Ok(()),
+            OutcomeKind::Failed(error) => return Err(*error),
             OutcomeKind::Denied(_) | OutcomeKind::Session(_) => {
                 unreachable!("no execution of a write ends so")
             }
         };
-        let mut header = [0; RESULT_HEADER];
-        header[..8].copy_from_slice(&ticket.id().to_le_bytes());
-        header[8..16].copy_from_slice(&outcome.revision.to_le_bytes());
-        header[16..18].copy_from_slice(&error.to_le_bytes());
-        header[18..].copy_from_slice(&(reply.len() as u32).to_le_bytes());
-        self.results.extend_from_slice(&header);
-        match reply.len() {
-            0 => {}
-            1..=INLINE_BYTES_MAX => self.results.extend_from_slice(reply),
-            _ => state::put(
-                tree,
-                StateKind::SESSION_REPLY,
-                &self.reply_name(ticket),
-                reply,
-            )?,
+        // Short replies are always kept, because the number of open writes bounds them.
+        let bytes_left = SESSION_BYTES_MAX.saturating_sub(self.head.result_bytes as usize);
+        let bytes_max = bytes_left.clamp(INLINE_BYTES_MAX, RESULT_BYTES_MAX);
+        match wire::encode_response(&Header::default(), response, KEPT_REPLY_ID, frame) {
+            Ok(()) if frame.len() <= bytes_max => Ok(()),
+            _ => Err(api::Error::ResponseTooLarge),
         }
-        self.head.result_bytes += (RESULT_HEADER + reply.len()) as u32;
-        Ok(())
     }
 
     /// Returns the kept results, in order.
     pub fn results(&self, tree: &impl TreeRead) -> Result<Vec<(Ticket, Outcome)>, Error> {
-        let all = std::iter::successors(Kept::first(&self.results[self.start..]), |kept| {
-            Kept::first(kept.rest)
-        });
-        let outcome = |kept: Kept<'_>| {
-            let reply = match kept.reply {
-                None => state::get(
-                    tree,
-                    StateKind::SESSION_REPLY,
-                    &self.reply_name(kept.ticket),
-                )?,
-                inline => inline,
-            };
-            let kind = match (kept.error, reply) {
-                (0, Some([])) => Some(OutcomeKind::NoResponse),
-                // No client could decode a reply that exceeds the limits of the protocol either.
-                (0, reply) => reply.map(|it| {
-                    decode_reply(it).map_or(
-                        OutcomeKind::Failed(api::Error::ResponseTooLarge),
-                        OutcomeKind::Done,
-                    )
-                }),
-                (code, _) => api::Error::from_code(code).map(OutcomeKind::Failed),
-            };
-            Ok((
-                kept.ticket,
-                kind.ok_or_else(|| damaged(self.id))?.at(kept.revision),
-            ))
+        let mut outcomes = Vec::new();
+        let entries = KeptResult::all(&self.results[self.start..]);
+        for result in entries.filter(|it| it.as_nonce().is_none()) {
+            let kind = self.decode_result(tree, &result)?;
+            outcomes.push((result.ticket, kind.at(result.revision)));
+        }
+        Ok(outcomes)
+    }
+
+    fn decode_result(
+        &self,
+        tree: &impl TreeRead,
+        result: &KeptResult<'_>,
+    ) -> Result<OutcomeKind, Error> {
+        if result.error != NO_ERROR {
+            let error = api::Error::from_code(result.error).ok_or_else(|| damaged(self.id))?;
+            return Ok(OutcomeKind::Failed(error));
+        }
+        let frame = match result.reply {
+            KeptReply::Inline([]) => return Ok(OutcomeKind::NoResponse),
+            KeptReply::Inline(frame) => frame,
+            KeptReply::Long { .. } => {
+                let name = self.reply_name(result.ticket);
+                state::get(tree, StateKind::SESSION_REPLY, &name)?
+                    .ok_or_else(|| damaged(self.id))?
+            }
         };
-        all.map(outcome).collect()
+        Ok(match decode_reply(frame) {
+            Some(response) => OutcomeKind::Done(response),
+            // It exceeds the limits of the protocol, so no client could decode it either.
+            None => OutcomeKind::Failed(api::Error::ResponseTooLarge),
+        })
+    }
+
+    fn remove_long_reply(&self, tree: &mut impl TreeWrite, ticket: Ticket) -> Result<(), Error> {
+        state::remove(tree, StateKind::SESSION_REPLY, &self.reply_name(ticket))?;
+        Ok(())
     }
 
     fn reply_name(&self, ticket: Ticket) -> [u8; 16] {
@@ -287,11 +347,8 @@ fn decode_reply(bytes: &[u8]) -> Option<Box<Response>> {
     else {
         return None;
     };
-    wire::decode_reply(&frame)
-        .ok()?
-        .1
-        .to_response()
-        .map(Box::new)
+    let (_header, reply) = wire::decode_reply(&frame).ok()?;
+    reply.to_response().map(Box::new)
 }
 
 fn damaged(id: u64) -> Error {

@@ -4,9 +4,10 @@ use super::*;
 use crate::apply::replicated_limits::{RESULT_BYTES_MAX, SESSION_BYTES_MAX, SESSIONS_COST_MAX};
 use crate::auth::Stamp;
 use crate::rng::Rng;
-use quoin_protocol::wire::Ticket;
+use quoin_protocol::wire::{OwnWrites, Ticket};
 use quoin_storage::mvcc::state::{self, StateKind};
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 
 const OUT_OF_ORDER: OutcomeKind = OutcomeKind::Failed(Error::LeaderChanged);
 const NOT_KEPT: OutcomeKind = OutcomeKind::Failed(Error::ResponseTooLarge);
@@ -15,12 +16,51 @@ fn command(session: u64, ticket: Ticket, action: Action<'_>) -> Command<'_, u64>
     Command {
         waiter: 0,
         action,
-        envelope: Envelope::default().with_tag(Some(SessionTag { session, ticket })),
+        envelope: Envelope::default().with_tag(Some(SessionTag {
+            session,
+            ticket,
+            version: TagVersion::Four,
+        })),
     }
 }
 
 fn request(session: u64, number: u64, fresh: u64) -> Command<'static, u64> {
-    command(session, Ticket::new(number, number), Action::Session(fresh))
+    let attach = SessionCommand::Attach {
+        new_id: fresh,
+        own_writes: None,
+    };
+    command(
+        session,
+        Ticket::new(number, number),
+        Action::Session(attach),
+    )
+}
+
+fn long_request(number: u64, oldest: u64, nonces: &[u64]) -> Command<'static, u64> {
+    let own_writes = Some(OwnWrites {
+        oldest,
+        nonces: nonces.to_vec(),
+    });
+    let attach = SessionCommand::Attach {
+        new_id: 8,
+        own_writes,
+    };
+    with_nonce(
+        0,
+        command(7, Ticket::new(number, number), Action::Session(attach)),
+    )
+}
+
+fn close(session: u64, number: u64) -> Command<'static, u64> {
+    let action = Action::Session(SessionCommand::Close);
+    with_nonce(0, command(session, Ticket::new(number, number), action))
+}
+
+/// Makes it a command of cluster version 5; the nonce 0 means none.
+fn with_nonce(nonce: u64, mut command: Command<'_, u64>) -> Command<'_, u64> {
+    let nonce = NonZeroU64::new(nonce);
+    command.envelope.tag.as_mut().unwrap().version = TagVersion::Five { nonce };
+    command
 }
 
 fn put(session: u64, number: u64, oldest: u64, value: &[u8]) -> Command<'_, u64> {
@@ -103,6 +143,11 @@ fn sessions_agree_with_a_model_whatever_a_member_s_budget_is() {
                 request(7, number, 8)
             } else {
                 put(7, number, oldest, &value)
+            };
+            let command = if rng.one_in(3) {
+                command
+            } else {
+                with_nonce(rng.below(3), command)
             };
             let revision = server.revision();
             poor.run_all(vec![command.clone()], 0);
@@ -198,6 +243,154 @@ fn floods_stay_bounded_and_push_out_only_their_own_kind() {
         // What a frozen member still holds must not bring an evicted session back.
         assert_eq!(server.run_one(put(11, 2, 2, b"")), OUT_OF_ORDER);
         assert_eq!(server.resume(request(11, 3, 4)).session, 4);
+    }
+}
+
+/// Returns a server on which session 1 waits for a result of 5 KB, before a flood of results of 200 KB.
+fn after_flood(convert: impl Fn(Command<'_, u64>) -> Command<'_, u64>) -> Server {
+    let mut server = Server::new();
+    let value = vec![1; 200_000];
+    server.resume(request(0, 9, 1));
+    server.run_one(put(1, 10, 10, &value[..5000]));
+    server.run_one(put(1, 11, 11, &value));
+    for id in 10..100 {
+        server.run_one(convert(request(0, 1, id)));
+        server.run_one(convert(put(id, 2, 2, &value)));
+    }
+    assert!(server.session_records().concat().len() as u64 <= SESSIONS_COST_MAX);
+    server
+}
+
+#[test]
+fn large_results_go_before_small_ones_and_before_sessions() {
+    let mut server = after_flood(|command| with_nonce(5, command));
+    let mut result_of = |session| {
+        server
+            .resume(request(session, 20, 2))
+            .results
+            .remove(0)
+            .1
+            .kind
+    };
+    assert!(matches!(result_of(1), OutcomeKind::Done(_)));
+    assert_eq!(result_of(10), NOT_KEPT);
+    assert!(matches!(result_of(99), OutcomeKind::Done(_)));
+}
+
+#[test]
+fn commands_of_cluster_version_4_evict_as_release_0_4_0_does() {
+    let mut server = after_flood(|command| command);
+    assert_eq!(server.resume(request(1, 20, 2)).session, 2);
+}
+
+#[test]
+fn closed_sessions_go_first() {
+    let mut server = Server::new();
+    server.resume(request(0, 1, 7));
+    server.run_one(put(7, 2, 2, &[1; 1000]));
+    server.run_one(put(7, 3, 3, b"v"));
+    let flood = (10..70_000).flat_map(|id| [with_nonce(0, request(0, 1, id)), close(id, 2)]);
+    server.run_all(flood.collect(), 0);
+    assert_eq!(server.resume(request(10, 3, 2)).session, 2);
+    let results = server.resume(request(7, 4, 3)).results;
+    assert!(matches!(results[0].1.kind, OutcomeKind::Done(_)));
+}
+
+#[test]
+fn a_closed_session_has_no_results_and_executes_nothing() {
+    let mut server = Server::new();
+    server.resume(request(0, 1, 7));
+    server.run_one(by("alice", put(7, 2, 2, &[1; 1000])));
+    server.run_one(put(7, 3, 3, b"v"));
+    let records = server.session_records();
+    server.run_one(close(7, 3));
+    server.run_one(by("bob", close(7, 4)));
+    assert_eq!(server.session_records(), records);
+
+    server.run_one(close(7, 4));
+    assert!(server.session_records().concat().len() < 100);
+    assert_eq!(server.run_one(put(7, 5, 5, b"")), OUT_OF_ORDER);
+    assert_eq!(server.resume(long_request(6, 6, &[])).session, 0);
+}
+
+#[test]
+fn a_copy_of_a_client_gets_no_result_and_disturbs_nobody() {
+    let mut server = Server::new();
+    server.resume(request(0, 1, 7));
+    server.run_one(with_nonce(20, put(7, 2, 2, b"")));
+    server.run_one(with_nonce(30, put(7, 3, 3, b"")));
+    let records = server.session_records();
+    let has_same_number = long_request(4, 3, &[31]);
+    let needs_forgotten_result = long_request(9, 2, &[20]);
+    let is_behind = long_request(2, 2, &[]);
+    for copy in [has_same_number, needs_forgotten_result, is_behind] {
+        let reply = server.resume(copy);
+        assert_eq!((reply.session, reply.results.len()), (0, 0));
+        assert_eq!(server.session_records(), records);
+    }
+    assert_eq!(server.resume(long_request(4, 3, &[30])).results.len(), 1);
+    assert_eq!(server.resume(long_request(5, 5, &[])).session, 7);
+}
+
+#[test]
+fn nonces_are_stored_alike_however_writes_are_grouped() {
+    let writes = [
+        (2, 2, 5),
+        (3, 2, 5),
+        (4, 4, 5),
+        (5, 4, 5),
+        (6, 4, 0),
+        (7, 4, 5),
+        (8, 5, 6),
+    ]
+    .map(|(number, oldest, nonce)| with_nonce(nonce, put(7, number, oldest, b"")));
+    let [together, apart] = [writes.len(), 1].map(|group| {
+        let mut server = Server::new();
+        server.resume(request(0, 1, 7));
+        for commands in writes.chunks(group) {
+            server.run_all(commands.to_vec(), 0);
+        }
+        // The bytes before these have the index of the last entry.
+        server.session_records()[1][25..].to_vec()
+    });
+    assert_eq!(together, apart);
+    assert_eq!(
+        together.len(),
+        6 + (4 + 3) * 22,
+        "four results, three nonces"
+    );
+}
+
+#[test]
+fn golden_bytes_of_cluster_version_5() {
+    let mut server = Server::new();
+    server.resume(request(0, 1, 7));
+    let write = with_nonce(9, put(7, 2, 1, b""));
+    let mut tag = Vec::new();
+    write.envelope.encode(&mut tag);
+    assert_eq!(
+        tag,
+        b"\x03\x09\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0\x01\x20\0\0\0\0\0\x80"
+    );
+    server.run_one(write);
+    let record = [
+        &b"\x0a\0\0\0\0\0\0\0\x07"[..],
+        b"\x02\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x2c\0\0\0\0\0",
+        b"\x01\x20\0\0\0\0\0\x80\x02\0\0\0\0\0\0\0\0\0\0\0\0\0",
+        b"\0\0\0\0\0\0\0\x80\x09\0\0\0\0\0\0\0\0\0\0\0\0\0",
+    ];
+    assert_eq!(server.session_records()[1], record.concat());
+
+    let long_body = b"\x08\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0";
+    for (command, body) in [
+        (long_request(3, 2, &[9]), &long_body[..]),
+        (close(7, 3), b""),
+    ] {
+        let Action::Session(command) = command.action else {
+            unreachable!()
+        };
+        assert_eq!(command.encode(), body);
+        assert_eq!(SessionCommand::decode(body), Ok(command));
     }
 }
 
