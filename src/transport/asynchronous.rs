@@ -1,7 +1,7 @@
 //! A connection for tokio's tasks.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
@@ -12,6 +12,7 @@ use tokio::time::timeout_at;
 
 use super::connector::{Connector, Protocol, Session};
 use super::endpoint::{Endpoint, Location, first_part};
+use super::send_queue::{self, SendQueue};
 
 /// An open connection. Flush it after writing.
 #[derive(Debug)]
@@ -102,6 +103,12 @@ impl AsyncStream {
                 result => return Poll::Ready(result),
             }
         }
+    }
+}
+
+impl SendQueue for AsyncStream {
+    fn unacknowledged_bytes(&self) -> usize {
+        send_queue::unacknowledged_bytes(self.socket.as_fd())
     }
 }
 

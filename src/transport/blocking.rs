@@ -2,12 +2,14 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::os::fd::AsFd as _;
 use std::time::{Duration, Instant};
 
 use socket2::{Domain, SockAddr, Socket, Type};
 
 use super::connector::{Connector, Protocol, Session};
 use super::endpoint::{Endpoint, Location, first_part};
+use super::send_queue::{self, SendQueue};
 
 /// An open connection. One thread may read while another one writes. Flush it after writing.
 #[derive(Debug)]
@@ -72,6 +74,12 @@ impl BlockingStream {
         let mut stream = self;
         stream.write_all(bytes)?;
         stream.flush()
+    }
+}
+
+impl SendQueue for BlockingStream {
+    fn unacknowledged_bytes(&self) -> usize {
+        send_queue::unacknowledged_bytes(self.socket.as_fd())
     }
 }
 

@@ -15,6 +15,7 @@ pub mod dns;
 mod endpoint;
 #[cfg(feature = "grpc")]
 pub mod grpc;
+mod send_queue;
 pub mod sync;
 #[cfg(feature = "tls")]
 pub mod tls;
@@ -23,3 +24,4 @@ pub use asynchronous::AsyncStream;
 pub use blocking::{BlockingStream, connect_unix};
 pub use connector::{Connector, Encryption, Protocol, Session, Socket, TlsRefusal};
 pub use endpoint::{Endpoint, Location, split_endpoints, with_default_scheme};
+pub use send_queue::SendQueue;

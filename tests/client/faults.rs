@@ -47,7 +47,7 @@ impl Peer {
         self.read_preamble();
         let (id, offered) = self.read_offer();
         let mut out = wire::server_preamble(hello).to_vec();
-        // These servers have the features of release 0.3.0; `once.rs` tests sessions.
+        // These servers have the features of release 0.3.0; `tests/scenarios` tests sessions.
         let known = wire::Features::IMPLIED
             .union(wire::Features::LOGIN)
             .union(wire::Features::REQUIRE_LEADER);

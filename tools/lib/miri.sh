@@ -30,6 +30,7 @@ src/server/runtime/machine/bus_errors.rs: a handler of a signal
 src/server/runtime/machine/os.rs: calls of Linux
 src/server/runtime/machine/sampling.rs: calls of Linux and of jemalloc
 src/server/runtime/async_io/ring.rs: io_uring
+src/transport/send_queue.rs: a call of Linux
 src/transport/tls/aws_lc.rs: aws-lc, which is C
 bench/src/os.rs: calls of Linux
 bench/src/storage/lmdb.rs: LMDB, which is C

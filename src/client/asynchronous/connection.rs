@@ -1,14 +1,15 @@
 //! One connection of the asynchronous client, and the tasks that serve it.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout_at;
 
+use super::shared_stream::SharedStream;
 use crate::shared::{
     Call, ClientResponse, Pool, PooledConnection, ReceivedReply, Requests, ResponseBody,
     Unanswered, Waiter, cannot_negotiate,
@@ -21,6 +22,8 @@ use quoin_transport::{AsyncStream, Connector, Protocol};
 #[derive(Debug)]
 pub struct Connection {
     shared: Arc<Shared>,
+    /// The tasks own it, so that it is closed when they end.
+    stream: Weak<Mutex<AsyncStream>>,
     tasks: [JoinHandle<()>; 2],
 }
 
@@ -102,7 +105,17 @@ impl Connection {
             timeout_at(limit.into(), handshake(address, options, connector, limit))
                 .await
                 .unwrap_or_else(|_| Err(ClientError::io(io::ErrorKind::TimedOut)))?;
-        let requests = Requests::new(address, &receiver, account, Instant::now(), options);
+        let input = SharedStream::new(stream);
+        let output = input.clone();
+        let stream = input.downgrade();
+        let requests = Requests::new(
+            address,
+            stream.clone(),
+            &receiver,
+            account,
+            Instant::now(),
+            options,
+        );
         let permits = requests.in_flight_max.min(Semaphore::MAX_PERMITS);
         let shared = Arc::new(Shared {
             requests,
@@ -110,12 +123,15 @@ impl Connection {
             wake_writer: Notify::new(),
             replied: Notify::new(),
         });
-        let (input, output) = tokio::io::split(stream);
         let tasks = [
             tokio::spawn(read(FailOnDrop(shared.clone()), input, receiver)),
             tokio::spawn(write(FailOnDrop(shared.clone()), output)),
         ];
-        Ok(Connection { shared, tasks })
+        Ok(Connection {
+            shared,
+            stream,
+            tasks,
+        })
     }
 
     /// Sends a request and waits for the reply on this connection.
@@ -204,6 +220,14 @@ impl PooledConnection for Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
+        let closing_frame = lock(&self.shared.requests.pending).closing_frame();
+        if let Some(frame) = closing_frame
+            && let Some(stream) = self.stream.upgrade()
+        {
+            // If this fails, the cluster evicts the session some day.
+            let stream = lock(&stream);
+            let _ = stream.try_write(&frame).and_then(|_| stream.try_write(&[]));
+        }
         self.tasks.iter().for_each(JoinHandle::abort);
     }
 }
@@ -283,7 +307,7 @@ impl Drop for FailOnDrop {
     }
 }
 
-async fn read(guard: FailOnDrop, mut input: ReadHalf<AsyncStream>, mut receiver: Receiver) {
+async fn read(guard: FailOnDrop, mut input: SharedStream, mut receiver: Receiver) {
     let shared = &guard.0;
     let error = loop {
         match input.read(receiver.space()).await {
@@ -301,7 +325,7 @@ async fn read(guard: FailOnDrop, mut input: ReadHalf<AsyncStream>, mut receiver:
     shared.fail(error);
 }
 
-async fn write(guard: FailOnDrop, mut output: WriteHalf<AsyncStream>) {
+async fn write(guard: FailOnDrop, mut output: SharedStream) {
     let shared = &guard.0;
     let mut batch = Vec::new();
     while !shared.requests.is_closed() {

@@ -3,6 +3,7 @@
 mod client;
 mod connection;
 mod lease_keeper;
+mod shared_stream;
 mod watch;
 
 pub use client::Client;

@@ -44,7 +44,11 @@ impl BlockingClient {
     pub fn submit(&self, request: &api::Request<'_>) -> Result<PendingRequest, ClientError> {
         let call = self.call_for(request);
         let deadline = time_after(Instant::now(), self.deadline);
-        let slot = self.pool.next_slot(&call);
+        let slot = self.slot_for(&call, deadline)?;
+        let grant = match request {
+            api::Request::LeaseGrant(grant) => Some(*grant),
+            _ => None,
+        };
         loop {
             // A submitted request may have only one attempt, so it avoids a server that has refused
             // others for lack of a leader.
@@ -57,6 +61,7 @@ impl BlockingClient {
                         sent: sent?,
                         client: self.clone(),
                         slot: Arc::clone(slot),
+                        grant,
                     });
                 }
             }
@@ -110,20 +115,28 @@ pub struct PendingRequest {
     sent: Sent,
     client: BlockingClient,
     slot: Arc<SharedSlot>,
+    /// The request, if it is a grant. That is repeated if its lease has expired before the reply.
+    grant: Option<api::LeaseGrantRequest>,
 }
 
 impl PendingRequest {
     /// Waits for the response, at most until the deadline, which counts from the submission.
     pub fn wait(self) -> Result<ClientResponse<api::Response>, ClientError> {
-        self.client
-            .wait(&self.slot, self.sent, false)?
-            .convert(content!(ResponseBody::Response))
+        let deadline = self.sent.request.deadline;
+        let mut response = self.client.wait(&self.slot, self.sent, false)?;
+        if let Some(grant) = self.grant.map(api::Request::LeaseGrant) {
+            let call = self.client.call_for(&grant);
+            response = self.client.confirm_grant(call, response, deadline)?;
+        }
+        response.convert(content!(ResponseBody::Response))
     }
 
     /// Sends this request, and those submitted before it, now. The first write of a connection waits for
     /// the server to open the client's session.
     pub fn flush(&self) {
-        self.sent.connection.send_held(self.sent.request.deadline);
+        self.sent
+            .connection
+            .send_queued_writes(self.sent.request.deadline);
     }
 }
 

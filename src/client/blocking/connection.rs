@@ -27,7 +27,7 @@ pub struct Connection {
 }
 
 struct Shared {
-    stream: BlockingStream,
+    stream: Arc<BlockingStream>,
     requests: Requests<WaitingThread>,
     /// Notified when the number of requests in flight falls.
     capacity_freed: Condvar,
@@ -151,9 +151,11 @@ impl Connection {
         let (options, connector, account) = (&pool.options, &pool.connector, pool.account.as_ref());
         let (stream, receiver) = handshake(address, options, connector, limit)?;
         stream.socket().set_read_timeout(None)?;
+        let stream = Arc::new(stream);
+        let socket = Arc::downgrade(&stream);
         let shared = Arc::new(Shared {
             stream,
-            requests: Requests::new(address, &receiver, account, Instant::now(), options),
+            requests: Requests::new(address, socket, &receiver, account, Instant::now(), options),
             capacity_freed: Condvar::new(),
             writing: Mutex::default(),
         });
@@ -211,7 +213,7 @@ impl Connection {
             pending = lock(&requests.pending);
         }
         let request = Requests::push(&mut pending, call, Instant::now(), deadline, result_sender)?;
-        let gathered = pending.queued() >= GATHERED_BYTES || pending.has_held_writes();
+        let gathered = pending.queued() >= GATHERED_BYTES || pending.has_queued_writes();
         drop(pending);
         if gathered {
             self.flush();
@@ -254,19 +256,19 @@ impl Connection {
     }
 
     /// Like [`Connection::flush`], but also sends the writes that the session holds back.
-    pub fn send_held(&self, deadline: Instant) {
+    pub fn send_queued_writes(&self, deadline: Instant) {
         self.flush();
         // A caller that waits for its result looks after a connection that takes longer.
         let left = deadline
             .saturating_duration_since(Instant::now())
             .min(Duration::from_secs(1));
         let pending = lock(&self.shared.requests.pending);
-        if pending.has_held_writes() {
+        if pending.has_queued_writes() {
             drop(
                 self.shared
                     .capacity_freed
                     .wait_timeout_while(pending, left, |it| {
-                        it.has_held_writes() && it.refusal().is_none()
+                        it.has_queued_writes() && it.refusal().is_none()
                     }),
             );
             self.flush();
@@ -292,6 +294,7 @@ impl PooledConnection for Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
+        self.shared.close_session();
         self.shared
             .fail(ClientError::io(io::ErrorKind::ConnectionAborted));
         if let Some(reader) = self.reader.take() {
@@ -302,6 +305,18 @@ impl Drop for Connection {
 }
 
 impl Shared {
+    /// Closes the session if the socket accepts the frame soon. Otherwise the cluster evicts it some day.
+    fn close_session(&self) {
+        let frame = lock(&self.requests.pending).closing_frame();
+        if let Some(frame) = frame
+            && self.stream.socket().set_write_timeout(Some(TICK)).is_ok()
+        {
+            // With nothing in flight, another thread can only be about to release this lock.
+            let _writing = lock(&self.writing);
+            let _ = self.stream.send(&frame);
+        }
+    }
+
     fn flush(&self) {
         loop {
             let Ok(mut batch) = self.writing.try_lock() else {
@@ -330,7 +345,7 @@ impl Shared {
 
     fn read(self: Arc<Self>, mut receiver: Receiver) {
         let error = loop {
-            match (&self.stream).read(receiver.space()) {
+            match (&*self.stream).read(receiver.space()) {
                 Ok(0) => break ClientError::io(io::ErrorKind::UnexpectedEof),
                 Ok(bytes) => receiver.received(bytes),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,

@@ -2,7 +2,8 @@
 
 use crate::{ClientError, raw::RawReply};
 use quoin_protocol::api::{
-    AlarmAction, AuthError, Error, Header, RangeRequest, Request, RequestOp, Response, TxnRequest,
+    AlarmAction, AuthError, Error, Header, LeaseGrantResponse, RangeRequest, Request, RequestOp,
+    Response, TxnRequest,
 };
 use quoin_protocol::wire::{self, Reply, Unencodable};
 
@@ -119,6 +120,8 @@ fn any_op(txn: &TxnRequest<'_>, holds: &dyn Fn(&RequestOp<'_>) -> bool) -> bool 
 #[derive(Debug)]
 pub enum ResponseBody {
     Response(Response),
+    /// The response to a grant that was in doubt. The lease may have expired since.
+    LateGrant(LeaseGrantResponse),
     Ping,
     Status(String),
     /// The id of the member that leads; 0 if there is none.
@@ -185,6 +188,13 @@ impl ReceivedReply {
     pub fn needs_login(&self) -> bool {
         let error = self.error().and_then(ClientError::auth_error);
         error.is_some_and(AuthError::needs_login)
+    }
+
+    /// Records that the reply belongs to a write that was in doubt.
+    pub fn mark_as_late(&mut self) {
+        if let Ok(ResponseBody::Response(Response::LeaseGrant(granted))) = self.body {
+            self.body = Ok(ResponseBody::LateGrant(granted));
+        }
     }
 
     /// Replaces the reply by an error.

@@ -85,11 +85,64 @@ macro_rules! client_methods {
             call: Call<'_>,
         ) -> Result<ClientResponse<ResponseBody>, ClientError> {
             let deadline = time_after(Instant::now(), self.deadline);
+            let response = self.send_until(call, deadline)$($await)*?;
+            self.confirm_grant(call, response, deadline)$($await)*
+        }
+
+        /// Returns the response to a call. If it names a lease that may have expired while the reply
+        /// was missing, renews that, or else grants another one.
+        $($async)? fn confirm_grant(
+            &self,
+            call: Call<'_>,
+            mut response: ClientResponse<ResponseBody>,
+            deadline: Instant,
+        ) -> Result<ClientResponse<ResponseBody>, ClientError> {
+            while let ResponseBody::LateGrant(granted) = response.body {
+                let renewal = api::LeaseKeepAliveRequest { id: granted.id };
+                let renewal = api::Request::LeaseKeepAlive(renewal);
+                let renewed = self.send_until(self.call_for(&renewal), deadline)$($await)*;
+                match renewed.map_err(ClientError::unknown)?.body {
+                    ResponseBody::Response(api::Response::LeaseKeepAlive(it)) if it.ttl > 0 => {
+                        response.body = ResponseBody::Response(api::Response::LeaseGrant(granted));
+                    }
+                    _ => response = self.send_until(call, deadline)$($await)*?,
+                }
+            }
+            Ok(response)
+        }
+
+        /// Returns the slot whose connection a call uses.
+        $($async)? fn slot_for(
+            &self,
+            call: &Call<'_>,
+            deadline: Instant,
+        ) -> Result<&Arc<SharedSlot>, ClientError> {
+            if !call.lists(|_| true) {
+                return Ok(self.pool.next_slot());
+            }
+            let list_slot = self.pool.next_list_slot();
+            if call.lists(|range| !range.serializable) {
+                return Ok(list_slot);
+            }
+            // On another member, a serializable read could miss the client's own writes.
+            let connection = self.connection(list_slot, call, false, deadline)$($await)*?;
+            let write_slot = self.pool.next_slot();
+            if lock(&write_slot.slot).uses_other_than(&connection.requests().address) {
+                return Ok(write_slot);
+            }
+            Ok(list_slot)
+        }
+
+        $($async)? fn send_until(
+            &self,
+            call: Call<'_>,
+            deadline: Instant,
+        ) -> Result<ClientResponse<ResponseBody>, ClientError> {
             // A read that may not be repeated has only one attempt. So it avoids a server that has
             // refused others for lack of a leader.
             let mut refused = !call.is_write() && !self.pool.options.retry_reads;
             let mut logins = 0;
-            let slot = self.pool.next_slot(&call);
+            let slot = self.slot_for(&call, deadline)$($await)*?;
             loop {
                 let connection = self.connection(slot, &call, refused, deadline)$($await)*?;
                 let result = match self.queue(slot, connection, &call, deadline)$($await)* {
@@ -138,11 +191,16 @@ macro_rules! client_methods {
             may_repeat: bool,
         ) -> Result<ClientResponse<ResponseBody>, ClientError> {
             let (request, has_choice) = (sent.request, self.pool.addresses.len() > 1);
+            let mut is_late = false;
             loop {
                 let limit = request.deadline.min(Instant::now() + TICK);
                 if let Some(result) = sent.result_by(limit)$($await)* {
+                    if is_late {
+                        lock(&slot.slot).close_unneeded(Instant::now());
+                    }
                     return result;
                 }
+                is_late = true;
                 let is_silent = sent.connection.check_server(request.queued_at, has_choice);
                 let mut cause = ClientError::Deadline;
                 let may_move = sent.connection.requests().may_move(&request);

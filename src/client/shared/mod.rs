@@ -5,6 +5,7 @@
 
 mod calls;
 mod dialer;
+mod late_reply;
 mod leader_check;
 mod lease;
 mod login;
@@ -17,8 +18,10 @@ mod range_pages;
 mod requests;
 mod session;
 mod time_after;
+mod upload;
 mod watch_session;
 mod watches;
+mod write;
 
 pub use calls::{Call, ClientResponse, ReceivedReply, ResponseBody, Waiter};
 pub use dialer::Dialer;

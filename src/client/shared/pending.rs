@@ -6,9 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::calls::{Call, ReceivedReply, Waiter};
+use super::late_reply::LateReply;
 use super::login::{Account, ConnectionLogin, LOGIN_ID};
 use super::probe::{PROBE_ID, Probe};
-use super::session::{Outgoing, Session};
+use super::session::{Outgoing, SentNonce, Session};
+use super::upload::Upload;
+use super::write::{Attempt, Effect, QueuedWrite};
 use crate::{ClientError, raw::Receiver};
 use quoin_protocol::api::{Error, Request};
 use quoin_protocol::wire::{self, Features, Ticket};
@@ -50,23 +53,28 @@ pub struct Pending<W> {
     pub(super) session: Session<W>,
     /// The ids of the writes that the session has left to this connection, by their keys.
     plain_writes: BTreeMap<u64, u64>,
+    /// The writes that were sent when the session left this connection, by their ids.
+    late_replies: BTreeMap<u64, Arc<LateReply<W>>>,
+    /// Present if `out` ends with writes whose nonce is not drawn yet.
+    blank_nonce: Option<BlankNonce>,
     pub(super) probe: Probe,
+    pub(super) upload: Upload,
     slots: Vec<Slot<W>>,
     free: Vec<u32>,
     /// The error that ended the connection, if one did.
     pub(super) failure: Option<ClientError>,
     /// Why no more requests should be sent, although replies may still arrive.
     pub(super) retirement: Option<ClientError>,
-    /// When bytes were last received.
-    pub(super) last_received: Instant,
-    /// When requests were sent for the first time after bytes were last received.
+    /// When bytes were last received, or a long request has last advanced.
+    pub(super) last_sign_of_life: Instant,
+    /// When a long request has last advanced.
+    pub(super) last_upload: Option<Instant>,
+    /// Since when requests have waited without a sign of life.
     pub(super) silent_since: Option<Instant>,
     /// Whether any request was served.
     pub(super) served: bool,
     /// Whether a write of the session was served.
     pub(super) has_written: bool,
-    /// When the server announced that it stops.
-    pub(super) going_away_at: Option<Instant>,
     /// The last refusal for lack of a leader.
     pub(super) no_leader: Option<ClientError>,
 }
@@ -79,6 +87,14 @@ impl<W> fmt::Debug for Pending<W> {
             .field("refusal", &self.refusal())
             .finish_non_exhaustive()
     }
+}
+
+/// A frame that gets its nonce when no more writes can join it.
+struct BlankNonce {
+    /// Its place in the output.
+    at: usize,
+    /// The number of the last write after it.
+    last_number: u64,
 }
 
 struct Slot<W> {
@@ -123,9 +139,26 @@ fn log_in(
     })
 }
 
+/// Makes sure that the write with this ticket, which comes next, follows the frame for a nonce.
+fn reserve_nonce(blank: &mut Option<BlankNonce>, ticket: Ticket, out: &mut Vec<u8>) {
+    let last_number = ticket.number();
+    if let Some(blank) = blank {
+        blank.last_number = last_number;
+        return;
+    }
+    let at = out.len();
+    wire::encode_nonce(u64::MAX, out);
+    *blank = Some(BlankNonce { at, last_number });
+}
+
 impl<W> Pending<W> {
     /// Creates the state of a connection whose receiver has read the server's preamble.
-    pub fn new(receiver: &Receiver, account: Option<&Arc<Account>>, now: Instant) -> Pending<W> {
+    pub fn new(
+        receiver: &Receiver,
+        account: Option<&Arc<Account>>,
+        upload: Upload,
+        now: Instant,
+    ) -> Pending<W> {
         Pending {
             out: Vec::new(),
             frame_bytes_max: receiver
@@ -136,16 +169,19 @@ impl<W> Pending<W> {
             batch: 0,
             session: Session::new(now),
             plain_writes: BTreeMap::new(),
+            late_replies: BTreeMap::new(),
+            blank_nonce: None,
             probe: Probe::default(),
+            upload,
             slots: Vec::new(),
             free: Vec::new(),
             failure: None,
             retirement: None,
-            last_received: now,
+            last_sign_of_life: now,
+            last_upload: None,
             silent_since: None,
             served: false,
             has_written: false,
-            going_away_at: None,
             no_leader: None,
         }
     }
@@ -162,8 +198,8 @@ impl<W> Pending<W> {
     }
 
     /// Whether the session holds back writes until earlier requests are answered.
-    pub fn has_held_writes(&self) -> bool {
-        self.session.has_held()
+    pub fn has_queued_writes(&self) -> bool {
+        self.session.has_queued()
     }
 
     /// The number of bytes that wait to be sent.
@@ -181,8 +217,10 @@ impl<W> Pending<W> {
     pub(super) fn retire(&mut self, unanswered: &[u64], error: &ClientError) -> Vec<W> {
         self.retirement = Some(error.clone());
         self.out.clear();
+        self.blank_nonce = None;
         let unanswered: BTreeSet<u64> = unanswered.iter().copied().collect();
-        self.session.record_void(|id, _| !unanswered.contains(&id));
+        self.session
+            .reject(|ticket, _| !unanswered.contains(&ticket.id()));
         let mut waiters = Vec::new();
         for (slot, entry) in (0..).zip(&mut self.slots) {
             if !unanswered.contains(&request_id(entry.generation, slot))
@@ -193,6 +231,42 @@ impl<W> Pending<W> {
             }
         }
         waiters
+    }
+
+    /// Gives the last queued writes their nonce. Their calls have begun, so a copy of the process that
+    /// has other writes draws another one.
+    pub(super) fn draw_nonce(&mut self) {
+        if let Some(BlankNonce { at, last_number }) = self.blank_nonce.take() {
+            let nonce = getrandom::u64()
+                .expect("the system has random numbers")
+                .max(1);
+            wire::renumber(&mut self.out[at..][..wire::FRAME_HEADER_BYTES], nonce, 0);
+            self.session.record_nonce(SentNonce { nonce, last_number });
+        }
+    }
+
+    /// Counts it as a sign of life if a long request has advanced.
+    pub(super) fn observe_upload(&mut self, now: Instant) {
+        if self.upload.has_advanced() {
+            self.last_sign_of_life = now;
+            self.last_upload = Some(now);
+            if let Some(since) = &mut self.silent_since {
+                *since = now;
+            }
+        }
+    }
+
+    /// Returns the frame that closes the session, unless the connection is busy or cannot do that.
+    pub fn closing_frame(&self) -> Option<Vec<u8>> {
+        if !self.features.contains(Features::NONCES)
+            || self.refusal().is_some()
+            || self.in_flight() > 0
+        {
+            return None;
+        }
+        let mut frame = Vec::new();
+        wire::encode_session_close(self.session.closing_ticket()?, &mut frame);
+        Some(frame)
     }
 
     /// If a request was refused for lack of a valid token, prepares the next login. If that is because a
@@ -207,7 +281,45 @@ impl<W> Pending<W> {
     }
 }
 
+/// Processes a reply that arrives after the session has left; returns the waiter whose result it is.
+fn receive_late<W: Waiter>(late: &LateReply<W>, reply: &mut ReceivedReply) -> Option<W> {
+    if reply.needs_login()
+        || reply
+            .error()
+            .is_some_and(ClientError::needs_another_connection)
+    {
+        // The session request shows whether the write has to be sent again.
+        late.record_loss();
+        return None;
+    }
+    reply.mark_as_late();
+    late.take_waiter()
+}
+
 impl<W: Waiter> Pending<W> {
+    /// Takes the session from this connection, for another one.
+    pub(super) fn take_session(&mut self, now: Instant) -> Session<W> {
+        self.draw_nonce();
+        let mut session = std::mem::replace(&mut self.session, Session::new(now));
+        self.late_replies = session.detach(now);
+        if self.failure.is_some() {
+            self.lose_late_replies();
+        }
+        session
+    }
+
+    fn lose_late_replies(&mut self) {
+        for late in std::mem::take(&mut self.late_replies).values() {
+            late.record_loss();
+        }
+    }
+
+    /// Returns whether a caller waits for a write with a ticket that was sent on this connection.
+    pub(super) fn has_awaited_tickets(&self, now: Instant) -> bool {
+        self.session.sent().any(|attempt| attempt.is_awaited(now))
+            || self.late_replies.values().any(|late| late.is_awaited(now))
+    }
+
     /// Processes a reply from the server at this address; returns the waiter whose result it is.
     pub(super) fn receive(
         &mut self,
@@ -220,6 +332,9 @@ impl<W: Waiter> Pending<W> {
             self.probe.is_unanswered = false;
             self.record_refusal(reply, false, address);
             return None;
+        }
+        if let Some(late) = self.late_replies.remove(&id) {
+            return receive_late(&late, reply);
         }
         let (waiter, bytes) = if let Some(ticket) = Ticket::from_id(id) {
             self.record_denial(reply);
@@ -298,7 +413,7 @@ impl<W: Waiter> Pending<W> {
         let is_physical = matches!(call.request(), Some(Request::Compact(it)) if it.physical);
         let key = self
             .session
-            .hold(self.out[start..].to_vec(), waiter, deadline, !is_physical);
+            .queue(self.out[start..].to_vec(), waiter, deadline, !is_physical);
         self.out.truncate(start);
         self.send_writes(now);
         Ok(Queued::InSession(key))
@@ -306,28 +421,39 @@ impl<W: Waiter> Pending<W> {
 
     /// Queues what the session can send; returns whether there was anything.
     pub(super) fn send_writes(&mut self, now: Instant) -> bool {
-        let (before, features) = (self.out.len(), self.features);
+        let before = self.out.len();
+        let features = self.features;
+        let has_nonces = features.contains(Features::NONCES);
         let timeout_ms =
             |deadline: Instant| timeout_field(features, deadline.saturating_duration_since(now));
         while self.refusal().is_none()
             && let Some(next) = self.session.next(self.batch, now)
         {
-            // A login that cannot be encoded has failed the call before its write was held.
+            // A login that cannot be encoded has failed the call before its write was queued.
             let _ = log_in(&mut self.login, now, &mut self.out);
             match next {
-                Outgoing::Request(session, ticket) => {
-                    wire::encode_session(session, ticket, &mut self.out)
+                Outgoing::Request { session, ticket } if has_nonces => {
+                    self.draw_nonce();
+                    let own_writes = self.session.own_writes();
+                    wire::encode_long_session(session, &own_writes, ticket, &mut self.out);
                 }
-                Outgoing::Numbered(write, ticket) => {
+                Outgoing::Request { session, ticket } => {
+                    wire::encode_session(session, ticket, &mut self.out);
+                }
+                Outgoing::Numbered(Attempt { write, ticket, .. }) => {
+                    if has_nonces {
+                        reserve_nonce(&mut self.blank_nonce, *ticket, &mut self.out);
+                    }
                     wire::renumber(&mut write.frame, ticket.id(), timeout_ms(write.deadline));
                     self.out.extend_from_slice(&write.frame);
+                    self.upload.record_request(write.frame.len());
                 }
-                Outgoing::Plain(mut write) => {
+                Outgoing::Plain(QueuedWrite { mut write, waiter }) => {
                     let id = self.next_id();
                     self.plain_writes.insert(write.key, id);
                     wire::renumber(&mut write.frame, id, timeout_ms(write.deadline));
                     self.out.extend_from_slice(&write.frame);
-                    self.occupy(write.waiter, true, write.frame.len()).key = Some(write.key);
+                    self.occupy(waiter, true, write.frame.len()).key = Some(write.key);
                 }
             }
         }
@@ -352,6 +478,7 @@ impl<W: Waiter> Pending<W> {
     }
 
     fn occupy(&mut self, waiter: W, write: bool, bytes: usize) -> &mut Waiting<W> {
+        self.upload.record_request(bytes);
         let slot = self.free.pop().expect("the request has an id");
         self.slots[slot as usize].waiting.insert(Waiting {
             waiter,
@@ -363,16 +490,15 @@ impl<W: Waiter> Pending<W> {
         })
     }
 
-    /// Queues the cancellation of a request for which nobody waits any more; returns whether it is certain
-    /// to have no effect. Otherwise the server still answers it.
-    pub(super) fn cancel(&mut self, request: Queued) -> bool {
+    /// Cancels a request for which nobody waits any more. If its effect is unknown, the server still
+    /// answers it.
+    pub(super) fn cancel(&mut self, request: Queued) -> Effect {
         let id = match request {
-            Queued::InSession(key) if self.session.withdraw(key) => return true,
-            Queued::InSession(key) => self
-                .session
-                .ticket_of(key)
-                .map(Ticket::id)
-                .or_else(|| self.mark_cancelled(self.plain_id(key)?)),
+            Queued::InSession(key) => match self.session.withdraw(key) {
+                Effect::Unknown => (self.session.ticket_of(key).map(Ticket::id))
+                    .or_else(|| self.mark_cancelled(self.plain_id(key)?)),
+                known => return known,
+            },
             Queued::Plain(id) => self.mark_cancelled(id),
         };
         if let Some(id) =
@@ -380,7 +506,7 @@ impl<W: Waiter> Pending<W> {
         {
             wire::encode_cancel(id, &mut self.out);
         }
-        false
+        Effect::Unknown
     }
 
     /// Returns the id of a write that the session has left to this connection.
@@ -420,7 +546,9 @@ impl<W: Waiter> Pending<W> {
         }
         self.failure = Some(error.clone());
         self.out = Vec::new();
-        self.session.record_void(|_, batch| batch == self.batch);
+        self.blank_nonce = None;
+        self.session.reject(|_, batch| batch == self.batch);
+        self.lose_late_replies();
         let mut waiters = Vec::new();
         for slot in &mut self.slots {
             if let Some(waiting) = slot.waiting.take() {

@@ -63,14 +63,14 @@ impl<S: From<Dialer>> Pool<S> {
         }
     }
 
-    /// Returns the slots for such a call in turn.
-    pub fn next_slot(&self, call: &Call<'_>) -> &Arc<S> {
-        // On another member, a serializable read could miss the client's own writes.
-        let slots = match call.lists(|range| !range.serializable || self.addresses.len() == 1) {
-            true => &self.list_slots,
-            false => &self.slots,
-        };
-        &slots[self.next.fetch_add(1, Ordering::Relaxed) % slots.len()]
+    /// Returns the slots for lists in turn.
+    pub fn next_list_slot(&self) -> &Arc<S> {
+        &self.list_slots[self.next.fetch_add(1, Ordering::Relaxed) % self.list_slots.len()]
+    }
+
+    /// Returns the slots for all other calls in turn.
+    pub fn next_slot(&self) -> &Arc<S> {
+        &self.slots[self.next.fetch_add(1, Ordering::Relaxed) % self.slots.len()]
     }
 
     /// Whether a call that has been repeated `repetitions` times for lack of a valid token may be sent
@@ -108,6 +108,8 @@ pub trait PooledConnection {
 pub struct Slot<C> {
     /// Even if it has failed, it keeps the session until the next connection is open.
     current: Option<Arc<C>>,
+    /// Earlier connections that may still deliver the results of writes.
+    left: Vec<Arc<C>>,
     /// Whether the failure of `current` was reported to the dialer.
     is_failure_recorded: bool,
     /// Whether a task or thread is opening the connection. That task or thread also resets this
@@ -144,6 +146,7 @@ impl<C: PooledConnection> Slot<C> {
     pub fn new(dialer: Dialer) -> Slot<C> {
         Slot {
             current: None,
+            left: Vec::new(),
             is_failure_recorded: false,
             opening: false,
             dialer,
@@ -165,6 +168,7 @@ impl<C: PooledConnection> Slot<C> {
         now: Instant,
         options: &ClientOptions,
     ) -> Result<Step<C>, ClientError> {
+        self.close_unneeded(now);
         if let Some(connection) = &self.current {
             let requests = connection.requests();
             let Some(failure) = requests.failure(refused, now) else {
@@ -183,9 +187,6 @@ impl<C: PooledConnection> Slot<C> {
                     None => Step::Use(connection),
                 });
             };
-            if now < deadline && requests.is_finishing(now) {
-                return Ok(Step::WaitUntil(now + Duration::from_millis(2)));
-            }
             if !std::mem::replace(&mut self.is_failure_recorded, true) {
                 let Failure { error, served } = &failure;
                 (self.dialer).record_disconnect(*served, error, now, options);
@@ -207,6 +208,17 @@ impl<C: PooledConnection> Slot<C> {
         let limit = deadline.min(time_after(now, self.dialer.connect_timeout(options)));
         self.opening = true;
         Ok(Step::Connect(address, limit))
+    }
+
+    /// Closes the earlier connections on which no caller waits any more.
+    pub fn close_unneeded(&mut self, now: Instant) {
+        self.left.retain(|it| it.requests().has_late_replies(now));
+    }
+
+    /// Returns whether the slot has a connection to another server than this one.
+    pub fn uses_other_than(&self, address: &str) -> bool {
+        let current = self.current.as_ref();
+        current.is_some_and(|it| *it.requests().address != *address)
     }
 
     /// Begins to search for the leader if it is time for that: once some time after each election,
@@ -258,10 +270,13 @@ impl<C: PooledConnection> Slot<C> {
     }
 
     fn replace(&mut self, connection: Arc<C>, now: Instant) {
-        if let Some(earlier) = &self.current {
+        if let Some(earlier) = self.current.take() {
             connection.requests().take_over(earlier.requests(), now);
+            self.left.push(earlier);
+            self.close_unneeded(now);
         }
-        (self.current, self.is_failure_recorded) = (Some(connection), false);
+        self.current = Some(connection);
+        self.is_failure_recorded = false;
     }
 
     /// Records the result of [`Step::Connect`]. Returns the new connection, `None` if the call

@@ -47,11 +47,11 @@ impl Probe {
     }
 
     /// Returns whether the server has owed a reply, and sent nothing, for too long.
-    pub fn is_overdue(&self, last_received: Instant, usual: Duration, now: Instant) -> bool {
+    pub fn is_overdue(&self, last_sign_of_life: Instant, usual: Duration, now: Instant) -> bool {
         let since = self
             .sent_at
             .filter(|_| self.is_unanswered)
-            .map(|at| at.max(last_received));
+            .map(|at| at.max(last_sign_of_life));
         since.is_some_and(|since| now.saturating_duration_since(since) >= self.patience(usual))
     }
 

@@ -2,16 +2,20 @@
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use super::calls::{Call, ReceivedReply, Waiter};
+use super::late_reply::result_not_kept;
 use super::login::{Account, LOGIN_ID};
 use super::pending::{Pending, Queued};
 use super::probe::{PATIENCE, PATIENCE_PER_BYTE, PROBE_INTERVAL};
+use super::upload::Upload;
+use super::write::Effect;
 use crate::{ClientError, ClientOptions, raw::Receiver};
 use quoin_protocol::api::Error;
 use quoin_protocol::wire::{Features, Reply};
+use quoin_transport::SendQueue;
 use quoin_transport::sync::lock;
 
 /// If a request has no reply after this time, its server may be cut off from the leader, even if it
@@ -57,6 +61,7 @@ impl<W: Waiter> Requests<W> {
     /// Creates the record of a connection whose receiver has read the server's preamble.
     pub fn new(
         address: &Arc<str>,
+        socket: Weak<dyn SendQueue>,
         receiver: &Receiver,
         account: Option<&Arc<Account>>,
         now: Instant,
@@ -69,7 +74,7 @@ impl<W: Waiter> Requests<W> {
             term: AtomicU64::new(0),
             in_flight_max: in_flight_max.min(options.in_flight_max).max(1),
             silence_max: options.connect_timeout,
-            pending: Mutex::new(Pending::new(receiver, account, now)),
+            pending: Mutex::new(Pending::new(receiver, account, Upload::new(socket), now)),
         }
     }
 
@@ -82,7 +87,7 @@ impl<W: Waiter> Requests<W> {
     /// the request, a missing leader is a reason, too.
     pub fn failure(&self, refused: bool, now: Instant) -> Option<Failure> {
         let mut pending = lock(&self.pending);
-        if self.is_gone(&pending, now) {
+        if self.is_gone(&mut pending, now) {
             self.retire_timed_out(&mut pending);
         }
         let no_leader = pending.no_leader.as_ref();
@@ -95,21 +100,24 @@ impl<W: Waiter> Requests<W> {
         })
     }
 
-    /// Whether a server that stops is still answering writes. Their results may be too long for the session to keep.
-    pub fn is_finishing(&self, now: Instant) -> bool {
-        let pending = lock(&self.pending);
-        let is_alive = |at: Instant| now < at.max(pending.last_received) + PATIENCE;
-        pending.going_away_at.is_some_and(is_alive)
-            && pending.failure.is_none()
-            && pending.session.unanswered_bytes().next().is_some()
+    /// Whether this connection, which the client has left, may still deliver the result of a write.
+    pub fn has_late_replies(&self, now: Instant) -> bool {
+        lock(&self.pending).has_awaited_tickets(now)
     }
 
-    /// Whether the server has sent nothing for too long while requests waited.
-    fn is_gone(&self, pending: &Pending<W>, now: Instant) -> bool {
-        let is_too_long = |since| {
-            now.saturating_duration_since(since) >= pending.probe.patience(self.silence_max)
+    /// Whether the server has shown no sign of life for too long while requests waited.
+    fn is_gone(&self, pending: &mut Pending<W>, now: Instant) -> bool {
+        let silence = |pending: &Pending<W>| {
+            let since = pending.silent_since?;
+            Some(now.saturating_duration_since(since))
         };
-        pending.silent_since.is_some_and(is_too_long)
+        let patience = pending.probe.patience(self.silence_max);
+        // Each call comes here, and the further checks are costly.
+        if silence(pending) < Some(patience) {
+            return false;
+        }
+        pending.observe_upload(now);
+        silence(pending) >= Some(patience.saturating_add(upload_allowance(pending)))
     }
 
     /// Makes new requests use another connection. Those in flight keep waiting for their replies.
@@ -172,7 +180,7 @@ impl<W: Waiter> Requests<W> {
         let mut results = Vec::with_capacity(replies.len());
         let has_queued = {
             let mut pending = lock(&self.pending);
-            pending.last_received = now;
+            pending.last_sign_of_life = now;
             pending.silent_since = None;
             for (id, mut reply) in replies {
                 if let (LOGIN_ID, Some(login)) = (id, &mut pending.login) {
@@ -189,7 +197,6 @@ impl<W: Waiter> Requests<W> {
         }
         if let Some(unanswered) = going_away {
             let error = ClientError::stopping().at(&self.address);
-            lock(&self.pending).going_away_at = Some(now);
             let waiters = lock(&self.pending).retire(&unanswered, &error);
             for waiter in waiters {
                 waiter.resolve(Err(error.clone().not_sent()));
@@ -206,9 +213,9 @@ impl<W: Waiter> Requests<W> {
         new.probe = old
             .probe
             .successor(old.has_written || old.served && old.session.len() == 0);
-        new.session = old.session.take(now);
+        new.session = old.take_session(now);
         if !new.features.contains(Features::SESSIONS) {
-            new.session.refuse(
+            new.session.become_unavailable(
                 &ClientError::Refused(Error::Unimplemented).at(&self.address),
                 now,
             );
@@ -216,12 +223,13 @@ impl<W: Waiter> Requests<W> {
         new.send_writes(now);
     }
 
-    /// Queues held writes that are due, and a ping if a call has waited long. Returns whether the server is silent; then
+    /// Sends the queued writes that are due, and a ping if a call has waited long. Returns whether the server is silent; then
     /// later requests use another connection. `since` is when the call was queued, and
     /// `has_choice` says whether the client knows other servers.
     pub fn check_server(&self, since: Instant, has_choice: bool, now: Instant) -> bool {
         let pending = &mut *lock(&self.pending);
         pending.send_writes(now);
+        pending.observe_upload(now);
         if pending.features.contains(Features::SESSIONS)
             && pending.failure.is_none()
             && now >= since + PROBE_INTERVAL
@@ -236,11 +244,10 @@ impl<W: Waiter> Requests<W> {
         let is_overdue = |patience| {
             pending
                 .probe
-                .is_overdue(pending.last_received, patience, now)
+                .is_overdue(pending.last_sign_of_life, patience, now)
         };
-        let upload =
-            || PATIENCE_PER_BYTE * pending.session.unanswered_bytes().max().unwrap_or(0) as u32;
-        let is_silent = is_overdue(patience) && is_overdue(patience.saturating_add(upload()));
+        let is_silent =
+            is_overdue(patience) && is_overdue(patience.saturating_add(upload_allowance(pending)));
         if is_silent {
             self.retire_timed_out(pending);
         }
@@ -280,7 +287,9 @@ impl<W: Waiter> Requests<W> {
             *batch = Vec::new();
         }
         batch.clear();
+        pending.draw_nonce();
         std::mem::swap(&mut pending.out, batch);
+        pending.upload.record_batch(batch.len());
         pending.batch += 1;
         // If all requests were answered in the meantime, the batch contains only cancellations,
         // which get no reply.
@@ -298,22 +307,35 @@ impl<W: Waiter> Requests<W> {
         let queued_at = request.queued_at;
         let mut pending = lock(&self.pending);
         let was_patient = now.saturating_duration_since(queued_at) >= ANSWER_TIME_MAX;
-        if pending.last_received >= queued_at && !was_patient {
+        // On another connection, the long request would have to begin again.
+        let is_behind_upload =
+            pending.last_upload >= Some(queued_at) && pending.has_awaited_tickets(now);
+        if is_behind_upload || (pending.last_sign_of_life >= queued_at && !was_patient) {
             return false;
         }
         self.retire_timed_out(&mut pending);
-        self.is_gone(&pending, now)
+        self.is_gone(&mut pending, now) && !pending.has_awaited_tickets(now)
     }
 
     /// Cancels a request that has no reply because of `cause`, and returns its error.
     pub fn give_up(&self, request: &Unanswered, cause: ClientError) -> ClientError {
-        let is_void = lock(&self.pending).cancel(request.queued);
+        let effect = lock(&self.pending).cancel(request.queued);
         let cause = match cause {
             ClientError::NotSent { cause } => *cause,
             cause => cause.at(&self.address),
         };
-        cause.for_request(request.write, !is_void)
+        match effect {
+            Effect::None => cause.not_sent(),
+            Effect::Unknown => cause.for_request(request.write, true),
+            Effect::Applied => result_not_kept(),
+        }
     }
+}
+
+/// Returns the further patience for the longest sent write, which a proxy may have acknowledged early.
+fn upload_allowance<W>(pending: &Pending<W>) -> Duration {
+    let lengths = pending.session.sent().map(|it| it.write.frame.len());
+    PATIENCE_PER_BYTE * lengths.max().unwrap_or(0) as u32
 }
 
 #[cfg(test)]
@@ -331,6 +353,7 @@ mod tests {
         let receiver = Receiver::new(&options.buffers);
         let requests = Requests::new(
             &"server:1".into(),
+            Weak::<quoin_transport::BlockingStream>::new(),
             &receiver,
             None,
             Instant::now(),

@@ -2,15 +2,21 @@
 //! one connection to the next, and sends again those that have not taken place.
 //! docs/reference/protocol.md has the rules.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::calls::{ReceivedReply, Waiter};
+use super::late_reply::LateReply;
 use super::login::Account;
+use super::write::{Attempt, AttemptState, Caller, Effect, QueuedWrite, Write};
 use crate::ClientError;
 use quoin_protocol::api::Error;
-use quoin_protocol::wire::Ticket;
+use quoin_protocol::wire::{OwnWrites, Ticket};
 
+/// The id of a session that is not open, and the one in the reply that reports a copy of the client.
+const NO_SESSION: u64 = 0;
 /// A session that was idle for this long may have been evicted. If a write found that out together with a
 /// broken connection, its outcome would be unknown.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -19,289 +25,398 @@ const REFUSAL_TIME: Duration = Duration::from_secs(1);
 /// The time after which a member that is busy, or has no leader, is asked again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A write without a result.
-pub struct Write<W> {
-    /// Grows with each call, and stays when the write is sent again.
-    pub key: u64,
-    pub frame: Vec<u8>,
-    pub waiter: W,
-    pub deadline: Instant,
-    /// Whether it may have a ticket.
-    is_numbered: bool,
-    /// How often it was refused for lack of a valid token.
-    logins: u32,
-}
-
-impl<W: Waiter> Write<W> {
-    fn is_wanted(&self, now: Instant) -> bool {
-        now < self.deadline && !self.waiter.is_abandoned()
-    }
-}
-
-/// A write that has got a number.
-struct Attempt<W> {
-    write: Write<W>,
-    ticket: Ticket,
-    /// The batch of the connection that has it; `None` if it was answered, or sent on an earlier connection.
-    batch: Option<u64>,
-    /// Whether it is known that this attempt has had no effect.
-    is_void: bool,
-}
-
-/// Whether the connection has the session.
+/// The state of a session.
 #[derive(Clone, Copy, PartialEq)]
-enum Link {
-    /// It has to ask, but not before this time.
-    Needed(Instant),
-    /// It has asked with this ticket.
-    Requested(Ticket),
-    /// It has, and has last used it at this time.
-    Made(Instant),
-    /// Writes go without tickets until this time.
-    Refused(Instant),
+enum State {
+    /// No write may be sent before a session request.
+    Detached { asks_at: Instant },
+    /// The client waits for the reply to this session request.
+    Attaching { request: Ticket },
+    /// Writes get tickets.
+    Attached { used_at: Instant },
+    /// Writes go without tickets.
+    Unavailable { until: Instant },
 }
 
 /// What a connection has to send next.
 pub enum Outgoing<'s, W> {
-    /// The request for the session with this id.
-    Request(u64, Ticket),
+    /// A session request.
+    Request { session: u64, ticket: Ticket },
     /// A write, which stays with the session.
-    Numbered(&'s mut Write<W>, Ticket),
+    Numbered(&'s mut Attempt<W>),
     /// A write that the connection takes over.
-    Plain(Write<W>),
+    Plain(QueuedWrite<W>),
+}
+
+/// A nonce that the client has sent.
+pub struct SentNonce {
+    pub nonce: u64,
+    /// The number of the last write that has it.
+    pub last_number: u64,
 }
 
 /// A session; see the module.
 pub struct Session<W> {
-    /// 0 until a server has opened it.
     id: u64,
+    state: State,
     last_number: u64,
     last_key: u64,
-    link: Link,
     /// How often in a row the session was refused for lack of a valid token.
     logins: u32,
-    /// In the order of their calls, and all before those that are `held`.
-    sent: VecDeque<Attempt<W>>,
-    held: VecDeque<Write<W>>,
+    /// The writes that are sent, in doubt or rejected. They are in the order of their calls, and all
+    /// before those that are `queued`.
+    attempts: VecDeque<Attempt<W>>,
+    queued: VecDeque<QueuedWrite<W>>,
+    /// The applied writes, by their keys.
+    applied: BTreeMap<u64, Arc<LateReply<W>>>,
+    /// Those of all writes from the first attempt on, and perhaps earlier ones.
+    nonces: VecDeque<SentNonce>,
 }
 
 impl<W> Session<W> {
     pub fn new(now: Instant) -> Session<W> {
         Session {
-            id: 0,
+            id: NO_SESSION,
+            state: State::Detached { asks_at: now },
             last_number: 0,
             last_key: 0,
-            link: Link::Needed(now),
             logins: 0,
-            sent: VecDeque::new(),
-            held: VecDeque::new(),
+            attempts: VecDeque::new(),
+            queued: VecDeque::new(),
+            applied: BTreeMap::new(),
+            nonces: VecDeque::new(),
         }
     }
 
-    /// Returns the number of writes without a result.
+    /// Returns the number of writes that the session has to complete.
     pub fn len(&self) -> usize {
-        self.sent.len() + self.held.len()
+        self.attempts.len() + self.queued.len()
     }
 
-    /// Returns the lengths of the writes that the server of this connection may still answer.
-    pub fn unanswered_bytes(&self) -> impl Iterator<Item = usize> {
-        let unanswered = self
-            .sent
-            .iter()
-            .filter(|it| it.batch.is_some() && !it.is_void);
-        unanswered.map(|it| it.write.frame.len())
+    /// Returns the writes that the server of this connection may still answer.
+    pub fn sent(&self) -> impl Iterator<Item = &Attempt<W>> {
+        self.attempts.iter().filter(|it| it.is_sent())
     }
 
     /// Returns whether writes wait to be sent.
-    pub fn has_held(&self) -> bool {
-        !self.held.is_empty()
+    pub fn has_queued(&self) -> bool {
+        !self.queued.is_empty()
     }
 
-    /// Adds a write; returns the key for [`Session::cancel`].
-    pub fn hold(&mut self, frame: Vec<u8>, waiter: W, deadline: Instant, is_numbered: bool) -> u64 {
+    /// Adds a write; returns its key.
+    pub fn queue(
+        &mut self,
+        frame: Vec<u8>,
+        waiter: W,
+        deadline: Instant,
+        may_have_ticket: bool,
+    ) -> u64 {
         self.last_key += 1;
-        self.held.push_back(Write {
+        let write = Write {
             key: self.last_key,
             frame,
-            waiter,
             deadline,
-            is_numbered,
+            may_have_ticket,
             logins: 0,
-        });
+        };
+        self.queued.push_back(QueuedWrite { write, waiter });
         self.last_key
     }
 
-    /// Drops a write that has had no effect so far; returns whether there was one.
-    pub fn withdraw(&mut self, key: u64) -> bool {
-        if let Ok(at) = self.held.binary_search_by_key(&key, |write| write.key) {
-            return self.held.remove(at).is_some();
+    /// Drops a write whose caller gives up, unless its effect is unknown.
+    pub fn withdraw(&mut self, key: u64) -> Effect {
+        if let Ok(at) = self.queued.binary_search_by_key(&key, |it| it.write.key) {
+            self.queued.remove(at);
+            return Effect::None;
         }
-        let at = self.sent.binary_search_by_key(&key, |it| it.write.key);
-        at.is_ok_and(|at| self.sent[at].is_void && self.sent.remove(at).is_some())
+        if let Some(at) = self.position_of_key(key)
+            && self.attempts[at].state == AttemptState::Rejected
+        {
+            self.attempts.remove(at);
+            return Effect::None;
+        }
+        match self.applied.remove(&key) {
+            Some(_) => Effect::Applied,
+            None => Effect::Unknown,
+        }
     }
 
     /// Returns the ticket with which a write can be cancelled on this connection.
     pub fn ticket_of(&self, key: u64) -> Option<Ticket> {
-        let attempt = &self.sent[self
-            .sent
-            .binary_search_by_key(&key, |it| it.write.key)
-            .ok()?];
-        attempt.batch.and(Some(attempt.ticket))
+        let attempt = &self.attempts[self.position_of_key(key)?];
+        attempt.is_sent().then_some(attempt.ticket)
     }
 
-    /// Records which writes of this connection its server never executes, by their ids and batches.
-    pub fn record_void(&mut self, is_void: impl Fn(u64, u64) -> bool) {
-        for attempt in &mut self.sent {
-            attempt.is_void |= attempt
-                .batch
-                .is_some_and(|batch| is_void(attempt.ticket.id(), batch));
+    /// Records which of the sent writes the server never executes, by their tickets and batches.
+    pub fn reject(&mut self, is_rejected: impl Fn(Ticket, u64) -> bool) {
+        for attempt in &mut self.attempts {
+            if let AttemptState::Sent { batch } = attempt.state
+                && is_rejected(attempt.ticket, batch)
+            {
+                attempt.state = AttemptState::Rejected;
+            }
         }
     }
 
-    /// Takes the session from its connection, for another one.
-    pub fn take(&mut self, now: Instant) -> Session<W> {
-        self.sent
-            .iter_mut()
-            .for_each(|attempt| attempt.batch = None);
-        self.link = Link::Needed(now);
-        std::mem::replace(self, Session::new(now))
+    /// Records the nonce of the newest writes.
+    pub fn record_nonce(&mut self, sent: SentNonce) {
+        let oldest = self.oldest_number();
+        let outdated = self.nonces.partition_point(|it| it.last_number < oldest);
+        self.nonces.drain(..outdated);
+        self.nonces.push_back(sent);
     }
 
-    /// Returns whether a reply with this ticket is awaited, and for a write the length of its frame.
-    pub fn awaits(&self, ticket: Ticket, now: Instant) -> Option<usize>
-    where
-        W: Waiter,
-    {
-        let write = self
-            .position(ticket)
-            .map(|at| &self.sent[at].write)
-            .filter(|it| it.is_wanted(now));
-        write
-            .map(|it| it.frame.len())
-            .or((self.link == Link::Requested(ticket)).then_some(0))
+    /// Returns the further fields for the session request that has the last number.
+    pub fn own_writes(&self) -> OwnWrites {
+        let oldest = self.oldest_number();
+        let current = self.nonces.iter().filter(|it| it.last_number >= oldest);
+        let nonces = current.map(|it| it.nonce).collect();
+        OwnWrites { oldest, nonces }
     }
 
-    fn position(&self, ticket: Ticket) -> Option<usize> {
-        self.sent
-            .binary_search_by_key(&ticket.id(), |it| it.ticket.id())
-            .ok()
+    /// Returns the ticket with which to close the session, if it is attached.
+    pub fn closing_ticket(&self) -> Option<Ticket> {
+        let number = self.last_number + 1;
+        matches!(self.state, State::Attached { .. }).then_some(Ticket::new(number, number))
+    }
+
+    /// Returns the number of the first attempt, or else the last number.
+    fn oldest_number(&self) -> u64 {
+        let first = self.attempts.front();
+        first.map_or(self.last_number, |it| it.ticket.number())
+    }
+
+    fn position_of_key(&self, key: u64) -> Option<usize> {
+        let found = self.attempts.binary_search_by_key(&key, |it| it.write.key);
+        found.ok()
+    }
+
+    fn position_of_ticket(&self, ticket: Ticket) -> Option<usize> {
+        let id = ticket.id();
+        let found = self.attempts.binary_search_by_key(&id, |it| it.ticket.id());
+        found.ok()
     }
 }
 
 impl<W: Waiter> Session<W> {
+    /// Leaves the connection. Returns the replies that may still arrive on it, by their ids.
+    pub fn detach(&mut self, now: Instant) -> BTreeMap<u64, Arc<LateReply<W>>> {
+        self.state = State::Detached { asks_at: now };
+        let mut late_replies = BTreeMap::new();
+        for mut attempt in std::mem::take(&mut self.attempts) {
+            if attempt.is_sent() {
+                let waiter = attempt.caller.into_waiter();
+                let waiter = waiter.expect("no other connection has a write that is sent");
+                let late = LateReply::new(waiter, attempt.write.deadline);
+                late_replies.insert(attempt.ticket.id(), Arc::clone(&late));
+                attempt.caller = Caller::AlsoOnOldConnection(late);
+                attempt.state = AttemptState::InDoubt;
+            }
+            self.attempts.push_back(attempt);
+        }
+        late_replies
+    }
+
+    /// Returns whether a reply with this ticket is awaited, and for a write the length of its frame.
+    pub fn awaits(&self, ticket: Ticket, now: Instant) -> Option<usize> {
+        if self.state == (State::Attaching { request: ticket }) {
+            return Some(0);
+        }
+        let attempt = &self.attempts[self.position_of_ticket(ticket)?];
+        attempt.is_awaited(now).then_some(attempt.write.frame.len())
+    }
+
     /// Returns the next frame for this batch of the connection.
     pub fn next(&mut self, batch: u64, now: Instant) -> Option<Outgoing<'_, W>> {
-        while self.held.front().is_some_and(|write| !write.is_wanted(now)) {
-            self.held
-                .pop_front()?
-                .waiter
-                .resolve(Err(ClientError::Deadline.not_sent()));
+        self.drop_abandoned(now);
+        if self.len() == 0 {
+            return None;
         }
-        let number = self.last_number + 1;
-        let must_ask = match self.link {
-            _ if self.len() == 0 => return None,
-            Link::Requested(_) => return None,
-            Link::Needed(from) if now < from => return None,
-            Link::Needed(_) => true,
-            Link::Made(used_at) => self.sent.is_empty() && now > used_at + IDLE_MAX,
-            Link::Refused(until) => now >= until,
-        };
-        if must_ask {
-            let ticket = Ticket::new(number, number);
-            (self.last_number, self.link) = (number, Link::Requested(ticket));
-            return Some(Outgoing::Request(self.id, ticket));
+        match self.state {
+            State::Attaching { .. } => None,
+            State::Detached { asks_at } if now < asks_at => None,
+            State::Detached { .. } => Some(self.request()),
+            State::Unavailable { until } if now >= until => Some(self.request()),
+            State::Unavailable { .. } => self.next_without_ticket(),
+            State::Attached { used_at } if self.attempts.is_empty() && now > used_at + IDLE_MAX => {
+                Some(self.request())
+            }
+            State::Attached { .. } if self.queued.front()?.write.may_have_ticket => {
+                self.next_with_ticket(batch, now)
+            }
+            State::Attached { .. } => self.next_without_ticket(),
         }
-        if !self.held.front()?.is_numbered || matches!(self.link, Link::Refused(_)) {
-            // Otherwise it could overtake a write that has to be sent again.
-            return self
-                .sent
-                .is_empty()
-                .then(|| self.held.pop_front())?
-                .map(Outgoing::Plain);
+    }
+
+    /// Drops the first queued writes if their callers have given up.
+    fn drop_abandoned(&mut self, now: Instant) {
+        let abandoned = self.queued.iter().take_while(|it| !it.is_awaited(now));
+        for queued in self.queued.drain(..abandoned.count()) {
+            queued.waiter.resolve(Err(ClientError::Deadline.not_sent()));
         }
-        let oldest = self.sent.front().map_or(number, |it| it.ticket.number());
-        let write = (number - oldest <= Ticket::OPEN_MAX).then(|| self.held.pop_front())??;
-        let ticket = Ticket::new(number, oldest);
-        (self.last_number, self.link) = (number, Link::Made(now));
-        self.sent.push_back(Attempt {
+    }
+
+    fn request(&mut self) -> Outgoing<'_, W> {
+        self.last_number += 1;
+        let ticket = Ticket::new(self.last_number, self.last_number);
+        self.state = State::Attaching { request: ticket };
+        let session = self.id;
+        Outgoing::Request { session, ticket }
+    }
+
+    fn next_without_ticket(&mut self) -> Option<Outgoing<'_, W>> {
+        if !self.attempts.is_empty() {
+            // It could overtake a write that has to be sent again.
+            return None;
+        }
+        self.queued.pop_front().map(Outgoing::Plain)
+    }
+
+    fn next_with_ticket(&mut self, batch: u64, now: Instant) -> Option<Outgoing<'_, W>> {
+        if self.last_number - self.oldest_number() >= Ticket::OPEN_MAX {
+            return None;
+        }
+        let QueuedWrite { write, waiter } = self.queued.pop_front()?;
+        self.last_number += 1;
+        self.state = State::Attached { used_at: now };
+        self.attempts.push_back(Attempt {
             write,
-            ticket,
-            batch: Some(batch),
-            is_void: false,
+            ticket: Ticket::new(self.last_number, self.oldest_number()),
+            state: AttemptState::Sent { batch },
+            caller: Caller::Waiting(waiter),
         });
-        Some(Outgoing::Numbered(&mut self.sent.back_mut()?.write, ticket))
+        self.attempts.back_mut().map(Outgoing::Numbered)
     }
 
     /// Processes the reply with this ticket; returns the waiter whose result it is.
     pub fn receive(
         &mut self,
         ticket: Ticket,
-        reply: &ReceivedReply,
+        reply: &mut ReceivedReply,
         account: Option<&Account>,
         now: Instant,
     ) -> Option<W> {
-        if self.link == Link::Requested(ticket) {
-            self.receive_session(reply, account, now);
+        if self.state == (State::Attaching { request: ticket }) {
+            match reply.session() {
+                Some(id) => self.receive_session(id, now),
+                None => self.receive_refusal(reply, account, now),
+            }
             return None;
         }
-        let at = self.position(ticket)?;
-        let Attempt {
-            write,
-            is_void,
-            batch,
-            ..
-        } = &mut self.sent[at];
-        *batch = None;
-        let error = reply.error().filter(|_| write.is_wanted(now));
-        let Some(pause) = error.and_then(|error| pause_after(error, account, &mut write.logins))
-        else {
-            return self.sent.remove(at).map(|attempt| attempt.write.waiter);
-        };
-        *is_void = !reply.refusal().is_some_and(Error::has_unknown_outcome);
-        if let Link::Made(_) = self.link {
-            self.link = Link::Needed(now + pause);
+        let at = self.position_of_ticket(ticket)?;
+        let attempt = &mut self.attempts[at];
+        if let Some(error) = reply.error()
+            && attempt.is_awaited(now)
+            && let Some(pause) = pause_after(error, account, &mut attempt.write.logins)
+        {
+            attempt.state = match reply.refusal() {
+                Some(error) if error.has_unknown_outcome() => AttemptState::InDoubt,
+                _ => AttemptState::Rejected,
+            };
+            if let State::Attached { .. } = self.state {
+                self.state = State::Detached {
+                    asks_at: now + pause,
+                };
+            }
+            return None;
         }
-        None
+        let attempt = self.attempts.remove(at)?;
+        self.complete(attempt, reply, now)
     }
 
-    fn receive_session(&mut self, reply: &ReceivedReply, account: Option<&Account>, now: Instant) {
-        let Some(id) = reply.session() else {
-            let error = reply.error().unwrap_or(&ClientError::WrongReply);
-            let is_busy = match error.root() {
-                // A leader without space refuses a follower's batch as a whole, and may accept the next one.
-                ClientError::Refused(Error::NoSpace) => self.sent.iter().any(|it| !it.is_void),
-                error => matches!(error, ClientError::Refused(Error::TooManyRequests)),
-            };
-            match pause_after(error, account, &mut self.logins).or(is_busy.then_some(PAUSE)) {
-                Some(pause) => self.link = Link::Needed(now + pause),
-                None => self.refuse(error, now),
+    /// Returns the waiter of a write that has got its result, unless a better one may still arrive.
+    fn complete(
+        &mut self,
+        attempt: Attempt<W>,
+        reply: &mut ReceivedReply,
+        now: Instant,
+    ) -> Option<W> {
+        if attempt.state == AttemptState::InDoubt {
+            reply.mark_as_late();
+        }
+        match attempt.caller {
+            Caller::AlsoOnOldConnection(late)
+                if reply.refusal() == Some(Error::ResponseTooLarge) =>
+            {
+                late.record_applied();
+                self.applied.insert(attempt.write.key, late);
+                self.applied.retain(|_, late| late.is_awaited(now));
+                None
             }
-            return;
+            caller => caller.into_waiter(),
+        }
+    }
+
+    fn receive_session(&mut self, id: u64, now: Instant) {
+        if id == NO_SESSION {
+            let cause = io::Error::other("a copy of this process has used the same session");
+            self.fail_attempts(&cause.into(), |_| true);
+            self.state = State::Detached { asks_at: now };
+        } else {
+            if id != self.id {
+                let cause =
+                    io::Error::other("the cluster no longer knows this client, as after a restore");
+                self.fail_attempts(&cause.into(), may_have_effect);
+            }
+            self.state = State::Attached { used_at: now };
+        }
+        self.id = id;
+        self.queue_attempts_again();
+    }
+
+    fn receive_refusal(&mut self, reply: &ReceivedReply, account: Option<&Account>, now: Instant) {
+        let error = reply.error().unwrap_or(&ClientError::WrongReply);
+        let pause = match error.root() {
+            ClientError::Refused(Error::TooManyRequests) => Some(PAUSE),
+            // A leader without space refuses a follower's batch as a whole, and may accept the next one.
+            ClientError::Refused(Error::NoSpace) if self.attempts.iter().any(may_have_effect) => {
+                Some(PAUSE)
+            }
+            _ => pause_after(error, account, &mut self.logins),
         };
-        let forgotten = || {
-            std::io::Error::other("the cluster no longer knows this client, as after a restore")
-                .into()
-        };
-        self.settle((id != self.id).then(forgotten).as_ref());
-        (self.id, self.link) = (id, Link::Made(now));
+        match pause {
+            Some(pause) => {
+                self.state = State::Detached {
+                    asks_at: now + pause,
+                }
+            }
+            None => self.become_unavailable(error, now),
+        }
     }
 
     /// Goes on without tickets for a while, because the server has no session for the client.
-    pub fn refuse(&mut self, cause: &ClientError, now: Instant) {
-        self.settle(Some(cause));
-        self.link = Link::Refused(now + REFUSAL_TIME);
+    pub fn become_unavailable(&mut self, cause: &ClientError, now: Instant) {
+        self.fail_attempts(cause, may_have_effect);
+        self.queue_attempts_again();
+        self.state = State::Unavailable {
+            until: now + REFUSAL_TIME,
+        };
     }
 
-    /// Prepares to send the writes again. With a `doubt`, only those that are known to be void.
-    fn settle(&mut self, doubt: Option<&ClientError>) {
-        self.logins = 0;
-        for Attempt { write, is_void, .. } in self.sent.drain(..).rev() {
-            match doubt.filter(|_| !is_void) {
-                Some(cause) => write.waiter.resolve(Err(cause.clone().unknown())),
-                None => self.held.push_front(write),
+    /// Ends some attempts with an unknown outcome.
+    fn fail_attempts(&mut self, cause: &ClientError, fails: impl Fn(&Attempt<W>) -> bool) {
+        for attempt in std::mem::take(&mut self.attempts) {
+            if !fails(&attempt) {
+                self.attempts.push_back(attempt);
+            } else if let Some(waiter) = attempt.caller.into_waiter() {
+                waiter.resolve(Err(cause.clone().unknown()));
             }
         }
     }
+
+    /// Queues all attempts, which are known to have had no effect, before the other writes.
+    fn queue_attempts_again(&mut self) {
+        self.logins = 0;
+        for Attempt { write, caller, .. } in self.attempts.drain(..).rev() {
+            if let Some(waiter) = caller.into_waiter() {
+                self.queued.push_front(QueuedWrite { write, waiter });
+            }
+        }
+    }
+}
+
+fn may_have_effect<W>(attempt: &Attempt<W>) -> bool {
+    attempt.state != AttemptState::Rejected
 }
 
 /// Returns how long to wait before the next session request; `None` if the error is a result.
@@ -327,29 +442,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stopping_server_does_not_void_a_write_that_it_has_left_in_doubt() {
+    fn a_stopping_server_does_not_reject_a_write_that_it_has_left_in_doubt() {
         let (now, mut reply) = (
             Instant::now(),
             ReceivedReply::of_session(Default::default(), 7),
         );
         let mut session = Session::new(now);
-        let keys = [(); 3].map(|()| session.hold(Vec::new(), (), now + IDLE_MAX, true));
+        let keys = [(); 3].map(|()| session.queue(Vec::new(), (), now + IDLE_MAX, true));
         assert!(matches!(
             session.next(0, now),
-            Some(Outgoing::Request(0, _))
+            Some(Outgoing::Request { session: 0, .. })
         ));
-        session.receive(Ticket::new(1, 1), &reply, None, now);
+        session.receive(Ticket::new(1, 1), &mut reply, None, now);
         while session.next(0, now).is_some() {}
         for (number, error) in [(2, Error::Stopped), (3, Error::NoLeader)] {
             reply.fail(ClientError::Refused(error));
             assert!(
                 session
-                    .receive(Ticket::new(number, 2), &reply, None, now)
+                    .receive(Ticket::new(number, 2), &mut reply, None, now)
                     .is_none()
             );
         }
         // Its notice lists only the writes that it has yet to answer.
-        session.record_void(|_, _| true);
-        assert_eq!(keys.map(|key| session.withdraw(key)), [false, true, true]);
+        session.reject(|_, _| true);
+        assert_eq!(
+            keys.map(|key| session.withdraw(key)),
+            [Effect::Unknown, Effect::None, Effect::None]
+        );
     }
 }
