@@ -14,16 +14,16 @@ import (
 
 // The kinds of native replies.
 const (
-	putReply, grantReply, revokeReply        = 0x82, 0xb0, 0xb1
-	cancelledReply, progressReply            = 0xa1, 0xa2
-	negotiateReply, sessionReply, errorReply = 0x94, 0x96, 0xff
+	putReply, grantReply          = 0x82, 0xb0
+	cancelledReply, progressReply = 0xa1, 0xa2
+	negotiateReply, errorReply    = 0x94, 0xff
 )
 
 // proxy forwards connections to a server.
 type proxy struct {
 	config clientv3.Config
-	// These imitate etcd, an old release, and a cluster with an old member.
-	onlyGRPC, hidesSessions, refusesSessions atomic.Bool
+	// These imitate etcd and an old release.
+	onlyGRPC, hidesSessions atomic.Bool
 	// inspect sees each native reply. If it returns false, the connection ends in place of the reply.
 	inspect atomic.Pointer[func(kind byte, frame []byte, client net.Conn) bool]
 	open    atomic.Int64
@@ -76,11 +76,6 @@ func (p *proxy) forwardReplies(client net.Conn, server *bufio.Reader) {
 		}
 		if kind == negotiateReply && p.hidesSessions.Load() {
 			frame[resultAt] &^= 0x40
-		}
-		if kind == sessionReply && p.refusesSessions.Load() {
-			// This is error 19 without a message.
-			frame = append(frame[:resultAt], 0, 0, 0, 0, 0, 0, 0, 0, 19, 0)
-			frame[4], frame[8] = byte(len(frame)-headerBytes), errorReply
 		}
 		binary.LittleEndian.PutUint32(frame, crc32.ChecksumIEEE(frame[4:]))
 		if inspect := p.inspect.Load(); inspect != nil && !(*inspect)(kind, frame, client) {

@@ -154,16 +154,6 @@ func (s *server) grpcMessages() int {
 	return s.metric(`grpc_server_msg_received_total.*etcdserverpb\.(?:KV|Watch|Lease)"`)
 }
 
-// memberWith waits for a member on which a metric is positive.
-func memberWith(t *testing.T, members []*server, metric string) (found *server) {
-	t.Helper()
-	eventually(t, func() bool {
-		found = members[rand.Intn(len(members))]
-		return found.metric(metric) > 0
-	})
-	return found
-}
-
 func configOf(members ...*server) clientv3.Config {
 	config := clientv3.Config{Logger: zap.NewNop()}
 	for _, s := range members {
@@ -178,4 +168,14 @@ func connect(t *testing.T, config clientv3.Config, protocol quoin.Protocol) *cli
 	t.Cleanup(func() { client.Close() })
 	eventually(t, func() bool { return quoin.ProtocolOf(client) == protocol })
 	return client
+}
+
+func enableAuth(t *testing.T, ctx context.Context, s *server, config clientv3.Config) clientv3.Config {
+	client := connect(t, configOf(s), quoin.Native)
+	must(client.UserAdd(ctx, "root", "secret"))
+	must(client.RoleAdd(ctx, "root"))
+	must(client.UserGrantRole(ctx, "root", "root"))
+	must(client.AuthEnable(ctx))
+	config.Username, config.Password = "root", "secret"
+	return config
 }

@@ -13,8 +13,10 @@ type call struct {
 	id      uint64
 	// The frame that names the parent of the request's span; nil if there is none.
 	trace *wire.Request
-	// For a write that the session has sent: whether it may have taken place.
-	isInDoubt bool
+	// For a write of a session. Once it has its result, this is the state in which that has arrived.
+	state writeState
+	// Whether the last attempt has got a passing error, so that its connection delivers no result.
+	hasPassingError bool
 	// The connection on which the request was sent last.
 	connection *connection
 	// done receives one value when the connection or the session removes the call; nil if reply is set.

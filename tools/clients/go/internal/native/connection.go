@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -45,12 +44,13 @@ type connection struct {
 
 	address address
 	// conn is the socket, with TLS if that is used. Closing only the socket never blocks.
-	socket, conn net.Conn
-	in           *bufio.Reader
-	peer         peer.Peer
-	server       wire.Preamble
-	features     wire.Features
-	firstLeader  wire.LeaderID
+	socket      *meteredSocket
+	conn        net.Conn
+	in          *bufio.Reader
+	peer        peer.Peer
+	server      wire.Preamble
+	features    wire.Features
+	firstLeader wire.LeaderID
 	// The session receives the replies to its writes.
 	session      *session
 	carriesLists bool
@@ -65,20 +65,24 @@ type connection struct {
 	calls   map[uint64]pending
 	streams map[uint64]*stream
 	// The frames for the next write to the socket, and its number.
-	queued []byte
-	batch  uint32
+	next  batch
+	batch uint32
+	// The memory of the previous batch and of the nonce's frame, for reuse.
+	spare []byte
+	nonce *wire.Request
 	// Whether a goroutine writes to the socket, or has been woken for that.
 	isWriting bool
 	// If callers wait for a limit, this is closed when they should look again.
 	hasRoom chan struct{}
 }
 
-func newConnection(to address, socket, conn net.Conn) *connection {
+func newConnection(to address, socket *meteredSocket, conn net.Conn) *connection {
 	c := &connection{
 		address: to, socket: socket, conn: conn, peer: peer.Peer{Addr: socket.RemoteAddr()},
 		wakeWriter: make(chan struct{}, 1), retired: make(chan struct{}), closed: make(chan struct{}),
 		calls: map[uint64]pending{}, streams: map[uint64]*stream{},
 		replaced: make(chan struct{}), loggingIn: make(chan struct{}, 1),
+		nonce: wire.NewRequest(wire.Nonce),
 	}
 	setField(&c.peer, "LocalAddr", socket.LocalAddr())
 	c.in = bufio.NewReaderSize(c, bufferBytes)
@@ -88,7 +92,10 @@ func newConnection(to address, socket, conn net.Conn) *connection {
 func (c *connection) start() {
 	c.lastLeader.Store(c.firstLeader)
 	go c.writeFrames()
-	go func() { c.fail(c.readFrames()) }()
+	go func() {
+		c.fail(c.readFrames())
+		c.session.endAppliedOn(c)
+	}()
 }
 
 // Read counts its calls, so that a long reply is not mistaken for silence.
@@ -104,6 +111,8 @@ func (c *connection) supports(requiresLeader bool) bool {
 }
 
 func (c *connection) hasSessions() bool { return c.features&wire.SessionsFeature != 0 }
+
+func (c *connection) hasNonces() bool { return c.features&wire.NoncesFeature != 0 }
 
 // send queues a frame. The call is nil for the frames of a watch stream.
 func (c *connection) send(ctx context.Context, frame []byte, k *call) error {
@@ -132,6 +141,9 @@ func (c *connection) sendWrite(k *call) (retry <-chan struct{}) {
 		return c.nextRoom()
 	}
 	c.nextID() // The monitor recognizes a connection in use by its ids.
+	if c.hasNonces() {
+		c.reserveNonce(k.id)
+	}
 	c.sendCall(k.request.Seal(k.id), k, pending{isOfSession: true})
 	return nil
 }
@@ -145,17 +157,17 @@ func (c *connection) sendCall(frame []byte, k *call, p pending) {
 	isAlone := len(c.calls)+len(c.streams) == 0 && !c.isWriting && len(frame) <= directBytesMax
 	p.batch, k.connection = c.batch, c
 	c.calls[k.id] = p
+	c.next.add(frame)
 	if isAlone {
-		c.isWriting = true
-		c.writeBatch(frame)
-		c.isWriting, frame = false, nil
+		c.flush()
+	} else {
+		c.scheduleFlush()
 	}
-	c.queue(frame)
 }
 
 // isFull needs mu.
 func (c *connection) isFull(reserve int64) bool {
-	return int64(len(c.calls))+reserve >= c.server.InFlightMax || len(c.queued) >= queuedBytesMax
+	return int64(len(c.calls))+reserve >= c.server.InFlightMax || len(c.next.frames) >= queuedBytesMax
 }
 
 // nextRoom needs mu.
@@ -166,18 +178,35 @@ func (c *connection) nextRoom() <-chan struct{} {
 	return c.hasRoom
 }
 
-// awaitWrites returns when the session can expect no more replies on this connection.
+// awaitRoom waits for announceRoom, or until a channel is closed. It needs mu, and releases it meanwhile.
+func (c *connection) awaitRoom(ended <-chan struct{}) {
+	hasRoom := c.nextRoom()
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	select {
+	case <-hasRoom:
+	case <-ended:
+	}
+}
+
+// awaitWrites returns when the writes of the session have their replies, or the connection is retired.
 func (c *connection) awaitWrites() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for id := range c.calls {
-		for c.calls[id].isOfSession {
-			removed := c.nextRoom()
-			c.mu.Unlock()
-			<-removed
-			c.mu.Lock()
+	for c.hasOpenWrites() && !isClosed(c.retired) {
+		c.awaitRoom(c.retired)
+	}
+}
+
+// hasOpenWrites needs mu.
+func (c *connection) hasOpenWrites() bool {
+	for _, p := range c.calls {
+		if p.isOfSession {
+			return true
 		}
 	}
+	// A session request must also list the nonce of a cancelled write, so that has to be drawn first.
+	return c.next.lastTicket != 0
 }
 
 // lockWithRoom waits until the connection accepts a request. Unless it fails, it locks mu.
@@ -206,51 +235,6 @@ func (c *connection) announceRoom() {
 	if c.hasRoom != nil {
 		close(c.hasRoom)
 		c.hasRoom = nil
-	}
-}
-
-// queue needs mu.
-func (c *connection) queue(frame []byte) {
-	c.queued = append(c.queued, frame...)
-	if len(c.queued) > 0 && !c.isWriting {
-		c.isWriting = true
-		signal(c.wakeWriter)
-	}
-}
-
-// writeBatch needs mu, and releases it meanwhile.
-func (c *connection) writeBatch(frames []byte) {
-	c.batch++
-	c.mu.Unlock()
-	_, err := c.conn.Write(frames)
-	c.mu.Lock()
-	if err != nil {
-		// The reader finds the error, too, after the replies that have arrived before it.
-		c.retireLocked(c.isRepeatable)
-	}
-}
-
-func (c *connection) writeFrames() {
-	var frames []byte
-	for {
-		select {
-		case <-c.wakeWriter:
-		case <-c.closed:
-			return
-		}
-		// Callers that are ready to run add their requests to this write.
-		runtime.Gosched()
-		c.mu.Lock()
-		if frames, c.queued = c.queued, frames[:0]; len(frames) > 0 {
-			c.announceRoom()
-			c.writeBatch(frames)
-		}
-		c.isWriting = false
-		c.queue(nil)
-		c.mu.Unlock()
-		if cap(frames) > queuedBytesMax {
-			frames = nil
-		}
 	}
 }
 
@@ -305,7 +289,8 @@ func (c *connection) makeWay(long uint64, arrived <-chan struct{}) {
 			isAbandoned, isDelayed := id == long && !isAwaited, id != long && isAwaited
 			isInTheWay = isInTheWay || isAbandoned || isDelayed
 		}
-		if isInTheWay {
+		// A repeated result has no request here, and would be repeated on the next connection, too.
+		if _, isRequested := c.calls[long]; isInTheWay && isRequested {
 			c.retireLocked(func(id uint64) bool { return id != long && c.isRepeatable(id) })
 		}
 		c.mu.Unlock()
@@ -322,7 +307,16 @@ func (c *connection) goAway(frame wire.Frame) error {
 	for _, id := range ids {
 		accepted[uint64(id)] = true
 	}
-	c.retire(func(id uint64) bool { return !accepted[id] })
+	var unlisted []uint64
+	c.mu.Lock()
+	for id, p := range c.calls {
+		if p.isOfSession && !accepted[id] {
+			unlisted = append(unlisted, id)
+		}
+	}
+	c.retireLocked(func(id uint64) bool { return !accepted[id] })
+	c.mu.Unlock()
+	c.session.reject(unlisted)
 	return nil
 }
 
@@ -339,6 +333,13 @@ func (c *connection) cancel(k *call) bool {
 		c.remove(k.id)
 	}
 	return true
+}
+
+// forget stops waiting for the reply to a write of the session, so that a retired connection can close.
+func (c *connection) forget(ticket uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.remove(ticket)
 }
 
 // remove needs mu.
@@ -360,7 +361,7 @@ func (c *connection) isRepeatable(id uint64) bool {
 func (c *connection) isRecoverable(id uint64) bool { return wire.IsTicket(id) || c.isRepeatable(id) }
 
 // replace retires a connection unless it has watches, which move only if they lose nothing by that.
-func (c *connection) replace(mayMove func(id uint64) bool) {
+func (c *connection) replace() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !isClosed(c.replaced) {
@@ -368,11 +369,11 @@ func (c *connection) replace(mayMove func(id uint64) bool) {
 	}
 	for _, s := range c.streams {
 		if s.kind == wire.WatchCreate {
-			c.free(mayMove)
+			c.free(c.isRepeatable)
 			return
 		}
 	}
-	c.retireLocked(mayMove)
+	c.retireLocked(c.isRepeatable)
 }
 
 // retire ends the streams, and frees the calls that may move to another connection. These must
@@ -387,7 +388,7 @@ func (c *connection) retireLocked(mayMove func(id uint64) bool) {
 	if !isClosed(c.retired) {
 		close(c.retired)
 	}
-	c.queued = nil
+	c.next = batch{}
 	for _, s := range c.streams {
 		s.end(errNotExecuted)
 	}

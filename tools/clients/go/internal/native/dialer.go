@@ -97,7 +97,8 @@ func (d dialer) dial(ctx context.Context, to address) (*connection, error) {
 	if err != nil {
 		return nil, noAnswer{err}
 	}
-	c := newConnection(to, socket, d.encrypt(socket, to))
+	metered := &meteredSocket{Conn: socket}
+	c := newConnection(to, metered, d.encrypt(metered, to))
 	result := make(chan error, 1)
 	go func() { result <- c.handshake() }()
 	select {
@@ -137,7 +138,7 @@ func (c *connection) handshake() error {
 		}
 		return frame.Decode(reply)
 	}
-	offer := wire.NewRequest(wire.Features(wire.BaseFeatures | wire.RequireLeaderFeature | wire.SessionsFeature | wire.TracesFeature))
+	offer := wire.NewRequest(wire.Features(wire.AllFeatures))
 	_, err := c.conn.Write(append(wire.ClientPreamble(), offer.Seal(c.nextID())...))
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package native
 import (
 	"context"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
 	"quoin/internal/wire"
@@ -25,10 +26,7 @@ func (t *Transport) invoke(ctx context.Context, cc *grpc.ClientConn, request, re
 	if options.requiresLeader {
 		k.request.RequireLeader()
 	}
-	l := t.calls
-	if k.request.IsList() {
-		l = t.lists
-	}
+	l := t.linkFor(&k.request)
 	c, err := l.route(ctx, k, &options)
 	if err == errNotExecuted {
 		return err
@@ -40,7 +38,11 @@ func (t *Transport) invoke(ctx context.Context, cc *grpc.ClientConn, request, re
 			k.trace = observer.trace
 			observer.sent(request)
 		}
-		err = t.complete(ctx, l, c, k, &options, response)
+		if lease, isGrant := response.(*pb.LeaseGrantResponse); isGrant {
+			err = t.completeGrant(ctx, c, k, &options, lease)
+		} else {
+			err = t.complete(ctx, l, c, k, &options, response)
+		}
 		options.reportPeer(k.connection)
 	}
 	if observer != nil {
@@ -52,9 +54,24 @@ func (t *Transport) invoke(ctx context.Context, cc *grpc.ClientConn, request, re
 	return err
 }
 
+func (t *Transport) linkFor(request *wire.Request) *link {
+	switch {
+	case !request.IsList():
+		return t.calls
+	case request.IsWrite():
+		return t.listingWrites
+	}
+	return t.lists
+}
+
 // route returns a connection that can carry a call, or errNotExecuted if only gRPC can.
 func (l *link) route(ctx context.Context, k *call, options *callOptions) (*connection, error) {
-	c := l.connectionFor(ctx, options.waitsForReady, false)
+	var c *connection
+	if k.request.IsWrite() {
+		c = l.connectionForWrite(ctx, options.waitsForReady)
+	} else {
+		c = l.connectionFor(ctx, options.waitsForReady, false)
+	}
 	if c == nil && ctx.Err() != nil {
 		return nil, l.outageStatus(ctx)
 	}

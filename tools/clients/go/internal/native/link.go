@@ -2,6 +2,7 @@ package native
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,6 +40,8 @@ type link struct {
 	settings *settings
 	carries  traffic
 	session  *session
+	// All links of a client share this atomic flag. It becomes 1 when a server has offered sessions.
+	hasSeenSessions *int32
 	// The atomic number of times that the tolerated silence has doubled.
 	doublings int32
 	current   atomic.Value // a *connection
@@ -54,6 +57,8 @@ type link struct {
 	rejections int
 	// Whether the last search has failed although gRPC was connected, and still is.
 	onlyGRPCWorks bool
+	// Whether the running or the last search has failed for another reason than silence.
+	isRefused bool
 }
 
 // usable returns the current connection, if it accepts requests.
@@ -68,7 +73,7 @@ func (l *link) usable() *connection {
 			return c
 		}
 	}
-	c.replace(c.isRepeatable)
+	c.replace()
 	return nil
 }
 
@@ -102,7 +107,7 @@ func (l *link) connection(ctx context.Context, isPatient bool) *connection {
 }
 
 // connectionFor is like connection, but can wait for the end of an outage. gRPC would wait, too, but
-// then send a write without a session.
+// then keep the call or the stream.
 func (l *link) connectionFor(ctx context.Context, waitsForReady, isPatient bool) *connection {
 	c := l.connection(ctx, isPatient)
 	for failures := 0; c == nil && waitsForReady && l.open.Err() == nil; failures++ {
@@ -115,6 +120,32 @@ func (l *link) connectionFor(ctx context.Context, waitsForReady, isPatient bool)
 		c = l.connection(ctx, true)
 	}
 	return c
+}
+
+// connectionForWrite waits through outages and silence, because gRPC would send the write without a
+// session. It returns nil if the context ends, or the write has to use gRPC.
+func (l *link) connectionForWrite(ctx context.Context, waitsForReady bool) *connection {
+	c := l.connection(ctx, false)
+	for failures := 0; c == nil && l.open.Err() == nil; failures++ {
+		// In this state, gRPC refuses such a call with its usual error.
+		failsFast := !waitsForReady && l.client.ActiveConnection().GetState() == connectivity.TransientFailure
+		if failsFast || l.lacksNativeProtocol() || !sleep(ctx, pauseAfter(failures, retryPauseMax)) {
+			return l.usable()
+		}
+		c = l.connection(ctx, true)
+	}
+	return c
+}
+
+// lacksNativeProtocol reports whether the servers have shown that only gRPC reaches them. The state of
+// gRPC alone does not show that, because it stays connected to a silent server.
+func (l *link) lacksNativeProtocol() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if atomic.LoadInt32(l.hasSeenSessions) == 1 {
+		return l.rejections >= rejectionsMax
+	}
+	return l.isRefused && l.isGRPCConnected()
 }
 
 // isDown reports whether a link lacks a connection because of an outage, and not because of the
@@ -180,9 +211,16 @@ func (l *link) startSearch(actual rank) {
 	release := func() { once.Do(func() { close(searched) }) }
 	l.searched = searched
 	wasConnected := l.isGRPCConnected()
+	if !l.onlyGRPCWorks {
+		// The last refusal may have come from a proxy whose server was down.
+		l.isRefused = false
+	}
 	go func() {
 		l.settings.keepGRPCConnected()
-		found, err := l.search(release)
+		found, err := l.search(func() {
+			l.recordRefusal()
+			release()
+		})
 		if found != nil && l.current.Load() == nil {
 			l.settings.awaitGRPC(l.open)
 		}
@@ -203,37 +241,47 @@ func (l *link) startSearch(actual rank) {
 	}()
 }
 
+func (l *link) recordRefusal() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.isRefused = true
+}
+
 // change replaces the current connection, which is nil or has the given rank. It needs mu.
 func (l *link) change(old, found *connection, actual rank) {
 	l.failures, l.rejections, l.cause, l.onlyGRPCWorks = 0, 0, nil, false
+	l.isRefused = false
+	if found.hasSessions() {
+		atomic.StoreInt32(l.hasSeenSessions, 1)
+	}
 	found.session, found.carriesLists = l.session, l.carries == lists
 	found.start()
 	l.current.Store(found)
 	go l.monitor(found)
-	switch {
-	case old == nil:
-	case actual == following:
-		old.replace(old.isRepeatable)
-	default:
-		// A large upload on a slow link is silent on each member, and must get through in the end.
-		if actual <= silent && atomic.LoadInt32(&l.doublings) < doublingsMax {
-			atomic.AddInt32(&l.doublings, 1)
-		}
-		old.replace(old.isRecoverable)
+	if old == nil {
+		return
 	}
+	// A large upload through a slow proxy is silent on each member, and must get through in the end.
+	if actual <= silent && atomic.LoadInt32(&l.doublings) < doublingsMax {
+		atomic.AddInt32(&l.doublings, 1)
+	}
+	old.replace()
 }
 
 // backOff needs mu.
 func (l *link) backOff(cause error, onlyGRPCWorks bool) {
 	wasReported := l.onlyGRPCWorks && !l.isDown()
 	l.cause, l.onlyGRPCWorks = cause, onlyGRPCWorks
+	l.isRefused = !errors.Is(cause, errSilent)
 	if l.rejections++; !onlyGRPCWorks || isNoAnswer(cause) {
 		l.rejections = 0
 	}
 	pause := pauseAfter(l.failures, fallbackPauseMax)
-	if l.isDown() {
+	// Writes wait for a silent server, so the next search must come soon.
+	if l.isDown() || !l.isRefused {
 		pause = l.settings.reconnectPause(l.failures)
-	} else if onlyGRPCWorks && !wasReported {
+	}
+	if onlyGRPCWorks && !l.isDown() && !wasReported {
 		l.client.GetLogger().Info("quoin: using gRPC until an endpoint accepts the native protocol; " + cause.Error())
 	}
 	l.nextSearch = time.Now().Add(pause)

@@ -12,11 +12,12 @@ import (
 
 const (
 	checkInterval = 250 * time.Millisecond
-	// After this time without a byte from a member, the client looks for another one. The time doubles
+	// After this time without a sign of life from a member, the client looks for another one. The time doubles
 	// with each such move, until a connection has had no long silence for calmMin.
 	silenceTolerated      = 750 * time.Millisecond
 	doublingsMax, calmMin = 6, 2 * time.Second
 	// A question waits behind the writes before it, so each byte of the longest adds this.
+	// Acknowledgements cannot replace it, because a proxy sends them before the member has the bytes.
 	silencePerByte = 2 * time.Microsecond
 	// Three of the default election timeouts; after these, the server ends gRPC's streams of renewals.
 	leaderlessMax = 3 * time.Second
@@ -44,6 +45,8 @@ func (l *link) monitor(c *connection) {
 		case <-c.closed:
 			return
 		case <-l.open.Done():
+			// A program that replaces Client.Lease bypasses closeHook.
+			l.session.close()
 			// gRPC is closed, too, so it sends nothing, and gives each call the usual error.
 			c.retire(func(uint64) bool { return true })
 			return
@@ -65,7 +68,8 @@ func (l *link) measure(c *connection, h *health) bool {
 	isWaiting, hasStreams := len(c.calls) > 0 || h.isAsking, len(c.streams) > 0
 	c.mu.Unlock()
 	reads, lastID := atomic.LoadUint64(&c.reads), atomic.LoadUint64(&c.lastID)
-	if h.silence += checkInterval; reads != h.reads || !isWaiting {
+	showsLife := c.socket.hasUploadAdvanced() || reads != h.reads
+	if h.silence += checkInterval; showsLife || !isWaiting {
 		h.reads, h.silence = reads, 0
 	}
 	if h.calm += checkInterval; h.silence > checkInterval {
@@ -102,7 +106,7 @@ func (l *link) react(c *connection, h *health) {
 	case keepalive.Time > 0 && h.silence-keepalive.Time > keepalive.Timeout:
 		c.fail(errors.New("the server has not answered within the keepalive's timeout"))
 	case h.silence >= tolerated && isClosed(c.retired):
-		c.retire(c.isRecoverable)
+		c.retire(c.isRepeatable)
 	case h.silence >= 3*tolerated:
 		l.reconsider(c, unreachable)
 	case h.silence >= tolerated:

@@ -36,6 +36,9 @@ func rankOf(c *connection) rank {
 
 func isNoAnswer(err error) bool { return errors.As(err, new(noAnswer)) }
 
+// errSilent is the error of a search whose time has run out, and that no server has rejected.
+var errSilent error = noAnswer{errors.New("no endpoint answers")}
+
 // dialed is the result of one attempt to connect.
 type dialed struct {
 	address    address
@@ -56,7 +59,7 @@ func (l *link) search(release func()) (best *connection, err error) {
 	for to := range missing {
 		go l.dialUntilAnswered(ctx, to, results)
 	}
-	err = noAnswer{errors.New("no endpoint answers")}
+	err = errSilent
 	var rejected <-chan time.Time
 	for len(missing) > 0 {
 		var next dialed
@@ -68,7 +71,7 @@ func (l *link) search(release func()) (best *connection, err error) {
 			}
 			continue
 		case <-ctx.Done():
-			return best, err
+			return best, causeOfFailure(ctx, err)
 		}
 		delete(missing, next.address)
 		if next.err != nil {
@@ -95,7 +98,17 @@ func (l *link) search(release func()) (best *connection, err error) {
 			return best, nil
 		}
 	}
-	return best, err
+	return best, causeOfFailure(ctx, err)
+}
+
+// causeOfFailure keeps an endpoint that is down from hiding one that is silent.
+func causeOfFailure(search context.Context, last error) error {
+	// A dial can reach the deadline before the context reports it.
+	deadline, _ := search.Deadline()
+	if isNoAnswer(last) && !time.Now().Before(deadline) {
+		return errSilent
+	}
+	return last
 }
 
 // dialUntilAnswered finds a member that starts while the search waits for a silent one.

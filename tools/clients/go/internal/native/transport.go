@@ -27,6 +27,8 @@ type Transport struct {
 	settings   *settings
 	// A long frame delays those after it, so each kind of traffic has a connection of its own.
 	calls, lists, watches, renewals *link
+	// Writes that return a list must neither wait behind other lists nor delay short calls.
+	listingWrites *link
 }
 
 // NewTransport returns a transport that diverts nothing until it is attached.
@@ -52,12 +54,15 @@ func (t *Transport) Attach(client *clientv3.Client) {
 		closed()
 	}()
 	t.client = client
+	hasSeenSessions := new(int32)
 	newLink := func(carries traffic) *link {
-		l := &link{open: open, client: client, settings: t.settings, carries: carries}
-		l.session = &session{link: l, account: &t.account, wake: make(chan struct{}, 1)}
+		l := &link{open: open, client: client, settings: t.settings, carries: carries, hasSeenSessions: hasSeenSessions}
+		l.session = newSession(l, &t.account)
 		return l
 	}
 	t.calls, t.lists, t.watches, t.renewals = newLink(shortCalls), newLink(lists), newLink(streams), newLink(streams)
+	t.listingWrites = newLink(lists)
+	client.Lease = closeHook{Lease: client.Lease, transport: t}
 	// Options may contain interceptors, which must see every call.
 	if len(t.config.DialOptions) == 0 {
 		client.KV = clientv3.NewKVFromKVClient(directKV{clientv3.RetryKVClient(client), t}, client)

@@ -26,6 +26,8 @@ const (
 	Login           Kind = 0x15
 	Session         Kind = 0x16
 	Trace           Kind = 0x17
+	Nonce           Kind = 0x18
+	SessionClose    Kind = 0x19
 	WatchCreate     Kind = 0x20
 	WatchCancel     Kind = 0x21
 	WatchProgress   Kind = 0x22
@@ -58,6 +60,9 @@ func IsTicket(id uint64) bool { return id>>63 == 1 }
 // NumberOf returns the number in a ticket.
 func NumberOf(ticket uint64) uint64 { return ticket << 1 >> 13 }
 
+// OldestOf returns the number of the oldest write that was waiting when a ticket was issued.
+func OldestOf(ticket uint64) uint64 { return NumberOf(ticket) - (ticket & OpenMax) }
+
 // The features of a connection.
 const (
 	// BaseFeatures are timeouts, cancel, leader, going away and login.
@@ -68,6 +73,10 @@ const (
 	SessionsFeature = 0x40
 	// TracesFeature allows TraceParent.
 	TracesFeature = 0x80
+	// NoncesFeature allows Nonce, LongSession and SessionClose.
+	NoncesFeature = 0x100
+	// AllFeatures are those that this client supports.
+	AllFeatures = BaseFeatures | RequireLeaderFeature | SessionsFeature | TracesFeature | NoncesFeature
 )
 
 const (

@@ -64,6 +64,9 @@ func (r Refusal) IsTemporary() bool { return NoLeader <= r.Code && r.Code <= Tim
 // IsUncertain reports whether it is unknown if the refused write takes place.
 func (r Refusal) IsUncertain() bool { return r.Code == Stopped || r.Code == TimedOut }
 
+// ConcernsMember reports whether the member may be stopping or cut off, so that another one is better.
+func (r Refusal) ConcernsMember() bool { return r.Code == NoLeader || r.IsUncertain() }
+
 // NeedsLogin reports whether a new token may help.
 func (r Refusal) NeedsLogin() bool { return 256 <= r.Code && r.Code <= 258 }
 

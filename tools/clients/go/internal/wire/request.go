@@ -23,6 +23,15 @@ const manyPairs = 8
 // SessionID is the message that continues a session, or with 0 opens one, and the reply to it.
 type SessionID uint64
 
+// LongSession is the form of a session request with which the cluster detects a copy of the client.
+type LongSession struct {
+	ID SessionID
+	// Oldest is the number of the oldest write without a result, or else that of this request.
+	Oldest uint64
+	// Nonces are those of all writes from Oldest on.
+	Nonces []uint64
+}
+
 // Password is the message that logs in and gets a new Token.
 type Password struct{ User, Secret string }
 
@@ -134,6 +143,12 @@ func (r *Request) body(message interface{}) Kind {
 		return Login
 	case SessionID:
 		r.numbers(int64(m))
+		return Session
+	case LongSession:
+		r.numbers(int64(m.ID), int64(m.Oldest))
+		for _, nonce := range m.Nonces {
+			r.numbers(int64(nonce))
+		}
 		return Session
 	case TraceParent:
 		return r.trace(m)

@@ -42,8 +42,10 @@ func TestRequestsAreTheGoldenFrames(t *testing.T) {
 	for name, message := range map[string]interface{}{
 		"negotiate": Features(15), "login-with-token": Token("abc.def"), "put": put,
 		"login": Password{"app", "secret"}, "session": SessionID(0x1122334455667788),
-		"trace":  TraceParent{"00-11111111111111111111111111111111-2222222222222222-01", "a=b"},
-		"leader": Leader, "cancel": Cancel, "watch-close": WatchClose, "leases": &pb.LeaseLeasesRequest{},
+		"nonce": Nonce, "session-close": SessionClose,
+		"session-long": LongSession{ID: 0x1122334455667788, Oldest: 3, Nonces: []uint64{0x0807060504030201}},
+		"trace":        TraceParent{"00-11111111111111111111111111111111-2222222222222222-01", "a=b"},
+		"leader":       Leader, "cancel": Cancel, "watch-close": WatchClose, "leases": &pb.LeaseLeasesRequest{},
 		"range": &pb.RangeRequest{Key: b("a"), RangeEnd: b("z"), Limit: 10, Revision: 3, MinModRevision: 2,
 			SortOrder: pb.RangeRequest_DESCEND, SortTarget: pb.RangeRequest_MOD, Serializable: true},
 		"delete-range": &pb.DeleteRangeRequest{Key: b("a"), RangeEnd: b("b"), PrevKv: true},
@@ -68,7 +70,7 @@ func TestRequestsAreTheGoldenFrames(t *testing.T) {
 			t.Errorf("%s: % x", name, encoded)
 		}
 	}
-	if id := le.Uint64(frames["session"][12:]); id != Ticket(5, 0) || NumberOf(id+OpenMax) != 5 {
+	if id := le.Uint64(frames["session"][12:]); id != Ticket(5, 0) || NumberOf(id+OpenMax) != 5 || OldestOf(Ticket(5, 2)) != 3 {
 		t.Errorf("the ticket: %x", Ticket(5, 0))
 	}
 	ping, flagged := NewRequest(Kind(0x10)), frames["ping-requiring-leader"]

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// call returns the text of a call's result.
+func call(ctx context.Context, client *clientv3.Client, c command) (string, error) {
+	switch c.call {
+	case "put":
+		return put(ctx, client, c.arguments[0], int(number(c.arguments[1])))
+	case "get":
+		return get(ctx, client, c.arguments[0])
+	case "list":
+		return list(ctx, client, c.arguments[0])
+	case "list-serializable":
+		return list(ctx, client, c.arguments[0], clientv3.WithSerializable())
+	case "delete":
+		return deletePrefix(ctx, client, c.arguments[0])
+	case "txn":
+		return putAndList(ctx, client, c.arguments[0], c.arguments[1])
+	case "grant":
+		return grant(ctx, client, number(c.arguments[0]))
+	case "revoke":
+		_, err := client.Revoke(ctx, clientv3.LeaseID(number(c.arguments[0])))
+		return "done", err
+	case "close":
+		return "done", client.Close()
+	}
+	log.Fatalf("the call %q is unknown", c.call)
+	return "", nil
+}
+
+func put(ctx context.Context, client *clientv3.Client, key string, bytes int) (string, error) {
+	response, err := client.Put(ctx, key, strings.Repeat("v", bytes), clientv3.WithPrevKV())
+	if err != nil {
+		return "", err
+	}
+	previous := response.PrevKv
+	return fmt.Sprintf("version=%d previous=%d", previous.GetVersion()+1, len(previous.GetValue())), nil
+}
+
+func get(ctx context.Context, client *clientv3.Client, key string) (string, error) {
+	response, err := client.Get(ctx, key)
+	if err != nil {
+		return "", err
+	}
+	if len(response.Kvs) == 0 {
+		return "version=0", nil
+	}
+	return fmt.Sprintf("version=%d", response.Kvs[0].Version), nil
+}
+
+func list(ctx context.Context, client *clientv3.Client, prefix string, options ...clientv3.OpOption) (string, error) {
+	response, err := client.Get(ctx, prefix, append(options, clientv3.WithPrefix())...)
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("keys=%d", len(response.Kvs)), nil
+}
+
+func deletePrefix(ctx context.Context, client *clientv3.Client, prefix string) (string, error) {
+	response, err := client.Delete(ctx, prefix, clientv3.WithPrefix(), clientv3.WithPrevKV())
+	if err != nil {
+		return "", err
+	}
+	bytes := 0
+	for _, pair := range response.PrevKvs {
+		bytes += len(pair.Value)
+	}
+	return fmt.Sprintf("keys=%d previous=%d", response.Deleted, bytes), nil
+}
+
+func putAndList(ctx context.Context, client *clientv3.Client, key, prefix string) (string, error) {
+	response, err := client.Txn(ctx).Then(clientv3.OpPut(key, ""), clientv3.OpGet(prefix, clientv3.WithPrefix())).Commit()
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("keys=%d", len(response.Responses[1].GetResponseRange().Kvs)), nil
+}
+
+func grant(ctx context.Context, client *clientv3.Client, seconds int64) (string, error) {
+	response, err := client.Grant(ctx, seconds)
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("lease=%d", response.ID), nil
+}
