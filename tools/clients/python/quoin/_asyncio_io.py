@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-import os
 import socket
 from collections.abc import Coroutine
 from time import monotonic
@@ -11,7 +10,9 @@ from typing import Any, TypeVar, cast
 from ._call import Call
 from ._connection import Connection
 from ._endpoints import Endpoint
+from ._process import current_process
 from ._runtime import Runtime
+from ._upload import send_queue_bytes
 
 T = TypeVar("T")
 
@@ -24,19 +25,35 @@ class _TransportConnection(Connection, asyncio.Protocol):
         super().__init__(endpoint, address, silence_timeout)
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
-        self._waiters: dict[Call, tuple[asyncio.Future[None], float]] = {}
+        # With TLS, this transport lies below the other, and has a buffer of its own.
+        self._tcp: asyncio.Transport | None = None
+        self._waiters: dict[Call[Connection], tuple[asyncio.Future[None], float]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at = math.inf
         self._will_flush = False
 
     async def open(self, until: float) -> None:
-        _, host, port, tls = self.endpoint
-        opening = self._loop.create_connection(
-            lambda: self, self.address, port, ssl=tls, server_hostname=host if tls else None
-        )
-        await _within(opening, until)
+        await _within(self._connect(), until)
 
-    def wait(self, call: Call, until: float) -> asyncio.Future[None]:
+    async def _connect(self) -> None:
+        _, host, port, tls = self.endpoint
+        self._tcp, _ = await self._loop.create_connection(lambda: self, self.address, port)
+        if not tls:
+            return
+        if not self._tcp.is_closing():
+            self._transport = await self._loop.start_tls(self._tcp, self, tls, server_hostname=host)
+        if self._tcp.is_closing():
+            raise ConnectionResetError("the connection was closed")
+
+    def unacknowledged_bytes(self) -> int:
+        if not self._transport or not self._tcp or self._tcp.is_closing():
+            return 0
+        buffered = self._tcp.get_write_buffer_size()
+        if self._transport is not self._tcp:
+            buffered += self._transport.get_write_buffer_size()
+        return buffered + send_queue_bytes(self._tcp.get_extra_info("socket").fileno())
+
+    def wait(self, call: Call[Connection], until: float) -> asyncio.Future[None]:
         future = self._loop.create_future()
         self._waiters[call] = future, until
         if until < self._timer_at:
@@ -44,7 +61,7 @@ class _TransportConnection(Connection, asyncio.Protocol):
         self.flush_soon()
         return future
 
-    def wake(self, call: Call) -> None:
+    def wake(self, call: Call[Connection]) -> None:
         if waiter := self._waiters.pop(call, None):
             _resolve(waiter[0])
 
@@ -52,17 +69,21 @@ class _TransportConnection(Connection, asyncio.Protocol):
         # The other tasks that are ready add their requests first, so one system call sends all.
         if not self._will_flush:
             self._will_flush = True
-            self._loop.call_soon(self._flush)
+            self._loop.call_soon(self.flush)
 
     def interrupt(self) -> None:
-        if self.news.connection and self.pid == os.getpid() and not self._loop.is_closed():
+        if (
+            self.news.connection
+            and self.process == current_process()
+            and not self._loop.is_closed()
+        ):
             self.news.connection = None
             self._loop.call_soon_threadsafe(self.wake, self.news)
 
     def shut(self) -> None:
         transport, self._transport = self._transport, None
         # A child shares the loop's epoll instance, and would unregister the parent's socket.
-        if transport and self.pid == os.getpid() and not self._loop.is_closed():
+        if transport and self.process == current_process() and not self._loop.is_closed():
             transport.abort()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -80,10 +101,12 @@ class _TransportConnection(Connection, asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         self.feed(data)
 
-    def _flush(self) -> None:
+    def flush(self) -> None:
         self._will_flush = False
+        self.insert_nonce()
         output, self.output = self.output, bytearray()
-        if output and self._transport:
+        if output and self._transport and self.process == current_process():
+            self.upload.written += len(output)
             self._transport.write(output)
 
     def _set_timer(self, at: float) -> None:
@@ -162,7 +185,7 @@ async def _stop(tasks: set[asyncio.Task[None]]) -> None:
 
 
 def _owner() -> object:
-    return os.getpid(), asyncio.get_running_loop()
+    return current_process(), asyncio.get_running_loop()
 
 
 ASYNCIO = Runtime(

@@ -1,7 +1,6 @@
 """The runtime of `Client`: each thread does its own I/O, on a connection that it has borrowed."""
 
 import _socket
-import os
 import select
 import socket
 import ssl
@@ -13,11 +12,14 @@ from contextlib import suppress
 from time import monotonic
 from typing import Any, TypeVar
 
+from . import _process
 from ._call import Call
 from ._connection import Connection
 from ._endpoints import Endpoint
 from ._errors import Unavailable
+from ._process import current_process
 from ._runtime import Runtime
+from ._upload import send_queue_bytes
 
 T = TypeVar("T")
 
@@ -61,6 +63,8 @@ class _SocketConnection(Connection):
         # Unlike epoll, poll has no state in the kernel that a forked child would share.
         self._poller = getattr(select, "poll", _SelectPoll)()
         self._events = _READ
+        # Reveals a fork during a call. Comparing `process` would cost a system call for each read.
+        self._forks = _process.forks
         # A byte that is sent to the second socket ends a poll.
         self._wakeup: tuple[socket.socket, socket.socket] | None = None
         self._is_shut = self._is_waiting = False
@@ -75,7 +79,7 @@ class _SocketConnection(Connection):
         self._socket.setblocking(False)
         self._poller.register(self._socket.fileno(), self._events)
 
-    async def wait(self, call: Call, until: float) -> None:
+    async def wait(self, call: Call[Connection], until: float) -> None:
         while call.connection is self:
             left = until - monotonic()
             if left <= 0:
@@ -83,9 +87,18 @@ class _SocketConnection(Connection):
             self._transfer(min(_WAIT_MAX, left))
 
     def poll(self) -> None:
+        # A greenlet that continues in a forked child must not send its parent's requests.
+        if self._forks != _process.forks:
+            self.shut()
         # A busy watch may never run out of bytes.
         while self._transfer(0) and not self.messages:
             pass
+
+    def flush(self) -> None:
+        self._transfer(0)
+
+    def unacknowledged_bytes(self) -> int:
+        return send_queue_bytes(self._socket.fileno()) if self._socket else 0
 
     def allow_interrupts(self) -> None:
         try:
@@ -99,7 +112,7 @@ class _SocketConnection(Connection):
         self._poller.register(self._wakeup[0].fileno(), _READ)
 
     def interrupt(self) -> None:
-        if self._wakeup and self.news.connection and self.pid == os.getpid():
+        if self._wakeup and self.news.connection and self.process == current_process():
             self.news.connection = None
             with suppress(OSError):
                 self._wakeup[1].send(b"!")
@@ -109,7 +122,7 @@ class _SocketConnection(Connection):
         self.interrupt()
         if self._socket is None:
             return
-        is_inherited = self.pid != os.getpid()
+        is_inherited = self.process != current_process()
         if not is_inherited:
             # This wakes a waiting thread.
             with suppress(OSError):
@@ -133,11 +146,11 @@ class _SocketConnection(Connection):
             if self.output:
                 self._write(self._socket)
             is_ready = self._poller.poll(timeout * 1000)
+            # A waiting greenlet also wakes in a forked child, and must not read there.
+            if self._forks != _process.forks:
+                self.record_end(None)
+                return False
             if self._wakeup:
-                # The greenlet of a feed also wakes in a forked child, and must not read there.
-                if self.pid != os.getpid():
-                    self.record_end(None)
-                    return False
                 with suppress(BlockingIOError):
                     self._wakeup[0].recv(_READ_BYTES)
             if is_ready and not self._is_shut:
@@ -160,8 +173,11 @@ class _SocketConnection(Connection):
         return False
 
     def _write(self, sock: socket.socket) -> None:
+        self.insert_nonce()
         try:
-            del self.output[: sock.send(self.output)]
+            sent = sock.send(self.output)
+            del self.output[:sent]
+            self.upload.written += sent
         except _WOULD_BLOCK:
             pass
         except (ConnectionError, ssl.SSLEOFError):
@@ -231,5 +247,5 @@ async def _stop(tasks: set[Any]) -> None:
 
 
 BLOCKING = Runtime(
-    _SocketConnection, _look_up, _Signal, _spawn, _stop, os.getpid, shares_connections=False
+    _SocketConnection, _look_up, _Signal, _spawn, _stop, current_process, shares_connections=False
 )

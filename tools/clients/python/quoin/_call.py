@@ -1,20 +1,54 @@
-"""A request on its way to a result."""
+"""A request on its way to a result; see docs/reference/protocol.md#the-states-of-a-client."""
 
-from typing import TYPE_CHECKING, Any
+from __future__ import annotations
 
-from ._errors import Error, OutcomeUnknown, unanswered
+from enum import Enum, auto
+from typing import Any, Generic, Protocol, TypeVar
+
+from ._errors import Error, unanswered
 from ._requests import Request
 
-if TYPE_CHECKING:
-    from ._connection import Connection
-    from ._session import Session
+
+class CallState(Enum):
+    """The state of an unfinished call. Only a write of a session gets beyond `SENT`."""
+
+    QUEUED = auto()
+    SENT = auto()
+    IN_DOUBT = auto()
+    REJECTED = auto()
+    APPLIED = auto()
 
 
-class Call:
-    """A request that waits on its `connection`, is held without one, or is `done`.
+# Every call passes through these, and before Python 3.12 the lookup in an enum is slow.
+QUEUED = CallState.QUEUED
+SENT = CallState.SENT
 
-    A call that is done has an `error` or a `result`. The `error` of a held call is that of its last
-    attempt. Only a write of a `session` gets several attempts.
+
+class CallConnection(Protocol):
+    """The part of a connection that its calls use."""
+
+    def release(self, call: Call[Any]) -> None:
+        """Ends a call's use of the connection."""
+
+    def cancel(self, call: Call[Any]) -> None:
+        """Asks the server to drop a request that has been sent."""
+
+
+class CallSession(Protocol):
+    """The part of a session that its writes use."""
+
+    def remove(self, call: Call[Any]) -> None:
+        """Forgets a write that needs no further attempt."""
+
+
+C = TypeVar("C", bound=CallConnection)
+
+
+class Call(Generic[C]):
+    """A request that waits on its `connection`, waits for a connection or a session, or is `done`.
+
+    A call that is done has an `error` or a `result`. Before that, `error` is the reason why its last
+    attempt has ended. Only a write of a `session` gets several attempts.
     """
 
     __slots__ = (
@@ -24,9 +58,11 @@ class Call:
         "error",
         "id",
         "number",
+        "old_connection",
         "request",
         "result",
         "session",
+        "state",
     )
     result: Any
     # The number in its ticket, if it has one.
@@ -34,39 +70,77 @@ class Call:
 
     def __init__(self, request: Request[Any], deadline: float) -> None:
         self.request, self.deadline = request, deadline
-        # 0 until the current attempt is sent.
+        # A call that is done keeps its last state.
+        self.state = QUEUED
+        # 0 while the call is queued.
         self.id = 0
         self.done = False
         self.error: Error | None = None
-        self.connection: Connection | None = None
-        self.session: Session | None = None
+        self.connection: C | None = None
+        # The connection that the client has left, while it may answer this write in doubt.
+        self.old_connection: C | None = None
+        self.session: CallSession | None = None
 
-    def is_in_doubt(self) -> bool:
-        """Returns whether this unfinished call is a write that may have taken place."""
-        if self.connection:
-            return bool(self.id) and self.request.writes
-        return isinstance(self.error, OutcomeUnknown)
+    def may_have_written(self) -> bool:
+        """Returns whether this unfinished call is a write that may have taken effect."""
+        return self.request.writes and self.state not in (QUEUED, CallState.REJECTED)
 
     def finish(self, error: Error | None) -> None:
         """Ends the call."""
         self.done, self.error = True, error
-        if self.connection:
-            self.connection.release(self)
+        if connection := self.connection or self.old_connection:
+            connection.release(self)
         if self.session:
             self.session.remove(self)
 
-    def fail_attempt(self, error: Error) -> None:
-        """Holds a write of a session, and ends any other call."""
-        if not self.session:
-            return self.finish(error)
-        self.error, self.session.connection = error, None
-        if self.connection:
-            self.connection.release(self)
+    def end_attempt(self, state: CallState, error: Error) -> None:
+        """Moves a write of a session to `state`, and ends any other call."""
+        if self.state is CallState.APPLIED:
+            self.finish(self.error)
+        elif self.session:
+            self._release_connection()
+            self.state, self.error = state, error
+        else:
+            self.finish(error)
+
+    def leave_connection(self, cause: Error) -> None:
+        """Puts a sent write in doubt, and keeps its connection open for the reply."""
+        self.state, self.error = CallState.IN_DOUBT, cause
+        self.old_connection = self.connection
+        self.connection = None
+
+    def mark_applied(self, not_kept: Error) -> None:
+        """Lets a write whose result was not kept wait on its old connection alone."""
+        self.state, self.error = CallState.APPLIED, not_kept
+        self.connection = self.old_connection
+        self.old_connection = None
+        self.leave_session()
+
+    def leave_session(self) -> None:
+        """Takes a write out of its session, so that it gets no further ticket."""
+        if self.session:
+            self.session.remove(self)
+            self.session = None
+
+    def queue_again(self) -> None:
+        """Forgets an attempt that has had no effect."""
+        self._release_connection()
+        self.state = QUEUED
+        self.id = 0
+        self.error = None
 
     def give_up(self, cause: Error) -> None:
         """Ends the call without a reply, unless it is done."""
         if self.done:
             return
-        if self.connection and self.id:
-            self.connection.cancel(self)
-        self.finish(unanswered(str(cause), True) if self.is_in_doubt() else cause)
+        if self.state is CallState.APPLIED:
+            self.finish(self.error)
+            return
+        connection = self.connection or self.old_connection
+        if connection and self.id:
+            connection.cancel(self)
+        self.finish(unanswered(str(cause), True) if self.may_have_written() else cause)
+
+    def _release_connection(self) -> None:
+        if connection := self.connection or self.old_connection:
+            connection.release(self)

@@ -1,26 +1,29 @@
 """The state of one connection: its requests in flight, its streams, and its member's health."""
 
-import os
+from __future__ import annotations
+
 from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from time import monotonic
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from . import _errors as errors
 from . import _frames as frames
-from ._call import Call
+from ._call import SENT, Call, CallState
 from ._endpoints import Endpoint
 from ._errors import Error, Malformed, Mismatch, Refused, Unavailable
+from ._process import current_process
 from ._replies import decode
 from ._requests import Get, Request
-
-if TYPE_CHECKING:
-    from ._session import Session
+from ._session import Session, SessionState
+from ._upload import LONG_REQUEST_BYTES, Upload
 
 _PROBE_ID, _FIRST_STREAM_ID = 1, 1 << 62
-# A probe waits behind the requests before it. They get the time for this many bytes per second.
-_SLOW_UPLOAD = 250_000
+# A probe waits behind the requests before it, even if a proxy has acknowledged them. So each byte
+# of the longest adds this many seconds to the wait for a sign of life.
+_PATIENCE_PER_BYTE = 2e-6
+_LONG_BODY_BYTES = LONG_REQUEST_BYTES - frames.HEADER_BYTES
 
 
 class Connection(ABC):
@@ -28,29 +31,36 @@ class Connection(ABC):
 
     def __init__(self, endpoint: Endpoint, address: str, silence_timeout: float) -> None:
         self.endpoint, self.address = endpoint, address
-        self.pid = os.getpid()
+        self.process = current_process()
+        self.upload = Upload()
         self.output = bytearray(frames.CLIENT_PREAMBLE)
         self.features = self.member_id = self.leader_id = 0
         self.cluster_id: int | None = None
         self.token = b""
         self.session: Session | None = None
-        # The number of calls that wait on this connection.
+        # Acts on an error reply, and returns whether the error is a passing one.
+        self.prepare_retry: Callable[[Connection, Error], bool] | None = None
+        self.needs_login = False
+        # The number of calls that wait for this connection, including the writes in doubt.
         self.users = 0
         # Why new requests must use another connection. Those in flight may still get replies.
         self.retired: Error | None = None
         # The ids, kinds and contents of the frames of streams. A new one ends the wait for `news`.
         self.messages: deque[tuple[int, int, Any]] = deque()
-        self.news = Call(Request(frames.WATCH_CREATE), 0)
+        self.news: Call[Connection] = Call(Request(frames.WATCH_CREATE), 0)
         self.probe_interval, self.round_trip = silence_timeout / 3, 0.0
         self.heard_at = self._probed_at = monotonic()
         self.is_silent = self._is_probing = False
-        self._silence_timeout, self._upload_time = silence_timeout, 0.0
+        self._acknowledged_at = 0.0
+        self._longest_request_bytes = 0
+        # The position in `output` of the first write that still needs a nonce.
+        self._nonce_position: int | None = None
         self._leaderless_replies = 0
         self._input = bytearray()
         self._last_id, self._next_stream_id = _PROBE_ID, _FIRST_STREAM_ID
         # A request stays here until the server answers, even if its call has ended or moved.
-        self._in_flight: dict[int, Call] = {}
-        self._queued: OrderedDict[Call, None] = OrderedDict()
+        self._in_flight: dict[int, Call[Connection]] = {}
+        self._queued: OrderedDict[Call[Connection], None] = OrderedDict()
         # Enough for the first request, which precedes the server's preamble.
         self._frame_bytes_max, self._in_flight_max = 64, 1
 
@@ -59,7 +69,7 @@ class Connection(ABC):
         """Opens the socket, or raises `OSError`."""
 
     @abstractmethod
-    def wait(self, call: Call, until: float) -> Awaitable[None]:
+    def wait(self, call: Call[Connection], until: float) -> Awaitable[None]:
         """Sends and receives while a call waits on this connection, at most until a time."""
 
     @abstractmethod
@@ -70,13 +80,21 @@ class Connection(ABC):
     def interrupt(self) -> None:
         """Ends the wait for `news`. Any thread, process or finalizer may do this."""
 
+    @abstractmethod
+    def flush(self) -> None:
+        """Passes `output` to the socket, as far as that is possible without waiting."""
+
+    @abstractmethod
+    def unacknowledged_bytes(self) -> int:
+        """Returns the number of bytes that have left `output`, and TCP has not acknowledged."""
+
     def allow_interrupts(self) -> None:
         """Prepares for `interrupt`; needed only if the waiter reads the socket itself."""
 
     def flush_soon(self) -> None:
         """Sends `output` even if nobody waits; needed only if the connection is shared."""
 
-    def wake(self, call: Call) -> None:
+    def wake(self, call: Call[Connection]) -> None:
         """Ends the wait for a call; needed only if the waiter does not read the socket itself."""
 
     def poll(self) -> None:
@@ -86,17 +104,16 @@ class Connection(ABC):
         """Returns whether a frame has been partially received."""
         return bool(self._input)
 
-    def has_writes(self, with_tickets: bool) -> bool:
-        """Returns whether a write waits for its reply; those with tickets count only if asked."""
+    def has_writes_without_tickets(self) -> bool:
+        """Returns whether a write that was submitted without a session waits for its reply."""
         calls = [*self._in_flight.values(), *self._queued]
-        writes = (it for it in calls if it.connection and it.request.ticketed)
-        return any(with_tickets or not it.session for it in writes)
+        return any(it.connection and it.request.ticketed and not it.session for it in calls)
 
-    def submit(self, call: Call) -> None:
+    def submit(self, call: Call[Connection]) -> None:
         """Sends or queues a request."""
         size = len(call.request.body) + frames.HEADER_BYTES
         if self.retired:
-            call.fail_attempt(Unavailable(str(self.retired)))
+            call.end_attempt(CallState.QUEUED, Unavailable(str(self.retired)))
         elif size > self._frame_bytes_max:
             # The server would close the connection for all callers.
             reason = (
@@ -107,17 +124,14 @@ class Connection(ABC):
         else:
             call.connection = self
             self.users += 1
-            if call.request.kind == frames.SESSION:
-                # Queued writes may be waiting for a held write, which only this request can end.
-                for write in [it for it in self._queued if it.session]:
-                    self.release(write)
+            if self._queued and not call.session:
                 self._send_queued()
             if self._queued or not self._send(call):
                 self._queued[call] = None
 
-    def release(self, call: Call) -> None:
-        """Ends a call's wait on this connection."""
-        call.connection = None
+    def release(self, call: Call[Connection]) -> None:
+        """Ends a call's use of this connection."""
+        call.connection = call.old_connection = None
         self.users -= 1
         if not call.id:
             self._queued.pop(call, None)
@@ -125,7 +139,7 @@ class Connection(ABC):
         if self.retired and not self.users:
             self.shut()
 
-    def cancel(self, call: Call) -> None:
+    def cancel(self, call: Call[Connection]) -> None:
         """Asks the server to drop a request that has been sent."""
         if self.features & frames.HAS_CANCEL:
             self.send_frame(frames.CANCEL, call.id)
@@ -134,6 +148,24 @@ class Connection(ABC):
         """Sends a frame for whose reply no call waits."""
         self.output += frames.frame(kind, frame_id, body, 0, flags)
         self.flush_soon()
+
+    def insert_nonce(self) -> None:
+        """Puts a nonce before the new writes. A subclass calls this before it sends `output`.
+
+        A nonce that was drawn with the first of these writes could be older than the later calls.
+        """
+        position = self._nonce_position
+        if position is not None and self.session:
+            self._nonce_position = None
+            self.output[position:position] = frames.frame(frames.NONCE, self.session.draw_nonce())
+
+    def close_session(self) -> None:
+        """Sends session_close if the session is attached, and does not wait."""
+        session = self.session
+        if session and session.is_attached() and self.features & frames.HAS_NONCES:
+            self.output += frames.frame(frames.SESSION_CLOSE, session.take_request_ticket())
+            session.detach()
+            self.flush()
 
     def open_stream(self, body: bytes) -> int:
         """Requests a watch, and returns the id of its stream."""
@@ -152,12 +184,29 @@ class Connection(ABC):
         if self.features & frames.HAS_LEADER and not self._is_probing:
             self._probe(frames.LEADER)
 
+    def check_call(self, call: Call[Connection]) -> None:
+        """Takes a waiting call off this connection if its time is up, or if it can move."""
+        if fault := self.check_member():
+            self.retire(fault)
+        if call.connection is not self:
+            return
+        if monotonic() >= call.deadline:
+            late = self.unavailable("there was no reply within the timeout")
+            self.retire(late)
+            call.give_up(fault or late)
+        # A write without a ticket stays, because only this member can report its outcome.
+        elif not call.request.writes and (fault or isinstance(self.retired, Unavailable)):
+            call.give_up(Unavailable(str(fault or self.retired)))
+
     def check_member(self) -> Unavailable | None:
         """Probes the member; returns an error if it is silent or has no leader."""
         now = monotonic()
+        if self.upload.is_active() and self.upload.advance(self.unacknowledged_bytes()):
+            self._acknowledged_at = now
         if self._is_probing:
-            silence = now - max(self._probed_at, self.heard_at)
-            self.is_silent = silence >= 2 * self.probe_interval + self._upload_time
+            silence = now - max(self._probed_at, self.heard_at, self._acknowledged_at)
+            upload_time = self._longest_request_bytes * _PATIENCE_PER_BYTE
+            self.is_silent = silence >= 2 * self.probe_interval + upload_time
             if self.is_silent:
                 return self.unavailable("the member does not answer")
         elif now - self._probed_at >= self.probe_interval:
@@ -177,19 +226,21 @@ class Connection(ABC):
         return Unavailable(f"{self.endpoint.name}: {reason}", code)
 
     def retire(self, error: Error) -> None:
-        """Ends the streams and the unsent attempts, so that they move to another connection."""
-        self.retired = self.retired or error
+        """Leaves the connection: streams, queued calls and the session move to another one."""
+        if not self.retired:
+            self.retired = error
+            self._detach_session(Unavailable(str(error)))
         while self._queued:
-            self._queued.popitem(last=False)[0].fail_attempt(Unavailable(str(error)))
+            call, _ = self._queued.popitem(last=False)
+            call.end_attempt(CallState.QUEUED, Unavailable(str(error)))
         self._announce()
 
     def fail(self, error: Error) -> None:
         """Closes the connection, and ends all attempts."""
         self.retire(error)
-        calls, self._in_flight = self._in_flight, {}
-        for call in calls.values():
-            if call.connection is self:
-                call.fail_attempt(errors.unanswered(str(error), call.request.writes))
+        for call in self._waiting_calls():
+            call.end_attempt(CallState.IN_DOUBT, errors.unanswered(str(error), call.request.writes))
+        self._in_flight.clear()
         self._input.clear()
         self.shut()
 
@@ -230,20 +281,49 @@ class Connection(ABC):
         if self._queued:
             self._send_queued()
 
-    def _send_queued(self) -> None:
-        while self._queued and self._send(next(iter(self._queued))):
-            self._queued.popitem(last=False)
-            self.flush_soon()
+    def _waiting_calls(self) -> list[Call[Connection]]:
+        """Returns the unfinished calls whose last attempt is in flight on this connection."""
+        return [it for sent_id, it in self._in_flight.items() if it.id == sent_id and not it.done]
 
-    def _send(self, call: Call) -> bool:
+    def _detach_session(self, cause: Unavailable) -> None:
+        if not self.session:
+            return
+        # The output may still be sent, so the next session request must list its nonce.
+        self.insert_nonce()
+        self.session.detach()
+        for call in self._waiting_calls():
+            if call.session:
+                call.leave_connection(cause)
+                self.wake(call)
+            elif call.request.kind == frames.SESSION:
+                call.finish(cause)
+
+    def _send_queued(self) -> None:
+        is_attached = self.session and self.session.state is SessionState.ATTACHED
+        while self._queued:
+            call = next(iter(self._queued))
+            if call.session and not is_attached:
+                # The write must not block the login or the session request that it needs.
+                self.release(call)
+            elif self._send(call):
+                del self._queued[call]
+                self.flush_soon()
+            else:
+                return
+
+    def _send(self, call: Call[Connection]) -> bool:
         """Sends a request, unless the connection or the session has too many without a reply."""
         request = call.request
         if len(self._in_flight) >= self._in_flight_max:
             return False
-        if (call.session or request.kind == frames.SESSION) and self.session:
-            call.id = self.session.take_ticket(call)
+        if call.session and self.session:
+            call.id = self.session.take_write_ticket(call)
             if not call.id:
                 return False
+            if self._nonce_position is None and self.features & frames.HAS_NONCES:
+                self._nonce_position = len(self.output)
+        elif request.kind == frames.SESSION and self.session:
+            call.id = self.session.take_request_ticket()
         else:
             call.id = self._last_id = self._last_id + 1
         left = call.deadline - monotonic()
@@ -251,13 +331,17 @@ class Connection(ABC):
         timeout_ms = (int(left * 1000) if left > 0.001 else 1) if has_timeout else 0
         self._in_flight[call.id] = call
         self.output += frames.frame(request.kind, call.id, request.body, timeout_ms)
+        call.state = SENT
+        if len(request.body) >= _LONG_BODY_BYTES:
+            self.upload.record_long_request(len(self.output))
+            self._longest_request_bytes = max(self._longest_request_bytes, len(request.body))
         return True
 
     def _probe(self, kind: int, body: bytes = b"", flags: int = 0) -> None:
         self._is_probing, self._probed_at = True, monotonic()
         # The reply to any request is a sign of life, so only the largest one matters.
-        size = max((len(it.request.body) for it in self._in_flight.values()), default=0)
-        self._upload_time = min(size / _SLOW_UPLOAD, self._silence_timeout)
+        sizes = (len(it.request.body) for it in self._in_flight.values())
+        self._longest_request_bytes = max(sizes, default=0)
         self.send_frame(kind, _PROBE_ID, body, flags)
 
     def _announce(self) -> None:
@@ -268,7 +352,7 @@ class Connection(ABC):
         call = self._in_flight.get(call_id)
         if not call and call_id >= frames.TICKET and self.session:
             # The server repeats all results that it has kept, including those that have arrived.
-            call = self.session.replayable.get(call_id)
+            call = self.session.find(call_id)
             if not call:
                 return
         if call and (kind == call.request.kind | frames.REPLY or kind == frames.ERROR):
@@ -286,26 +370,40 @@ class Connection(ABC):
         elif call_id == _PROBE_ID:
             self._record_probe(kind, content)
         elif call_id == 0 and kind == frames.GOING_AWAY:
-            self.retire(self.unavailable("the member is stopping"))
-            # The decoder reads the ids as signed numbers.
-            for dropped in sorted(self._in_flight.keys() - {it % (1 << 64) for it in content}):
-                call = self._in_flight.pop(dropped)
-                if call.connection is self and call.id == dropped:
-                    call.fail_attempt(Unavailable(str(self.retired)))
+            self._record_going_away(content)
         elif call_id == 0 and kind == frames.ERROR:
             raise Error(*content)
         else:
             raise Malformed(f"a reply of the kind {kind:#x} with the id {call_id} fits no request")
 
-    def _record_refusal(self, call: Call, message: str, code: int) -> None:
+    def _record_going_away(self, unanswered: list[int]) -> None:
+        self.retire(self.unavailable("the member is stopping"))
+        # The decoder reads the ids as signed numbers.
+        listed = {it % (1 << 64) for it in unanswered}
+        for call in self._waiting_calls():
+            if call.id not in listed:
+                del self._in_flight[call.id]
+                call.end_attempt(CallState.REJECTED, Unavailable(str(self.retired)))
+
+    def _record_refusal(self, call: Call[Connection], message: str, code: int) -> None:
         error = errors.from_server(f"{self.endpoint.name}: {message}", code, call.request.writes)
         if call.id >= frames.TICKET:
             # Unlike for a read, error 16 is no reason to leave the member.
             error.code = code
-        if self.session:
-            self.session.record_refusal(call, self, error)
+        if call.state is CallState.APPLIED:
+            call.finish(call.error)
+        elif code == errors.RESPONSE_TOO_LARGE and call.old_connection not in (None, self):
+            call.mark_applied(error)
+        elif self.prepare_retry and self.prepare_retry(self, error):
+            self._record_passing_error(call, error)
         else:
             call.finish(error)
+
+    def _record_passing_error(self, call: Call[Connection], error: Error) -> None:
+        if call.session and self.session:
+            self.session.stop_writes()
+        leaves_doubt = error.code in errors.LEAVES_DOUBT
+        call.end_attempt(CallState.IN_DOUBT if leaves_doubt else CallState.REJECTED, error)
 
     def _record_probe(self, kind: int, content: Any) -> None:
         self._is_probing = self.is_silent = False

@@ -3,7 +3,6 @@
 import errno
 import ipaddress
 import math
-import os
 import ssl
 import weakref
 from collections.abc import Coroutine
@@ -18,7 +17,8 @@ from . import _requests as requests
 from ._call import Call
 from ._connection import Connection
 from ._endpoints import Endpoint
-from ._errors import AuthError, Closed, Error, Mismatch, Refused, Unavailable
+from ._errors import AuthError, Closed, Error, Mismatch, Refused, SessionLost, Unavailable
+from ._process import Process, current_process
 from ._runtime import Runtime, Signal
 
 T = TypeVar("T")
@@ -39,19 +39,19 @@ class SingleFlight:
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
-        self._running: dict[int, Signal] = {}
+        self._running: dict[Process, Signal] = {}
 
     async def begin(self, until: float) -> bool:
         """Returns true if the caller must do the work and call `end`; otherwise it has waited."""
         own = self._runtime.signal()
-        running = self._running.setdefault(os.getpid(), own)
+        running = self._running.setdefault(current_process(), own)
         if running is not own:
             await running.wait(until)
         return running is own
 
     def end(self) -> None:
         """Wakes the other callers."""
-        self._running.pop(os.getpid()).set()
+        self._running.pop(current_process()).set()
 
 
 class Dialer:
@@ -131,17 +131,22 @@ class Dialer:
 
     def may_repeat(self, error: Error) -> bool:
         """Returns whether a request has had no effect, and another attempt may succeed."""
+        if isinstance(error, SessionLost):
+            return False
         needs_login = error.code in errors.NEEDS_LOGIN and bool(self._user)
         return needs_login or isinstance(error, Unavailable)
 
     def prepare_retry(self, connection: Connection, error: Error) -> bool:
-        """Retires the connection if an error calls for it; returns whether to repeat the request."""
+        """Acts on an error reply; returns whether the error is a passing one."""
+        if error.code in errors.NEEDS_OTHER_MEMBER:
+            connection.retire(errors.without_advice(error))
+            return True
         if error.code in errors.NEEDS_LOGIN and self._user:
             self.forget_token(connection.token)
-            connection.retire(error)
-        elif error.code in errors.NEEDS_OTHER_MEMBER:
-            # The advice for this request does not apply to the others.
-            connection.retire(Unavailable(str(error).partition(";")[0]))
+            if connection.features & frames.HAS_SESSIONS:
+                connection.needs_login = True
+            else:
+                connection.retire(error)
         return self.may_repeat(error)
 
     async def dial(self, deadline: float) -> Connection:
@@ -258,6 +263,20 @@ class Dialer:
                     self._password_check.end()
         raise connection.unavailable("the login has not ended in time")
 
+    async def log_in_again(self, connection: Connection, deadline: float) -> None:
+        """Replaces the token of a connection that is in use, or else retires the connection."""
+        try:
+            await self.log_in(connection, _share(deadline, bool(self.alternatives())))
+        except GeneratorExit:
+            # The event loop has been closed with this task in it.
+            raise
+        except BaseException as error:
+            interrupted = connection.unavailable("the login was interrupted")
+            connection.retire(error if isinstance(error, Error) else interrupted)
+            self.discard(connection)
+            raise
+        connection.needs_login = False
+
     async def _send_password(self, connection: Connection, deadline: float) -> None:
         paused_until, message, code = self._refusal
         if monotonic() < paused_until:
@@ -281,21 +300,26 @@ class Retry:
         self._dialer = dialer
         self._failures = self._mismatches = 0
 
-    async def pause(self, error: Error, deadline: float) -> None:
-        """Waits before the next attempt, or raises the final error."""
+    def next_attempt(self, error: Error) -> float:
+        """Returns the time of the next attempt, or raises the final error if none can succeed."""
         dialer = self._dialer
         dialer.check_open()
         self._failures += 1
         self._mismatches = self._mismatches + 1 if isinstance(error, Mismatch) else 0
-        if self._mismatches < len(dialer.endpoints):
-            rounds = min(self._failures // len(dialer.endpoints), 7)
-            pause = 0.004 * 2**rounds * RANDOM.uniform(0.5, 1)
-            await dialer.runtime.signal().wait(min(deadline, monotonic() + pause))
-            if monotonic() < deadline:
-                return
+        if self._mismatches >= len(dialer.endpoints):
+            raise dialer.summarize(error) from None
+        rounds = min(self._failures // len(dialer.endpoints), 7)
+        pause: float = 0.004 * 2**rounds * RANDOM.uniform(0.5, 1)
+        return monotonic() + pause
+
+    async def pause(self, error: Error, deadline: float) -> None:
+        """Waits before the next attempt, or raises the final error."""
+        await self._dialer.runtime.signal().wait(min(deadline, self.next_attempt(error)))
+        if monotonic() < deadline:
+            return
         if not isinstance(error, Unavailable):
             raise error
-        raise dialer.summarize(error) from None
+        raise self._dialer.summarize(error) from None
 
 
 def _share(deadline: float, has_more: bool) -> float:
@@ -324,13 +348,20 @@ async def _open_socket(connection: Connection, until: float) -> None:
 
 
 async def _ask(connection: Connection, request: requests.Request[T], until: float) -> T:
-    """Returns the result of a request on a connection that nobody else uses."""
-    call = Call(request, until)
+    """Returns the result of a request that concerns only this connection."""
+    call: Call[Connection] = Call(request, until)
     connection.submit(call)
+    try:
+        if not call.done:
+            await connection.wait(call, until)
+    except GeneratorExit:
+        # The event loop has been closed with this task in it.
+        raise
+    except BaseException:
+        call.finish(connection.unavailable("the request was interrupted"))
+        raise
     if not call.done:
-        await connection.wait(call, until)
-    if not call.done:
-        raise connection.unavailable("there is no answer" + connection.advice())
+        call.finish(connection.unavailable("there is no answer" + connection.advice()))
     if call.error:
         raise connection.retired or call.error
     return cast(T, call.result)

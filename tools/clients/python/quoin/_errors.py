@@ -17,6 +17,7 @@ CANCELLED = 25
 AUTH_DISABLED = 261
 UNKNOWN_KIND = 0x8006
 NEEDS_LOGIN = (256, 257, 258)
+LEAVES_DOUBT = (STOPPED, TIMED_OUT)
 NEEDS_OTHER_MEMBER = (NO_LEADER, STOPPED, TIMED_OUT)
 
 # The frames that refuse or cancel a watch have a message, but no code.
@@ -81,6 +82,10 @@ class Mismatch(Unavailable):
     """The endpoint's protocol or certificate does not fit the client's settings."""
 
 
+class SessionLost(Unavailable):
+    """Another write was lost with the session, so sending this one could leave a gap."""
+
+
 class Malformed(Error):
     """The server's bytes violate the protocol. The connection fails with this as its reason."""
 
@@ -93,7 +98,7 @@ def from_server(message: str, code: int, writes: bool) -> Error:
     if writes and code == RESPONSE_TOO_LARGE:
         return OutcomeUnknown(f"{message}; the write has taken place, so do not repeat it", code)
     # A code of a later release gives no guarantee.
-    if code in (STOPPED, TIMED_OUT) or (writes and CANCELLED < code < 0x8000):
+    if code in LEAVES_DOUBT or (writes and CANCELLED < code < 0x8000):
         return unanswered(message, writes, code)
     if code == LEADER_CHANGED and not writes:
         # This is how members of earlier releases report that they have no leader.
@@ -109,3 +114,8 @@ def unanswered(reason: str, may_write: bool, code: int = 0) -> Error:
         advice = "the write may have taken place, so check before you repeat it"
         return OutcomeUnknown(f"{reason}; {advice}", code)
     return Unavailable(reason, code)
+
+
+def without_advice(error: Error) -> Unavailable:
+    """Returns the cause of an error, without the advice that applies only to its own request."""
+    return Unavailable(str(error).partition(";")[0])

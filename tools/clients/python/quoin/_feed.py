@@ -4,14 +4,13 @@ import math
 import threading
 from collections import deque
 from time import monotonic
-from typing import Any
+from typing import Any, Protocol
 
 from . import _errors as errors
 from . import _frames as frames
 from ._connection import Connection
-from ._dialer import Retry
+from ._dialer import Dialer, Retry
 from ._errors import Compacted, Error, Refused, Unavailable
-from ._pool import Pool
 from ._requests import Get
 from ._subscription import Subscription
 
@@ -20,7 +19,21 @@ from ._subscription import Subscription
 _WATCHES_MAX = 2000
 
 
-def subscribe(pool: Pool, subscription: Subscription) -> "Feed":
+class FeedPool(Protocol):
+    """The part of a client's pool that its feeds use."""
+
+    dialer: Dialer
+    timeout: float
+    feeds: set["Feed"]
+
+    def deadline(self) -> float:
+        """Returns the end of a call that begins now."""
+
+    async def call(self, request: Get, timeout: float) -> object:
+        """Runs a read on another connection."""
+
+
+def subscribe(pool: FeedPool, subscription: Subscription) -> "Feed":
     """Adds a watch to a feed of this process and event loop, and returns that feed."""
     for feed in pool.feeds.copy():
         if not feed.is_running():
@@ -41,7 +54,7 @@ def subscribe(pool: Pool, subscription: Subscription) -> "Feed":
 class Feed:
     """A thread or task that serves watches until none is left. Only it uses the connection."""
 
-    def __init__(self, pool: Pool) -> None:
+    def __init__(self, pool: FeedPool) -> None:
         self._pool, self._dialer = pool, pool.dialer
         self._owner = pool.dialer.runtime.owner()
         # Keeps a watch from joining a feed that is ending. A forked child never takes it.

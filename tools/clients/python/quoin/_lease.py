@@ -1,7 +1,6 @@
 """A lease that renews itself, and reports its loss no later than the server expires it."""
 
 import math
-import os
 from collections.abc import Generator
 from contextlib import suppress
 from time import monotonic
@@ -10,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from . import _requests as requests
 from ._errors import Closed, Error, LeaseLost
 from ._pool import Pool
+from ._process import current_process
 from ._runtime import end_of_wait
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ class AsyncLease:
         self._pool = pool
         self._ttl = requests.integer("ttl", ttl, 1)
         self._id = 0
-        self._pid = os.getpid()
+        self._process = current_process()
         self._valid_until = 0.0
         self._loss = self._last_failure = ""
         self._is_released = False
@@ -66,7 +66,11 @@ class AsyncLease:
 
     async def __aexit__(self, *exception: object) -> None:
         try:
-            if exception[0] is None and not self._is_released and self._pid == os.getpid():
+            if (
+                exception[0] is None
+                and not self._is_released
+                and self._process == current_process()
+            ):
                 self.check()
         finally:
             await self.close()
@@ -76,7 +80,7 @@ class AsyncLease:
 
     async def _revoke(self, until: float) -> None:
         self._is_released = True
-        if self._pid == os.getpid() and self._valid_until:
+        if self._process == current_process() and self._valid_until:
             self._end("it has been released")
             with suppress(Error):
                 until = min(until, monotonic() + self._ttl)
@@ -115,7 +119,7 @@ class AsyncLease:
         return self
 
     def _loss_reason(self) -> str:
-        if self._pid != os.getpid():
+        if self._process != current_process():
             return "it belongs to the parent process"
         if not self._valid_until:
             return "it has not been granted"

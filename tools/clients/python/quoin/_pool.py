@@ -1,19 +1,21 @@
 """Runs requests on a client's channels, and repeats those that have had no effect."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from time import monotonic
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar, cast
 
-from ._call import Call
+from . import _frames as frames
+from ._call import SENT, Call
 from ._channel import Channel
+from ._connection import Connection
 from ._dialer import Dialer, Retry
-from ._errors import RESPONSE_TOO_LARGE, Error, NotExecuted, OutcomeUnknown
+from ._errors import RESPONSE_TOO_LARGE, Error, NotExecuted, OutcomeUnknown, unanswered
+from ._feed import Feed
 from ._leader import LeaderSearch
-from ._requests import Request, are_bulky
+from ._requests import Request, are_bulky, keep_alive
+from ._results import LeaseInfo
 from ._runtime import seconds
-
-if TYPE_CHECKING:
-    from ._feed import Feed
 
 T = TypeVar("T")
 
@@ -22,7 +24,7 @@ _BATCH_STEP = 1000
 
 
 class Pool:
-    """The channels: one for each thread in a call, or two that all tasks share.
+    """The channels: one for each thread in a call, or up to three that all tasks share.
 
     It has no lock, which a fork could leave held. Threads share only atomic operations on a list.
     """
@@ -36,6 +38,7 @@ class Pool:
         self._available: list[Channel] = []
         # On a shared connection, a long reply would delay all that follow it.
         self._for_bulk = [] if self._shares else self._available
+        self._for_mixed_batches = [] if self._shares else self._available
         self._leader = LeaderSearch(dialer)
 
     def deadline(self) -> float:
@@ -47,23 +50,25 @@ class Pool:
         return max(until, monotonic() + self.dialer.silence_timeout / 3)
 
     async def close(self) -> None:
-        """Revokes the leases that are being renewed, and closes all connections."""
+        """Revokes the leases that are being renewed, and closes all sessions and connections."""
         deadline = self.deadline()
         try:
             for revoke in self.on_close.copy():
                 await revoke(deadline)
+            self._close_sessions()
         finally:
             await self.dialer.close()
 
     async def call_until(self, request: Request[T], until: float) -> T:
         """Returns the result of a request that is one step of a call with its own timeout."""
-        return await self.call(request, min(self.timeout, max(until - monotonic(), 0.001)))
+        return await self.call(request, min(self.timeout, _time_left(until)))
 
     async def call(self, request: Request[T], timeout: float | None = None) -> T:
         """Returns the result of a request."""
         now = monotonic()
         deadline = now + (self.timeout if timeout is None else seconds("timeout", timeout))
-        channel, retry = self._borrow(request.bulky, request.writes, now), None
+        channels = self._for_bulk if request.bulky else self._available
+        channel, retry = self._borrow(channels, request.writes, now), None
         try:
             call = channel.start(request, now, deadline)
             while await channel.complete(call) and call.error:
@@ -76,6 +81,8 @@ class Pool:
         self._give_back(channel)
         if call.error:
             raise call.error
+        if call.state is not SENT and request.kind == frames.GRANT:
+            return cast(T, await self._renew_or_grant(call))
         result: T = call.result
         return result
 
@@ -101,14 +108,26 @@ class Pool:
             results += [cause] * (len(requests) - len(results))
         return results
 
+    async def _renew_or_grant(self, grant: Call[Connection]) -> LeaseInfo:
+        """Returns a live lease for a grant that was in doubt, whose lease may have expired."""
+        lease: LeaseInfo = grant.result
+        try:
+            renewed = await self.call(keep_alive(lease.id), _time_left(grant.deadline))
+        except Error as error:
+            reason = f"the lease {lease.id:x} was granted, but could not be renewed ({error})"
+            raise unanswered(reason, grant.request.writes) from error
+        if renewed.ttl <= 0:
+            lease = await self.call(grant.request, _time_left(grant.deadline))
+        return lease
+
     async def _pipeline(
         self, requests: Sequence[Request[Any]], deadline: float
     ) -> tuple[list[Any], Error | None]:
         """Returns the final outcomes of the first requests, and why the rest must be repeated."""
-        channel = self._borrow(are_bulky(requests), True, monotonic())
-        calls: list[Call] = []
+        channel = self._borrow(self._channels_for_batch(requests), True, monotonic())
+        calls: list[Call[Connection]] = []
         try:
-            await channel.connect(deadline)
+            await channel.connector.connect(deadline)
             now = monotonic()
             calls = [channel.start(request, now, deadline) for request in requests]
             repeats = await channel.complete_all(calls)
@@ -125,9 +144,25 @@ class Pool:
                 outcomes[n] = outcome
         return outcomes, calls[final].error if final < len(calls) else None
 
-    def _borrow(self, bulky: bool, writes: bool, now: float) -> Channel:
+    def _close_sessions(self) -> None:
+        for channels in (self._available, self._for_mixed_batches):
+            # Another thread may borrow the last channel at any time.
+            with suppress(IndexError):
+                while channels:
+                    channel = channels.pop()
+                    channel.close_session()
+                    channel.close()
+
+    def _channels_for_batch(self, requests: Sequence[Request[Any]]) -> list[Channel]:
+        if are_bulky(requests):
+            return self._for_bulk
+        # The writes of this batch must not wait behind other lists, nor other writes behind its own.
+        if any(it.bulky for it in requests):
+            return self._for_mixed_batches
+        return self._available
+
+    def _borrow(self, channels: list[Channel], writes: bool, now: float) -> Channel:
         self.dialer.check_open()
-        channels = self._for_bulk if bulky else self._available
         try:
             channel = channels.pop()
             while channel.owner != self._owner():
@@ -137,7 +172,7 @@ class Pool:
             channel = Channel(self.dialer)
         if self._shares:
             channels.append(channel)
-        if connection := channel.connection:
+        if connection := channel.connector.connection:
             if writes and not self._shares:
                 # A write on a connection that has ended while idle would be in doubt.
                 connection.poll()
@@ -153,6 +188,10 @@ class Pool:
         else:
             # Unlike a task, a thread can be interrupted anywhere, even with a write half recorded.
             channel.close()
+
+
+def _time_left(until: float) -> float:
+    return max(until - monotonic(), 0.001)
 
 
 def _is_undecided(outcome: object) -> bool:

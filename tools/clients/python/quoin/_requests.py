@@ -351,6 +351,12 @@ def session(session_id: int) -> Request[int]:
     return Request(frames.SESSION, session_id.to_bytes(8, "little"))
 
 
+def long_session(session_id: int, oldest: int, nonces: Sequence[int]) -> Request[int]:
+    """Like `session`, but the result is 0 if a copy of the client has used the session."""
+    fields = [session_id, oldest, *nonces]
+    return Request(frames.SESSION, b"".join(it.to_bytes(8, "little") for it in fields))
+
+
 def watch_body(key: bytes, end: bytes, start_revision: int, options: int) -> bytes:
     """Returns the body of a watch_create."""
     return _archive(_WATCH, key, end, start_revision, options)

@@ -1,6 +1,5 @@
 """The reader's side of a watch. A feed receives its events, and resumes it."""
 
-import os
 from collections.abc import Generator
 from time import monotonic
 from typing import TYPE_CHECKING, Any
@@ -8,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from ._errors import Closed
 from ._feed import Feed, subscribe
 from ._pool import Pool
+from ._process import Process, current_process
 from ._requests import integer
 from ._results import Event
 from ._runtime import end_of_wait
@@ -38,7 +38,7 @@ class AsyncWatch:
         options = (1 if previous else 0) | (0 if puts else 8) | (0 if deletes else 16)
         self._state = Subscription(keys, options, integer("start_revision", start_revision))
         self._is_closed = False
-        self._reader_pid = 0
+        self._reader_process: Process | None = None
 
     @property
     def revision(self) -> int:
@@ -120,10 +120,10 @@ class AsyncWatch:
     async def _wait(self, until: float, has_begun: bool) -> None:
         """Waits once for an event, or for the beginning; raises the error that ends the watch."""
         self._check_open()
-        if self._reader_pid == os.getpid():
+        if self._reader_process == current_process():
             raise RuntimeError("another task or thread reads this watch; give each its own")
         try:
-            self._reader_pid = os.getpid()
+            self._reader_process = current_process()
             feed = self._feed
             if not feed or not (feed.is_running() or self._state.error):
                 self._unsubscribe()
@@ -144,4 +144,4 @@ class AsyncWatch:
                 self._feed = None
                 raise state.error
         finally:
-            self._reader_pid, self._state.reader = 0, None
+            self._reader_process, self._state.reader = None, None

@@ -53,11 +53,11 @@ class Interruptions(Case):
         with client.lock("l", ttl=600) as lock, client.lease(600) as lease:
             watch, (channel,) = client.watch("a"), client._pool._available
             wait_until(lambda: client.delete("a") and channel._session.id)
-            connection = channel.connection
+            connection = channel.connector.connection
             self.in_child(child)
             self.assertTrue(client.txn([lock.held()], [quoin.Put("a", "parent", lease=lease.id)]))
             self.assertEqual([next(watch).value, next(watch).value], [b"child", b"parent"])
-            self.assertIs(channel.connection, connection)
+            self.assertIs(channel.connector.connection, connection)
 
     def test_a_fork_within_an_event_loop(self):
         client = quoin.AsyncClient(**self.tls_server())

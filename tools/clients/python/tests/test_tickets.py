@@ -71,13 +71,6 @@ class Tickets(Case):
         client.batch(Put(key, "") for key in "ab")
         self.assertEqual(second.keys(), b"b")
 
-    def test_an_outcome_is_never_guessed(self):
-        for script in ({SESSION: number(7)}, {SESSION: refuse(19)}, {NEGOTIATE: usual}):
-            client, _, second = self.start({PUT: hang_up}, script)
-            self.assertRaises(quoin.OutcomeUnknown, client.put, "a", "")
-            client.put("b", "")
-            self.assertEqual(second.keys(), b"b")
-
     def test_a_batch_without_a_session_in_time_leaves_no_gap(self):
         client, server = self.start({SESSION: in_turn(silence)}, timeout=0.3)
         self.assertRaises(quoin.BatchError, client.batch, [Put("a", ""), Put("b", "")])
