@@ -80,7 +80,7 @@ go_client() {
     mkdir -p build/bin "$work"
     (cd "$source" && go build -buildvcs=false -o ../../../build/bin/conformance . &&
         cd ../../.. && ln -sf conformance build/bin/conformance-native &&
-        go -C tools/clients/go/tests build -race -buildvcs=false -o "$PWD/build/bin" ./journal) \
+        go -C tools/clients/go/tests build -race -buildvcs=false -o "$PWD/build/bin" ./journal ./driver) \
         >"$work/build.log" 2>&1 || {
         tail -n 5 "$work/build.log" >&2
         return 1

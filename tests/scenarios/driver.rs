@@ -1,0 +1,100 @@
+//! Starts the driver of a client, begins its calls, and collects their results.
+
+use crate::rust_driver;
+use quoin_testkit::programs::{program, root};
+use quoin_testkit::{Process, wait_for};
+use quoin_transport::sync::lock;
+use std::collections::BTreeMap;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{env, thread};
+
+const CLIENTS: &str = "rust-blocking,rust-tokio,go,python-blocking,python-asyncio";
+
+/// Returns the names of the clients to test.
+pub fn clients() -> Vec<String> {
+    let names = env::var("QUOIN_CLIENTS").unwrap_or(CLIENTS.into());
+    let is_built = |name: &&str| *name != "go" || program("driver").is_some();
+    names.split(',').filter(is_built).map(Into::into).collect()
+}
+
+/// See README.md.
+pub struct Driver {
+    pub client: String,
+    stream: UnixStream,
+    /// By the names of their calls.
+    results: Arc<Mutex<BTreeMap<String, String>>>,
+    _process: Option<Process>,
+}
+
+impl Driver {
+    pub fn start(client: &str, arguments: &[String]) -> Driver {
+        let mut process = None;
+        let stream = match client.strip_prefix("rust-") {
+            Some(form) => rust_driver::start(form == "blocking", arguments),
+            None => {
+                let (near, far) = UnixStream::pair().unwrap();
+                let far = OwnedFd::from(far);
+                let mut command = command_of(client);
+                command.stdin(far.try_clone().unwrap()).stdout(far);
+                process = Some(Process::start(command.args(arguments)));
+                near
+            }
+        };
+        let lines = BufReader::new(stream.try_clone().unwrap()).lines();
+        let driver = Driver {
+            client: client.into(),
+            stream,
+            results: Arc::default(),
+            _process: process,
+        };
+        let results = Arc::clone(&driver.results);
+        thread::spawn(move || {
+            for line in lines.map_while(Result::ok) {
+                let (name, result) = line.split_once(' ').unwrap_or((&line, ""));
+                lock(&results).insert(name.into(), result.into());
+            }
+        });
+        driver.result("ready");
+        driver
+    }
+
+    pub fn begin(&self, name: &str, deadline: Duration, call: &str) {
+        let line = format!("{name} {} {call}\n", deadline.as_millis());
+        (&self.stream).write_all(line.as_bytes()).unwrap();
+    }
+
+    /// Returns the result of a call, if that has ended.
+    pub fn take_result(&self, name: &str) -> Option<String> {
+        lock(&self.results).remove(name)
+    }
+
+    /// Waits for the result of a call.
+    pub fn result(&self, name: &str) -> String {
+        let what = format!("'{name}' of {}", self.client);
+        wait_for(&what, || self.take_result(name))
+    }
+}
+
+impl Drop for Driver {
+    fn drop(&mut self) {
+        let _ = self.stream.shutdown(Shutdown::Both);
+    }
+}
+
+fn command_of(client: &str) -> Command {
+    let Some(form) = client.strip_prefix("python-") else {
+        assert_eq!(client, "go", "the clients are {CLIENTS}");
+        return Command::new(program("driver").expect("it is built"));
+    };
+    let package = root().join("tools/clients/python");
+    let mut command = Command::new("python3");
+    command.arg(package.join("tests/driver.py")).arg(form);
+    command.env("PYTHONPATH", package);
+    command
+}

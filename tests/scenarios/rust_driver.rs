@@ -1,0 +1,177 @@
+//! The driver of the two Rust clients; see README.md. It runs on a thread of the test.
+
+use quoin::api::{
+    DeleteRangeRequest, Error, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
+    Request, RequestOp, Response, TxnRequest,
+};
+use quoin::client::{BlockingClient, Client, ClientError, ClientOptions, ClientResponse, Security};
+use quoin_testkit::server::runtime;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+enum AnyClient {
+    Blocking(BlockingClient),
+    Asynchronous(Client),
+    Closed,
+}
+
+/// Starts a driver; the result is its input and its output.
+pub fn start(is_blocking: bool, arguments: &[String]) -> UnixStream {
+    let endpoints = [&arguments[0]];
+    let options = ClientOptions::default();
+    let security = match arguments {
+        [_, user, password] => Security::default().with_user(user, password),
+        _ => Security::default(),
+    };
+    let client = if is_blocking {
+        AnyClient::Blocking(BlockingClient::with_security(endpoints, options, &security))
+    } else {
+        AnyClient::Asynchronous(Client::with_security(endpoints, options, &security))
+    };
+    let (near, far) = UnixStream::pair().unwrap();
+    thread::spawn(move || {
+        let reading = async { tokio::task::spawn_blocking(|| serve(client, far)).await };
+        runtime().block_on(reading)
+    });
+    near
+}
+
+fn serve(mut client: AnyClient, stream: UnixStream) {
+    let stream = Arc::new(stream);
+    (&*stream).write_all(b"ready\n").unwrap();
+    for line in BufReader::new(&*stream).lines().map_while(Result::ok) {
+        let call = Call::parse(&line, Arc::clone(&stream));
+        match &client {
+            _ if call.verb == "close" => {
+                client = AnyClient::Closed;
+                call.print("done");
+            }
+            AnyClient::Blocking(client) => {
+                let client = client.with_deadline(call.deadline);
+                thread::spawn(move || call.finish(client.request(&call.request())));
+            }
+            AnyClient::Asynchronous(client) => {
+                let client = client.with_deadline(call.deadline);
+                tokio::spawn(async move { call.finish(client.request(&call.request()).await) });
+            }
+            AnyClient::Closed => panic!("the client is closed: {line}"),
+        }
+    }
+}
+
+/// A line of the input, with all that its request borrows.
+struct Call {
+    name: String,
+    deadline: Duration,
+    verb: String,
+    /// The first argument.
+    key: Vec<u8>,
+    /// The last argument.
+    prefix: Vec<u8>,
+    prefix_end: Vec<u8>,
+    /// The last argument, if it is a number.
+    number: i64,
+    value: Vec<u8>,
+    output: Arc<UnixStream>,
+}
+
+impl Call {
+    fn parse(line: &str, output: Arc<UnixStream>) -> Call {
+        let words = Vec::from_iter(line.split(' '));
+        let last = words[words.len() - 1];
+        let number = last.parse().unwrap_or(0);
+        Call {
+            name: words[0].into(),
+            deadline: Duration::from_millis(words[1].parse().unwrap()),
+            verb: words[2].into(),
+            key: words.get(3).copied().unwrap_or_default().into(),
+            prefix: last.into(),
+            prefix_end: [last.as_bytes(), &[0xff]].concat(),
+            number,
+            value: vec![
+                b'v';
+                if words[2] == "put" {
+                    number as usize
+                } else {
+                    0
+                }
+            ],
+            output,
+        }
+    }
+
+    fn request(&self) -> Request<'_> {
+        let put = PutRequest::new(&self.key, &self.value);
+        let list = RangeRequest::new(&self.prefix, &self.prefix_end);
+        match &*self.verb {
+            "put" => Request::Put(PutRequest {
+                prev_kv: true,
+                ..put
+            }),
+            "get" => Request::Range(RangeRequest::new(&self.key, b"")),
+            "list" => Request::Range(list),
+            "list-serializable" => Request::Range(RangeRequest {
+                serializable: true,
+                ..list
+            }),
+            "delete" => Request::DeleteRange(DeleteRangeRequest {
+                prev_kv: true,
+                ..DeleteRangeRequest::new(&self.prefix, &self.prefix_end)
+            }),
+            "txn" => Request::Txn(TxnRequest {
+                success: vec![RequestOp::Put(put), RequestOp::Range(list)],
+                ..TxnRequest::default()
+            }),
+            "grant" => Request::LeaseGrant(LeaseGrantRequest {
+                ttl: self.number,
+                id: 0,
+            }),
+            "revoke" => Request::LeaseRevoke(LeaseRevokeRequest { id: self.number }),
+            verb => panic!("no call is named {verb}"),
+        }
+    }
+
+    fn finish(&self, result: Result<ClientResponse<Response>, ClientError>) {
+        match result {
+            Ok(response) => self.print(&self.describe(&response.body)),
+            Err(error) => self.print(&format!("{}: {error}", word_for(&error))),
+        }
+    }
+
+    fn describe(&self, response: &Response) -> String {
+        match response {
+            Response::Put(put) => match &put.prev_kv {
+                Some(it) => format!("version={} previous={}", it.version + 1, it.value.len()),
+                None => "version=1 previous=0".into(),
+            },
+            Response::Range(range) if self.verb == "get" => {
+                format!("version={}", range.kvs.first().map_or(0, |it| it.version))
+            }
+            Response::Range(range) => format!("keys={}", range.kvs.len()),
+            Response::DeleteRange(delete) => {
+                let bytes: usize = delete.prev_kvs.iter().map(|it| it.value.len()).sum();
+                format!("keys={} previous={bytes}", delete.deleted)
+            }
+            Response::Txn(txn) => self.describe(&txn.responses[1]),
+            Response::LeaseGrant(granted) => format!("lease={}", granted.id),
+            _ => "done".into(),
+        }
+    }
+
+    fn print(&self, result: &str) {
+        // One write, so that the lines of concurrent calls do not mix. The test may have ended.
+        let _ = (&*self.output).write_all(format!("{} {result}\n", self.name).as_bytes());
+    }
+}
+
+fn word_for(error: &ClientError) -> &'static str {
+    match (error, error.root()) {
+        (_, ClientError::Refused(Error::ResponseTooLarge)) => "not-kept",
+        (ClientError::Refused(_) | ClientError::RefusedOther { .. }, _) => "refused",
+        (ClientError::NotSent { .. }, _) => "not-executed",
+        _ => "unknown",
+    }
+}
