@@ -184,7 +184,7 @@ class Vectors(unittest.TestCase):
     def test_every_vector_is_used(self):
         alone = {"client-preamble", "server-preamble", "range-with-timeout", "ping-requiring-leader"}
         # This client has neither sessions nor traces.
-        alone |= {"session", "session-reply", "trace"}
+        alone |= {"session", "session-long", "session-reply", "session-close", "nonce", "trace"}
         used = {*alone, *REQUESTS, *REPLIES}
         self.assertEqual(set(self.page), used)
 

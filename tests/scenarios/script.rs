@@ -237,6 +237,7 @@ impl Participant {
                 proxy.state().is_down = true;
                 proxy.cut();
             }
+            ["refuses", "connections"] => proxy.state().is_down = true,
             ["comes", "back"] => proxy.state().is_down = false,
             ["delays", "replies", "by", time] => proxy.state().reply_delay = duration(time),
             ["limits", "requests", "to", bytes, "B/s"] => {

@@ -6,6 +6,10 @@ use quoin_protocol::api::{
     Response, TxnRequest,
 };
 use quoin_protocol::wire::{self, Reply, Unencodable};
+use std::time::{Duration, Instant};
+
+/// The lease of a grant that takes longer may have expired.
+const GRANT_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A response, with the server and the revision that it came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +31,18 @@ impl<T> ClientResponse<T> {
             Some(body) => Ok(ClientResponse { header, body }),
             None => Err(ClientError::WrongReply),
         }
+    }
+}
+
+impl ClientResponse<ResponseBody> {
+    /// Marks the response as late if it belongs to a grant that has taken long.
+    pub(crate) fn after_wait_since(mut self, queued_at: Instant) -> Self {
+        if let ResponseBody::Response(Response::LeaseGrant(granted)) = self.body
+            && queued_at.elapsed() > GRANT_TIME_MAX
+        {
+            self.body = ResponseBody::LateGrant(granted);
+        }
+        self
     }
 }
 
@@ -120,7 +136,7 @@ fn any_op(txn: &TxnRequest<'_>, holds: &dyn Fn(&RequestOp<'_>) -> bool) -> bool 
 #[derive(Debug)]
 pub enum ResponseBody {
     Response(Response),
-    /// The response to a grant that was in doubt. The lease may have expired since.
+    /// The response to a grant that was slow or in doubt. The lease may have expired since.
     LateGrant(LeaseGrantResponse),
     Ping,
     Status(String),

@@ -88,6 +88,12 @@ impl Dialer {
         Ok(Arc::clone(address))
     }
 
+    /// Makes the next attempt go to this server.
+    pub fn prefer(&mut self, address: &Arc<str>) {
+        let position = self.addresses.iter().position(|it| it == address);
+        self.next = position.expect("it is one of the client's servers");
+    }
+
     /// Records the result of trying the server at [`Dialer::next_address`].
     pub fn record_attempt<T>(
         &mut self,

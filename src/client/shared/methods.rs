@@ -125,9 +125,13 @@ macro_rules! client_methods {
                 return Ok(list_slot);
             }
             // On another member, a serializable read could miss the client's own writes.
-            let connection = self.connection(list_slot, call, false, deadline)$($await)*?;
             let write_slot = self.pool.next_slot();
-            if lock(&write_slot.slot).uses_other_than(&connection.requests().address) {
+            let Some(server) = lock(&write_slot.slot).server(Instant::now()) else {
+                return Ok(list_slot);
+            };
+            lock(&list_slot.slot).turn_to(&server);
+            let connection = self.connection(list_slot, call, false, deadline)$($await)*?;
+            if connection.requests().address != server {
                 return Ok(write_slot);
             }
             Ok(list_slot)
@@ -142,8 +146,8 @@ macro_rules! client_methods {
             // refused others for lack of a leader.
             let mut refused = !call.is_write() && !self.pool.options.retry_reads;
             let mut logins = 0;
-            let slot = self.slot_for(&call, deadline)$($await)*?;
             loop {
+                let slot = self.slot_for(&call, deadline)$($await)*?;
                 let connection = self.connection(slot, &call, refused, deadline)$($await)*?;
                 let result = match self.queue(slot, connection, &call, deadline)$($await)* {
                     Ok(sent) => self.wait(slot, sent, self.pool.options.retry_reads)$($await)*,
@@ -198,7 +202,7 @@ macro_rules! client_methods {
                     if is_late {
                         lock(&slot.slot).close_unneeded(Instant::now());
                     }
-                    return result;
+                    return result.map(|response| response.after_wait_since(request.queued_at));
                 }
                 is_late = true;
                 let is_silent = sent.connection.check_server(request.queued_at, has_choice);
@@ -220,6 +224,7 @@ macro_rules! client_methods {
                     }
                 }
                 if limit == request.deadline {
+                    lock(&slot.slot).close_unneeded(Instant::now());
                     return Err(sent.time_out(cause));
                 }
             }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use super::calls::{Call, ReceivedReply, Waiter};
 use super::late_reply::LateReply;
@@ -139,6 +139,14 @@ fn log_in(
     })
 }
 
+/// Returns a number other than 0 that no copy of this process draws.
+fn new_nonce() -> u64 {
+    let random = getrandom::u64().expect("the system has random numbers");
+    // The clock helps if the system's generator was copied, too.
+    let clock = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as u64;
+    (random ^ clock).max(1)
+}
+
 /// Makes sure that the write with this ticket, which comes next, follows the frame for a nonce.
 fn reserve_nonce(blank: &mut Option<BlankNonce>, ticket: Ticket, out: &mut Vec<u8>) {
     let last_number = ticket.number();
@@ -237,9 +245,7 @@ impl<W> Pending<W> {
     /// has other writes draws another one.
     pub(super) fn draw_nonce(&mut self) {
         if let Some(BlankNonce { at, last_number }) = self.blank_nonce.take() {
-            let nonce = getrandom::u64()
-                .expect("the system has random numbers")
-                .max(1);
+            let nonce = new_nonce();
             wire::renumber(&mut self.out[at..][..wire::FRAME_HEADER_BYTES], nonce, 0);
             self.session.record_nonce(SentNonce { nonce, last_number });
         }

@@ -215,10 +215,23 @@ impl<C: PooledConnection> Slot<C> {
         self.left.retain(|it| it.requests().has_late_replies(now));
     }
 
-    /// Returns whether the slot has a connection to another server than this one.
-    pub fn uses_other_than(&self, address: &str) -> bool {
-        let current = self.current.as_ref();
-        current.is_some_and(|it| *it.requests().address != *address)
+    /// Returns the server to which the slot has a working connection.
+    pub fn server(&self, now: Instant) -> Option<Arc<str>> {
+        let requests = self.current.as_ref()?.requests();
+        match requests.failure(false, now) {
+            None => Some(Arc::clone(&requests.address)),
+            Some(_) => None,
+        }
+    }
+
+    /// Makes the slot try this server next, unless it has a connection to it.
+    pub fn turn_to(&mut self, address: &Arc<str>) {
+        self.dialer.prefer(address);
+        if let Some(current) = &self.current
+            && current.requests().address != *address
+        {
+            current.requests().retire();
+        }
     }
 
     /// Begins to search for the leader if it is time for that: once some time after each election,

@@ -140,6 +140,15 @@ impl<W: Waiter> Requests<W> {
         may_change
     }
 
+    /// Makes new requests use another connection, although this one works.
+    pub fn retire(&self) {
+        let pending = &mut *lock(&self.pending);
+        // So the next connection is opened without a pause.
+        pending.served = true;
+        let error = || ClientError::io(io::ErrorKind::ConnectionAborted).at(&self.address);
+        pending.retirement.get_or_insert_with(error);
+    }
+
     /// Whether the connection has ended. Until then it may still receive replies.
     pub fn is_closed(&self) -> bool {
         lock(&self.pending).failure.is_some()
@@ -280,6 +289,7 @@ impl<W: Waiter> Requests<W> {
     /// sent. Returns whether there are any.
     pub fn take_batch(&self, batch: &mut Vec<u8>, now: Instant) -> bool {
         let mut pending = lock(&self.pending);
+        pending.upload.record_written();
         if pending.out.is_empty() {
             return false;
         }

@@ -61,6 +61,8 @@ pub struct Session<W> {
     state: State,
     last_number: u64,
     last_key: u64,
+    /// The writes up to this key have had a ticket.
+    last_sent_key: u64,
     /// How often in a row the session was refused for lack of a valid token.
     logins: u32,
     /// The writes that are sent, in doubt or rejected. They are in the order of their calls, and all
@@ -80,6 +82,7 @@ impl<W> Session<W> {
             state: State::Detached { asks_at: now },
             last_number: 0,
             last_key: 0,
+            last_sent_key: 0,
             logins: 0,
             attempts: VecDeque::new(),
             queued: VecDeque::new(),
@@ -277,6 +280,7 @@ impl<W: Waiter> Session<W> {
             return None;
         }
         let QueuedWrite { write, waiter } = self.queued.pop_front()?;
+        self.last_sent_key = self.last_sent_key.max(write.key);
         self.last_number += 1;
         self.state = State::Attached { used_at: now };
         self.attempts.push_back(Attempt {
@@ -349,19 +353,31 @@ impl<W: Waiter> Session<W> {
 
     fn receive_session(&mut self, id: u64, now: Instant) {
         if id == NO_SESSION {
-            let cause = io::Error::other("a copy of this process has used the same session");
-            self.fail_attempts(&cause.into(), |_| true);
-            self.state = State::Detached { asks_at: now };
-        } else {
-            if id != self.id {
-                let cause =
-                    io::Error::other("the cluster no longer knows this client, as after a restore");
-                self.fail_attempts(&cause.into(), may_have_effect);
-            }
-            self.state = State::Attached { used_at: now };
+            return self.leave_to_copy(now);
         }
-        self.id = id;
+        if id != self.id {
+            let cause =
+                io::Error::other("the cluster no longer knows this client, as after a restore");
+            self.fail_writes_in_doubt(&cause.into());
+        }
         self.queue_attempts_again();
+        self.id = id;
+        self.state = State::Attached { used_at: now };
+    }
+
+    /// Gives up a session that a copy of the process has used. The copy may have sent each write that
+    /// has ever had a ticket.
+    fn leave_to_copy(&mut self, now: Instant) {
+        self.queue_attempts_again();
+        let once_sent = (self.queued).partition_point(|it| it.write.key <= self.last_sent_key);
+        for queued in self.queued.drain(..once_sent) {
+            let cause = io::Error::other("a copy of this process has used the same session");
+            queued
+                .waiter
+                .resolve(Err(ClientError::from(cause).unknown()));
+        }
+        self.id = NO_SESSION;
+        self.state = State::Detached { asks_at: now };
     }
 
     fn receive_refusal(&mut self, reply: &ReceivedReply, account: Option<&Account>, now: Instant) {
@@ -386,17 +402,16 @@ impl<W: Waiter> Session<W> {
 
     /// Goes on without tickets for a while, because the server has no session for the client.
     pub fn become_unavailable(&mut self, cause: &ClientError, now: Instant) {
-        self.fail_attempts(cause, may_have_effect);
+        self.fail_writes_in_doubt(cause);
         self.queue_attempts_again();
         self.state = State::Unavailable {
             until: now + REFUSAL_TIME,
         };
     }
 
-    /// Ends some attempts with an unknown outcome.
-    fn fail_attempts(&mut self, cause: &ClientError, fails: impl Fn(&Attempt<W>) -> bool) {
+    fn fail_writes_in_doubt(&mut self, cause: &ClientError) {
         for attempt in std::mem::take(&mut self.attempts) {
-            if !fails(&attempt) {
+            if !may_have_effect(&attempt) {
                 self.attempts.push_back(attempt);
             } else if let Some(waiter) = attempt.caller.into_waiter() {
                 waiter.resolve(Err(cause.clone().unknown()));
@@ -404,7 +419,7 @@ impl<W: Waiter> Session<W> {
         }
     }
 
-    /// Queues all attempts, which are known to have had no effect, before the other writes.
+    /// Queues all attempts before the other writes.
     fn queue_attempts_again(&mut self) {
         self.logins = 0;
         for Attempt { write, caller, .. } in self.attempts.drain(..).rev() {

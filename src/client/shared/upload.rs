@@ -13,7 +13,9 @@ pub struct Upload {
     is_long_batch: bool,
     /// The end of the last batch that was taken to be sent.
     taken: u64,
-    /// The end of the last such batch with a long request.
+    /// The end of the last one that the socket has accepted whole.
+    written: u64,
+    /// The end of the last taken batch with a long request.
     long_end: u64,
     /// What the peer had acknowledged at the last look. This is too high while a batch is being written.
     acknowledged: u64,
@@ -25,6 +27,7 @@ impl Upload {
             socket,
             is_long_batch: false,
             taken: 0,
+            written: 0,
             long_end: 0,
             acknowledged: 0,
         }
@@ -43,6 +46,11 @@ impl Upload {
         }
     }
 
+    /// Records that the socket has accepted all batches.
+    pub fn record_written(&mut self) {
+        self.written = self.taken;
+    }
+
     /// Returns whether a long request has come further since the last call.
     pub fn has_advanced(&mut self) -> bool {
         if self.acknowledged >= self.long_end {
@@ -53,6 +61,9 @@ impl Upload {
         };
         let before = self.acknowledged;
         self.acknowledged = (self.taken).saturating_sub(socket.unacknowledged_bytes() as u64);
+        if self.written < self.long_end {
+            self.acknowledged = self.acknowledged.min(self.long_end - 1);
+        }
         // It falls when the socket accepts more of a batch, for which acknowledgements have made room.
         self.acknowledged != before
     }
@@ -86,6 +97,7 @@ mod tests {
         ] {
             upload.record_request(sent);
             upload.record_batch(sent);
+            upload.record_written();
             queue.0.store(unacknowledged, Relaxed);
             assert_eq!(upload.has_advanced(), has_advanced);
         }

@@ -65,8 +65,6 @@ class Call(Generic[C]):
         "state",
     )
     result: Any
-    # The number in its ticket, if it has one.
-    number: int
 
     def __init__(self, request: Request[Any], deadline: float) -> None:
         self.request, self.deadline = request, deadline
@@ -74,6 +72,8 @@ class Call(Generic[C]):
         self.state = QUEUED
         # 0 while the call is queued.
         self.id = 0
+        # The number in its last ticket; 0 if it has never had one.
+        self.number = 0
         self.done = False
         self.error: Error | None = None
         self.connection: C | None = None

@@ -192,7 +192,8 @@ class Connection(ABC):
             return
         if monotonic() >= call.deadline:
             late = self.unavailable("there was no reply within the timeout")
-            self.retire(late)
+            if not self._is_uploading_for_other_than(call):
+                self.retire(late)
             call.give_up(fault or late)
         # A write without a ticket stays, because only this member can report its outcome.
         elif not call.request.writes and (fault or isinstance(self.retired, Unavailable)):
@@ -280,6 +281,11 @@ class Connection(ABC):
             self.fail(self.unavailable(str(error), error.code))
         if self._queued:
             self._send_queued()
+
+    def _is_uploading_for_other_than(self, call: Call[Connection]) -> bool:
+        """Returns whether another call's long request would begin again on another connection."""
+        others = (it for it in self._waiting_calls() if it is not call)
+        return any(len(it.request.body) >= _LONG_BODY_BYTES for it in others)
 
     def _waiting_calls(self) -> list[Call[Connection]]:
         """Returns the unfinished calls whose last attempt is in flight on this connection."""

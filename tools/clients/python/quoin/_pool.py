@@ -21,6 +21,8 @@ T = TypeVar("T")
 
 # The number of operations of a batch that are sent together.
 _BATCH_STEP = 1000
+# The lease of a grant that takes more seconds may have expired.
+_GRANT_TIME_MAX = 1.0
 
 
 class Pool:
@@ -81,7 +83,9 @@ class Pool:
         self._give_back(channel)
         if call.error:
             raise call.error
-        if call.state is not SENT and request.kind == frames.GRANT:
+        if request.kind == frames.GRANT and (
+            call.state is not SENT or monotonic() > now + _GRANT_TIME_MAX
+        ):
             return cast(T, await self._renew_or_grant(call))
         result: T = call.result
         return result

@@ -3,7 +3,7 @@
 import os
 from collections import OrderedDict, deque
 from enum import Enum, auto
-from time import monotonic
+from time import monotonic, time_ns
 from typing import Any
 
 from . import _frames as frames
@@ -102,8 +102,8 @@ class Session:
         """Returns the nonce for the writes that have got their tickets since the last one."""
         if self._nonces:
             self._forget_old_nonces()
-        # No frame may have the id 0.
-        nonce = int.from_bytes(os.urandom(_NONCE_BYTES), "little") or 1
+        # The clock helps if the system's generator was copied, too. No frame may have the id 0.
+        nonce = (int.from_bytes(os.urandom(_NONCE_BYTES), "little") ^ time_ns()) or 1
         self._nonces.append((self._number, nonce))
         return nonce
 
@@ -148,7 +148,7 @@ class Session:
     def _record_copy(self, member: str) -> None:
         for call in self._writes:
             # The copy may have sent the same write.
-            if call.state is CallState.REJECTED:
+            if call.number:
                 call.state = CallState.IN_DOUBT
         self._fail_if_in_doubt(f"{member}: a copy of this process has used the client's session")
         self._queue_writes()

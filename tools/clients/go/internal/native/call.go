@@ -17,6 +17,8 @@ type call struct {
 	state writeState
 	// Whether the last attempt has got a passing error, so that its connection delivers no result.
 	hasPassingError bool
+	// Whether the write has had a ticket, and was then queued again.
+	isRequeued bool
 	// The connection on which the request was sent last.
 	connection *connection
 	// done receives one value when the connection or the session removes the call; nil if reply is set.

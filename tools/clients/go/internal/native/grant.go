@@ -2,20 +2,25 @@ package native
 
 import (
 	"context"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"quoin/internal/wire"
 )
 
-// completeGrant is complete for the grant of a lease. The reply to a grant that was in doubt may be
+// The lease of a grant that takes longer may have expired.
+const grantTimeMax = time.Second
+
+// completeGrant is complete for the grant of a lease. The reply to a grant that was slow or in doubt may be
 // older than the TTL, so this renews the lease, and grants another if it has expired.
 func (t *Transport) completeGrant(ctx context.Context, c *connection, k *call, options *callOptions, lease *pb.LeaseGrantResponse) error {
 	for {
+		began := time.Now()
 		if err := t.complete(ctx, t.calls, c, k, options, lease); err != nil {
 			return err
 		}
-		if k.state != inDoubt && k.state != applied {
+		if k.state != inDoubt && k.state != applied && time.Since(began) <= grantTimeMax {
 			return nil
 		}
 		isAlive, err := t.renew(ctx, lease.ID, options)

@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"sync"
+	"time"
 
 	"quoin/internal/wire"
 )
@@ -58,6 +59,7 @@ func (l *nonceLog) discardBefore(oldest uint64) {
 }
 
 // randomNonce asks the operating system each time, because a generator is copied with its process.
+// The clock helps if the system's generator was copied, too.
 func randomNonce() uint64 {
 	var bytes [8]byte
 	for {
@@ -66,7 +68,7 @@ func randomNonce() uint64 {
 			panic("quoin: the operating system supplies no random numbers: " + err.Error())
 		}
 		// A nonce is the id of its frame, which must not be 0.
-		if nonce := binary.LittleEndian.Uint64(bytes[:]); nonce != 0 {
+		if nonce := binary.LittleEndian.Uint64(bytes[:]) ^ uint64(time.Now().UnixNano()); nonce != 0 {
 			return nonce
 		}
 	}

@@ -145,6 +145,11 @@ func (s *session) abandonToCopy() {
 	s.failWrites(inDoubt, errSessionCopied)
 	// The copy may have sent these writes again.
 	s.failWrites(rejected, errSessionCopied)
+	for len(s.queued) > 0 && s.queued[0].isRequeued {
+		k := s.queued[0]
+		s.queued = s.queued[1:]
+		k.done <- unknownOutcome(k.request.Kind(), errSessionCopied)
+	}
 	s.state = detached
 	s.id = 0
 }
@@ -181,6 +186,7 @@ func (s *session) requeue() {
 	for _, k := range writes {
 		k.connection.forget(k.id)
 		k.state = queued
+		k.isRequeued = true
 	}
 	s.window = window{}
 	s.queued = append(writes, s.queued...)
