@@ -427,7 +427,7 @@ pub enum FrontInput {
     },
     /// From the worker: measurements for status responses.
     Stats {
-        /// The bytes that the store uses on disk and in unflushed pages.
+        /// The bytes that the store uses on disk and in dirty pages.
         total_bytes: u64,
         /// The newest log entry that this member knows to be committed.
         commit_index: u64,

@@ -18,10 +18,10 @@ pub fn check_sources(disk: &dyn Disk, name: &str) -> Result<(), TreeError> {
 /// Rebuilds the derived pages of the tree file `name`, which nobody else has open, whether or not they
 /// are damaged. Returns the number of keys that exist.
 ///
-/// This needs disk space for a second key tree, and about twice [`TreeOptions::unflushed_bytes_max`] of
+/// This needs disk space for a second key tree, and about twice [`TreeOptions::dirty_bytes_max`] of
 /// memory.
 pub fn rebuild(disk: &dyn Disk, name: &str, options: TreeOptions) -> Result<u64, Error> {
-    let pending_max = usize::try_from(options.unflushed_bytes_max / 2).unwrap_or(usize::MAX);
+    let pending_max = usize::try_from(options.dirty_bytes_max / 2).unwrap_or(usize::MAX);
     let options = TreeOptions {
         waiting_bytes: 0,
         ..options

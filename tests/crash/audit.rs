@@ -434,7 +434,7 @@ fn every_member_records_the_same_and_a_snapshot_leaves_a_gap() {
     (0..3).for_each(|at| wait_for_record(&log(at), "\"after\""));
     cluster.members.clear();
     let [first, second, third] = [0, 1, 2].map(|at| read(&log(at)));
-    // A change without a stamp has the time at which each member has written it.
+    // A change without an auth context has the time at which each member has written it.
     let changes = |records: &[Value]| -> Vec<Value> {
         let puts = events(records, "put").into_iter();
         puts.map(|put| {

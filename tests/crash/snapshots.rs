@@ -8,7 +8,7 @@ use crate::history::LEASED;
 use crate::load::Load;
 use crate::server::{ask, rounds_and_seed};
 use crate::values::find_all;
-use quoin_node::cluster::book::{BOOK, Book};
+use quoin_node::cluster::cluster_file::{CLUSTER_FILE, ClusterFile};
 use quoin_state::rng::Rng;
 use quoin_testkit::{Cluster, retry, wait_until};
 use serde_json::json;
@@ -32,12 +32,12 @@ fn fill(cluster: &Cluster, at: usize, count: u8) {
 }
 
 fn forget_last_repair(dir: &Path) {
-    let book = Book::decode(&fs::read(dir.join(BOOK)).expect("it is ours"));
-    let book = Book {
+    let cluster_file = ClusterFile::decode(&fs::read(dir.join(CLUSTER_FILE)).expect("it is ours"));
+    let cluster_file = ClusterFile {
         repair_after_ms: 0,
-        ..book.expect("it is sound")
+        ..cluster_file.expect("it is sound")
     };
-    fs::write(dir.join(BOOK), book.encode()).expect("it is ours");
+    fs::write(dir.join(CLUSTER_FILE), cluster_file.encode()).expect("it is ours");
 }
 
 fn assert_same_hashes(cluster: &Cluster, revision: i64) {

@@ -25,7 +25,7 @@ fn settings(boot: u64) -> Settings {
     let mut settings = rules::settings(boot);
     settings.segment_bytes = 64 * 4096;
     settings.tree.reserve_file_bytes = MIB;
-    settings.tree.unflushed_bytes_max = 8 * MIB;
+    settings.tree.dirty_bytes_max = 8 * MIB;
     settings.checkpoint.interval_ns = SECOND;
     settings.checkpoint.log_bytes = 200_000;
     settings.checkpoint.reserve_kept = KEPT / 2;
@@ -232,13 +232,8 @@ fn deletes_compactions_checkpoints_and_starts_go_on_while_others_take_all_space(
             harness.restart(number % 2 == 0, SECOND);
             starts += 1;
         }
-        let unflushed = harness
-            .node
-            .replica
-            .state_machine()
-            .store()
-            .unflushed_bytes();
-        assert!(unflushed < 4 * MIB, "{unflushed} bytes in memory alone");
+        let dirty = harness.node.replica.state_machine().store().dirty_bytes();
+        assert!(dirty < 4 * MIB, "{dirty} bytes in memory alone");
         assert_eq!(harness.node.refused_checkpoints, 0, "after {number}");
     }
     harness.compact();

@@ -36,7 +36,7 @@ pub fn settings(boot: u64) -> Settings {
         quota_bytes: None,
         tree: TreeOptions {
             address_space_bytes: 1 << 30,
-            unflushed_bytes_max: 64 << 20,
+            dirty_bytes_max: 64 << 20,
             reserve_file_bytes: 0,
             waiting_bytes: 64 << 10,
             ..TreeOptions::default()

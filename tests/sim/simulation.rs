@@ -120,8 +120,8 @@ impl Simulation {
                 interval_ns: 300 * MS,
                 log_bytes: 30_000,
                 entries: 60,
-                unflushed_bytes: 300_000,
-                unflushed_bytes_pause: 600_000,
+                dirty_bytes: 300_000,
+                dirty_bytes_pause: 600_000,
                 retry_ns: 50 * MS,
                 reserve_kept: 300_000,
             },
@@ -130,7 +130,7 @@ impl Simulation {
             steps_per_turn: [2, APPLY_STEPS_PER_TURN][self.boot as usize % 2],
             tree: TreeOptions {
                 address_space_bytes: 256 << 20,
-                unflushed_bytes_max: 1 << 20,
+                dirty_bytes_max: 1 << 20,
                 reserve_file_bytes: if self.fault_config.capacity.is_some() {
                     1 << 20
                 } else {

@@ -125,8 +125,8 @@ impl WatchSimulation {
             interval_ns: 300 * MS,
             log_bytes: 300_000,
             entries: 200,
-            unflushed_bytes: 6 << 20,
-            unflushed_bytes_pause: 12 << 20,
+            dirty_bytes: 6 << 20,
+            dirty_bytes_pause: 12 << 20,
             retry_ns: 50 * MS,
             reserve_kept: 0,
         };

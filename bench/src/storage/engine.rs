@@ -78,7 +78,7 @@ impl Engine {
             disk,
             "tree",
             TreeOptions {
-                unflushed_bytes_max: 3 * checkpoint_bytes,
+                dirty_bytes_max: 3 * checkpoint_bytes,
                 waiting_bytes: checkpoint_bytes,
                 ..TreeOptions::default()
             },
@@ -127,10 +127,10 @@ impl Engine {
     }
 
     fn checkpoint(&mut self) -> Result<(), BoxError> {
-        // A checkpoint is due at this number of unflushed bytes. As in the server, commits wait for
+        // A checkpoint is due at this number of dirty bytes. As in the server, commits wait for
         // a running checkpoint once there are twice as many.
         let due_bytes = self.writer.checkpoint_bytes(self.checkpoint_bytes);
-        let wait = self.writer.unflushed_bytes() >= 2 * due_bytes;
+        let wait = self.writer.dirty_bytes() >= 2 * due_bytes;
         let done = match wait && self.writer.is_checkpointing() {
             true => (self.thread.done.recv()).map_err(|_| TryRecvError::Disconnected),
             false => self.thread.done.try_recv(),
@@ -144,8 +144,8 @@ impl Engine {
             Err(TryRecvError::Disconnected) => return Err("the checkpoint thread is gone".into()),
         }
         let most = self.checkpoint_bytes;
-        let due = self.logged >= most
-            || self.writer.unflushed_bytes() >= self.writer.checkpoint_bytes(most);
+        let due =
+            self.logged >= most || self.writer.dirty_bytes() >= self.writer.checkpoint_bytes(most);
         if due
             && let Some(job) = self.writer.checkpoint()
             && let Some(jobs) = &self.thread.jobs
@@ -178,7 +178,7 @@ impl Engine {
             mib(report.branches * PAGE as u64),
             mib(stats.pending_bytes),
             mib(stats.free_bytes),
-            mib(stats.unflushed_bytes),
+            mib(stats.dirty_bytes),
             mib(stats.file_bytes),
             stats.checkpoints
         ))

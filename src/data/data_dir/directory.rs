@@ -20,7 +20,7 @@ pub const SPARE: &str = "tree.spare";
 /// The name of the file that lists the members of the cluster; see `docs/reference/formats.md`.
 pub const MEMBERS: &str = "members";
 /// The folder of the empty store with which a member waits for a snapshot. Each start removes it.
-pub const STAND_IN: &str = "waiting";
+pub const PLACEHOLDER_STORE: &str = "waiting";
 /// The name of the stop record. Releases up to 0.2.0 would continue the log without removing the record,
 /// which would then undo their writes; but they refuse a directory with a name that ends like this.
 pub const STOP_RECORD: &str = "stopped.wal";
@@ -390,7 +390,7 @@ pub fn is_reserved(name: &str) -> bool {
     let others = ["cluster", "peers", "tree.new", "tree.part", "tree.install"];
     is_data_file(name)
         || is_segment(name)
-        || [MEMBERS, STAND_IN, STOP_RECORD].contains(&name)
+        || [MEMBERS, PLACEHOLDER_STORE, STOP_RECORD].contains(&name)
         || others.contains(&name)
 }
 

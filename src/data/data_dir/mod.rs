@@ -15,7 +15,7 @@ pub mod steps;
 pub mod stop_record;
 mod unfinished;
 
-pub use directory::{DataDir, MEMBERS, STAND_IN, TREE};
+pub use directory::{DataDir, MEMBERS, PLACEHOLDER_STORE, TREE};
 pub use identity::{IDENTITY, Identity};
 pub use steps::Steps;
 pub use unfinished::NewDirectory;

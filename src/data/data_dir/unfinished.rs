@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// key tree between two checkpoints, so fewer checkpoints write much less.
 const CHECKPOINT_BYTES: u64 = 128 * limits::MIB as u64;
 
-const _: () = assert!(CHECKPOINT_BYTES < limits::UNFLUSHED_BYTES_MAX);
+const _: () = assert!(CHECKPOINT_BYTES < limits::DIRTY_BYTES_MAX);
 
 /// The directories that were created for a store, innermost first. Those that are still empty are
 /// removed when this value is dropped.
@@ -125,7 +125,7 @@ impl NewTree {
     ) -> Result<NewTree, TreeError> {
         let defaults = TreeOptions::default();
         let options = TreeOptions {
-            unflushed_bytes_max: limits::UNFLUSHED_BYTES_MAX,
+            dirty_bytes_max: limits::DIRTY_BYTES_MAX,
             reserve_file_bytes: if has_reserve {
                 defaults.reserve_file_bytes
             } else {
@@ -152,7 +152,7 @@ impl NewTree {
         let result = change(&mut txn, &mut self.meta)?;
         txn.suspend();
         self.has_failed = false;
-        if self.writer.unflushed_bytes() >= CHECKPOINT_BYTES {
+        if self.writer.dirty_bytes() >= CHECKPOINT_BYTES {
             self.flush()?;
         }
         Ok(result)

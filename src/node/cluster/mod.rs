@@ -1,12 +1,12 @@
 //! Who the members are, how that changes, and how a member gets a copy of the store.
 //!
 //! Reading order: `roster` is the list of members. `changes` decides about requests to change it,
-//! and `context` is how the log stores the decision. `book` is what a member knows about its cluster
+//! and `context` is how the log stores the decision. `cluster_file` is what a member knows about its cluster
 //! without its store. `snapshot` copies a store, `install` puts the copy in place, and `force` makes
 //! a member the only one. docs/internals/decisions/members.md gives the reasons.
 
-pub mod book;
 pub mod changes;
+pub mod cluster_file;
 pub mod context;
 pub mod force;
 pub mod install;

@@ -1,6 +1,6 @@
 //! The formats of this module, and a power cut at every write of a transfer and its installation.
 
-use super::book::Book;
+use super::cluster_file::ClusterFile;
 use super::context::{self, CallId};
 use super::install::{Installation, MemberFiles, install};
 use super::snapshot::{Prefix, SnapshotSource, receive};
@@ -19,8 +19,8 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn a_book_has_these_bytes_and_no_others_are_read() {
-    let book = Book {
+fn a_cluster_file_has_these_bytes_and_no_others_are_read() {
+    let cluster_file = ClusterFile {
         log_id: 1,
         directory: 2,
         founders: vec![3, 4],
@@ -36,17 +36,20 @@ fn a_book_has_these_bytes_and_no_others_are_read() {
         repairs: 6,
         repair_after_ms: 7,
     };
-    let bytes = book.encode();
+    let bytes = cluster_file.encode();
     assert_eq!(
         hex(&bytes),
         "71756f696e636c7301000000976912ee080110021803180420042a020803300138014005480150065807"
     );
-    assert_eq!(Book::decode(&bytes), Some(book));
+    assert_eq!(ClusterFile::decode(&bytes), Some(cluster_file));
     for at in 0..bytes.len() {
         let mut damaged = bytes.clone();
         damaged[at] ^= 1;
         assert_eq!(
-            (Book::decode(&damaged), Book::decode(&bytes[..at])),
+            (
+                ClusterFile::decode(&damaged),
+                ClusterFile::decode(&bytes[..at])
+            ),
             (None, None)
         );
     }
@@ -93,7 +96,7 @@ fn a_prefix_has_these_bytes() {
 fn tree_options() -> TreeOptions {
     TreeOptions {
         address_space_bytes: 16 << 20,
-        unflushed_bytes_max: 1 << 20,
+        dirty_bytes_max: 1 << 20,
         reserve_file_bytes: 0,
         ..TreeOptions::default()
     }

@@ -1,6 +1,6 @@
 //! Passes logins, refusals and the calls that manage the cluster on to the audit log, if there is one.
 
-use super::access::check::{Clearance, Refusal};
+use super::access::check::{Authorization, Refusal};
 use super::access::identity::Caller;
 use super::connections::clients::{Client, Shared};
 use super::requests::operation::Operation;
@@ -60,9 +60,9 @@ impl Client<'_> {
         caller: Option<&Rc<Caller>>,
         call: Call<'_>,
         turn: &mut TurnContext<'_>,
-    ) -> Option<Clearance> {
+    ) -> Option<Authorization> {
         let refusal = match self.shared.check_again(caller, call.1, turn) {
-            Ok(clearance) => return Some(clearance),
+            Ok(authorization) => return Some(authorization),
             Err(refusal) => refusal,
         };
         let address = self.connection.identity.address;
@@ -135,7 +135,7 @@ fn is_recorded_when_permitted(operation: &Operation<'_>) -> bool {
     use Operation::*;
     match operation {
         ChangeMembers(_) | MoveLeader(_) | Snapshot { .. } => true,
-        // Changes carry their user in their stamps, and logins have records of their own.
+        // Changes carry their user in their auth contexts, and logins have records of their own.
         Store(_) | Lock(_) | Auth(_) | UseToken | Session(_) => false,
         ServerInfo(_) | Cancel | Watch(_) | WatchHealth(_) | Hash { .. } => false,
         ListMembers(_) | SearchAudit(_) | Defragment | Member(..) => false,

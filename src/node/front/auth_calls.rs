@@ -17,7 +17,7 @@ use quoin_protocol::wire;
 use quoin_state::apply::Envelope;
 use quoin_state::apply::replicated_limits::AUTH_NAME_BYTES_MAX;
 use quoin_state::auth::calls::{self, AuthCall, Query};
-use quoin_state::auth::{Change, Stamp};
+use quoin_state::auth::{AuthContext, Change};
 use quoin_state::limits;
 use quoin_storage::tree::Reader;
 
@@ -207,13 +207,13 @@ impl AuthCalls {
                     // The proposal may be lost, so it is repeated while a login waits.
                     if now_ns >= self.passwords.next_key_ns {
                         self.passwords.next_key_ns = now_ns + limits::DEADLINE_SCAN_MS * MS;
-                        let stamp = Stamp {
+                        let auth_context = AuthContext {
                             is_by_member: true,
                             unix_ms,
-                            ..Stamp::default()
+                            ..AuthContext::default()
                         };
                         let mut envelope = Vec::new();
-                        Envelope::new(Some(stamp)).encode(&mut envelope);
+                        Envelope::new(Some(auth_context)).encode(&mut envelope);
                         let change = self.passwords.new_key(state);
                         pending.propose_change(WaiterId::NONE, &envelope, &change);
                     }

@@ -50,7 +50,7 @@ pub struct FrontConfig {
     pub election_ns: u64,
     /// The members as they were known at the start, in the order of their ids.
     pub members: Arc<[Member]>,
-    /// Whether the member waits for a snapshot, and its store is only an empty stand-in.
+    /// Whether the member waits for a snapshot, and its store is only an empty placeholder store.
     pub has_no_store: bool,
     /// The format of all backups; `None` if it depends on the client.
     pub snapshot_format: Option<SnapshotFormat>,

@@ -29,7 +29,7 @@ impl FrontConnection<'_> {
         self.client.mark_changed();
     }
 
-    /// Records the client's address, for the stamps of its writes.
+    /// Records the client's address, for the auth contexts of its writes.
     pub fn set_address(&mut self, address: Option<SocketAddr>) {
         self.client.connection.identity.address = address;
     }
@@ -263,8 +263,8 @@ impl FrontConnection<'_> {
         let caller = self.client.connection.identity.certificate.as_ref();
         let access = &mut self.client.shared.access;
         let check = |root| access.check(root, caller, Moment::Later, Class::User).ok();
-        let clearance = turn.root().ok().and_then(check);
-        clearance.is_some_and(|of| of.rights.is_some_and(|rights| !rights.exists))
+        let authorization = turn.root().ok().and_then(check);
+        authorization.is_some_and(|of| of.rights.is_some_and(|rights| !rights.exists))
     }
 
     /// Like [`FrontConnection::call_as`], for a call without a token.

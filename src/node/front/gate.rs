@@ -4,7 +4,7 @@
 //! A member may be behind the others. So before it refuses a request, and before it does anything that
 //! the log does not check again, the request waits for a read barrier and then comes here once more.
 
-use super::access::check::{Clearance, Moment, Refusal};
+use super::access::check::{Authorization, Moment, Refusal};
 use super::access::identity::{Caller, Credentials, Freshness};
 use super::connections::clients::Client;
 use super::requests::admission::needs_no_store;
@@ -223,16 +223,16 @@ impl Router {
             return Served::AfterBarrier;
         };
         let checked = match class_for(operation, info.caller) {
-            _ if admitted.is_err() => Ok(Clearance::default()),
+            _ if admitted.is_err() => Ok(Authorization::default()),
             // These work even if the store is damaged.
-            Class::Public => Ok(Clearance::default()),
+            Class::Public => Ok(Authorization::default()),
             class => turn
                 .root()
                 .map_err(Refusal::from)
                 .and_then(|root| access.check(root, info.caller, moment, class)),
         };
-        let clearance = match checked {
-            Ok(clearance) => clearance,
+        let authorization = match checked {
+            Ok(authorization) => authorization,
             Err(Refusal::Denied(_))
                 if freshness == Freshness::Unknown
                     && (self.member.has_leader() || operation.needs_leader()) =>
@@ -244,7 +244,7 @@ impl Router {
                 if freshness == Freshness::Unconfirmed && operation.needs_leader() =>
             {
                 admitted = Err(api::Error::NoLeader);
-                Clearance::default()
+                Authorization::default()
             }
             Err(refusal) => {
                 // A signature may have been verified in vain.
@@ -255,11 +255,11 @@ impl Router {
             }
         };
         let address = client.connection.identity.address;
-        let stamp = access.stamp(&clearance, info.caller, address, now_ns);
+        let auth_context = access.auth_context(&authorization, info.caller, address, now_ns);
         // A token that nobody has verified must not count if authentication is enabled later.
-        let caller = (info.caller).filter(|of| clearance.rights.is_some() || !of.has_token());
+        let caller = (info.caller).filter(|of| authorization.rights.is_some() || !of.has_token());
         let mut info = RequestInfo { caller, ..info };
-        info.envelope.origin = stamp.into();
+        info.envelope.origin = auth_context.into();
         observe(client, &info, operation);
         if admitted.is_ok() {
             client.audit_verdict(info.caller, operation, None);

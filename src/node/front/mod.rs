@@ -106,7 +106,8 @@ impl Front {
             router: Router::new(config, now_ns),
             next_scan_ns: now_ns,
         };
-        front.clients.shared.access.may_stamp = front.router.member.supports_users(&front.reader);
+        front.clients.shared.access.supports_auth_context =
+            front.router.member.supports_users(&front.reader);
         front.clients.shared.has_others = front.router.member.has_others();
         front
     }
@@ -341,7 +342,7 @@ impl Front {
         router.locks.tick(now_ns);
         router.member.review(&mut router.pending, reader);
         clients.shared.has_others = router.member.has_others();
-        clients.shared.access.may_stamp = router.member.supports_users(reader);
+        clients.shared.access.supports_auth_context = router.member.supports_users(reader);
         clients.shared.access.tick(now_ns);
         (router.leader_transfers).notify(clients, router.member.raft.leader);
         // A client that reads nothing only costs memory. While there is enough memory, such a

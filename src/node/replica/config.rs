@@ -73,11 +73,11 @@ pub struct CheckpointConfig {
     pub log_bytes: u64,
     /// Entries applied since the last checkpoint began.
     pub entries: u64,
-    /// Bytes of unflushed pages.
-    pub unflushed_bytes: u64,
-    /// While a checkpoint is running, nothing is applied if there are this many bytes of unflushed
+    /// Bytes of dirty pages.
+    pub dirty_bytes: u64,
+    /// While a checkpoint is running, nothing is applied if there are this many bytes of dirty
     /// pages.
-    pub unflushed_bytes_pause: u64,
+    pub dirty_bytes_pause: u64,
     /// Time to wait after a checkpoint that found no space.
     pub retry_ns: u64,
     /// Bytes of the tree's reserve that are kept for compaction. While less is left, nothing is
@@ -141,8 +141,8 @@ impl Default for CheckpointConfig {
             interval_ns: 5_000 * MS,
             log_bytes: 64 << 20,
             entries: u64::MAX,
-            unflushed_bytes: limits::UNFLUSHED_BYTES_CHECKPOINT,
-            unflushed_bytes_pause: limits::UNFLUSHED_BYTES_PAUSE,
+            dirty_bytes: limits::DIRTY_BYTES_CHECKPOINT,
+            dirty_bytes_pause: limits::DIRTY_BYTES_PAUSE,
             retry_ns: 1_000 * MS,
             reserve_kept: limits::RESERVE_KEPT,
         }

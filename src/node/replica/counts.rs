@@ -40,8 +40,8 @@ pub struct ReplicaCounts {
     pub failed_reads: u64,
     /// How often this member has compared its data with that of the others.
     pub corruption_checks: u64,
-    /// Bytes of unflushed pages of the store.
-    pub unflushed_bytes: u64,
+    /// Bytes of dirty pages of the store.
+    pub dirty_bytes: u64,
     /// The memory of the changes that wait in front of the key tree.
     pub waiting_bytes: u64,
     /// Whether the disk has no space for more data.

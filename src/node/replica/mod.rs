@@ -624,7 +624,7 @@ impl Replica {
             slow_reads: self.reads.slow,
             failed_reads: self.reads.failed,
             corruption_checks: self.corruption_check.passes(),
-            unflushed_bytes: machine.store().unflushed_bytes(),
+            dirty_bytes: machine.store().dirty_bytes(),
             waiting_bytes: machine.store().waiting_bytes(),
             disk_full: self.disks.is_full(&self.applier),
             waits_for_checkpoint: self.applier.must_wait()

@@ -6,7 +6,7 @@ use quoin_data::data_dir::steps::{Steps, names_in};
 use quoin_data::data_dir::stop_record::{self, StopRecord};
 use quoin_data::data_dir::{DataDir, Identity, ids, layout};
 use quoin_data::start_error::StartError;
-use quoin_node::cluster::book::{BOOK, BOOK_BYTES_MAX, Book};
+use quoin_node::cluster::cluster_file::{CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX, ClusterFile};
 use quoin_storage::disk::Disk;
 use quoin_storage::log::{self, LogError, LogOptions, LogWriter};
 use std::sync::Arc;
@@ -70,10 +70,12 @@ impl Directories {
         if let Some(record) = record
             && !record.is_end_of(&log, identity)?
         {
-            let book = store
-                .read_small(BOOK, BOOK_BYTES_MAX)?
-                .and_then(|it| Book::decode(&it));
-            if book.is_some_and(|book| book.members.len() > 1) && record.is_behind(&log, identity) {
+            let cluster_file = store
+                .read_small(CLUSTER_FILE, CLUSTER_FILE_BYTES_MAX)?
+                .and_then(|it| ClusterFile::decode(&it));
+            if cluster_file.is_some_and(|cluster_file| cluster_file.members.len() > 1)
+                && record.is_behind(&log, identity)
+            {
                 // The other members rely on the votes and acknowledgements in that log.
                 crate::log_warn!(
                     "the log in --wal-dir is newer than the folder 'member', and this member goes on \

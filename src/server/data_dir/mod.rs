@@ -2,7 +2,7 @@
 //! recovers the store. `quoin_data::data_dir` has what `quoinctl` does, too.
 
 pub mod adoption;
-pub mod book_file;
 pub mod log_directory;
 pub mod storage;
+pub mod stored_cluster_file;
 mod tree_file;

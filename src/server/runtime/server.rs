@@ -148,8 +148,13 @@ impl RunningThreads {
 
     /// Begins again without the damaged store, if another member can send a copy.
     fn repair(&self, what: &str) -> Result<(), StartError> {
-        let has_others = self.book.get().members.len() > 1;
-        if !has_others || self.book.update(|book| book.is_damaged = true).is_err() {
+        let has_others = self.cluster_file.get().members.len() > 1;
+        if !has_others
+            || self
+                .cluster_file
+                .update(|cluster_file| cluster_file.is_damaged = true)
+                .is_err()
+        {
             logger::fatal(format_args!(
                 "the server cannot continue: {what}; if that is in the key tree or the journal, \
                  'quoinctl data rebuild DIR' repairs it (quoin explain 'The data is damaged')"
@@ -244,7 +249,7 @@ impl RunningThreads {
                     LifecycleEvent::Signal(_) => had_signal = true,
                     LifecycleEvent::FrontStopped => serving_fronts -= 1,
                     LifecycleEvent::Drained => is_drained = true,
-                    LifecycleEvent::Damaged(what) if self.book.has_had_others() => {
+                    LifecycleEvent::Damaged(what) if self.cluster_file.has_had_others() => {
                         crate::log_error!("the store is damaged: {what}");
                         return Stop::Done(had_signal);
                     }

@@ -22,13 +22,13 @@ pub(super) fn refusal(
     origin: &Origin<'_>,
 ) -> Result<Option<AuthError>, Failure> {
     let state = AuthState::decode(&meta.extra)?;
-    let stamp = match origin {
+    let auth_context = match origin {
         _ if !state.is_enabled => return Ok(None),
         Origin::Replica => return Ok(None),
-        Origin::Stamped(stamp) if stamp.is_by_member => return Ok(None),
-        Origin::Stamped(stamp) if stamp.revision != 0 => stamp,
+        Origin::Client(auth_context) if auth_context.is_by_member => return Ok(None),
+        Origin::Client(auth_context) if auth_context.revision != 0 => auth_context,
         _ if matches!(action.request(), Some(Request::PublishMember(_))) => return Ok(None),
-        Origin::Stamped(_) | Origin::Unstamped => return Ok(Some(AuthError::UserEmpty)),
+        Origin::Client(_) | Origin::Anonymous => return Ok(Some(AuthError::UserEmpty)),
     };
     let mut leases = Vec::new();
     if let Some(request) = action.request() {
@@ -38,11 +38,12 @@ pub(super) fn refusal(
             }
         });
     }
-    if stamp.revision == state.revision && leases.is_empty() {
+    if auth_context.revision == state.revision && leases.is_empty() {
         return Ok(None);
     }
-    let rights = rights.get((tree, state), stamp.user)?;
-    if stamp.revision != state.revision && stamp.revision < rights.restricted_revision {
+    let rights = rights.get((tree, state), auth_context.user)?;
+    if auth_context.revision != state.revision && auth_context.revision < rights.restricted_revision
+    {
         return Ok(Some(AuthError::OldRevision));
     }
     leases.dedup();

@@ -17,16 +17,16 @@ pub(super) fn record<W>(
     outcome: Option<&Outcome>,
 ) -> Result<(), Error> {
     let author = &match command.envelope.origin {
-        Origin::Unstamped => Author::default(),
+        Origin::Anonymous => Author::default(),
         Origin::Replica => Author {
             is_automatic: true,
             ..Author::default()
         },
-        Origin::Stamped(stamp) => Author {
-            unix_ms: stamp.unix_ms,
-            user: stamp.user,
-            address: stamp.address,
-            is_automatic: stamp.is_by_member,
+        Origin::Client(auth_context) => Author {
+            unix_ms: auth_context.unix_ms,
+            user: auth_context.user,
+            address: auth_context.address,
+            is_automatic: auth_context.is_by_member,
         },
     };
     match (&command.action, outcome.map(|outcome| &outcome.kind)) {

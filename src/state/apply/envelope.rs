@@ -4,12 +4,12 @@
 //! front has to tell the state machine about a write goes into the [`Envelope`]. Only this file
 //! constructs one: the code between the two passes it on whole.
 
-use crate::auth::Stamp;
-use crate::command::{BatchId, Command, INTERNAL_FRONT, stamped_bytes};
+use crate::auth::AuthContext;
+use crate::command::{BatchId, Command, INTERNAL_FRONT, envelope_bytes};
 use quoin_protocol::wire::{Malformed, Ticket};
 use std::num::NonZeroU64;
 
-/// The first byte of an envelope that has a tag of each [`TagVersion`]. A stamp begins with 0 or 1.
+/// The first byte of an envelope that has a tag of each [`TagVersion`]. An auth context begins with 0 or 1.
 const TAG_OF_VERSION_4: u8 = 2;
 const TAG_OF_VERSION_5: u8 = 3;
 /// The most bytes of a tag, with that first one.
@@ -102,15 +102,15 @@ pub enum Origin<'e> {
     Replica,
     /// A front that had neither permissions to check nor an audit log.
     #[default]
-    Unstamped,
+    Anonymous,
     /// A front, for this client.
-    Stamped(Stamp<'e>),
+    Client(AuthContext<'e>),
 }
 
-impl<'e> From<Option<Stamp<'e>>> for Origin<'e> {
+impl<'e> From<Option<AuthContext<'e>>> for Origin<'e> {
     #[inline]
-    fn from(stamp: Option<Stamp<'e>>) -> Origin<'e> {
-        stamp.map_or(Origin::Unstamped, Origin::Stamped)
+    fn from(auth_context: Option<AuthContext<'e>>) -> Origin<'e> {
+        auth_context.map_or(Origin::Anonymous, Origin::Client)
     }
 }
 
@@ -131,53 +131,56 @@ impl<'e> Envelope<'e> {
     /// Returns the user whose permissions the front has checked; empty if it has checked none.
     #[inline]
     pub fn checked_user(&self) -> &'e str {
-        self.stamp()
-            .filter(|stamp| stamp.revision != 0)
-            .map_or("", |stamp| stamp.user)
+        self.auth_context()
+            .filter(|auth_context| auth_context.revision != 0)
+            .map_or("", |auth_context| auth_context.user)
     }
 
-    /// Returns the stamp, if there is one.
+    /// Returns the auth context, if there is one.
     #[inline]
-    pub fn stamp(&self) -> Option<&Stamp<'e>> {
+    pub fn auth_context(&self) -> Option<&AuthContext<'e>> {
         match &self.origin {
-            Origin::Stamped(stamp) => Some(stamp),
-            Origin::Replica | Origin::Unstamped => None,
+            Origin::Client(auth_context) => Some(auth_context),
+            Origin::Replica | Origin::Anonymous => None,
         }
     }
 
     /// Returns the most bytes that the envelope adds to its command.
     #[inline]
     pub fn command_bytes(&self) -> usize {
-        self.stamp().map_or(0, |stamp| stamp.command_bytes())
-            + self.tag.map_or(0, |_| stamped_bytes(&[0; TAG_BYTES]))
+        self.auth_context()
+            .map_or(0, |auth_context| auth_context.command_bytes())
+            + self.tag.map_or(0, |_| envelope_bytes(&[0; TAG_BYTES]))
     }
 
-    /// Appends the bytes that the log stores as the command's stamp; none if the envelope is empty.
+    /// Appends the bytes that the log stores as the command's envelope; none if the envelope is empty.
     #[inline]
     pub fn encode(&self, out: &mut Vec<u8>) {
         if let Some(tag) = &self.tag {
             tag.encode(out);
         }
-        if let Some(stamp) = self.stamp() {
-            stamp.encode(out);
+        if let Some(auth_context) = self.auth_context() {
+            auth_context.encode(out);
         }
     }
 
     /// Decodes the envelope of a command in the batch with this id.
     #[inline]
     pub fn decode(batch: BatchId, command: &Command<'e>) -> Result<Envelope<'e>, Malformed> {
-        let (tag, stamp) = match command.stamp {
+        let (tag, auth_context) = match command.envelope {
             [TAG_OF_VERSION_4 | TAG_OF_VERSION_5, ..] => {
-                let (tag, stamp) =
-                    SessionTag::decode(command.stamp).ok_or(Malformed::BadValue("tag"))?;
-                (Some(tag), stamp)
+                let (tag, auth_context) =
+                    SessionTag::decode(command.envelope).ok_or(Malformed::BadValue("tag"))?;
+                (Some(tag), auth_context)
             }
-            stamp => (None, stamp),
+            auth_context => (None, auth_context),
         };
-        let origin = match stamp {
+        let origin = match auth_context {
             [] if batch.front == INTERNAL_FRONT => Origin::Replica,
-            [] => Origin::Unstamped,
-            stamp => Origin::Stamped(Stamp::decode(stamp).ok_or(Malformed::BadValue("stamp"))?),
+            [] => Origin::Anonymous,
+            auth_context => Origin::Client(
+                AuthContext::decode(auth_context).ok_or(Malformed::BadValue("auth context"))?,
+            ),
         };
         Ok(Envelope { origin, tag })
     }

@@ -2,7 +2,7 @@
 
 use super::fuzz::{fuzz_call, fuzz_stored};
 use super::records::{self, Record};
-use super::{AuthState, Change, Permission, Role, Stamp, User};
+use super::{AuthContext, AuthState, Change, Permission, Role, User};
 use crate::rng::Rng;
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::model::ModelTree;
@@ -90,17 +90,17 @@ fn changes() -> [(Change, &'static str); 14] {
     ]
 }
 
-fn stamps() -> [(Stamp<'static>, &'static str); 3] {
-    let of_user = |address: &str| Stamp {
+fn auth_contexts() -> [(AuthContext<'static>, &'static str); 3] {
+    let of_user = |address: &str| AuthContext {
         user: "u",
         revision: 0x0102,
         is_by_member: false,
         unix_ms: 0x0304,
         address: Some(address.parse().unwrap()),
     };
-    let of_member = Stamp {
+    let of_member = AuthContext {
         is_by_member: true,
-        ..Stamp::default()
+        ..AuthContext::default()
     };
     [
         (of_member, "01 0000000000000000 0000000000000000 00"),
@@ -142,21 +142,21 @@ fn each_change_has_these_bytes_and_no_others() {
 }
 
 #[test]
-fn a_stamp_has_these_bytes() {
-    for (stamp, hex) in stamps() {
+fn an_auth_context_has_these_bytes() {
+    for (auth_context, hex) in auth_contexts() {
         let mut out = Vec::new();
-        stamp.encode(&mut out);
+        auth_context.encode(&mut out);
         assert_eq!(out, bytes(hex));
-        assert_eq!(Stamp::decode(&out), Some(stamp));
-        for end in 0..out.len() - stamp.user.len() {
-            assert_eq!(Stamp::decode(&out[..end]), None);
+        assert_eq!(AuthContext::decode(&out), Some(auth_context));
+        for end in 0..out.len() - auth_context.user.len() {
+            assert_eq!(AuthContext::decode(&out[..end]), None);
         }
     }
     // Unknown flags, an unknown kind of address, and a name that is not UTF-8.
     for (at, byte) in [(0, 2), (17, 5), (24, 0xff)] {
-        let mut wrong = bytes(stamps()[1].1);
+        let mut wrong = bytes(auth_contexts()[1].1);
         wrong[at] = byte;
-        assert_eq!(Stamp::decode(&wrong), None, "byte {at}");
+        assert_eq!(AuthContext::decode(&wrong), None, "byte {at}");
     }
 }
 
@@ -236,7 +236,7 @@ fn changed_examples_are_refused_or_read_as_written() {
     let requests = ["0a0175 120170 1a020801", "0a0172 1208 0801 120161 1a0162"];
     let mut examples = [&[USER, ROLE, EXTRA][..], &requests].concat();
     examples.extend(changes().map(|(_, hex)| hex));
-    examples.extend(stamps().map(|(_, hex)| hex));
+    examples.extend(auth_contexts().map(|(_, hex)| hex));
     let examples: Vec<Vec<u8>> = examples.into_iter().map(bytes).collect();
     let rng = &mut Rng::new(1);
     let pick = |rng: &mut Rng| &examples[rng.below(examples.len() as u64) as usize];

@@ -3,7 +3,7 @@
 
 use super::calls::AuthCall;
 use super::records::Record;
-use super::{AuthState, Change, Role, Stamp, User};
+use super::{AuthContext, AuthState, Change, Role, User};
 use quoin_etcd::Method;
 use quoin_storage::mvcc::Meta;
 
@@ -15,11 +15,11 @@ pub fn fuzz_stored(bytes: &[u8]) {
     if let Some(change) = Change::decode(bytes) {
         assert_eq!(change.encode(), bytes);
     }
-    if let Some(stamp) = Stamp::decode(bytes) {
+    if let Some(auth_context) = AuthContext::decode(bytes) {
         let mut again = Vec::new();
-        stamp.encode(&mut again);
+        auth_context.encode(&mut again);
         assert_eq!(again, bytes);
-        assert!(size_of::<u16>() + bytes.len() <= stamp.command_bytes());
+        assert!(size_of::<u16>() + bytes.len() <= auth_context.command_bytes());
     }
     if let (Ok(state), [_, summary @ ..]) = (AuthState::decode(bytes), bytes) {
         let mut meta = Meta::default();

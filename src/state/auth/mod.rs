@@ -2,10 +2,11 @@
 //!
 //! - `state` and `records` are what the store contains, and `change` is how the log changes it.
 //! - `class` says what each request needs, and `rights` whether a user has that.
-//! - `stamp` is the note of that check, with which a write enters the log.
+//! - `auth_context` is the note of that check, with which a write enters the log.
 //! - `calls` has the messages of etcd's Auth service.
 //! - `hash_text` is the form in which the hash of a password is stored.
 
+mod auth_context;
 pub mod calls;
 mod change;
 mod class;
@@ -17,15 +18,14 @@ pub mod hash_text;
 mod key_set;
 pub mod records;
 mod rights;
-mod stamp;
 mod state;
 
+pub use auth_context::AuthContext;
 pub use change::Change;
 pub use class::{Class, Need, Subject};
 pub use key_set::KeySet;
 pub use records::{Permission, Role, User};
 pub use rights::{Rights, RightsCache};
-pub use stamp::Stamp;
 pub use state::AuthState;
 
 /// The name of the role that may do everything, and of the user who must have it.

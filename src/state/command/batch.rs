@@ -2,8 +2,9 @@
 
 use super::builder::{BatchBuilder, EncodedBatch};
 use super::format::{
-    BATCH_HEADER, BOOT_AT, BatchId, COMMAND_HEADER, COUNT_AT, CommandKind, FRONT_AT, KIND_AT,
-    MAX_BODY, MEMBER_AT, MemberRun, SEQUENCE_AT, STAMP_HEADER, STAMPED, VERSION, WAITER_AT,
+    BATCH_HEADER, BOOT_AT, BatchId, COMMAND_HEADER, COUNT_AT, CommandKind, ENVELOPE_HEADER,
+    FRONT_AT, HAS_ENVELOPE, KIND_AT, MAX_BODY, MEMBER_AT, MemberRun, SEQUENCE_AT, VERSION,
+    WAITER_AT,
 };
 use quoin_protocol::api::Request;
 use quoin_protocol::wire::{self, Malformed};
@@ -19,7 +20,7 @@ pub struct Command<'a> {
     /// The archive of the request, which is not validated yet.
     pub body: &'a [u8],
     /// Who has sent the request, encoded and not validated yet; empty if the command does not say.
-    pub stamp: &'a [u8],
+    pub envelope: &'a [u8],
 }
 
 impl<'a> Command<'a> {
@@ -151,7 +152,12 @@ impl<'a> Batch<'a> {
         kept.sequence = self.id.sequence;
         for command in self.commands().filter(|command| retain(command)) {
             // This builder has no limits, so it is never full.
-            let _ = kept.push_stamped(command.waiter, command.stamp, command.kind, command.body);
+            let _ = kept.push_with_envelope(
+                command.waiter,
+                command.envelope,
+                command.kind,
+                command.body,
+            );
         }
         kept.take()
     }
@@ -184,15 +190,15 @@ impl<'a> Iterator for Commands<'a> {
         // `Batch::decode` has checked these bytes, so none of these `?` ends the iteration early.
         // They are only there to rule out an index out of range.
         let (header, rest) = self.rest.split_at_checked(COMMAND_HEADER)?;
-        let kind = CommandKind::from_code(header[KIND_AT] & !STAMPED)?;
+        let kind = CommandKind::from_code(header[KIND_AT] & !HAS_ENVELOPE)?;
         let (body, rest) = rest.split_at_checked(u32_at(header, 0) as usize)?;
-        let (stamp, body) = split_stamp(header[KIND_AT], body)?;
+        let (envelope, body) = split_envelope(header[KIND_AT], body)?;
         self.rest = rest;
         Some(Command {
             waiter: u64_at(header, WAITER_AT),
             kind,
             body,
-            stamp,
+            envelope,
         })
     }
 }
@@ -234,7 +240,7 @@ fn check_command(bytes: &[u8], at: usize) -> Result<usize, CommandError> {
     if len as usize > MAX_BODY {
         return Err(CommandError::BodyTooLong { at, len });
     }
-    if CommandKind::from_code(header[KIND_AT] & !STAMPED).is_none() {
+    if CommandKind::from_code(header[KIND_AT] & !HAS_ENVELOPE).is_none() {
         return Err(CommandError::UnknownKind {
             at,
             kind: header[KIND_AT],
@@ -244,20 +250,20 @@ fn check_command(bytes: &[u8], at: usize) -> Result<usize, CommandError> {
     if end > bytes.len() {
         return Err(truncated);
     }
-    split_stamp(header[KIND_AT], &bytes[at + COMMAND_HEADER..end]).ok_or(truncated)?;
+    split_envelope(header[KIND_AT], &bytes[at + COMMAND_HEADER..end]).ok_or(truncated)?;
     Ok(end)
 }
 
-/// Returns the stamp and the body in what follows the header of a command; `None` if the stamp that
+/// Returns the envelope and the body in what follows the header of a command; `None` if the envelope that
 /// `kind` announces is empty or cut off.
 #[inline]
-fn split_stamp(kind: u8, content: &[u8]) -> Option<(&[u8], &[u8])> {
-    if kind & STAMPED == 0 {
+fn split_envelope(kind: u8, content: &[u8]) -> Option<(&[u8], &[u8])> {
+    if kind & HAS_ENVELOPE == 0 {
         return Some((&[], content));
     }
-    let (len, rest) = content.split_first_chunk::<STAMP_HEADER>()?;
+    let (len, rest) = content.split_first_chunk::<ENVELOPE_HEADER>()?;
     let parts = rest.split_at_checked(u16::from_le_bytes(*len).into());
-    parts.filter(|(stamp, _)| !stamp.is_empty())
+    parts.filter(|(envelope, _)| !envelope.is_empty())
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
@@ -362,7 +368,7 @@ mod tests {
                 waiter: 1,
                 kind: CommandKind::Compact,
                 body: b"",
-                stamp: b"",
+                envelope: b"",
             }
         );
         assert_eq!(commands.len(), 2);

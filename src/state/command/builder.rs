@@ -1,8 +1,9 @@
 //! Builds batches.
 
 use super::format::{
-    BATCH_HEADER, BOOT_AT, BatchId, COMMAND_HEADER, COUNT_AT, CommandKind, FRONT_AT, KIND_AT,
-    MAX_BODY, MEMBER_AT, MemberRun, SEQUENCE_AT, STAMP_HEADER, STAMPED, VERSION, WAITER_AT,
+    BATCH_HEADER, BOOT_AT, BatchId, COMMAND_HEADER, COUNT_AT, CommandKind, ENVELOPE_HEADER,
+    FRONT_AT, HAS_ENVELOPE, KIND_AT, MAX_BODY, MEMBER_AT, MemberRun, SEQUENCE_AT, VERSION,
+    WAITER_AT,
 };
 use bytes::Bytes;
 use quoin_protocol::api::Request;
@@ -47,11 +48,11 @@ pub struct EncodedBatch {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchFull;
 
-/// Returns the bytes that a stamp adds to its command.
-pub fn stamped_bytes(stamp: &[u8]) -> usize {
-    match stamp.len() {
+/// Returns the bytes that an envelope adds to its command.
+pub fn envelope_bytes(envelope: &[u8]) -> usize {
+    match envelope.len() {
         0 => 0,
-        len => STAMP_HEADER + len,
+        len => ENVELOPE_HEADER + len,
     }
 }
 
@@ -82,19 +83,19 @@ impl BatchBuilder {
     /// If the body is longer than [`MAX_BODY`]; fronts refuse such requests much earlier.
     #[inline]
     pub fn push(&mut self, waiter: u64, kind: CommandKind, body: &[u8]) -> Result<(), BatchFull> {
-        self.push_stamped(waiter, &[], kind, body)
+        self.push_with_envelope(waiter, &[], kind, body)
     }
 
-    /// Like [`BatchBuilder::push`], for a waiter and the stamp of its command, which may be empty.
+    /// Like [`BatchBuilder::push`], for a waiter and the envelope of its command, which may be empty.
     #[inline]
-    pub fn push_stamped(
+    pub fn push_with_envelope(
         &mut self,
         waiter: u64,
-        stamp: &[u8],
+        envelope: &[u8],
         kind: CommandKind,
         body: &[u8],
     ) -> Result<(), BatchFull> {
-        self.push_header(waiter, stamp, kind, body.len())?;
+        self.push_header(waiter, envelope, kind, body.len())?;
         self.bytes.extend_from_slice(body);
         Ok(())
     }
@@ -115,22 +116,22 @@ impl BatchBuilder {
         self.push_request_as(waiter, &[], kind, request, body)
     }
 
-    /// Like [`BatchBuilder::push_request`], with a stamp and a choice of the kind of command.
+    /// Like [`BatchBuilder::push_request`], with an envelope and a choice of the kind of command.
     #[inline]
     pub fn push_request_as(
         &mut self,
         waiter: u64,
-        stamp: &[u8],
+        envelope: &[u8],
         kind: CommandKind,
         request: &Request<'_>,
         body: Option<&[u8]>,
     ) -> Result<(), BatchFull> {
         debug_assert_eq!(kind.wire_kind(), Some(wire::request_kind(request)));
         if let Some(body) = body {
-            return self.push_stamped(waiter, stamp, kind, body);
+            return self.push_with_envelope(waiter, envelope, kind, body);
         }
         let body_bytes = wire::body_bytes(request).expect("the length was checked");
-        self.push_header(waiter, stamp, kind, body_bytes)?;
+        self.push_header(waiter, envelope, kind, body_bytes)?;
         let start = self.bytes.len();
         wire::write_body(request, &mut self.bytes);
         // With a wrong length in the log, no member could apply this entry or any later one.
@@ -138,16 +139,16 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Adds the header and the stamp of a command whose body follows.
+    /// Adds the header and the envelope of a command whose body follows.
     #[inline]
     fn push_header(
         &mut self,
         waiter: u64,
-        stamp: &[u8],
+        envelope: &[u8],
         kind: CommandKind,
         body_bytes: usize,
     ) -> Result<(), BatchFull> {
-        let body_bytes = body_bytes + stamped_bytes(stamp);
+        let body_bytes = body_bytes + envelope_bytes(envelope);
         assert!(body_bytes <= MAX_BODY, "a body of {body_bytes} bytes");
         let grown = self.bytes.len() + COMMAND_HEADER + body_bytes;
         if self.count == 0 {
@@ -157,13 +158,13 @@ impl BatchBuilder {
         }
         let mut header = [0; COMMAND_HEADER];
         header[..KIND_AT].copy_from_slice(&(body_bytes as u32).to_le_bytes());
-        header[KIND_AT] = kind as u8 | if stamp.is_empty() { 0 } else { STAMPED };
+        header[KIND_AT] = kind as u8 | if envelope.is_empty() { 0 } else { HAS_ENVELOPE };
         header[WAITER_AT..].copy_from_slice(&waiter.to_le_bytes());
         self.bytes.extend_from_slice(&header);
-        if !stamp.is_empty() {
-            let len = u16::try_from(stamp.len()).expect("the names of users are short");
+        if !envelope.is_empty() {
+            let len = u16::try_from(envelope.len()).expect("the names of users are short");
             self.bytes.extend(len.to_le_bytes());
-            self.bytes.extend_from_slice(stamp);
+            self.bytes.extend_from_slice(envelope);
         }
         self.count += 1;
         self.longest_command = self.longest_command.max(body_bytes);

@@ -18,10 +18,10 @@ pub const MAX_BODY: usize = 1 << 28;
 /// The front number in the ids of the batches that a replica proposes itself; no front has it.
 pub const INTERNAL_FRONT: u16 = u16::MAX;
 
-/// The bit in a command's kind which says that a stamp, with its length, precedes the body.
-pub(super) const STAMPED: u8 = 0x80;
-/// The size of the length of a stamp.
-pub(super) const STAMP_HEADER: usize = 2;
+/// The bit in a command's kind which says that an envelope, with its length, precedes the body.
+pub(super) const HAS_ENVELOPE: u8 = 0x80;
+/// The size of the length of an envelope.
+pub(super) const ENVELOPE_HEADER: usize = 2;
 
 pub(super) const FRONT_AT: usize = 2;
 pub(super) const COUNT_AT: usize = FRONT_AT + 2;

@@ -18,7 +18,7 @@
 //! ```text
 //! offset  size  field
 //!      0     4  length       of the body, at most MAX_BODY
-//!      4     1  kind         see CommandKind; plus 0x80 if a stamp with its length precedes the body
+//!      4     1  kind         see CommandKind; plus 0x80 if an envelope with its length precedes the body
 //!      5     8  waiter       the front's id of the waiter for the response
 //!     13     .  body         the archive of the request, as received from the client
 //! ```
@@ -29,12 +29,12 @@
 
 mod batch;
 mod builder;
-mod format;
 #[cfg(test)]
-mod stamp_tests;
+mod envelope_tests;
+mod format;
 
 pub use self::batch::{Batch, Command, CommandError, Commands, fuzz_batch};
-pub use self::builder::{BatchBuilder, BatchFull, EncodedBatch, stamped_bytes};
+pub use self::builder::{BatchBuilder, BatchFull, EncodedBatch, envelope_bytes};
 pub use self::format::{
     BATCH_HEADER, BatchId, COMMAND_HEADER, CommandKind, INTERNAL_FRONT, MAX_BODY, MemberRun,
     TxnBound, VERSION,

@@ -9,11 +9,11 @@ use super::connections::{
 };
 use super::requests::FRONTS_MAX;
 use super::shared::SharedBudget;
-use super::storage::{UNFLUSHED_BYTES_CHECKPOINT, UNFLUSHED_BYTES_PAUSE, WAITING_BYTES};
+use super::storage::{DIRTY_BYTES_CHECKPOINT, DIRTY_BYTES_PAUSE, WAITING_BYTES};
 
 /// The memory that a front with the largest budgets takes when they are all used.
 pub const FRONT_MEMORY_BYTES: u64 = 3 << 30;
-/// The same for the replica, with its log entries and unflushed pages. It gets a quarter of the
+/// The same for the replica, with its log entries and dirty pages. It gets a quarter of the
 /// memory at most.
 pub const REPLICA_MEMORY_BYTES: u64 = 512 << 20;
 /// The memory for each front, unless the operator chooses their number.
@@ -29,10 +29,10 @@ const PARTS_MIN: usize = PARTS / 16;
 pub struct MemoryPlan {
     /// The budgets of each front.
     pub front: FrontMemory,
-    /// See [`UNFLUSHED_BYTES_CHECKPOINT`].
-    pub unflushed_bytes_checkpoint: u64,
-    /// See [`UNFLUSHED_BYTES_PAUSE`].
-    pub unflushed_bytes_pause: u64,
+    /// See [`DIRTY_BYTES_CHECKPOINT`].
+    pub dirty_bytes_checkpoint: u64,
+    /// See [`DIRTY_BYTES_PAUSE`].
+    pub dirty_bytes_pause: u64,
     /// See [`WAITING_BYTES`].
     pub waiting_bytes: u64,
     /// Whether even the smallest budgets are too large for the memory.
@@ -47,7 +47,7 @@ impl MemoryPlan {
         let front_bytes = ((bytes - replica_bytes) / fronts as u64).min(FRONT_MEMORY_BYTES);
         let parts = (front_bytes * PARTS as u64 / FRONT_MEMORY_BYTES) as usize;
         // The purge alone may fill 48 MiB.
-        let pause = (replica_bytes / 2).clamp(56 * MIB as u64, UNFLUSHED_BYTES_PAUSE);
+        let pause = (replica_bytes / 2).clamp(56 * MIB as u64, DIRTY_BYTES_PAUSE);
         let mut front = FrontMemory::new(parts.max(PARTS_MIN), fronts);
         // A response is copied once, and its buffer grows by doubling.
         let response_bytes = (bytes / 8)
@@ -56,8 +56,8 @@ impl MemoryPlan {
         front.allow_response(response_bytes as usize);
         MemoryPlan {
             front,
-            unflushed_bytes_checkpoint: pause * UNFLUSHED_BYTES_CHECKPOINT / UNFLUSHED_BYTES_PAUSE,
-            unflushed_bytes_pause: pause,
+            dirty_bytes_checkpoint: pause * DIRTY_BYTES_CHECKPOINT / DIRTY_BYTES_PAUSE,
+            dirty_bytes_pause: pause,
             waiting_bytes: WAITING_BYTES * replica_bytes / REPLICA_MEMORY_BYTES,
             is_too_small: parts < PARTS_MIN,
         }

@@ -4,12 +4,12 @@ use super::MIB;
 use super::replication::TURN_BYTES;
 use super::requests::LEASE_KEYS_PER_GROUP;
 
-/// Bytes of unflushed pages at which a checkpoint begins.
-pub const UNFLUSHED_BYTES_CHECKPOINT: u64 = 32 * MIB as u64;
-/// Bytes of unflushed pages at which the applier waits for a running checkpoint.
-pub const UNFLUSHED_BYTES_PAUSE: u64 = 72 * MIB as u64;
-/// Bytes of unflushed pages above which a transaction writes its own pages to the file.
-pub const UNFLUSHED_BYTES_MAX: u64 = 152 * MIB as u64;
+/// Bytes of dirty pages at which a checkpoint begins.
+pub const DIRTY_BYTES_CHECKPOINT: u64 = 32 * MIB as u64;
+/// Bytes of dirty pages at which the applier waits for a running checkpoint.
+pub const DIRTY_BYTES_PAUSE: u64 = 72 * MIB as u64;
+/// Bytes of dirty pages above which a transaction writes its own pages to the file.
+pub const DIRTY_BYTES_MAX: u64 = 152 * MIB as u64;
 /// Bytes of pages that the purge of compacted history may change between the starts of two
 /// checkpoints, unless writes require more. A purge that changes no more than this never waits.
 pub const PURGE_BYTES_PER_CHECKPOINT: u64 = 24 * MIB as u64;
@@ -92,11 +92,11 @@ pub const ALARM_PURGE_WAIT_MS: u64 = 300_000;
 /// An alarm that was proposed and not raised is proposed again after this time.
 pub const ALARM_RETRY_MS: u64 = 1_000;
 
-// The applier pauses at `UNFLUSHED_BYTES_PAUSE`, but the pages of one turn may be added to that. If
-// it then reached `UNFLUSHED_BYTES_MAX`, every transaction would write its own pages, on the
+// The applier pauses at `DIRTY_BYTES_PAUSE`, but the pages of one turn may be added to that. If
+// it then reached `DIRTY_BYTES_MAX`, every transaction would write its own pages, on the
 // replica's core, while a checkpoint is running.
-const _: () = assert!(UNFLUSHED_BYTES_PAUSE + 16 * TURN_BYTES as u64 <= UNFLUSHED_BYTES_MAX);
-const _: () = assert!(UNFLUSHED_BYTES_CHECKPOINT < UNFLUSHED_BYTES_PAUSE);
+const _: () = assert!(DIRTY_BYTES_PAUSE + 16 * TURN_BYTES as u64 <= DIRTY_BYTES_MAX);
+const _: () = assert!(DIRTY_BYTES_CHECKPOINT < DIRTY_BYTES_PAUSE);
 // The purge may begin when only this part of the reserve is left, so its smallest slice must fit in it.
 const _: () = assert!(SLICE_CHANGES as u64 * PURGE_PAGES_MAX * 4096 <= RESERVE_KEPT);
 const _: () = assert!(2 * RESERVE_KEPT < TREE_RESERVE_BYTES);
@@ -104,7 +104,7 @@ const _: () = assert!(2 * RESERVE_KEPT < TREE_RESERVE_BYTES);
 // most of `RESERVE_KEPT` for compaction, even if it creates four pages for each key.
 const _: () = assert!(4 * LEASE_KEYS_PER_GROUP * 4 * 4096 <= RESERVE_KEPT);
 // The purge leaves clients most of the memory for changed pages.
-const _: () = assert!(3 * PURGE_BYTES_PER_CHECKPOINT <= UNFLUSHED_BYTES_PAUSE);
+const _: () = assert!(3 * PURGE_BYTES_PER_CHECKPOINT <= DIRTY_BYTES_PAUSE);
 // A checkpoint may have to write every page that is in memory. With a smaller reserve, checkpoints
 // on a full disk could fail again and again, and no compaction could ever free space.
-const _: () = assert!(UNFLUSHED_BYTES_MAX <= TREE_RESERVE_BYTES);
+const _: () = assert!(DIRTY_BYTES_MAX <= TREE_RESERVE_BYTES);

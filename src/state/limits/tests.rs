@@ -49,8 +49,8 @@ fn the_smallest_budgets_hold_the_largest_request_and_its_value() {
     let plan = MemoryPlan::new(0, 128);
     let output = plan.front.output_bytes;
     assert!(output.budget(0, 0) >= LONGEST);
-    assert!(plan.unflushed_bytes_pause > 2 * PURGE_BYTES_PER_CHECKPOINT);
-    assert!(plan.unflushed_bytes_checkpoint < plan.unflushed_bytes_pause);
+    assert!(plan.dirty_bytes_pause > 2 * PURGE_BYTES_PER_CHECKPOINT);
+    assert!(plan.dirty_bytes_checkpoint < plan.dirty_bytes_pause);
 }
 
 #[test]

@@ -332,7 +332,7 @@ impl StartingState {
             end,
             frames.table().end(),
             options.extent_pages(),
-            options.unflushed_bytes_max / PAGE_SIZE as u64,
+            options.dirty_bytes_max / PAGE_SIZE as u64,
             self.held_until,
         );
         allocator.set_backed(&backed);

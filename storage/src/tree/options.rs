@@ -8,9 +8,9 @@ pub struct TreeOptions {
     /// Address space reserved for the file's map, in bytes; the file cannot grow beyond it. A
     /// process that lacks the addresses reserves fewer: see [`super::TreeHandle::size_limit`].
     pub address_space_bytes: u64,
-    /// When unflushed pages exceed this many bytes, a transaction writes its unpublished pages to
+    /// When dirty pages exceed this many bytes, a transaction writes its unpublished pages to
     /// the file. Well before that, the caller should start a checkpoint and slow down its writes.
-    pub unflushed_bytes_max: u64,
+    pub dirty_bytes_max: u64,
     /// Disk space held in reserve, so that checkpoints can still be written when the disk is full:
     /// see [`super::Writer::reserve_left`].
     pub reserve_file_bytes: u64,
@@ -26,7 +26,7 @@ impl Default for TreeOptions {
     fn default() -> TreeOptions {
         TreeOptions {
             address_space_bytes: 1 << 40,
-            unflushed_bytes_max: 64 << 20,
+            dirty_bytes_max: 64 << 20,
             reserve_file_bytes: 80 << 20,
             extent_bytes: 1 << 20,
             waiting_bytes: 0,

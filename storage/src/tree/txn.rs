@@ -176,7 +176,7 @@ impl Txn<'_> {
             return Err(TreeError::NoSpace);
         }
         let reserve_file = use_reserve.then_some(reserve_file);
-        editor.spill_if_full(options.unflushed_bytes_max, reserve_file, self.use_reserve)
+        editor.spill_if_full(options.dirty_bytes_max, reserve_file, self.use_reserve)
     }
 }
 

@@ -75,7 +75,7 @@ pub struct TreeStats {
     /// Bytes of retired pages that a reader or a meta page still reaches.
     pub pending_bytes: u64,
     /// Bytes of pages in memory.
-    pub unflushed_bytes: u64,
+    pub dirty_bytes: u64,
     /// Number of checkpoints written since the file was created.
     pub checkpoints: u64,
 }
@@ -189,8 +189,8 @@ impl Writer {
     }
 
     /// Returns the bytes of pages in memory. The caller should begin a checkpoint well before they
-    /// reach [`TreeOptions::unflushed_bytes_max`], and wait for it at that limit.
-    pub fn unflushed_bytes(&self) -> u64 {
+    /// reach [`TreeOptions::dirty_bytes_max`], and wait for it at that limit.
+    pub fn dirty_bytes(&self) -> u64 {
         self.editor.owner.bytes()
     }
 
@@ -277,7 +277,7 @@ impl Writer {
         }
         let running = self.running.as_ref();
         let under_way = running.map_or(0, |running| running.unbacked.load(Ordering::Acquire));
-        let unbacked = self.editor.allocator.unflushed_unbacked() + under_way;
+        let unbacked = self.editor.allocator.dirty_unbacked() + under_way;
         let needed = (unbacked + self.next_bitmap_pages()) * PAGE_SIZE as u64;
         // Extra space that is no longer wanted is used by the next checkpoint or returned after it.
         let unwanted = self.extra_reserve_held().saturating_sub(self.extra_reserve);
@@ -334,7 +334,7 @@ impl Writer {
             file_bytes: self.editor.allocator.end().offset(),
             free_bytes: bytes(self.editor.allocator.free_pages()),
             pending_bytes: bytes(self.editor.allocator.pending_pages()),
-            unflushed_bytes: self.editor.owner.bytes(),
+            dirty_bytes: self.editor.owner.bytes(),
             checkpoints: self.durable.newest - 1,
         }
     }
@@ -380,7 +380,7 @@ impl Writer {
         let TreeEditor {
             owner, allocator, ..
         } = &mut self.editor;
-        while let Some(pages) = allocator.pop_unflushed(oldest) {
+        while let Some(pages) = allocator.pop_dirty(oldest) {
             owner.drop_frames(pages);
         }
         let mut runs_max = RECLAIMED + more;
@@ -411,7 +411,7 @@ impl Writer {
             allocator.retire(pages, Version::default(), self.begun_generation);
         }
         let generation = self.durable.newest + 1;
-        let pages = allocator.take_unflushed();
+        let pages = allocator.take_dirty();
         let (bitmap, bytes) = self.take_bitmap();
         self.begun_generation = generation;
         self.changed = false;
@@ -594,7 +594,7 @@ impl Writer {
             self.changed = true;
             self.bitmap = None;
             self.editor.allocator.release_live(running.bitmap);
-            self.editor.allocator.restore_unflushed(&running.pages);
+            self.editor.allocator.restore_dirty(&running.pages);
         }
         // If nothing is left for another checkpoint, both meta pages name the newest commit.
         self.is_withholding &= self.changed;

@@ -114,7 +114,7 @@ impl Seen {
         let (disk, rng) = (SimDisk::new(seed), &mut seeded(seed));
         // Most transactions spill.
         let options = TreeOptions {
-            unflushed_bytes_max: 64 << 10,
+            dirty_bytes_max: 64 << 10,
             ..options()
         };
         let (mut writer, shared) = open_at(&disk, options.clone()).expect("a new file");

@@ -17,7 +17,7 @@ struct Possible {
 
 fn small() -> TreeOptions {
     TreeOptions {
-        unflushed_bytes_max: 128 << 10,
+        dirty_bytes_max: 128 << 10,
         reserve_file_bytes: 16 << 10,
         waiting_bytes: 32 << 10,
         ..options()

@@ -23,7 +23,7 @@ fn a_full_disk_refuses_inserts_and_lets_removals_free_it() {
     let disk = SimDisk::new(3);
     disk.set_capacity(8 << 20);
     let options = TreeOptions {
-        unflushed_bytes_max: 1 << 20,
+        dirty_bytes_max: 1 << 20,
         reserve_file_bytes: 2 << 20,
         ..options()
     };
@@ -39,7 +39,7 @@ fn a_full_disk_refuses_inserts_and_lets_removals_free_it() {
             }
         }
         txn.commit(&n.to_le_bytes());
-        if writer.unflushed_bytes() > 800 << 10 {
+        if writer.dirty_bytes() > 800 << 10 {
             writer.checkpoint_now().expect("a full disk is no error");
         }
         assert!(n < 100_000, "8 MiB never fill");
@@ -227,7 +227,7 @@ fn a_restart_returns_the_free_space_that_was_left() {
 fn readers_on_threads_see_whole_states() {
     let disk = SimDisk::new(11);
     let options = TreeOptions {
-        unflushed_bytes_max: 256 << 10,
+        dirty_bytes_max: 256 << 10,
         ..options()
     };
     let (mut writer, shared) = open_at(&disk, options).expect("a new file");
@@ -372,7 +372,7 @@ fn on_a_full_disk_others_do_not_take_the_reserve() {
     disk.set_capacity(8 << 20);
     let options = TreeOptions {
         reserve_file_bytes: 1 << 20,
-        unflushed_bytes_max: 1 << 20,
+        dirty_bytes_max: 1 << 20,
         extent_bytes: 64 << 10,
         ..options()
     };
@@ -452,7 +452,7 @@ fn what_fits_the_reserve_can_be_made_durable_on_a_full_disk() {
     const CHANGE: u64 = 400 << 10;
     let options = TreeOptions {
         reserve_file_bytes: RESERVE,
-        unflushed_bytes_max: 16 << 20,
+        dirty_bytes_max: 16 << 20,
         extent_bytes: 64 << 10,
         ..options()
     };

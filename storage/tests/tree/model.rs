@@ -156,7 +156,7 @@ fn transactions_larger_than_memory_spill() {
             removes: 20,
         };
         let options = TreeOptions {
-            unflushed_bytes_max: 64 << 10,
+            dirty_bytes_max: 64 << 10,
             ..options()
         };
         run(

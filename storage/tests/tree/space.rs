@@ -171,7 +171,7 @@ fn leaves_that_are_removed_whole_are_not_copied() {
     }
     txn.commit(b"");
     writer.checkpoint_now().expect("no fault");
-    let before = writer.unflushed_bytes();
+    let before = writer.dirty_bytes();
     let gone: Vec<&[u8]> = keys[500..9_500].iter().map(|key| &key[..]).collect();
     let mut txn = writer.begin();
     assert_eq!(
@@ -181,7 +181,7 @@ fn leaves_that_are_removed_whole_are_not_copied() {
     txn.commit(b"");
     // The changed pages are the root, and the branches and a few leaves at both ends of the removed
     // keys.
-    let changed = (writer.unflushed_bytes() - before) / 4096;
+    let changed = (writer.dirty_bytes() - before) / 4096;
     assert!(changed <= 12, "{changed} pages");
     writer.check().expect("sound");
 }
@@ -287,7 +287,7 @@ fn steady_overwriting_keeps_the_file_within_twice_the_live_bytes() {
     for (between, meanwhile) in [(1000, 12), (300, 0), (25, 1), (3, 0)] {
         let options = TreeOptions {
             extent_bytes: 64 << 10,
-            unflushed_bytes_max: 64 << 20,
+            dirty_bytes_max: 64 << 20,
             ..options()
         };
         let mut store = Store {
@@ -351,7 +351,7 @@ fn what_is_appended_lies_side_by_side_while_all_else_changes() {
         let disk = SimDisk::new(3);
         let options = TreeOptions {
             extent_bytes: 64 << 10,
-            unflushed_bytes_max: 64 << 10,
+            dirty_bytes_max: 64 << 10,
             ..options()
         };
         let (mut writer, _) = open_at(&disk, options).expect("a new file");
@@ -388,7 +388,7 @@ fn restarts_do_not_make_the_file_larger() {
     let disk = SimDisk::new(3);
     let options = TreeOptions {
         extent_bytes: 64 << 10,
-        unflushed_bytes_max: 64 << 10,
+        dirty_bytes_max: 64 << 10,
         reserve_file_bytes: 0,
         ..options()
     };

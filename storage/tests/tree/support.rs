@@ -75,7 +75,7 @@ impl Shape {
 pub fn options() -> TreeOptions {
     TreeOptions {
         address_space_bytes: if cfg!(miri) { 1 << 22 } else { 1 << 32 },
-        unflushed_bytes_max: 4 << 20,
+        dirty_bytes_max: 4 << 20,
         reserve_file_bytes: 64 << 10,
         extent_bytes: 16 << 10,
         waiting_bytes: 0,

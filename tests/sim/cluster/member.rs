@@ -442,8 +442,8 @@ impl Member {
                 interval_ns: (self.place as u64 + 1) * SECOND,
                 log_bytes: 30_000,
                 entries: 200,
-                unflushed_bytes: 300_000,
-                unflushed_bytes_pause: 600_000,
+                dirty_bytes: 300_000,
+                dirty_bytes_pause: 600_000,
                 retry_ns: 50 * MS,
                 reserve_kept: self.reserve_bytes / 64,
             },
@@ -460,7 +460,7 @@ impl Member {
             quota_bytes: None,
             tree: TreeOptions {
                 address_space_bytes: 256 << 20,
-                unflushed_bytes_max: 4 << 20,
+                dirty_bytes_max: 4 << 20,
                 reserve_file_bytes: self.reserve_bytes,
                 waiting_bytes: 8 << 10 << self.place,
                 ..TreeOptions::default()

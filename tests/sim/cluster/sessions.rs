@@ -107,11 +107,13 @@ impl Client {
                 TagVersion::Four
             },
         };
-        let mut stamp = Vec::new();
-        Envelope::default().with_tag(Some(tag)).encode(&mut stamp);
+        let mut envelope = Vec::new();
+        Envelope::default()
+            .with_tag(Some(tag))
+            .encode(&mut envelope);
         while member
             .builder
-            .push_stamped(self.waiter(self.number), &stamp, kind, body)
+            .push_with_envelope(self.waiter(self.number), &envelope, kind, body)
             .is_err()
         {
             send_batch(member);

@@ -8,7 +8,7 @@ use crate::login::tokens::{Claims, Tokens};
 use core::net::SocketAddr;
 use quoin_protocol::api::{AuthError, Request};
 use quoin_state::apply::replicated_limits::AUTH_NAME_BYTES_MAX;
-use quoin_state::auth::{AuthState, Class, Rights, RightsCache, Stamp, Subject, records};
+use quoin_state::auth::{AuthContext, AuthState, Class, Rights, RightsCache, Subject, records};
 use quoin_state::limits;
 use quoin_storage::mvcc;
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ impl Moment {
 
 /// The result of a check that has passed.
 #[derive(Debug, Clone, Default)]
-pub struct Clearance {
+pub struct Authorization {
     /// The user's rights; `None` if nothing had to be checked.
     pub rights: Option<Arc<Rights>>,
     /// The revision of the auth store by which the request was judged; 0 if it was not.
@@ -79,9 +79,9 @@ pub struct Access {
     next_scan_ns: u64,
     /// The time in milliseconds since 1970 at which the front's clock showed 0.
     origin_ms: u64,
-    wants_stamps: bool,
-    /// Whether all members understand stamps.
-    pub may_stamp: bool,
+    wants_auth_contexts: bool,
+    /// Whether all members understand auth contexts.
+    pub supports_auth_context: bool,
     pub counts: AccessCounts,
 }
 
@@ -94,8 +94,8 @@ impl Access {
             caller_bytes: 0,
             next_scan_ns: 0,
             origin_ms: 0,
-            wants_stamps: config.stamps_always,
-            may_stamp: false,
+            wants_auth_contexts: config.always_adds_auth_context,
+            supports_auth_context: false,
             counts: AccessCounts::default(),
         }
     }
@@ -141,16 +141,16 @@ impl Access {
         caller: Option<&Rc<Caller>>,
         moment: Moment,
         class: Class<'_>,
-    ) -> Result<Clearance, Refusal> {
+    ) -> Result<Authorization, Refusal> {
         if !root.auth.is_enabled || matches!(class, Class::Public) {
-            return Ok(Clearance::default());
+            return Ok(Authorization::default());
         }
-        // The next tick would find this out, too, but a write of the member may need a stamp before it.
-        self.may_stamp = true;
+        // The next tick would find this out, too, but a write of the member may need an auth context before it.
+        self.supports_auth_context = true;
         let caller = caller.ok_or(AuthError::UserEmpty)?;
         let known = &mut *caller.known.borrow_mut();
         let rights = match &caller.proof {
-            Proof::Server => return Ok(Clearance::default()),
+            Proof::Server => return Ok(Authorization::default()),
             Proof::Name(name) => self.rights_of(root, name, &mut known.rights)?,
             Proof::Token(token) => {
                 self.verify(root, caller, token, known, moment)?;
@@ -170,7 +170,7 @@ impl Access {
         };
         match rights.refusal(root.tree, class)? {
             Some(error) => Err(error.into()),
-            None => Ok(Clearance {
+            None => Ok(Authorization {
                 rights: Some(rights),
                 revision: root.auth.revision,
             }),
@@ -233,23 +233,23 @@ impl Access {
         Ok(())
     }
 
-    /// Returns the stamp for a write that has this clearance, if it needs one.
+    /// Returns the auth context for a write that has this authorization, if it needs one.
     #[inline]
-    pub fn stamp<'p>(
+    pub fn auth_context<'p>(
         &self,
-        clearance: &'p Clearance,
+        authorization: &'p Authorization,
         caller: Option<&'p Rc<Caller>>,
         address: Option<SocketAddr>,
         now_ns: u64,
-    ) -> Option<Stamp<'p>> {
-        let user = match (&clearance.rights, caller.map(|caller| &caller.proof)) {
+    ) -> Option<AuthContext<'p>> {
+        let user = match (&authorization.rights, caller.map(|caller| &caller.proof)) {
             (Some(rights), _) => &rights.user,
-            _ if !(self.wants_stamps && self.may_stamp) => return None,
+            _ if !(self.wants_auth_contexts && self.supports_auth_context) => return None,
             (None, Some(Proof::Name(name))) if name.len() <= AUTH_NAME_BYTES_MAX => name,
             (None, _) => "",
         };
-        let (revision, unix_ms) = (clearance.revision, self.unix_ms(now_ns));
-        Some(Stamp {
+        let (revision, unix_ms) = (authorization.revision, self.unix_ms(now_ns));
+        Some(AuthContext {
             user,
             revision,
             is_by_member: false,
@@ -258,20 +258,20 @@ impl Access {
         })
     }
 
-    /// Returns the stamp for a write that the member makes on its own, in the course of a user's call.
-    pub fn own_stamp<'u>(
+    /// Returns the auth context for a write that the member makes on its own, in the course of a user's call.
+    pub fn own_auth_context<'u>(
         &self,
         user: &'u str,
         address: Option<SocketAddr>,
         now_ns: u64,
-    ) -> Option<Stamp<'u>> {
+    ) -> Option<AuthContext<'u>> {
         let user = if user.len() <= AUTH_NAME_BYTES_MAX {
             user
         } else {
             ""
         };
         let unix_ms = self.unix_ms(now_ns);
-        self.may_stamp.then_some(Stamp {
+        self.supports_auth_context.then_some(AuthContext {
             user,
             revision: 0,
             is_by_member: true,

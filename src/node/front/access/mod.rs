@@ -21,7 +21,7 @@ pub struct AuthConfig {
     /// New for each run, and unknown outside of the process.
     pub secret: Secret,
     /// Whether writes say who has sent them even while authentication is disabled.
-    pub stamps_always: bool,
+    pub always_adds_auth_context: bool,
     /// The index of the last change of users that the log has and the store lacks at the start. The
     /// member may have applied it before a crash, so the store's rights may be older than ones that it
     /// has already enforced.
@@ -35,7 +35,7 @@ impl AuthConfig {
             tokens: Arc::new(Tokens::Simple(300_000)),
             bcrypt_cost: crate::login::passwords::COST_DEFAULT,
             secret,
-            stamps_always: false,
+            always_adds_auth_context: false,
             unapplied_change: None,
         }
     }

@@ -8,7 +8,7 @@ use super::client_table::ClientTable;
 use super::connection::{Connection, Phase};
 use super::respond;
 use super::waiting::WaitingConnections;
-use crate::front::access::check::{Access, Clearance, Moment, Refusal};
+use crate::front::access::check::{Access, Authorization, Moment, Refusal};
 use crate::front::access::identity::{Caller, Credentials};
 use crate::front::config::FrontConfig;
 use crate::front::ids::ConnectionId;
@@ -238,7 +238,7 @@ impl Shared {
         caller: Option<&Rc<Caller>>,
         class: Class<'_>,
         turn: &mut TurnContext<'_>,
-    ) -> Result<Clearance, Refusal> {
+    ) -> Result<Authorization, Refusal> {
         self.access
             .check(turn.root()?, caller, Moment::Later, class)
     }

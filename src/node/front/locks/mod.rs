@@ -5,7 +5,7 @@ pub mod key_ages;
 pub mod registry;
 pub mod workflow;
 
-use super::access::check::{Clearance, Refusal};
+use super::access::check::{Authorization, Refusal};
 use super::connections::clients::{Client, Clients};
 use super::connections::respond;
 use super::ids::{LockWorkflowId, WatchOwner};
@@ -348,9 +348,9 @@ fn check(
     request: &Request<'_>,
     clients: &mut Clients,
     turn: &mut TurnContext<'_>,
-) -> Result<Clearance, LockEvent> {
+) -> Result<Authorization, LockEvent> {
     if lock_workflow.is_cleaning_up() {
-        return Ok(Clearance::default());
+        return Ok(Authorization::default());
     }
     let caller = lock_workflow.caller.as_ref();
     let mut checked = (clients.shared).check_again(caller, Class::of(request), turn);
@@ -389,14 +389,19 @@ fn send_store_op(
     let operation = Operation::Store(StoreCall::from(request.clone()));
     context.admission.admit(&operation)?;
     let turn = &mut TurnContext::new(context.reader, context.clients.shared.now_ns);
-    let clearance = check(lock_workflow, &request, context.clients, turn)?;
+    let authorization = check(lock_workflow, &request, context.clients, turn)?;
     let (shared, caller) = (&context.clients.shared, lock_workflow.caller.as_ref());
     let user = caller.and_then(|caller| caller.user()).unwrap_or_default();
-    let stamp = match lock_workflow.is_deleting_key() {
-        true => (shared.access).own_stamp(&user, lock_workflow.address, shared.now_ns),
-        false => (shared.access).stamp(&clearance, caller, lock_workflow.address, shared.now_ns),
+    let auth_context = match lock_workflow.is_deleting_key() {
+        true => (shared.access).own_auth_context(&user, lock_workflow.address, shared.now_ns),
+        false => (shared.access).auth_context(
+            &authorization,
+            caller,
+            lock_workflow.address,
+            shared.now_ns,
+        ),
     };
-    let envelope = &Envelope::new(stamp);
+    let envelope = &Envelope::new(auth_context);
     if body.len() + envelope.command_bytes() > limits::COMMAND_BYTES_MAX {
         return Err(api::Error::RequestTooLarge.into());
     }

@@ -39,7 +39,7 @@ pub struct MemberState {
     leader_lost_ns: u64,
     /// When a leader was last found after a time without one.
     leader_found_ns: u64,
-    /// Bytes that the store uses on disk and in unflushed pages, as last reported.
+    /// Bytes that the store uses on disk and in dirty pages, as last reported.
     pub total_bytes: u64,
     /// The newest log entry known to be committed, as last reported.
     pub commit_index: u64,
@@ -88,7 +88,7 @@ impl MemberState {
         Roster::read_newest(reader, self.config.member_id, &self.config.members)
     }
 
-    /// Returns whether all members understand changes of users, and stamps. No other member can open a
+    /// Returns whether all members understand changes of users, and auth contexts. No other member can open a
     /// store with users, so a restored cluster need not wait until all have published their versions.
     pub fn supports_users(&self, reader: &Reader) -> bool {
         let users = AuthState::of_root(reader.pin().user_data());

@@ -159,11 +159,13 @@ fn answer_time_to_live(
     };
     let budget = client.response_budget().min(limits::TXN_RESPONSE_BYTES_MAX);
     let mut turn = TurnContext::new(reader, client.shared.now_ns);
-    let Some(clearance) = client.check_or_deny(number, caller, Call::of(asked), &mut turn) else {
+    let Some(authorization) = client.check_or_deny(number, caller, Call::of(asked), &mut turn)
+    else {
         return Ok(());
     };
     let begun = turn.view().map_err(Failure::from).and_then(|view| {
-        let mut parts = LeaseReader::new(&view, request, ttl, budget).for_user(clearance.rights);
+        let mut parts =
+            LeaseReader::new(&view, request, ttl, budget).for_user(authorization.rights);
         let whole = !request.keys && parts.step(&view, 1)?;
         Ok((view.horizon().revision, parts, whole))
     });

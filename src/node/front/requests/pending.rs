@@ -482,7 +482,7 @@ impl Pending {
     /// Adds a change of users or roles to the batch of this turn, with its encoded envelope.
     pub fn propose_change(&mut self, waiter: WaiterId, envelope: &[u8], change: &Change) {
         let body = change.encode();
-        self.push(|batch| batch.push_stamped(waiter.0, envelope, CommandKind::Auth, &body));
+        self.push(|batch| batch.push_with_envelope(waiter.0, envelope, CommandKind::Auth, &body));
     }
 
     /// Adds a command that concerns a session to the batch of this turn.
@@ -495,7 +495,9 @@ impl Pending {
         let mut encoded = Vec::new();
         envelope.encode(&mut encoded);
         let body = command.encode();
-        self.push(|batch| batch.push_stamped(waiter.0, &encoded, CommandKind::Session, &body));
+        self.push(|batch| {
+            batch.push_with_envelope(waiter.0, &encoded, CommandKind::Session, &body)
+        });
     }
 
     #[inline]

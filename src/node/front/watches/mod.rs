@@ -125,7 +125,10 @@ impl FrontWatches {
         let header = client.shared.header_at(revision);
         match (request, client.connection.stream(number)) {
             (WatchRequest::Create(create), _) => {
-                let permitted_at = info.envelope.stamp().map_or(0, |stamp| stamp.revision);
+                let permitted_at = info
+                    .envelope
+                    .auth_context()
+                    .map_or(0, |auth_context| auth_context.revision);
                 let owner = WatchOwner {
                     connection: client.id,
                     stream: number,

@@ -130,7 +130,7 @@ impl Review {
         };
         let caller = stream.caller.as_ref();
         let cleared = (client.shared.access).check(root, caller, Moment::Later, Class::User);
-        let rights = cleared.ok().and_then(|clearance| clearance.rights);
+        let rights = cleared.ok().and_then(|authorization| authorization.rights);
         let mut checked = 0;
         if rights.is_none_or(|rights| rights.restricted_revision > stream.permitted_at) {
             for (watch, key, range_end) in watches.keys_of(stream.id) {

@@ -45,8 +45,8 @@ impl CheckpointSchedule {
             || self.due_on_full_disk(now_ns, store.full())
             || self.due_for(
                 now_ns,
-                store.unflushed_bytes(),
-                store.checkpoint_bytes(config.unflushed_bytes),
+                store.dirty_bytes(),
+                store.checkpoint_bytes(config.dirty_bytes),
             )
     }
 
@@ -57,11 +57,11 @@ impl CheckpointSchedule {
             && now_ns.saturating_sub(self.began_ns) >= self.config.retry_ns
     }
 
-    fn due_for(&self, now_ns: u64, unflushed_bytes: u64, unflushed_bytes_due: u64) -> bool {
+    fn due_for(&self, now_ns: u64, dirty_bytes: u64, dirty_bytes_due: u64) -> bool {
         let config = &self.config;
         let reached = self.bytes >= config.log_bytes
             || self.entries >= config.entries
-            || unflushed_bytes >= unflushed_bytes_due
+            || dirty_bytes >= dirty_bytes_due
             || now_ns.saturating_sub(self.began_ns) >= config.interval_ns;
         reached && self.is_allowed(now_ns)
     }
@@ -115,11 +115,11 @@ impl CheckpointSchedule {
     }
 
     /// Returns whether the applier should wait for a checkpoint. It waits for the running one if
-    /// there are too many unflushed pages, or for the next one if the reserve might be too small
-    /// for more unflushed pages. Writes then wait until that checkpoint has ended.
+    /// there are too many dirty pages, or for the next one if the reserve might be too small
+    /// for more dirty pages. Writes then wait until that checkpoint has ended.
     pub fn must_pause_applier(&self, store: &Writer) -> bool {
-        let behind = store.is_checkpointing()
-            && store.unflushed_bytes() >= self.config.unflushed_bytes_pause;
+        let behind =
+            store.is_checkpointing() && store.dirty_bytes() >= self.config.dirty_bytes_pause;
         behind || (self.is_reserve_low(store) && (store.changed() || store.is_checkpointing()))
     }
 
@@ -138,8 +138,8 @@ mod tests {
             interval_ns: 1000,
             log_bytes: 500,
             entries: 50,
-            unflushed_bytes: 5000,
-            unflushed_bytes_pause: 9000,
+            dirty_bytes: 5000,
+            dirty_bytes_pause: 9000,
             retry_ns: 100,
             reserve_kept: 0,
         };

@@ -38,7 +38,7 @@ pub fn can_merge(store: &Writer) -> bool {
 pub fn merge_before_stop(store: &mut Writer) {
     while (can_merge(store) || store.has_trim_work() && !store.has_merge_work())
         && store.waiting_bytes() <= limits::WAITING_BYTES_MERGED_AT_STOP
-        && store.unflushed_bytes() < limits::UNFLUSHED_BYTES_CHECKPOINT.min(store.reserve_left())
+        && store.dirty_bytes() < limits::DIRTY_BYTES_CHECKPOINT.min(store.reserve_left())
         // After a failure, the changes stay in the journal.
         && store.merge_now(limits::SLICE_CHANGES).is_ok()
     {}

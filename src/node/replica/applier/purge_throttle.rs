@@ -260,7 +260,7 @@ impl PurgeThrottle {
         purge: Box<Purge>,
         context: &PurgeContext,
     ) -> Result<(), Failure> {
-        let (before, done) = (machine.store().unflushed_bytes(), purge.done());
+        let (before, done) = (machine.store().dirty_bytes(), purge.done());
         let removed = match machine.commit_purge(
             purge,
             self.batch_start(machine, context),
@@ -275,7 +275,7 @@ impl PurgeThrottle {
         };
         self.debt.read = self.debt.read.saturating_sub(done.read);
         self.debt.removed = self.debt.removed.saturating_sub(done.removed);
-        let changed_bytes = machine.store().unflushed_bytes().saturating_sub(before);
+        let changed_bytes = machine.store().dirty_bytes().saturating_sub(before);
         self.changed_bytes += changed_bytes;
         self.counts.changed_bytes += changed_bytes;
         self.counts.removed += removed;

@@ -10,7 +10,7 @@
 use crate::messages::ForwardedWrites;
 use quoin_protocol::api::Error;
 use quoin_state::apply::{Action, Envelope};
-use quoin_state::command::{Batch, BatchId, EncodedBatch, MemberRun, stamped_bytes};
+use quoin_state::command::{Batch, BatchId, EncodedBatch, MemberRun, envelope_bytes};
 use std::collections::BTreeMap;
 
 /// The maximum number of fronts of other members that may write in one term. The fronts of a
@@ -68,7 +68,8 @@ pub fn check(writes: ForwardedWrites) -> Option<EncodedBatch> {
     let (mut longest_command, mut may_change_much) = (0, false);
     for command in batch.commands() {
         Envelope::decode(id, &command).ok()?;
-        longest_command = longest_command.max(command.body.len() + stamped_bytes(command.stamp));
+        longest_command =
+            longest_command.max(command.body.len() + envelope_bytes(command.envelope));
         may_change_much |= !Action::decode(&command).ok()?.large_changes().is_empty();
     }
     (id == writes.id).then_some(EncodedBatch {

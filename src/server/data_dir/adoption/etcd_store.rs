@@ -10,7 +10,7 @@ use quoin_data::data_dir::{DataDir, NewDirectory};
 use quoin_data::etcd_file::EtcdFile;
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
-use quoin_node::cluster::book::{BOOK, Book};
+use quoin_node::cluster::cluster_file::{CLUSTER_FILE, ClusterFile};
 use quoin_storage::disk::{Disk, RealDisk};
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -262,12 +262,12 @@ fn store_members(folder: &Path, members: &[Member]) -> Result<(), StartError> {
     };
     let mut members = members.to_vec();
     members.sort_by_key(|member| member.id);
-    let book = Book {
+    let cluster_file = ClusterFile {
         log_id: identity.log_id,
         directory: (identity.log_id as u32).max(1),
         founders: members.iter().map(|member| member.id).collect(),
         members,
-        ..Book::default()
+        ..ClusterFile::default()
     };
-    Ok(RealDisk::open_existing(folder)?.write_small(BOOK, &book.encode())?)
+    Ok(RealDisk::open_existing(folder)?.write_small(CLUSTER_FILE, &cluster_file.encode())?)
 }

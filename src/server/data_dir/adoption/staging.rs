@@ -10,7 +10,7 @@ use quoin_data::data_dir::member_folder::{
 };
 use quoin_data::data_dir::{IDENTITY, MEMBERS, Steps, TREE, paths};
 use quoin_data::start_error::StartError;
-use quoin_node::cluster::book::BOOK;
+use quoin_node::cluster::cluster_file::CLUSTER_FILE;
 use quoin_storage::disk::{Disk, RealDisk};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::fs;
@@ -150,7 +150,7 @@ impl<'a> Staging<'a> {
         self.steps.run(self.dir, || Ok(()))?;
         RealDisk::open_existing(self.dir)?.write_small(MOVING, &[])?;
         // The identity comes last: without it, the folder is discarded.
-        for name in [TREE, SPARE, MEMBERS, BOOK, IDENTITY] {
+        for name in [TREE, SPARE, MEMBERS, CLUSTER_FILE, IDENTITY] {
             if self.folder.join(name).exists() {
                 self.steps
                     .rename(&self.folder.join(name), &self.dir.join(name))?;

@@ -47,11 +47,11 @@ pub fn lockable_bytes() -> u64 {
 pub fn log_plan(plan: &MemoryPlan) {
     let ((bytes, source), front) = (limit(), &plan.front);
     crate::log_info!(
-        "budgets for {} MiB of memory ({source}): {} MiB of unflushed pages, and for each front ({} \
+        "budgets for {} MiB of memory ({source}): {} MiB of dirty pages, and for each front ({} \
          in all) {} connections, {} calls, {} watches, {} MiB of partial requests and {} MiB of \
          unsent responses",
         bytes >> 20,
-        plan.unflushed_bytes_pause >> 20,
+        plan.dirty_bytes_pause >> 20,
         front.fronts,
         front.connections,
         front.calls.total,

@@ -136,7 +136,7 @@ impl Fetcher {
         // A time far in the future stems from a clock that was wrong.
         let left_ms = || {
             self.local
-                .book
+                .cluster_file
                 .get()
                 .repair_after_ms
                 .saturating_sub(unix_ms())
@@ -152,15 +152,15 @@ impl Fetcher {
     fn count_repair(&self, took: Duration) {
         let pause_ms = (took * REPAIR_PAUSE_FACTOR).as_millis().min(3_599_000) as u64;
         // The repair does not depend on this record.
-        let _ = self.local.book.update(|book| {
+        let _ = self.local.cluster_file.update(|cluster_file| {
             // If the snapshot is too old by the next start, that one must not use the damaged store.
-            book.is_damaged = true;
-            book.repairs += 1;
-            book.repair_after_ms = unix_ms() + pause_ms;
+            cluster_file.is_damaged = true;
+            cluster_file.repairs += 1;
+            cluster_file.repair_after_ms = unix_ms() + pause_ms;
         });
     }
 
-    /// Returns the other members and the guests, with their URLs.
+    /// Returns the other members and the unknown peers, with their URLs.
     fn sources(&self) -> Vec<(u64, Vec<Url>)> {
         let mut sources = Vec::new();
         for link in self.links.all() {
@@ -235,13 +235,13 @@ impl Fetcher {
         let input = ProgressReader::new(stream.reader(None), progress, bytes);
         let input = BufReader::with_capacity(256 << 10, input);
         let options = TreeOptions {
-            unflushed_bytes_max: limits::UNFLUSHED_BYTES_MAX,
+            dirty_bytes_max: limits::DIRTY_BYTES_MAX,
             ..TreeOptions::default()
         };
         let received = thread::scope(|scope| {
             let mut running = None;
             let mut flush = |writer: &mut Writer, is_last| {
-                let is_due = writer.unflushed_bytes() >= limits::UNFLUSHED_BYTES_CHECKPOINT;
+                let is_due = writer.dirty_bytes() >= limits::DIRTY_BYTES_CHECKPOINT;
                 finish_checkpoint(writer, &mut running, is_last)?;
                 if is_due
                     && !is_last
@@ -294,7 +294,7 @@ fn finish_checkpoint(
     running: &mut Option<ScopedJoinHandle<'_, Result<CheckpointDone, TreeError>>>,
     must: bool,
 ) -> Result<(), TreeError> {
-    let must = must || writer.unflushed_bytes() >= 2 * limits::UNFLUSHED_BYTES_CHECKPOINT;
+    let must = must || writer.dirty_bytes() >= 2 * limits::DIRTY_BYTES_CHECKPOINT;
     let Some(thread) = running.take_if(|thread| must || thread.is_finished()) else {
         return Ok(());
     };

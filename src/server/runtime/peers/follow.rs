@@ -1,4 +1,4 @@
-//! Follows the members in the store: keeps the links, the port for peers and the book in step with
+//! Follows the members in the store: keeps the links, the port for peers and the cluster file in step with
 //! them, and notices when this member is removed.
 
 use super::failure::START_ANEW;
@@ -44,7 +44,7 @@ pub struct MemberFollower {
     pub reader: Option<Reader>,
     /// The members as they were known at the start.
     pub known: Vec<Member>,
-    /// See [`Book::forced_at`](quoin_node::cluster::book::Book::forced_at).
+    /// See [`ClusterFile::forced_at`](quoin_node::cluster::cluster_file::ClusterFile::forced_at).
     pub forced_at: u64,
     /// The addresses for peers, until they are open, and whether their ports may be shared.
     pub unopened: (Vec<Url>, bool),
@@ -129,8 +129,8 @@ impl MemberFollower {
         let stored = match roster.member(links.local.id) {
             Some(_) => links
                 .local
-                .book
-                .update(|book| book.members = roster.members),
+                .cluster_file
+                .update(|cluster_file| cluster_file.members = roster.members),
             None => Ok(()),
         };
         if has_others && !self.unopened.0.is_empty() {

@@ -17,10 +17,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// How long a guest stays without sending to this member.
-const GUEST_PATIENCE: Duration = Duration::from_secs(10);
+/// How long an unknown peer stays without sending to this member.
+const UNKNOWN_PEER_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The links to the members, and to guests: members that have joined while this one was away. It
+/// The links to the members, and to unknown peers: members that have joined while this one was away. It
 /// needs their messages to learn about them.
 pub struct Links {
     pub local: Arc<LocalMember>,
@@ -30,8 +30,8 @@ pub struct Links {
 
 struct Entry {
     link: Arc<Link>,
-    /// For a guest: when it was last connected.
-    guest_seen: Option<Instant>,
+    /// For an unknown peer: when it was last connected.
+    unknown_peer_seen: Option<Instant>,
 }
 
 impl Entry {
@@ -39,17 +39,17 @@ impl Entry {
     fn review(&mut self, roster: &Roster) -> bool {
         let (link, id) = (&self.link, self.link.member());
         if roster.member(id).is_some() {
-            self.guest_seen = None;
+            self.unknown_peer_seen = None;
             return true;
         }
-        let Some(seen) = &mut self.guest_seen else {
+        let Some(seen) = &mut self.unknown_peer_seen else {
             return false;
         };
         let is_sending = |lane| link.is_connected(lane, Direction::Incoming);
         if Lane::ALL.into_iter().any(is_sending) {
             *seen = Instant::now();
         }
-        !roster.removed.contains(&id) && seen.elapsed() < GUEST_PATIENCE
+        !roster.removed.contains(&id) && seen.elapsed() < UNKNOWN_PEER_PATIENCE
     }
 }
 
@@ -68,7 +68,7 @@ impl Links {
         entries.iter().map(|it| Arc::clone(&it.link)).collect()
     }
 
-    /// Opens links to new members, and closes those to members and guests that have left.
+    /// Opens links to new members, and closes those to members and unknown peers that have left.
     pub fn follow(&self, roster: &Roster) {
         let mut entries = lock(&self.entries);
         for left in entries.extract_if(.., |entry| !entry.review(roster)) {
@@ -89,15 +89,17 @@ impl Links {
     }
 
     /// Returns the link to a member that has connected and named its URLs; `None` if it is unknown,
-    /// and there are too many guests.
+    /// and there are too many unknown peers.
     pub fn admit(&self, member: u64, urls: &[String]) -> Option<Arc<Link>> {
         let mut entries = lock(&self.entries);
         if let Some(entry) = entries.iter().find(|it| it.link.member() == member) {
             *lock(&entry.link.announced) = parse_urls(urls);
             return Some(Arc::clone(&entry.link));
         }
-        let guests = entries.iter().filter(|entry| entry.guest_seen.is_some());
-        if guests.count() >= limits::MEMBERS_MAX {
+        let unknown_peers = entries
+            .iter()
+            .filter(|entry| entry.unknown_peer_seen.is_some());
+        if unknown_peers.count() >= limits::MEMBERS_MAX {
             return None;
         }
         let entry = self.open(member, parse_urls(urls), Some(Instant::now()))?;
@@ -117,7 +119,12 @@ impl Links {
     }
 
     /// Creates a link, and starts its dialler.
-    fn open(&self, member: u64, urls: Vec<Url>, guest_seen: Option<Instant>) -> Option<Entry> {
+    fn open(
+        &self,
+        member: u64,
+        urls: Vec<Url>,
+        unknown_peer_seen: Option<Instant>,
+    ) -> Option<Entry> {
         let (link, changes) = Link::new(member, urls);
         self.process.report(LinkEvent::Added(Arc::clone(&link)));
         let dialler = Dialler::new(
@@ -134,6 +141,9 @@ impl Links {
             self.process.report(LinkEvent::Removed(member));
             return None;
         }
-        Some(Entry { link, guest_seen })
+        Some(Entry {
+            link,
+            unknown_peer_seen,
+        })
     }
 }

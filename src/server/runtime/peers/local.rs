@@ -2,7 +2,7 @@
 
 use super::directories::Directories;
 use crate::config::Url;
-use crate::data_dir::book_file::BookFile;
+use crate::data_dir::stored_cluster_file::StoredClusterFile;
 use crate::runtime::tls::TlsContext;
 use quoin_etcd::{Member, url};
 use quoin_node::cluster::roster::Roster;
@@ -19,7 +19,7 @@ pub struct LocalMember {
     pub id: u64,
     /// The number of its data directory.
     pub directory: u32,
-    pub book: Arc<BookFile>,
+    pub cluster_file: Arc<StoredClusterFile>,
     pub directories: Directories,
     pub tls: Option<Arc<TlsContext>>,
     /// Whether another member has reported that this one was removed.
@@ -28,15 +28,15 @@ pub struct LocalMember {
 }
 
 impl LocalMember {
-    /// Begins with the members in the book.
+    /// Begins with the members in the cluster file.
     pub fn new(
         cluster: ClusterId,
         id: u64,
-        book: Arc<BookFile>,
+        cluster_file: Arc<StoredClusterFile>,
         directories: Directories,
         tls: Option<Arc<TlsContext>>,
     ) -> LocalMember {
-        let known = book.get();
+        let known = cluster_file.get();
         let roster = Roster {
             members: known.members,
             ..Roster::default()
@@ -45,7 +45,7 @@ impl LocalMember {
             cluster,
             id,
             directory: known.directory,
-            book,
+            cluster_file,
             directories,
             tls,
             is_removed: AtomicBool::new(false),
@@ -104,10 +104,10 @@ impl LocalMember {
     /// connection, and from that line on this member can restart without the other one.
     pub fn store_confirmation(&self, member: u64) {
         if self.directories.missing().contains(&member) {
-            // If the book cannot be written, this member only has to ask again after a restart.
-            let _ = self.book.update(|book| {
-                if !book.confirmed_by.contains(&member) {
-                    book.confirmed_by.push(member);
+            // If the cluster file cannot be written, this member only has to ask again after a restart.
+            let _ = self.cluster_file.update(|cluster_file| {
+                if !cluster_file.confirmed_by.contains(&member) {
+                    cluster_file.confirmed_by.push(member);
                 }
             });
         }
@@ -125,7 +125,7 @@ pub fn parse_urls(urls: &[String]) -> Vec<Url> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quoin_node::cluster::book::Book;
+    use quoin_node::cluster::cluster_file::ClusterFile;
     use quoin_storage::disk::{Disk, sim::SimDisk};
     use std::thread;
     use std::time::Duration;
@@ -138,17 +138,17 @@ mod tests {
             id,
             ..Member::default()
         };
-        let book = Book {
+        let cluster_file = ClusterFile {
             log_id: 7,
             members: vec![member(1), member(2)],
-            ..Book::default()
+            ..ClusterFile::default()
         };
-        let book = Arc::new(BookFile::new(&disk, book));
+        let cluster_file = Arc::new(StoredClusterFile::new(&disk, cluster_file));
         let directories = Directories::open(disk, 7, vec![2], 0).unwrap();
-        let local = LocalMember::new(ClusterId(7), 1, book, directories, None);
+        let local = LocalMember::new(ClusterId(7), 1, cluster_file, directories, None);
         thread::scope(|scope| {
             // This update holds the file, as one on a slow disk does.
-            let slow = local.book.update(|_| {
+            let slow = local.cluster_file.update(|_| {
                 let lanes = [(); 2].map(|()| scope.spawn(|| local.store_confirmation(2)));
                 thread::sleep(Duration::from_millis(200));
                 assert!(lanes.iter().all(|lane| !lane.is_finished()));
@@ -158,7 +158,7 @@ mod tests {
         });
         assert!(local.directories.takes_part());
         let disk: Arc<dyn Disk> = Arc::new(simulated.crash());
-        let book = BookFile::read(&disk, 7).unwrap().unwrap();
-        assert_eq!(book.get().confirmed_by, [2]);
+        let cluster_file = StoredClusterFile::read(&disk, 7).unwrap().unwrap();
+        assert_eq!(cluster_file.get().confirmed_by, [2]);
     }
 }

@@ -32,7 +32,7 @@ impl OwnReport {
         let meta = meta.unwrap_or_default();
         let allocated_bytes = process.tree.page_file().allocated_bytes().unwrap_or(0);
         let sizes = MemberStatus {
-            total_bytes: allocated_bytes + replica.unflushed_bytes,
+            total_bytes: allocated_bytes + replica.dirty_bytes,
             live_bytes: meta.live_bytes,
             ..MemberStatus::default()
         };

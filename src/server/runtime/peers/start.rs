@@ -55,11 +55,11 @@ pub fn start(
     link_events: Receiver<LinkEvent>,
 ) -> Result<PeerParts, StartError> {
     let (local, process) = (Arc::new(settings.local), Arc::new(process));
-    let book = local.book.get();
+    let cluster_file = local.cluster_file.get();
     process
         .metrics
         .repairs
-        .store(book.repairs, Ordering::Relaxed);
+        .store(cluster_file.repairs, Ordering::Relaxed);
     let links = Arc::new(Links::new(Arc::clone(&local), Arc::clone(&process)));
     let mut progress = ProgressSignal::default();
     let reporter = Arc::new(Reporter {
@@ -84,8 +84,8 @@ pub fn start(
             .tree
             .reader()
             .filter(|_| settings.missing_store.is_none()),
-        known: book.members,
-        forced_at: book.forced_at,
+        known: cluster_file.members,
+        forced_at: cluster_file.forced_at,
         unopened: settings.addresses,
         started: Instant::now(),
         requires_certificates: settings.requires_certificates,

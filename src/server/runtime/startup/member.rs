@@ -2,7 +2,7 @@
 //! flags no longer count.
 
 use crate::config::{ClusterMember, Config, FlagError, Url, all_match};
-use crate::data_dir::book_file::BookFile;
+use crate::data_dir::stored_cluster_file::StoredClusterFile;
 use crate::runtime::discovery;
 use crate::runtime::network::listen::{self, PeerListener};
 use crate::runtime::peers;
@@ -10,7 +10,7 @@ use crate::runtime::tls::TlsContext;
 use quoin_data::data_dir::{DataDir, Identity, ids};
 use quoin_data::start_error::StartError;
 use quoin_etcd::Member;
-use quoin_node::cluster::book::Book;
+use quoin_node::cluster::cluster_file::ClusterFile;
 use quoin_node::peer::cluster_version::SUPPORTED;
 use quoin_storage::disk::Disk;
 use std::collections::BTreeSet;
@@ -24,10 +24,10 @@ const RESOLVE_PATIENCE: Duration = Duration::from_secs(30);
 /// A member and what it knows about its cluster.
 pub struct OpenedMember {
     pub identity: Identity,
-    pub book: BookFile,
+    pub cluster_file: StoredClusterFile,
     /// The sockets for the other members, if there are any.
     pub listeners: Vec<PeerListener>,
-    /// Whether the server began alone and has no book, although its flags list several members.
+    /// Whether the server began alone and has no cluster file, although its flags list several members.
     pub is_listed_with_others: bool,
 }
 
@@ -40,48 +40,50 @@ pub fn open(
 ) -> Result<OpenedMember, StartError> {
     let stored = dir.identity(&**disk)?;
     let config = &with_listed_urls(config, stored.as_ref())?;
-    let stored_book = stored
-        .map(|identity| BookFile::read(disk, identity.log_id))
+    let existing_cluster_file = stored
+        .map(|identity| StoredClusterFile::read(disk, identity.log_id))
         .transpose()?;
-    let (identity, book, found) = match (stored, stored_book.flatten()) {
-        (Some(identity), Some(book)) => (identity, book, config.clone()),
+    let (identity, cluster_file, found) = match (stored, existing_cluster_file.flatten()) {
+        (Some(identity), Some(cluster_file)) => (identity, cluster_file, config.clone()),
         (Some(identity), None) => {
             let found = find_founders(config, &identity, dir, &**disk)?;
             (
                 identity,
-                BookFile::new(disk, founding_book(&found, &identity)),
+                StoredClusterFile::new(disk, founding_cluster_file(&found, &identity)),
                 found,
             )
         }
         (None, _) => {
             let found = discovery::find_members(config, dir, &**disk)?;
-            let (identity, book) = match found.is_existing_cluster {
+            let (identity, cluster_file) = match found.is_existing_cluster {
                 true if found.cluster.len() < 2 => {
                     return Err(StartError::NoMember(dir.path().to_owned()));
                 }
                 true => join(&found, tls)?,
-                false => new_identity(&found).map(|new| (new, founding_book(&found, &new)))?,
+                false => {
+                    new_identity(&found).map(|new| (new, founding_cluster_file(&found, &new)))?
+                }
             };
-            (identity, BookFile::new(disk, book), found)
+            (identity, StoredClusterFile::new(disk, cluster_file), found)
         }
     };
     // Open the addresses for members before the identity is written, because the identity depends
     // on the members' URLs: if an address cannot be opened, the operator can still correct the
     // URLs. Members that connect wait until the state is recovered.
-    let listeners = match book.get().members.len() {
+    let listeners = match cluster_file.get().members.len() {
         1 => Vec::new(),
         _ => listen::open_for_peers(&config.listen_peer, config.reuse_port)?,
     };
     if stored.is_none() {
         dir.mark()?;
     }
-    let written = book.update(|book| {
-        describe_own(book, config, identity.member_id);
+    let written = cluster_file.update(|cluster_file| {
+        describe_own(cluster_file, config, identity.member_id);
         // A new member has nobody to remove, and must not do so when it starts itself again.
-        book.was_forced |= stored.is_none() && config.forces_new_cluster;
+        cluster_file.was_forced |= stored.is_none() && config.forces_new_cluster;
     });
     if stored.is_some() {
-        log_differing_flags(config, &identity, &book.get());
+        log_differing_flags(config, &identity, &cluster_file.get());
     } else {
         // Only a new member must fail here: others have to start on a full disk, too.
         written?;
@@ -92,8 +94,8 @@ pub fn open(
     }
     Ok(OpenedMember {
         identity,
-        is_listed_with_others: !book.has_had_others() && found.cluster.len() > 1,
-        book,
+        is_listed_with_others: !cluster_file.has_had_others() && found.cluster.len() > 1,
+        cluster_file,
         listeners,
     })
 }
@@ -156,11 +158,15 @@ fn texts(urls: &[Url]) -> Vec<String> {
 }
 
 /// Enters the settings of this run in the member's own entry.
-fn describe_own(book: &mut Book, config: &Config, id: u64) {
-    if let Some(own) = book.members.iter_mut().find(|member| member.id == id) {
+fn describe_own(cluster_file: &mut ClusterFile, config: &Config, id: u64) {
+    if let Some(own) = cluster_file
+        .members
+        .iter_mut()
+        .find(|member| member.id == id)
+    {
         own.name.clone_from(&config.name);
         own.client_urls = texts(&config.advertise_client);
-        (own.supported_version, own.directory) = (SUPPORTED, book.directory);
+        (own.supported_version, own.directory) = (SUPPORTED, cluster_file.directory);
     }
 }
 
@@ -202,20 +208,24 @@ fn new_identity(config: &Config) -> Result<Identity, StartError> {
     })
 }
 
-fn new_book(identity: &Identity, founders: Vec<u64>, mut members: Vec<Member>) -> Book {
+fn new_cluster_file(
+    identity: &Identity,
+    founders: Vec<u64>,
+    mut members: Vec<Member>,
+) -> ClusterFile {
     members.sort_by_key(|member| member.id);
-    Book {
+    ClusterFile {
         log_id: identity.log_id,
         directory: (identity.log_id as u32).max(1),
         founders,
         members,
-        ..Book::default()
+        ..ClusterFile::default()
     }
 }
 
-/// Returns the book of a founder. The others' addresses for clients are missing: each member publishes
+/// Returns the cluster file of a founder. The others' addresses for clients are missing: each member publishes
 /// its own.
-fn founding_book(config: &Config, identity: &Identity) -> Book {
+fn founding_cluster_file(config: &Config, identity: &Identity) -> ClusterFile {
     let is_other = |member: &&ClusterMember| {
         !identity.is_sole_member() && founding_id(config, &member.peer_urls) != identity.member_id
     };
@@ -232,11 +242,11 @@ fn founding_book(config: &Config, identity: &Identity) -> Book {
     };
     let members: Vec<Member> = others.chain([own]).collect();
     let founders = BTreeSet::from_iter(members.iter().map(|member| member.id));
-    new_book(identity, Vec::from_iter(founders), members)
+    new_cluster_file(identity, Vec::from_iter(founders), members)
 }
 
-/// Returns the identity and the book of a member that was added to a running cluster.
-fn join(config: &Config, tls: Option<&TlsContext>) -> Result<(Identity, Book), StartError> {
+/// Returns the identity and the cluster file of a member that was added to a running cluster.
+fn join(config: &Config, tls: Option<&TlsContext>) -> Result<(Identity, ClusterFile), StartError> {
     let joined = peers::find_own_member(config, tls)?;
     crate::log_info!(
         "this server joins cluster {:x} as member {:x}",
@@ -251,10 +261,13 @@ fn join(config: &Config, tls: Option<&TlsContext>) -> Result<(Identity, Book), S
         restored_state: 0,
         initialized: false,
     };
-    Ok((identity, new_book(&identity, Vec::new(), joined.members)))
+    Ok((
+        identity,
+        new_cluster_file(&identity, Vec::new(), joined.members),
+    ))
 }
 
-/// Returns the settings with the founders of a data directory that has no book: one that a restore or
+/// Returns the settings with the founders of a data directory that has no cluster file: one that a restore or
 /// an earlier release has written, or that of a server that runs alone.
 fn find_founders(
     config: &Config,
@@ -289,16 +302,16 @@ fn find_founders(
     })
 }
 
-fn log_differing_flags(config: &Config, identity: &Identity, book: &Book) {
+fn log_differing_flags(config: &Config, identity: &Identity, cluster_file: &ClusterFile) {
     let listed = config
         .cluster
         .iter()
         .flat_map(|member| texts(&member.peer_urls));
-    let stored = book
+    let stored = cluster_file
         .members
         .iter()
         .flat_map(|member| member.peer_urls.clone());
-    let has_other_token = book.founders.len() > 1
+    let has_other_token = cluster_file.founders.len() > 1
         && !config.is_existing_cluster
         && !founders(config).contains(&identity.member_id);
     let differs = config.cluster_refusal.is_some()
@@ -316,7 +329,8 @@ fn log_differing_flags(config: &Config, identity: &Identity, book: &Book) {
         crate::log_warn!(
             "--initial-cluster, --initial-advertise-peer-urls or --initial-cluster-token differ from \
              the data directory, and have no effect; the members are {}{advice}",
-            book.members
+            cluster_file
+                .members
                 .iter()
                 .map(describe)
                 .collect::<Vec<_>>()

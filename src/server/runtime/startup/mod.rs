@@ -302,7 +302,7 @@ impl Node {
         let boot = ids::random()?;
         let settings = settings::replica(config, &member, &store, boot, prepared.fronts);
         let mut front = settings::front(config, &member, &store, boot, prepared.auth)?;
-        front.auth.stamps_always = audit.is_some();
+        front.auth.always_adds_auth_context = audit.is_some();
         let applied = store.machine.meta().applied_index;
         front.auth.unapplied_change = store.recovered.last_with(CommandKind::Auth, applied);
         let peers = settings::peers(config, member, &store, &disks.data, tls.peers.clone())?;

@@ -52,7 +52,7 @@ pub fn front(
         hash_seed: ids::random()?,
         version: VERSION,
         election_ns: config.election_ms * 1_000_000,
-        members: member.book.get().members.into(),
+        members: member.cluster_file.get().members.into(),
         has_no_store: store.missing.is_some(),
         snapshot_format: config.snapshot_format,
         auth,
@@ -83,7 +83,7 @@ pub fn replica(
     boot: u64,
     fronts: usize,
 ) -> ReplicaConfig {
-    let (identity, book) = (&member.identity, member.book.get());
+    let (identity, cluster_file) = (&member.identity, member.cluster_file.get());
     let plan = memory::plan(fronts);
     memory::log_plan(&plan);
     let fronts = u16::try_from(fronts).unwrap_or(u16::MAX);
@@ -92,13 +92,13 @@ pub fn replica(
         boot,
     };
     let mut settings = ReplicaConfig::single_member(ClusterId(identity.cluster_id), run, fronts);
-    (settings.voters, settings.members) = (book.founders, book.members.into());
+    (settings.voters, settings.members) = (cluster_file.founders, cluster_file.members.into());
     settings.change_rules = config.change_rules;
     settings.core.election_ticks = config.election_ticks();
     settings.core.priority = config.leader_priority;
     settings.checkpoint.entries = config.snapshot_count.unwrap_or(u64::MAX);
-    settings.checkpoint.unflushed_bytes = plan.unflushed_bytes_checkpoint;
-    settings.checkpoint.unflushed_bytes_pause = plan.unflushed_bytes_pause;
+    settings.checkpoint.dirty_bytes = plan.dirty_bytes_checkpoint;
+    settings.checkpoint.dirty_bytes_pause = plan.dirty_bytes_pause;
     settings.core.tail_bytes = plan.front.scale_late(settings.core.tail_bytes);
     settings.log_bytes_kept = config.catch_up_log_bytes;
     settings.tick_ns = config.heartbeat_ms * 1_000_000;
@@ -107,7 +107,7 @@ pub fn replica(
     settings.corruption_check_ns = config.corruption_check_ns;
     settings.corruption_check_at_start = config.corruption_check_at_start;
     if store.missing.is_some() {
-        // The replica of a stand-in waits for a leader that does not exist.
+        // The replica of a placeholder store waits for a leader that does not exist.
         settings.voters = vec![!identity.member_id | 1];
         (
             settings.checkpoint.reserve_kept,
@@ -127,11 +127,11 @@ pub fn peers(
 ) -> Result<PeerSettings, StartError> {
     let OpenedMember {
         identity,
-        book,
+        cluster_file,
         mut listeners,
         ..
     } = member;
-    let known = book.get();
+    let known = cluster_file.get();
     // Every log begins in the first term, and a member stores a newer term before it votes or
     // acknowledges an entry. So a log in the first term belongs to a new member.
     let is_new =
@@ -152,7 +152,7 @@ pub fn peers(
         local: LocalMember::new(
             cluster,
             identity.member_id,
-            Arc::new(book),
+            Arc::new(cluster_file),
             directories,
             tls,
         ),
@@ -168,7 +168,7 @@ pub fn peers(
     })
 }
 
-/// Opens the audit log, if the member has one. A stand-in has none, because its log is not the member's.
+/// Opens the audit log, if the member has one. A placeholder store has none, because its log is not the member's.
 pub fn open_audit(
     config: &Config,
     member: &OpenedMember,

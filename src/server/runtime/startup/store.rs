@@ -7,7 +7,7 @@ use crate::data_dir::storage::Storage;
 use crate::runtime::machine::{bus_errors, memory};
 use crate::runtime::peers::MissingStore;
 use crate::runtime::startup::requirements;
-use quoin_data::data_dir::{DataDir, Identity, STAND_IN, TREE, ids};
+use quoin_data::data_dir::{DataDir, Identity, PLACEHOLDER_STORE, TREE, ids};
 use quoin_data::start_error::StartError;
 use quoin_node::cluster::force;
 use quoin_node::cluster::install::{InstallError, Installation, MemberFiles, install};
@@ -24,7 +24,7 @@ use std::time::Instant;
 
 /// An empty file, which says that the last process could not read a page of the tree file.
 const UNREADABLE: &str = "unreadable";
-/// An empty file, which says that the last start of a server without a book had `--force-new-cluster`.
+/// An empty file, which says that the last start of a server without a cluster file had `--force-new-cluster`.
 const FORCED: &str = "forced";
 
 /// The directories of the tree and of the log.
@@ -39,14 +39,14 @@ pub struct Store {
     pub recovered: RecoveredLog,
     pub machine: TreeStateMachine,
     pub tree: TreeHandle,
-    /// If so, log and tree are only an empty stand-in, with which the member can answer probes.
+    /// If so, log and tree are only an empty placeholder store, with which the member can answer probes.
     pub missing: Option<MissingStore>,
 }
 
 fn tree_options() -> TreeOptions {
     TreeOptions {
-        unflushed_bytes_max: memory::plan(1).unflushed_bytes_pause
-            + (limits::UNFLUSHED_BYTES_MAX - limits::UNFLUSHED_BYTES_PAUSE),
+        dirty_bytes_max: memory::plan(1).dirty_bytes_pause
+            + (limits::DIRTY_BYTES_MAX - limits::DIRTY_BYTES_PAUSE),
         reserve_file_bytes: limits::TREE_RESERVE_BYTES,
         waiting_bytes: memory::plan(1).waiting_bytes,
         ..TreeOptions::default()
@@ -68,19 +68,21 @@ impl Store {
         member: &mut OpenedMember,
     ) -> Result<Store, StartError> {
         // There usually is none. One that stays is noticed when the next one is created.
-        let _ = std::fs::remove_dir_all(dir.store_path().join(STAND_IN));
+        let _ = std::fs::remove_dir_all(dir.store_path().join(PLACEHOLDER_STORE));
         let is_installed = install_snapshot(disks, &mut member.identity)?;
-        let (identity, mut book) = (member.identity, member.book.get());
-        book.is_damaged |= std::fs::remove_file(dir.store_path().join(UNREADABLE)).is_ok();
-        // A member must start on a full disk. The book is written as soon as that is possible.
-        let _ = member.book.update(|book| book.is_damaged = false);
-        if book.founders.is_empty() && !identity.initialized {
-            return stand_in(dir, MissingStore::Joining);
+        let (identity, mut cluster_file) = (member.identity, member.cluster_file.get());
+        cluster_file.is_damaged |= std::fs::remove_file(dir.store_path().join(UNREADABLE)).is_ok();
+        // A member must start on a full disk. The cluster file is written as soon as that is possible.
+        let _ = member
+            .cluster_file
+            .update(|cluster_file| cluster_file.is_damaged = false);
+        if cluster_file.founders.is_empty() && !identity.initialized {
+            return placeholder_store(dir, MissingStore::Joining);
         }
-        let must_force = member.book.has_had_others()
-            && (book.is_forcing || config.forces_new_cluster && !book.was_forced);
-        let may_repair = identity.initialized && book.members.len() > 1 && !must_force;
-        let opened = match book.is_damaged && may_repair && !is_installed {
+        let must_force = member.cluster_file.has_had_others()
+            && (cluster_file.is_forcing || config.forces_new_cluster && !cluster_file.was_forced);
+        let may_repair = identity.initialized && cluster_file.members.len() > 1 && !must_force;
+        let opened = match cluster_file.is_damaged && may_repair && !is_installed {
             true => Err((
                 StartError::DamagedTree("the tree file is damaged".into()),
                 true,
@@ -94,16 +96,16 @@ impl Store {
             Err((StartError::DamagedTree(what), can_open)) if may_repair => {
                 let log_base = intact_log(disks, &identity, &what)?;
                 crate::log_error!("{what}; the log is intact, so this member repairs itself");
-                return stand_in(dir, MissingStore::Damaged { log_base, can_open });
+                return placeholder_store(dir, MissingStore::Damaged { log_base, can_open });
             }
             Err((error, _)) => return Err(error),
         };
         requirements::warn_if_tree_is_limited(store.tree.size_limit(), config.quota_bytes);
         if must_force {
             store.force(member)?;
-        } else if !member.book.has_had_others() && book.members.len() == 1 {
+        } else if !member.cluster_file.has_had_others() && cluster_file.members.len() == 1 {
             store.force_alone(config, &*disks.data, member)?;
-        } else if config.forces_new_cluster && book.members.len() > 1 {
+        } else if config.forces_new_cluster && cluster_file.members.len() > 1 {
             crate::log_warn!(
                 "--force-new-cluster has no effect, because the last start had it, too; remove it. To \
                  force a new cluster again, start the member once without the flag, stop it, and \
@@ -111,9 +113,9 @@ impl Store {
             );
         }
         let noted = member
-            .book
-            .update(|book| book.was_forced = config.forces_new_cluster);
-        if book.was_forced && !config.forces_new_cluster && noted.is_ok() {
+            .cluster_file
+            .update(|cluster_file| cluster_file.was_forced = config.forces_new_cluster);
+        if cluster_file.was_forced && !config.forces_new_cluster && noted.is_ok() {
             crate::log_info!("--force-new-cluster acts again at the next start that has it");
         }
         Ok(store)
@@ -137,7 +139,9 @@ impl Store {
         )?;
         if is_repaired {
             // Only a metric depends on this record.
-            let _ = member.book.update(|book| book.repairs += 1);
+            let _ = member
+                .cluster_file
+                .update(|cluster_file| cluster_file.repairs += 1);
         }
         report_map_errors(&shared, dir)?;
         let machine = StateMachine::open(writer, BatchLimits::default())?;
@@ -162,7 +166,10 @@ impl Store {
     fn member_ids(&self, member: &OpenedMember) -> Vec<u64> {
         // A new member has stored none yet. The replica reports a membership that cannot be decoded.
         let stored = Membership::decode(&self.machine.meta().conf_state);
-        stored.map_or_else(|_| member.book.get().founders, |stored| stored.ids())
+        stored.map_or_else(
+            |_| member.cluster_file.get().founders,
+            |stored| stored.ids(),
+        )
     }
 
     /// Refuses to serve alone where the operator expects a cluster, and no change of the members
@@ -180,7 +187,7 @@ impl Store {
             return Ok(());
         } else if member.is_listed_with_others {
             "a server that runs alone, but the flags list several members"
-        } else if self.member_ids(member) != member.book.get().founders {
+        } else if self.member_ids(member) != member.cluster_file.get().founders {
             "a member that an earlier version has started without the others of its cluster"
         } else {
             return Ok(());
@@ -224,14 +231,15 @@ impl Store {
             self.member_ids(member),
             (ids::random()? as u32).max(1),
         );
-        member.book.update(|book| {
-            book.members.retain(|member| member.id == id);
-            book.members
+        member.cluster_file.update(|cluster_file| {
+            cluster_file.members.retain(|member| member.id == id);
+            cluster_file
+                .members
                 .iter_mut()
                 .for_each(|own| (own.directory, own.is_learner) = (directory, false));
-            (book.directory, book.is_forcing) = (directory, true);
+            (cluster_file.directory, cluster_file.is_forcing) = (directory, true);
         })?;
-        let own = member.book.get().members.pop();
+        let own = member.cluster_file.get().members.pop();
         let own =
             own.ok_or_else(|| StartError::Storage("the list of members lacks this one".into()))?;
         force::remove_others(
@@ -242,8 +250,12 @@ impl Store {
             ids::random()?.max(1),
         )?;
         let last = self.recovered.last_index;
-        member.book.update(|book| {
-            (book.is_forcing, book.was_forced, book.forced_at) = (false, true, last)
+        member.cluster_file.update(|cluster_file| {
+            (
+                cluster_file.is_forcing,
+                cluster_file.was_forced,
+                cluster_file.forced_at,
+            ) = (false, true, last)
         })?;
         crate::log_warn!(
             "--force-new-cluster: this member has removed all others, and goes on with its log up to \
@@ -302,11 +314,11 @@ fn intact_log(disks: &Disks, identity: &Identity, damage: &str) -> Result<u64, S
     }
 }
 
-fn stand_in(dir: &DataDir, missing: MissingStore) -> Result<Store, StartError> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(&dir.store_path().join(STAND_IN))?);
+fn placeholder_store(dir: &DataDir, missing: MissingStore) -> Result<Store, StartError> {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(&dir.store_path().join(PLACEHOLDER_STORE))?);
     let options = TreeOptions {
         address_space_bytes: 64 << 20,
-        unflushed_bytes_max: 4 << 20,
+        dirty_bytes_max: 4 << 20,
         reserve_file_bytes: 0,
         ..TreeOptions::default()
     };

@@ -1,6 +1,6 @@
 //! Starts all threads of a server, and connects them with queues.
 
-use crate::data_dir::book_file::BookFile;
+use crate::data_dir::stored_cluster_file::StoredClusterFile;
 use crate::runtime::async_io::executor::IdleExecutor;
 use crate::runtime::audit::queue::AuditQueue;
 use crate::runtime::channels::messages::{CheckpointJob, LifecycleEvent, LogTask, WorkerInput};
@@ -42,7 +42,7 @@ pub struct RunningThreads {
     pub replica: Sender<WorkerInput>,
     /// The workers of the fronts, by number.
     pub fronts: Vec<Sender<WorkerInput>>,
-    pub book: Arc<BookFile>,
+    pub cluster_file: Arc<StoredClusterFile>,
     pub audit: Option<Arc<AuditQueue>>,
     pub log_gate: LogGate,
     pub metrics: Arc<Metrics>,
@@ -69,7 +69,7 @@ pub fn start(
     let cores = placement.workers.iter().map(|worker| worker.core);
     let metrics = Arc::new(Metrics::new(cores, node.metrics));
     notify::follow_leader(&metrics);
-    let book = Arc::clone(&node.peers.local.book);
+    let cluster_file = Arc::clone(&node.peers.local.cluster_file);
     let (senders, receivers) = create_queues(placement, &inboxes);
     forward_signals(senders.events.clone())?;
     let starter = Starter {
@@ -114,7 +114,7 @@ pub fn start(
         events: receivers.events,
         replica: senders.replica,
         fronts: senders.fronts,
-        book,
+        cluster_file,
         audit: records,
         log_gate,
         metrics,

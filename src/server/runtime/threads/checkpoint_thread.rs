@@ -39,7 +39,7 @@ impl CheckpointThread {
         let mut last: Option<Instant> = None;
         loop {
             let was_short = self.tree.prepare_memory();
-            let wait = match self.metrics.replica().unflushed_bytes < IDLE_BYTES && !was_short {
+            let wait = match self.metrics.replica().dirty_bytes < IDLE_BYTES && !was_short {
                 true => IDLE_PAUSE,
                 false => Duration::from_millis(limits::TICK_MS),
             };
@@ -62,7 +62,7 @@ impl CheckpointThread {
         let mut pacing = Pacing::new(
             bytes,
             write_rate(bytes, since_last),
-            memory::plan(1).unflushed_bytes_pause,
+            memory::plan(1).dirty_bytes_pause,
         );
         let mut pace = |written: u64| {
             self.tree.prepare_memory();
@@ -115,21 +115,21 @@ struct Pacing {
     /// In bytes per second.
     write_rate: u64,
     /// The smallest number of bytes of changed pages in memory since the checkpoint began.
-    unflushed_before: u64,
+    dirty_before: u64,
     /// The bytes of changed pages at which writes have to wait.
-    unflushed_max: u64,
+    dirty_max: u64,
     /// When the next write is due, from the start of the checkpoint.
     next_write: Duration,
 }
 
 impl Pacing {
-    fn new(bytes: u64, write_rate: u64, unflushed_max: u64) -> Pacing {
+    fn new(bytes: u64, write_rate: u64, dirty_max: u64) -> Pacing {
         Pacing {
             bytes,
             written: 0,
             write_rate,
-            unflushed_before: u64::MAX,
-            unflushed_max,
+            dirty_before: u64::MAX,
+            dirty_max,
             next_write: Duration::ZERO,
         }
     }
@@ -141,8 +141,8 @@ impl Pacing {
     /// notices soon when it has to hurry.
     fn pause(&mut self, written: u64, now: Duration, replica: &ReplicaCounts) -> Duration {
         self.written = (self.written + written).min(self.bytes);
-        self.unflushed_before = self.unflushed_before.min(replica.unflushed_bytes);
-        if replica.waits_for_checkpoint || self.is_behind(replica.unflushed_bytes) {
+        self.dirty_before = self.dirty_before.min(replica.dirty_bytes);
+        if replica.waits_for_checkpoint || self.is_behind(replica.dirty_bytes) {
             self.next_write = now;
             return Duration::ZERO;
         }
@@ -153,9 +153,9 @@ impl Pacing {
     /// Returns whether the checkpoint is so slow that it must not pause. If clients' writes use up
     /// the memory for changed pages before the checkpoint ends, they have to wait. So the
     /// checkpoint should end before they have used half of the memory that was free when it began.
-    fn is_behind(&self, unflushed: u64) -> bool {
-        let left = self.unflushed_max.saturating_sub(self.unflushed_before);
-        let used = unflushed - self.unflushed_before;
+    fn is_behind(&self, dirty: u64) -> bool {
+        let left = self.dirty_max.saturating_sub(self.dirty_before);
+        let used = dirty - self.dirty_before;
         u128::from(used) * 2 * u128::from(self.bytes) > u128::from(self.written) * u128::from(left)
     }
 }
@@ -178,23 +178,23 @@ fn write_rate(bytes: u64, since_last: Duration) -> u64 {
 mod tests {
     use super::*;
 
-    fn replica((unflushed_mib, waits_for_checkpoint): (u64, bool)) -> ReplicaCounts {
+    fn replica((dirty_mib, waits_for_checkpoint): (u64, bool)) -> ReplicaCounts {
         ReplicaCounts {
-            unflushed_bytes: unflushed_mib << 20,
+            dirty_bytes: dirty_mib << 20,
             waits_for_checkpoint,
             ..ReplicaCounts::default()
         }
     }
 
     /// Lets a checkpoint of 64 MiB make 64 writes, each of which takes 1 ms, and returns the pauses
-    /// between them in milliseconds. After each write, `unflushed(written)` returns the MiB of
+    /// between them in milliseconds. After each write, `dirty(written)` returns the MiB of
     /// changed pages in memory, and whether writes wait.
-    fn pauses(unflushed: impl Fn(u64) -> (u64, bool)) -> Vec<u128> {
+    fn pauses(dirty: impl Fn(u64) -> (u64, bool)) -> Vec<u128> {
         let mut pacing = Pacing::new(64 << 20, 50 << 20, 112 << 20);
         let mut now = Duration::ZERO;
         let pauses = (1..=64).map(|written| {
             now += Duration::from_millis(1);
-            let pause = pacing.pause(1 << 20, now, &replica(unflushed(written)));
+            let pause = pacing.pause(1 << 20, now, &replica(dirty(written)));
             now += pause;
             pause.as_millis()
         });

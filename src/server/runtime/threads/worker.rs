@@ -200,7 +200,7 @@ impl Worker {
         if let (Some(context), Ok(bytes)) = (&self.front, self.file.allocated_bytes()) {
             let replica = self.metrics.replica();
             let input = FrontInput::Stats {
-                total_bytes: bytes + replica.unflushed_bytes,
+                total_bytes: bytes + replica.dirty_bytes,
                 commit_index: replica.commit_index,
             };
             (context.front.borrow_mut()).step(input, self.clock.now_ns());

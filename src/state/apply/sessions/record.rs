@@ -186,7 +186,8 @@ impl Record {
         self.head.used_at = index;
         if self.user.is_empty() && !user.is_empty() {
             self.user = user.into();
-            self.head.user_bytes = u16::try_from(user.len()).expect("it is part of a stamp");
+            self.head.user_bytes =
+                u16::try_from(user.len()).expect("it is part of an auth context");
         }
     }
 

@@ -1,7 +1,7 @@
 //! Changes of users and roles, and what happens to a write whose check is older than they are.
 
 use super::*;
-use crate::auth::{AuthState, Change, Permission, Stamp, records};
+use crate::auth::{AuthContext, AuthState, Change, Permission, records};
 
 const DENIED: Result<(), AuthError> = Err(AuthError::PermissionDenied);
 const OLD: Result<(), AuthError> = Err(AuthError::OldRevision);
@@ -66,10 +66,10 @@ impl Server {
 
     /// Returns the origin of a command that a front checks now.
     fn checked(&self, user: &'static str) -> Origin<'static> {
-        Origin::Stamped(Stamp {
+        Origin::Client(AuthContext {
             user,
             revision: self.users().revision,
-            ..Stamp::default()
+            ..AuthContext::default()
         })
     }
 }
@@ -141,22 +141,22 @@ fn a_write_fails_if_its_own_user_has_lost_something_since_the_check() {
 #[test]
 fn a_write_that_nobody_has_checked_fails_once_authentication_is_enabled() {
     let mut server = guarded();
-    let unchecked = Stamp {
+    let unchecked = AuthContext {
         user: "root",
-        ..Stamp::default()
+        ..AuthContext::default()
     };
     let alarm = AlarmRequest {
         action: AlarmAction::Activate,
         member_id: 1,
         alarm: Some(AlarmKind::Corrupt),
     };
-    let own = Origin::Stamped(Stamp {
+    let own = Origin::Client(AuthContext {
         is_by_member: true,
         ..unchecked
     });
     assert_eq!(server.write_as(own, put(b"a", 0)), Ok(()));
     for has_alarm in [false, true] {
-        for origin in [Origin::Unstamped, Origin::Stamped(unchecked)] {
+        for origin in [Origin::Anonymous, Origin::Client(unchecked)] {
             let disable = Action::Auth(Box::new(Change::Disable));
             let refused = [
                 server.write_as(origin, put(b"a", 0)),

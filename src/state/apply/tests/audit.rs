@@ -4,7 +4,7 @@ use super::random::{put, request};
 use super::*;
 use crate::apply::Action;
 use crate::audit::{ChangeRecorder, LineFormatter, Position};
-use crate::auth::{Change, Stamp};
+use crate::auth::{AuthContext, Change};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use proptest::prelude::*;
@@ -118,15 +118,15 @@ fn differences(log: &Log) -> Vec<Changed> {
 }
 
 fn stamped(action: Action<'static>, user: &'static str) -> Command<'static, u64> {
-    let stamp = Stamp {
+    let auth_context = AuthContext {
         user,
         unix_ms: 1,
-        ..Stamp::default()
+        ..AuthContext::default()
     };
     Command {
         waiter: 0,
         action,
-        envelope: Envelope::new(Some(stamp)),
+        envelope: Envelope::new(Some(auth_context)),
     }
 }
 

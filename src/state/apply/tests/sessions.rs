@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::apply::replicated_limits::{RESULT_BYTES_MAX, SESSION_BYTES_MAX, SESSIONS_COST_MAX};
-use crate::auth::Stamp;
+use crate::auth::AuthContext;
 use crate::rng::Rng;
 use quoin_protocol::wire::{OwnWrites, Ticket};
 use quoin_storage::mvcc::state::{self, StateKind};
@@ -76,10 +76,10 @@ fn put(session: u64, number: u64, oldest: u64, value: &[u8]) -> Command<'_, u64>
 }
 
 fn by<'c>(user: &'c str, mut command: Command<'c, u64>) -> Command<'c, u64> {
-    command.envelope.origin = Origin::Stamped(Stamp {
+    command.envelope.origin = Origin::Client(AuthContext {
         user,
         revision: 1,
-        ..Stamp::default()
+        ..AuthContext::default()
     });
     command
 }
@@ -398,9 +398,12 @@ fn golden_bytes_of_cluster_version_5() {
 fn golden_bytes() {
     let mut server = Server::new();
     server.resume(request(0, 1, 7));
-    let (write, mut stamp) = (put(7, 2, 1, b""), Vec::new());
-    write.envelope.encode(&mut stamp);
-    assert_eq!(stamp, b"\x02\x07\0\0\0\0\0\0\0\x01\x20\0\0\0\0\0\x80");
+    let (write, mut auth_context) = (put(7, 2, 1, b""), Vec::new());
+    write.envelope.encode(&mut auth_context);
+    assert_eq!(
+        auth_context,
+        b"\x02\x07\0\0\0\0\0\0\0\x01\x20\0\0\0\0\0\x80"
+    );
     server.run_one(by("al", write));
     let record = [
         &b"\x0a\0\0\0\0\0\0\0\x07"[..],

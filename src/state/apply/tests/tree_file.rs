@@ -11,7 +11,7 @@ use std::sync::Arc;
 fn open_file(disk: &SimDisk) -> (StateMachine<Writer, u64>, TreeHandle) {
     let options = TreeOptions {
         address_space_bytes: 16 << 20,
-        unflushed_bytes_max: 1 << 20,
+        dirty_bytes_max: 1 << 20,
         reserve_file_bytes: 1 << 20,
         waiting_bytes: 16 << 10,
         ..TreeOptions::default()

@@ -17,7 +17,7 @@ pub(super) const FILE: &str = "tree";
 pub(super) fn options() -> TreeOptions {
     TreeOptions {
         address_space_bytes: 64 << 20,
-        unflushed_bytes_max: 1 << 20,
+        dirty_bytes_max: 1 << 20,
         reserve_file_bytes: 1 << 20,
         waiting_bytes: 16 << 10,
         ..TreeOptions::default()

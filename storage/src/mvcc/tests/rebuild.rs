@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 /// Options with which even a small store takes several rounds, and writes pages before the commit.
 fn little_memory() -> TreeOptions {
     TreeOptions {
-        unflushed_bytes_max: 8 << 10,
+        dirty_bytes_max: 8 << 10,
         ..options()
     }
 }
@@ -266,7 +266,7 @@ fn a_power_cut_during_a_rebuild_leaves_the_old_state_or_the_new_one() {
     let sound = store();
     let (expected, kinds) = (contents(&sound.kill()).unwrap(), bytes_by_kind(&sound));
     let options = TreeOptions {
-        unflushed_bytes_max: 32 << 10,
+        dirty_bytes_max: 32 << 10,
         ..options()
     };
     for damaged in [&["journal"][..], &["journal", "bitmap"]] {

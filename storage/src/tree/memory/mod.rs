@@ -1,7 +1,7 @@
 //! Pages in memory, and the readers that may use them: all unsafe code of the tree.
 //!
 //! The bytes of a new page are in memory, in a frame, until a checkpoint has written them to the
-//! file. Every page has one entry in a table: for an unflushed page, a pointer to its frame; for
+//! file. Every page has one entry in a table: for a dirty page, a pointer to its frame; for
 //! any other page, when its bytes in the file were checked, and whether they are damaged. Only the
 //! writer stores frames in it.
 //!

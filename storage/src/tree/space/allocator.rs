@@ -2,7 +2,7 @@
 //!
 //! A page is *live* (the newest committed state or the open transaction reaches it), *free*, or
 //! *pending*: retired, but still reachable for a pinned reader or from a durable meta page. A page
-//! that no checkpoint includes yet is *unflushed*. A retired page that was unflushed waits only for
+//! that no checkpoint includes yet is *dirty*. A retired page that was dirty waits only for
 //! readers. Any other retired page also waits until both meta pages belong to checkpoints that
 //! began after it was retired.
 
@@ -46,7 +46,7 @@ impl PageUse {
 pub(super) struct AllocationPool {
     /// The run from which single pages are taken next.
     pub(super) extent: PageRange,
-    /// Pages that were retired while unflushed; used first, so that each checkpoint stays compact.
+    /// Pages that were retired while dirty; used first, so that each checkpoint stays compact.
     recycled: Vec<PageId>,
 }
 
@@ -65,13 +65,13 @@ pub struct PageAllocator {
     /// Number of pages reserved at a time for single allocations, so that a checkpoint writes long
     /// runs. Free runs of at least a quarter of this length are used before the file grows.
     pub(super) extent_pages: u64,
-    /// The maximum number of unflushed pages. After a checkpoint, the file may contain an old and a
+    /// The maximum number of dirty pages. After a checkpoint, the file may contain an old and a
     /// new copy of this many pages.
-    unflushed_max: u64,
+    dirty_max: u64,
     pub(super) live: PageSet,
-    unflushed: PageSet,
-    /// Number of unflushed pages without blocks.
-    unflushed_unbacked: u64,
+    dirty: PageSet,
+    /// Number of dirty pages without blocks.
+    dirty_unbacked: u64,
     pub(super) free: FreePages,
     /// Indexed by [`PageUse`].
     pub(super) pools: [AllocationPool; 2],
@@ -98,7 +98,7 @@ impl PageAllocator {
         end: PageId,
         limit: PageId,
         extent_pages: u64,
-        unflushed_max: u64,
+        dirty_max: u64,
         generation: u64,
     ) -> PageAllocator {
         let mut used = live.clone();
@@ -113,10 +113,10 @@ impl PageAllocator {
             limit,
             tail,
             extent_pages,
-            unflushed_max,
+            dirty_max,
             live,
-            unflushed: PageSet::new(),
-            unflushed_unbacked: 0,
+            dirty: PageSet::new(),
+            dirty_unbacked: 0,
             free,
             pools: Default::default(),
             appended: PageSet::new(),
@@ -146,9 +146,9 @@ impl PageAllocator {
         }
     }
 
-    /// Returns the number of unflushed pages that have no blocks.
-    pub fn unflushed_unbacked(&self) -> u64 {
-        self.unflushed_unbacked
+    /// Returns the number of dirty pages that have no blocks.
+    pub fn dirty_unbacked(&self) -> u64 {
+        self.dirty_unbacked
     }
 
     /// Returns the number of free pages that have blocks.
@@ -200,7 +200,7 @@ impl PageAllocator {
     /// less than twice the space of the live pages.
     pub fn slack(&self) -> u64 {
         let live = self.live.len();
-        let pages_left = (live / 4 * 3).saturating_sub(2 * self.unflushed_max);
+        let pages_left = (live / 4 * 3).saturating_sub(2 * self.dirty_max);
         pages_left.clamp(live / 16, live / 2)
     }
 
@@ -223,28 +223,28 @@ impl PageAllocator {
         self.tail.insert_free(PageRange::between(border, pages.end));
     }
 
-    /// Marks pages as live and unflushed: the transaction that allocated them is committed.
+    /// Marks pages as live and dirty: the transaction that allocated them is committed.
     pub fn mark_live(&mut self, pages: PageRange) {
         for id in pages {
             let new = self.live.insert(id);
             assert!(new, "page {id} is in use twice");
-            self.unflushed.insert(id);
-            self.unflushed_unbacked += u64::from(!self.free.is_backed(id));
+            self.dirty.insert(id);
+            self.dirty_unbacked += u64::from(!self.free.is_backed(id));
         }
     }
 
     /// Frees pages that the committed transaction both allocated and discarded.
     pub fn discard(&mut self, pages: PageRange) {
         for id in pages {
-            let had = self.live.remove(id) && self.remove_unflushed(id);
+            let had = self.live.remove(id) && self.remove_dirty(id);
             assert!(had, "page {id} was not the transaction's");
         }
         self.release(pages);
     }
 
-    fn remove_unflushed(&mut self, id: PageId) -> bool {
-        let had = self.unflushed.remove(id);
-        self.unflushed_unbacked -= u64::from(had && !self.free.is_backed(id));
+    fn remove_dirty(&mut self, id: PageId) -> bool {
+        let had = self.dirty.remove(id);
+        self.dirty_unbacked -= u64::from(had && !self.free.is_backed(id));
         had
     }
 
@@ -260,24 +260,24 @@ impl PageAllocator {
     /// Retires pages that are not reachable from `version` on. `generation` is the number of
     /// checkpoints that have begun.
     pub fn retire(&mut self, pages: PageRange, version: Version, generation: u64) {
-        let mut unflushed = 0;
+        let mut dirty = 0;
         for id in pages {
             let had = self.live.remove(id);
             assert!(had, "page {id} was retired twice");
-            unflushed += u64::from(self.remove_unflushed(id));
+            dirty += u64::from(self.remove_dirty(id));
         }
-        if unflushed > 0 {
-            debug_assert_eq!(unflushed, pages.len(), "a run is flushed as a whole");
-            self.pending.push_unflushed(pages, version);
+        if dirty > 0 {
+            debug_assert_eq!(dirty, pages.len(), "a run is flushed as a whole");
+            self.pending.push_dirty(pages, version);
         } else {
             self.pending.push_durable(pages, version, generation);
         }
     }
 
-    /// Of the pages that were retired while unflushed, frees and returns those that were retired
+    /// Of the pages that were retired while dirty, frees and returns those that were retired
     /// first, if every reader has passed their version.
-    pub fn pop_unflushed(&mut self, oldest_pinned: Version) -> Option<PageRange> {
-        let pages = self.pending.pop_unflushed(oldest_pinned)?;
+    pub fn pop_dirty(&mut self, oldest_pinned: Version) -> Option<PageRange> {
+        let pages = self.pending.pop_dirty(oldest_pinned)?;
         self.release(pages);
         Some(pages)
     }
@@ -297,27 +297,27 @@ impl PageAllocator {
         gone
     }
 
-    /// Begins a checkpoint: it includes all unflushed pages, and pages retired from now on wait for
+    /// Begins a checkpoint: it includes all dirty pages, and pages retired from now on wait for
     /// the checkpoints after it.
-    pub fn take_unflushed(&mut self) -> PageSet {
+    pub fn take_dirty(&mut self) -> PageSet {
         for pool in &mut self.pools {
             for id in pool.recycled.drain(..) {
                 self.free.insert_run(PageRange::new(id, 1));
             }
         }
         self.appended = PageSet::new();
-        self.unflushed_unbacked = 0;
-        std::mem::take(&mut self.unflushed)
+        self.dirty_unbacked = 0;
+        std::mem::take(&mut self.dirty)
     }
 
-    /// Undoes [`PageAllocator::take_unflushed`] after the checkpoint failed: its pages that are
-    /// still live are unflushed again. Pages that were retired during the checkpoint still wait for
+    /// Undoes [`PageAllocator::take_dirty`] after the checkpoint failed: its pages that are
+    /// still live are dirty again. Pages that were retired during the checkpoint still wait for
     /// a later checkpoint before they are reused.
-    pub fn restore_unflushed(&mut self, unflushed: &PageSet) {
-        for id in unflushed.iter().filter(|&id| self.live.contains(id)) {
-            self.unflushed.insert(id);
+    pub fn restore_dirty(&mut self, dirty: &PageSet) {
+        for id in dirty.iter().filter(|&id| self.live.contains(id)) {
+            self.dirty.insert(id);
         }
-        self.unflushed_unbacked = self.unflushed.len() - self.free.backed_in(&self.unflushed);
+        self.dirty_unbacked = self.dirty.len() - self.free.backed_in(&self.dirty);
     }
 
     /// Returns the parts of `pages` that have no blocks in the file yet.
@@ -328,7 +328,7 @@ impl PageAllocator {
     /// Records that the pages have blocks.
     pub fn set_backed(&mut self, pages: &PageSet) {
         self.free.set_backed(pages);
-        self.unflushed_unbacked = self.unflushed.len() - self.free.backed_in(&self.unflushed);
+        self.dirty_unbacked = self.dirty.len() - self.free.backed_in(&self.dirty);
     }
 
     /// Returns whether free pages are still to be returned to the file system.

@@ -16,9 +16,9 @@ struct Retired {
 /// The queues of retired pages.
 #[derive(Default)]
 pub struct PendingPages {
-    /// Pages retired while unflushed, each with the first version that does not reach them.
+    /// Pages retired while dirty, each with the first version that does not reach them.
     /// Invariant: versions ascend.
-    unflushed: VecDeque<(Version, PageRange)>,
+    dirty: VecDeque<(Version, PageRange)>,
     /// Pages that a meta page may reach. Invariant: generations ascend.
     durable: VecDeque<Retired>,
     /// Number of pages in both queues.
@@ -40,17 +40,17 @@ impl PendingPages {
     /// Iterates over all pages.
     pub fn iter(&self) -> impl Iterator<Item = &PageRange> {
         let durable = self.durable.iter().flat_map(|retired| &retired.pages);
-        durable.chain(self.unflushed.iter().map(|(_, pages)| pages))
+        durable.chain(self.dirty.iter().map(|(_, pages)| pages))
     }
 
-    pub fn push_unflushed(&mut self, pages: PageRange, version: Version) {
-        let last = self.unflushed.back();
+    pub fn push_dirty(&mut self, pages: PageRange, version: Version) {
+        let last = self.dirty.back();
         assert!(
             last.is_none_or(|(last, _)| *last <= version),
             "{version:?} is not the newest"
         );
         self.len += pages.len();
-        self.unflushed.push_back((version, pages));
+        self.dirty.push_back((version, pages));
     }
 
     pub fn push_durable(&mut self, pages: PageRange, version: Version, generation: u64) {
@@ -72,13 +72,13 @@ impl PendingPages {
         }
     }
 
-    /// See [`super::PageAllocator::pop_unflushed`].
-    pub fn pop_unflushed(&mut self, oldest_pinned: Version) -> Option<PageRange> {
-        let &(version, pages) = self.unflushed.front()?;
+    /// See [`super::PageAllocator::pop_dirty`].
+    pub fn pop_dirty(&mut self, oldest_pinned: Version) -> Option<PageRange> {
+        let &(version, pages) = self.dirty.front()?;
         if version > oldest_pinned {
             return None;
         }
-        self.unflushed.pop_front();
+        self.dirty.pop_front();
         self.len -= pages.len();
         Some(pages)
     }

@@ -219,7 +219,7 @@ impl PageAllocator {
         Some(taken)
     }
 
-    /// Allocates pages for a checkpoint's own use: they are live, but not unflushed. They are
+    /// Allocates pages for a checkpoint's own use: they are live, but not dirty. They are
     /// retired by the next checkpoint, so any free run will do.
     pub fn take_live(&mut self, pages: u64) -> Option<PageRange> {
         let taken = match pages {

@@ -21,7 +21,7 @@ fn delete(builder: &mut BatchBuilder, first: u8, last: u8) -> Bytes {
 fn a_trial_stops_after_a_bounded_amount_of_work() {
     let options = TreeOptions {
         address_space_bytes: 16 << 20,
-        unflushed_bytes_max: 1 << 20,
+        dirty_bytes_max: 1 << 20,
         reserve_file_bytes: 1 << 20,
         ..TreeOptions::default()
     };

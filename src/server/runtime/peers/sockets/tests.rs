@@ -2,14 +2,14 @@
 
 use super::*;
 use crate::config::IoBackend;
-use crate::data_dir::book_file::BookFile;
+use crate::data_dir::stored_cluster_file::StoredClusterFile;
 use crate::runtime::async_io::executor::run_test;
 use crate::runtime::async_io::task::run_blocking;
 use crate::runtime::async_io::timer::sleep;
 use crate::runtime::channels::queue::{self, QueueBounds};
 use crate::runtime::peers::Directories;
 use crate::runtime::peers::connection::read_frame;
-use quoin_node::cluster::book::Book;
+use quoin_node::cluster::cluster_file::ClusterFile;
 use quoin_node::messages::{ClusterId, ForwardedWrites};
 use quoin_node::peer::frame::Frame;
 use quoin_state::command::{BatchId, MemberRun};
@@ -31,12 +31,18 @@ struct Member {
 impl Member {
     fn start() -> Member {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
-        let book = Arc::new(BookFile::new(&disk, Book::default()));
+        let cluster_file = Arc::new(StoredClusterFile::new(&disk, ClusterFile::default()));
         let directories = Directories::open(disk, 7, Vec::new(), 0).unwrap();
         let (link, changes) = Link::new(2, Vec::new());
         let (sender, inbox) = queue::bounded(QueueBounds::items(16, 0));
         let sockets = PeerSockets::start(PeerSocketParts {
-            local: Arc::new(LocalMember::new(ClusterId(7), 1, book, directories, None)),
+            local: Arc::new(LocalMember::new(
+                ClusterId(7),
+                1,
+                cluster_file,
+                directories,
+                None,
+            )),
             events: queue::bounded(QueueBounds::items(1, 0)).1,
             inbox: sender,
         });

@@ -5,10 +5,10 @@ use quoin_etcd::Member;
 use quoin_etcd::pb::{Fields, put_bool, put_element, put_u64};
 
 /// The name of the file.
-pub const BOOK: &str = "cluster";
+pub const CLUSTER_FILE: &str = "cluster";
 
 /// The longest file that is read.
-pub const BOOK_BYTES_MAX: usize = 1 << 20;
+pub const CLUSTER_FILE_BYTES_MAX: usize = 1 << 20;
 
 const MAGIC: [u8; 8] = *b"quoincls";
 const FORMAT_VERSION: u32 = 1;
@@ -16,7 +16,7 @@ const HEADER_BYTES: usize = 16;
 
 /// The contents of the file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Book {
+pub struct ClusterFile {
     /// The log id of the data directory to which the file belongs.
     pub log_id: u64,
     /// The number under which the others know this data directory; never 0.
@@ -42,7 +42,7 @@ pub struct Book {
     pub repair_after_ms: u64,
 }
 
-impl Book {
+impl ClusterFile {
     /// Returns the contents of the file.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = [&MAGIC[..], &FORMAT_VERSION.to_le_bytes(), &[0; 4]].concat();
@@ -66,26 +66,31 @@ impl Book {
     }
 
     /// Decodes the contents of the file; `None` if it is damaged, or has a newer format.
-    pub fn decode(bytes: &[u8]) -> Option<Book> {
-        let (mut book, mut fields) = (Book::default(), Fields::of(bytes.get(HEADER_BYTES..)?));
+    pub fn decode(bytes: &[u8]) -> Option<ClusterFile> {
+        let (mut cluster_file, mut fields) = (
+            ClusterFile::default(),
+            Fields::of(bytes.get(HEADER_BYTES..)?),
+        );
         while let Some((field, value)) = fields.field().ok()? {
             let number = value.number().unwrap_or(0);
             match field {
-                1 => book.log_id = number,
-                2 => book.directory = number as u32,
-                3 => book.founders.push(number),
-                4 => book.confirmed_by.push(number),
-                5 => book.members.push(Member::decode(value.bytes()?).ok()?),
-                6 => book.is_forcing = true,
-                7 => book.was_forced = true,
-                8 => book.forced_at = number,
-                9 => book.is_damaged = true,
-                10 => book.repairs = number,
-                11 => book.repair_after_ms = number,
+                1 => cluster_file.log_id = number,
+                2 => cluster_file.directory = number as u32,
+                3 => cluster_file.founders.push(number),
+                4 => cluster_file.confirmed_by.push(number),
+                5 => cluster_file
+                    .members
+                    .push(Member::decode(value.bytes()?).ok()?),
+                6 => cluster_file.is_forcing = true,
+                7 => cluster_file.was_forced = true,
+                8 => cluster_file.forced_at = number,
+                9 => cluster_file.is_damaged = true,
+                10 => cluster_file.repairs = number,
+                11 => cluster_file.repair_after_ms = number,
                 _ => return None,
             }
         }
         // This also checks the magic, the version and the checksum.
-        (book.encode() == bytes).then_some(book)
+        (cluster_file.encode() == bytes).then_some(cluster_file)
     }
 }

@@ -3,9 +3,9 @@
 
 use core::net::{IpAddr, SocketAddr};
 
-/// The stamp of a command; see the module.
+/// The auth context of a command; see the module.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Stamp<'a> {
+pub struct AuthContext<'a> {
     /// The user; empty if the client has named none.
     pub user: &'a str,
     /// The revision of the auth store by which the front has permitted the write; 0 if authentication
@@ -20,13 +20,13 @@ pub struct Stamp<'a> {
     pub address: Option<SocketAddr>,
 }
 
-impl<'a> Stamp<'a> {
-    /// Returns the most bytes that the stamp adds to its command.
+impl<'a> AuthContext<'a> {
+    /// Returns the most bytes that the auth context adds to its command.
     pub fn command_bytes(self) -> usize {
         38 + self.user.len()
     }
 
-    /// Appends the stamp.
+    /// Appends the auth context.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(u8::from(self.is_by_member));
         out.extend(self.revision.to_le_bytes());
@@ -48,9 +48,9 @@ impl<'a> Stamp<'a> {
         out.extend_from_slice(self.user.as_bytes());
     }
 
-    /// Decodes a stamp; `None` if the bytes are not one.
+    /// Decodes an auth context; `None` if the bytes are not one.
     #[inline]
-    pub fn decode(bytes: &'a [u8]) -> Option<Stamp<'a>> {
+    pub fn decode(bytes: &'a [u8]) -> Option<AuthContext<'a>> {
         let (flags, rest) = bytes.split_first().filter(|(flags, _)| **flags <= 1)?;
         let (revision, rest) = rest.split_first_chunk()?;
         let (unix_ms, rest) = rest.split_first_chunk()?;
@@ -60,7 +60,7 @@ impl<'a> Stamp<'a> {
             (6, rest) => split_address::<16>(rest)?,
             _ => return None,
         };
-        Some(Stamp {
+        Some(AuthContext {
             user: str::from_utf8(user).ok()?,
             revision: u64::from_le_bytes(*revision),
             is_by_member: *flags == 1,

@@ -1,4 +1,4 @@
-//! The bytes of commands with stamps, and of those that change users.
+//! The bytes of commands with envelopes, and of those that change users.
 
 use super::{Batch, BatchBuilder, CommandError, CommandKind, fuzz_batch};
 use crate::command::MemberRun;
@@ -15,13 +15,15 @@ const GOLDEN: &[u8] = &[
     5, 0, 0, 0, 0x8d, 6, 0, 0, 0, 0, 0, 0, 0, 1, 0, b's', 8, 2,
 ];
 
-/// A waiter, a stamp, a kind and a body.
+/// A waiter, an envelope, a kind and a body.
 type Parts<'a> = (u64, &'a [u8], CommandKind, &'a [u8]);
 
 fn build(commands: &[Parts<'_>]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(MemberRun { member: 1, boot: 2 }, 3, usize::MAX, 100);
-    for &(waiter, stamp, kind, body) in commands {
-        builder.push_stamped(waiter, stamp, kind, body).unwrap();
+    for &(waiter, envelope, kind, body) in commands {
+        builder
+            .push_with_envelope(waiter, envelope, kind, body)
+            .unwrap();
     }
     builder.take().unwrap().bytes.to_vec()
 }
@@ -29,7 +31,7 @@ fn build(commands: &[Parts<'_>]) -> Vec<u8> {
 fn read(batch: &[u8]) -> Vec<Parts<'_>> {
     let commands = Batch::decode(batch).unwrap().commands();
     commands
-        .map(|of| (of.waiter, of.stamp, of.kind, of.body))
+        .map(|of| (of.waiter, of.envelope, of.kind, of.body))
         .collect()
 }
 
@@ -47,7 +49,7 @@ fn the_bytes_are_those_of_the_format() {
 }
 
 #[test]
-fn a_stamp_that_is_empty_or_longer_than_its_command_is_refused() {
+fn an_envelope_that_is_empty_or_longer_than_its_command_is_refused() {
     for (at, byte) in [(45, 0), (45, 6), (46, 1), (32, 1), (56, 0x8d)] {
         let mut bytes = GOLDEN.to_vec();
         bytes[at] = byte;
@@ -77,7 +79,7 @@ proptest! {
         let kind = |code: &u8| CommandKind::from_code(*code).unwrap();
         let commands: Vec<Parts<'_>> = given
             .iter()
-            .map(|(waiter, stamp, code, body)| (*waiter, &stamp[..], kind(code), &body[..]))
+            .map(|(waiter, envelope, code, body)| (*waiter, &envelope[..], kind(code), &body[..]))
             .collect();
         let batch = build(&commands);
         prop_assert_eq!(read(&batch), commands);
