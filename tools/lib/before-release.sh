@@ -11,7 +11,7 @@ kubernetes_programs() {
 }
 
 test_static_programs() {
-    tools/package archive image && tests/package/static
+    tools/package tarball image && tests/package/static
 }
 
 test_beside_old_archiver() {
@@ -43,7 +43,7 @@ release_checks() {
     check "the moves from etcd 3.5 and 3.6" tests/migration/run
     check_if "coverage-guided fuzzing" tools/lib/fuzz.sh tools/lib/fuzz.sh "${QUOIN_TEST_BUDGET:-1}"
     check_if miri tools/lib/miri.sh tools/lib/miri.sh
-    check "the archive and the container image" test_static_programs
+    check "the tarball and the container image" test_static_programs
     check_if "kubeadm, by the manual" tests/kubernetes/kubeadm/run \
         tests/kubernetes/kubeadm/run build/packages/image build/bin
     check "installing from a git URL" tests/package/from-git

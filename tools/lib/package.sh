@@ -20,7 +20,7 @@ check_programs() {
         elif ! headers=$(readelf --program-headers "$file" 2>/dev/null) || ! "$file" --version >/dev/null; then
             echo "$file is no program that runs on this machine" >&2
         elif [ "$1" = static ] && grep -qw INTERP <<<"$headers"; then
-            echo "$file needs shared libraries, which the archive and the image do not have;" \
+            echo "$file needs shared libraries, which the tarball and the image do not have;" \
                 "leave out --programs, or link it with '-C target-feature=+crt-static'" >&2
         else
             continue
@@ -133,13 +133,13 @@ stripped() {
     strip --strip-debug -o "$2" "$1"
 }
 
-# build_archive VERSION: builds the archive of static programs.
-build_archive() {
+# build_tarball VERSION: builds the tarball of static programs.
+build_tarball() {
     local bin name work
     name=quoin-$1-linux-$(uname -m)
     work=$out/$name
     bin=$(build_programs static quoin quoinctl quoin-bench)
-    say "building the archive $name"
+    say "building the tarball $name"
     rm -rf "$work"
     mkdir -p "$work/bin"
     stripped "$bin/quoin" "$work/bin/quoin"
