@@ -137,7 +137,7 @@ pub enum ServerCommand {
     /// Creates, changes and shows roles, which have the permissions
     #[command(subcommand)]
     Role(RoleCommand),
-    /// Prepares the cluster for an earlier release
+    /// Prepares a cluster of etcd for an earlier release
     #[command(subcommand)]
     Downgrade(DowngradeCommand),
     /// Holds a lock, while a command runs or until this program is stopped

@@ -82,7 +82,7 @@ pub enum DowngradeCommand {
         /// The release, such as 3.6.0
         version: String,
     },
-    /// Prepares the cluster for an earlier release
+    /// Prepares a cluster of etcd for an earlier release
     Enable {
         /// The release, such as 3.6.0
         version: String,
