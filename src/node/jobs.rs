@@ -10,16 +10,16 @@ use quoin_state::command::Batch;
 use quoin_state::limits;
 use quoin_storage::mvcc::{Meta, View};
 use quoin_storage::page::PageRange;
-use quoin_storage::tree::{Finder, FoundKeys, MergePlan, Probe, Reader, TreeError, TrimPlan};
+use quoin_storage::tree::{Finder, FlushPlan, FoundKeys, Probe, Reader, TreeError, TrimPlan};
 
 /// Work for a [`JobRunner`].
 #[derive(Debug)]
 pub enum Job {
     /// Look up the keys of the batch that has this index in the log.
     LookUp(u64, Bytes),
-    /// Plan the merge of this many waiting changes.
-    Merge(usize),
-    /// Plan the removal of merged entries from the journal.
+    /// Plan the flush of this many waiting changes.
+    Flush(usize),
+    /// Plan the removal of flushed entries from the journal.
     Trim,
     /// Read the next slice of the purge.
     Purge(Box<Purge>, PurgeWork),
@@ -31,7 +31,7 @@ pub enum JobResult {
     /// The index of the batch, and what was found.
     LookUp(u64, FoundKeys),
     /// The plan.
-    Merge(Result<MergePlan, TreeError>),
+    Flush(Result<FlushPlan, TreeError>),
     /// The plan.
     Trim(Result<TrimPlan, TreeError>),
     /// The purge, with the slice.
@@ -44,7 +44,7 @@ type Load = Box<dyn FnMut(&[PageRange]) -> bool + Send>;
 /// The kinds of reads. The pages of one may be in memory while those of another are not.
 enum Reads {
     Keys,
-    Merge,
+    Flush,
     History,
     Journal,
 }
@@ -85,11 +85,11 @@ impl JobRunner {
                 };
                 JobResult::LookUp(index, self.look_up(&keys_of(batch), now_ns))
             }
-            Job::Merge(changes) => {
-                self.load_pages(Reads::Merge, now_ns, |view| {
-                    MergePlan::probe(view.tree(), changes)
+            Job::Flush(changes) => {
+                self.load_pages(Reads::Flush, now_ns, |view| {
+                    FlushPlan::probe(view.tree(), changes)
                 });
-                JobResult::Merge(MergePlan::new(&self.reader.pin(), changes))
+                JobResult::Flush(FlushPlan::new(&self.reader.pin(), changes))
             }
             Job::Trim => {
                 self.load_pages(Reads::Journal, now_ns, |view| TrimPlan::probe(view.tree()));

@@ -23,7 +23,7 @@ pub fn check_sources(disk: &dyn Disk, name: &str) -> Result<(), TreeError> {
 pub fn rebuild(disk: &dyn Disk, name: &str, options: TreeOptions) -> Result<u64, Error> {
     let pending_max = usize::try_from(options.dirty_bytes_max / 2).unwrap_or(usize::MAX);
     let options = TreeOptions {
-        waiting_bytes: 0,
+        write_buffer_bytes: 0,
         ..options
     };
     let (mut writer, shared) = open_to_rebuild(disk, name, options)?;

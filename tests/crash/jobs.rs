@@ -31,7 +31,7 @@ fn write_all(server: &Server, value: u8) -> i64 {
 }
 
 #[test]
-fn one_thread_or_several_merge_and_purge_and_a_kill_loses_no_waiting_change() {
+fn one_thread_or_several_flush_and_purge_and_a_kill_loses_no_buffered_change() {
     for (flag, threads) in [("--fronts=0", 1..=1), ("--fronts=1", 3..=4)] {
         let (_parent, dir) = folder();
         let server = Server::start_with(&dir, &[flag]);
@@ -45,7 +45,7 @@ fn one_thread_or_several_merge_and_purge_and_a_kill_loses_no_waiting_change() {
 
         let server = Server::start_with(&dir, &[flag]);
         assert!(server.link().compact(write_all(&server, 3)));
-        wait_until("all is purged and merged", || {
+        wait_until("all is purged and flushed", || {
             server.metric("quoin_purge_revisions_total") == KEYS
                 && server.metric("quoin_waiting_changes_bytes") == 0
         });

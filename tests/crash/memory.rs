@@ -64,13 +64,13 @@ impl Store {
     }
 
     /// Returns the memory that the server uses when nothing is in flight, no change waits for the
-    /// merge, and all pages are in the file.
+    /// flush, and all pages are in the file.
     fn memory_kib(&mut self) -> u64 {
         while !self.in_flight.is_empty() {
             self.finish_one();
         }
         // A busy server would collect the changes of many rounds, up to tens of megabytes.
-        wait_until("the merge ends", || {
+        wait_until("the flush ends", || {
             self.server.metric("quoin_waiting_changes_bytes") == 0
         });
         // Each physical compaction waits for a checkpoint, and the second checkpoint frees the

@@ -76,10 +76,10 @@ impl Store {
     }
 
     /// Deletes and purges the last half of the keys, and leaves their removal in the journal. A server does
-    /// the same, but merges so few changes before it stops.
+    /// the same, but flushes so few changes before it stops.
     fn purge_into_journal(&mut self) {
         let options = TreeOptions {
-            waiting_bytes: 1 << 20,
+            write_buffer_bytes: 1 << 20,
             reserve_file_bytes: 0,
             ..TreeOptions::default()
         };

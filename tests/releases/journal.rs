@@ -1,5 +1,5 @@
-//! Changes that wait in front of the key tree. `journal.tar.gz` has the `data` of a server that was
-//! killed in the middle of a merge, and `journal.txt` has the contents that the release finds there.
+//! The journal of the write buffer. `journal.tar.gz` has the `data` of a server that was
+//! killed in the middle of a flush, and `journal.txt` has the contents that the release finds there.
 
 use crate::contents::{self, describe};
 use crate::fixtures::Fixtures;
@@ -16,8 +16,8 @@ use std::time::Duration;
 const NAME: &str = "journal";
 const DESCRIPTION: &str = "journal.txt";
 
-/// The changes of the keys from this one on must not be merged. They take far more than a meta page.
-const FIRST_UNMERGED: usize = 3_000;
+/// The changes of the keys from this one on must not be flushed. They take far more than a meta page.
+const FIRST_UNFLUSHED: usize = 3_000;
 const KEYS: usize = 4_000;
 
 fn key(number: usize) -> String {
@@ -33,7 +33,7 @@ struct Head {
     entries: u64,
     tail_bytes: u64,
     pass: u8,
-    /// The first key that the merge has not reached; empty between two passes.
+    /// The first key that the flush has not reached; empty between two passes.
     next_key: String,
 }
 
@@ -57,10 +57,10 @@ impl Head {
         }
     }
 
-    /// Returns whether some changes are merged, while others wait in pages and in the meta page.
-    fn is_partly_merged(&self) -> bool {
+    /// Returns whether some changes are flushed, while others are in pages and in the meta page.
+    fn is_partly_flushed(&self) -> bool {
         let has_records = self.format == 3 && self.entries > 0 && self.tail_bytes > 0;
-        has_records && (key(0)..key(FIRST_UNMERGED)).contains(&self.next_key)
+        has_records && (key(0)..key(FIRST_UNFLUSHED)).contains(&self.next_key)
     }
 }
 
@@ -75,15 +75,15 @@ fn put_all(client: &BlockingClient, keys: impl Iterator<Item = String>, value: &
     }
 }
 
-/// Overwrites, adds and deletes keys, so fast that the server leaves the merge for later.
+/// Overwrites, adds and deletes keys, so fast that the server leaves the flush for later.
 fn write_changes(client: &BlockingClient) {
     put_all(client, (0..KEYS).map(key), b"waits");
-    for first in [100, FIRST_UNMERGED + 100] {
+    for first in [100, FIRST_UNFLUSHED + 100] {
         let (from, to) = (key(first), key(first + 100));
         let delete = DeleteRangeRequest::new(from.as_bytes(), to.as_bytes());
         client.delete_range(delete).expect("a delete");
     }
-    // The entry of a key grows with its versions. So some of these changes wait, and are withdrawn
+    // The entry of a key grows with its versions. So some of these changes are buffered, and are withdrawn
     // when a later one is too long for the journal.
     for _ in 0..6 {
         let long = (160..200).map(|bytes| format!("{:x<bytes$}", key(KEYS)));
@@ -91,8 +91,8 @@ fn write_changes(client: &BlockingClient) {
     }
 }
 
-/// Kills a server while it merges. The merge takes only milliseconds, so the kill may come too late.
-fn kill_during_merge(programs: &Programs, dir: &Path) {
+/// Kills a server while it flushes. The flush takes only milliseconds, so the kill may come too late.
+fn kill_during_flush(programs: &Programs, dir: &Path) {
     let server = programs.serve(&dir.join("data"), &[]);
     contents::write_first_part(&server.client());
     put_all(&server.client(), (0..KEYS).step_by(2).map(key), b"merged");
@@ -102,9 +102,9 @@ fn kill_during_merge(programs: &Programs, dir: &Path) {
     let client = server.client();
     write_changes(&client);
     let pass = Head::read(dir).pass;
-    // These few writes slow the merge down and cause checkpoints. Their key lies behind the merge, so
+    // These few writes slow the flush down and cause checkpoints. Their key lies behind the flush, so
     // their records name the next pass.
-    let has_begun = |head: Head| head.is_partly_merged() || head.pass != pass;
+    let has_begun = |head: Head| head.is_partly_flushed() || head.pass != pass;
     while !has_begun(Head::read(dir)) {
         // With more than a thousand writes a second, the server would stay busy.
         std::thread::sleep(Duration::from_millis(1));
@@ -117,9 +117,9 @@ fn kill_during_merge(programs: &Programs, dir: &Path) {
 pub fn record(programs: &Programs, fixtures: &Fixtures) {
     let dir = retry(|| {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        kill_during_merge(programs, dir.path());
+        kill_during_flush(programs, dir.path());
         let head = Head::read(dir.path());
-        head.is_partly_merged().then_some(dir).ok_or(head)
+        head.is_partly_flushed().then_some(dir).ok_or(head)
     });
     fixtures.pack(NAME, dir.path());
     let server = programs.serve(&dir.path().join("data"), &[]);
@@ -129,6 +129,6 @@ pub fn record(programs: &Programs, fixtures: &Fixtures) {
 pub fn check(fixtures: &Fixtures) {
     let dir = fixtures.unpack(NAME);
     let head = Head::read(dir.path());
-    assert!(head.is_partly_merged(), "the fixture has {head:?}");
+    assert!(head.is_partly_flushed(), "the fixture has {head:?}");
     check_store(dir.path(), false, &fixtures.read(DESCRIPTION));
 }

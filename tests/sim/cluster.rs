@@ -113,8 +113,8 @@ struct Cluster {
     changes: Option<(Operator, Transfers)>,
     /// The loads of pages for which entries have waited; pages are evicted only in some runs.
     loads: u64,
-    /// The turns after which changes waited, although a pass of the merge had ended.
-    merges: u64,
+    /// The turns after which changes were buffered, although a pass of the flush had ended.
+    flushes: u64,
     trace: u64,
 }
 
@@ -135,7 +135,7 @@ struct Totals {
     /// The results that sessions have kept for lost replies.
     results: u64,
     loads: u64,
-    merges: u64,
+    flushes: u64,
     /// Acknowledged changes of the members, stored snapshots, repairs, and disasters.
     changes: [u64; 4],
 }
@@ -152,7 +152,7 @@ impl Totals {
         self.events += other.events;
         self.results += other.results;
         self.loads += other.loads;
-        self.merges += other.merges;
+        self.flushes += other.flushes;
         self.changes = [0, 1, 2, 3].map(|at| self.changes[at] + other.changes[at]);
     }
 }
@@ -177,7 +177,7 @@ impl Cluster {
             changes: None,
             now_ns: SECOND,
             loads: 0,
-            merges: 0,
+            flushes: 0,
             trace: 0,
             rng,
         }
@@ -235,7 +235,7 @@ impl Cluster {
         self.loads += outputs.loads;
         if let Some(node) = &member.node {
             let store = node.replica.state_machine().store();
-            self.merges += u64::from(store.merge_passes() > 0 && store.has_merge_work());
+            self.flushes += u64::from(store.flush_passes() > 0 && store.has_flush_work());
         }
         // Like `PeerSenders`, drops messages for which the queue to another member has no space.
         let mut sent = BTreeMap::<u64, usize>::new();
@@ -484,7 +484,7 @@ fn run(seed: u64) -> (u64, Totals) {
         ],
         simulated_ns: cluster.now_ns,
         loads: cluster.loads,
-        merges: cluster.merges,
+        flushes: cluster.flushes,
         operations: operations.len(),
         acknowledged: cluster.clients.acknowledged(),
         faults: cluster.faults.count(),
@@ -548,7 +548,10 @@ fn clusters_keep_their_promises() {
         }
     });
     assert!(!has_failed.into_inner(), "a seed has failed");
-    assert!(all.events > 0 && all.loads > 0 && all.merges > 0, "{all:?}");
+    assert!(
+        all.events > 0 && all.loads > 0 && all.flushes > 0,
+        "{all:?}"
+    );
     let next = next.into_inner();
     println!(
         "{} clusters on {cores} cores, {:.2} hours: {} calls, {} of them acknowledged, {} faults, \

@@ -1,4 +1,4 @@
-//! Tests when a busy node defers its purge and its merge, and that both keep up with the writes.
+//! Tests when a busy node defers its purge and its flush, and that both keep up with the writes.
 
 use super::leases::Harness;
 use super::node::Settings;
@@ -133,10 +133,10 @@ fn the_store_stays_small_through_power_cuts_and_an_idle_node_finishes_everything
             busy.0.restart(false, 0);
         }
     }
-    assert!(busy.0.node.replica.counts().waiting_bytes > 0);
+    assert!(busy.0.node.replica.counts().write_buffer_bytes > 0);
     busy.0.advance_clock(5 * SECOND);
     assert_eq!(busy.meta().live_bytes, KEYS * EVENT_BYTES);
-    assert!(!busy.0.node.replica.state_machine().store().has_merge_work());
+    assert!(!busy.0.node.replica.state_machine().store().has_flush_work());
     mvcc::check(&busy.0.node.published().0, busy.meta()).expect("a sound store");
 }
 
@@ -173,7 +173,7 @@ fn a_defragmentation_ends_when_the_space_is_returned_and_not_before() {
     busy.0.advance_clock(SECOND);
     assert_eq!((busy.0.defragmented, busy.removed()), (2, 500));
     let store = busy.0.node.replica.state_machine().store();
-    assert!(!store.has_merge_work() && !store.has_trim_work() && !store.changed());
+    assert!(!store.has_flush_work() && !store.has_trim_work() && !store.changed());
 }
 
 /// Hashes that overlap never leave a moment in which none is running.
@@ -204,7 +204,7 @@ fn a_batch_waits_for_the_hashes_that_need_it_and_not_for_later_ones() {
 fn the_journal_of_a_few_hot_keys_stays_short() {
     let mut busy = Busy::new(|boot| {
         let mut settings = rules::settings(boot);
-        settings.tree.waiting_bytes = 3 << 20;
+        settings.tree.write_buffer_bytes = 3 << 20;
         settings
     });
     let puts = vec![Request::Put(PutRequest::new(&[b'k'; 130], b"")); 50];

@@ -118,7 +118,7 @@ pub fn config(settings: &Settings) -> ReplicaConfig {
     config.core.max_uncommitted_bytes = settings.uncommitted_bytes;
     config.commands_per_turn = settings.per_turn;
     config.slice_changes = 1;
-    // In every other run, a few writes make the node busy, so that its purge and its merge wait.
+    // In every other run, a few writes make the node busy, so that its purge and its flush wait.
     if (settings.run.boot + settings.run.member) % 2 == 1 {
         (config.busy_changes, config.cheap_purge_bytes) = (5, 0);
     }

@@ -38,7 +38,7 @@ pub fn settings(boot: u64) -> Settings {
             address_space_bytes: 1 << 30,
             dirty_bytes_max: 64 << 20,
             reserve_file_bytes: 0,
-            waiting_bytes: 64 << 10,
+            write_buffer_bytes: 64 << 10,
             ..TreeOptions::default()
         },
     }
@@ -138,8 +138,8 @@ fn fronts_learn_of_term_and_local_reads_and_hear_nothing_twice() {
 fn the_first_writes_of_a_backlog_are_answered_before_the_rest_is_applied() {
     let disk = SimDisk::new(1);
     let mut settings = settings(1);
-    // With this much memory, no turn waits for the merge.
-    (settings.in_flight_bytes, settings.tree.waiting_bytes) = (usize::MAX, 16 << 20);
+    // With this much memory, no turn waits for the flush.
+    (settings.in_flight_bytes, settings.tree.write_buffer_bytes) = (usize::MAX, 16 << 20);
     let mut node = start(&disk, &settings);
     settle(&mut node, 0);
     for sequence in 1..=16 {

@@ -136,7 +136,7 @@ impl Simulation {
                 } else {
                     0
                 },
-                waiting_bytes: [4 << 10, 64 << 10, 1 << 20][self.boot as usize % 3],
+                write_buffer_bytes: [4 << 10, 64 << 10, 1 << 20][self.boot as usize % 3],
                 ..TreeOptions::default()
             },
             ..rules::settings(self.boot)

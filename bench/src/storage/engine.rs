@@ -79,7 +79,7 @@ impl Engine {
             "tree",
             TreeOptions {
                 dirty_bytes_max: 3 * checkpoint_bytes,
-                waiting_bytes: checkpoint_bytes,
+                write_buffer_bytes: checkpoint_bytes,
                 ..TreeOptions::default()
             },
         )?;
@@ -119,9 +119,9 @@ impl Engine {
         self.logged += keys.len() as u64 * PUT_BYTES;
         self.meta.applied_index += 1;
         txn.commit(&self.meta.encode());
-        let mut debt = (self.writer.merge_rate() * keys.len() as f64) as usize;
-        while debt > 0 && self.writer.has_merge_work() {
-            debt -= self.writer.merge_now(debt)?;
+        let mut debt = (self.writer.flush_rate() * keys.len() as f64) as usize;
+        while debt > 0 && self.writer.has_flush_work() {
+            debt -= self.writer.flush_now(debt)?;
         }
         self.checkpoint()
     }

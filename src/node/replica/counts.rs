@@ -42,8 +42,8 @@ pub struct ReplicaCounts {
     pub corruption_checks: u64,
     /// Bytes of dirty pages of the store.
     pub dirty_bytes: u64,
-    /// The memory of the changes that wait in front of the key tree.
-    pub waiting_bytes: u64,
+    /// The memory of the write buffer.
+    pub write_buffer_bytes: u64,
     /// Whether the disk has no space for more data.
     pub disk_full: bool,
     /// Whether writes cannot be applied, or cannot enter the log, before a checkpoint ends.

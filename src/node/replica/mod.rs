@@ -625,7 +625,7 @@ impl Replica {
             failed_reads: self.reads.failed,
             corruption_checks: self.corruption_check.passes(),
             dirty_bytes: machine.store().dirty_bytes(),
-            waiting_bytes: machine.store().waiting_bytes(),
+            write_buffer_bytes: machine.store().write_buffer_bytes(),
             disk_full: self.disks.is_full(&self.applier),
             waits_for_checkpoint: self.applier.must_wait()
                 || self.applier.defragmentation.is_running()

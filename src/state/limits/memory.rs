@@ -9,7 +9,7 @@ use super::connections::{
 };
 use super::requests::FRONTS_MAX;
 use super::shared::SharedBudget;
-use super::storage::{DIRTY_BYTES_CHECKPOINT, DIRTY_BYTES_PAUSE, WAITING_BYTES};
+use super::storage::{DIRTY_BYTES_CHECKPOINT, DIRTY_BYTES_PAUSE, WRITE_BUFFER_BYTES};
 
 /// The memory that a front with the largest budgets takes when they are all used.
 pub const FRONT_MEMORY_BYTES: u64 = 3 << 30;
@@ -33,8 +33,8 @@ pub struct MemoryPlan {
     pub dirty_bytes_checkpoint: u64,
     /// See [`DIRTY_BYTES_PAUSE`].
     pub dirty_bytes_pause: u64,
-    /// See [`WAITING_BYTES`].
-    pub waiting_bytes: u64,
+    /// See [`WRITE_BUFFER_BYTES`].
+    pub write_buffer_bytes: u64,
     /// Whether even the smallest budgets are too large for the memory.
     pub is_too_small: bool,
 }
@@ -58,7 +58,7 @@ impl MemoryPlan {
             front,
             dirty_bytes_checkpoint: pause * DIRTY_BYTES_CHECKPOINT / DIRTY_BYTES_PAUSE,
             dirty_bytes_pause: pause,
-            waiting_bytes: WAITING_BYTES * replica_bytes / REPLICA_MEMORY_BYTES,
+            write_buffer_bytes: WRITE_BUFFER_BYTES * replica_bytes / REPLICA_MEMORY_BYTES,
             is_too_small: parts < PARTS_MIN,
         }
     }

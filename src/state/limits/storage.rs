@@ -23,19 +23,19 @@ pub const FREED_SPACE_KEPT_MS: u64 = 600_000;
 pub const FREED_SPACE_BYTES_MAX: u64 = 1 << 30;
 /// That space is returned to the file system if nothing is written for this long.
 pub const FREED_SPACE_IDLE_MS: u64 = 3_000;
-/// The memory for changes that wait in front of the key tree.
-pub const WAITING_BYTES: u64 = 40 * MIB as u64;
-/// A sole voter that stops merges them first if they take no more than this.
-pub const WAITING_BYTES_MERGED_AT_STOP: u64 = 2 * MIB as u64;
+/// The memory for the write buffer.
+pub const WRITE_BUFFER_BYTES: u64 = 40 * MIB as u64;
+/// A sole voter that stops flushes its write buffer first if that takes no more than this.
+pub const WRITE_BUFFER_BYTES_FLUSHED_AT_STOP: u64 = 2 * MIB as u64;
 /// With this many changes of keys in a second, a server is busy. With fewer, a leaf for each costs little.
 pub const BUSY_CHANGES: u64 = 1_000;
 /// It counts as busy for this long afterwards.
 pub const BUSY_MS: u64 = 2_000;
-/// After this time without a write, the merge and the purge run at full speed.
+/// After this time without a write, the flush and the purge run at full speed.
 pub const WRITES_IDLE_MS: u64 = 100;
-/// A server that is not busy lets new changes wait this long.
-pub const MERGE_REST_MS: u64 = 1_000;
-/// The changes or events in the smallest slice of the merge or of the purge: the unit of the next three.
+/// A server that is not busy keeps new changes in the write buffer this long.
+pub const FLUSH_REST_MS: u64 = 1_000;
+/// The changes or events in the smallest slice of the flush or of the purge: the unit of the next three.
 pub const SLICE_CHANGES: usize = 256;
 /// A debt that begins a slice at once.
 pub const SLICE_UNITS_DUE: usize = 4;
@@ -57,7 +57,7 @@ pub const LOOK_UPS: usize = 64;
 pub const LOOK_UP_KEYS: usize = 1_024;
 /// For an entry with fewer commands, waking another thread costs more than the look-ups.
 pub const LOOK_UP_COMMANDS_MIN: u32 = 8;
-/// The most jobs at a time: the look-ups, the merge, the trimming of its journal, and the purge.
+/// The most jobs at a time: the look-ups, the flush, the trimming of its journal, and the purge.
 pub const JOBS: usize = LOOK_UPS + 3;
 /// Reserved disk space, so that checkpoints still work when the disk is full.
 pub const TREE_RESERVE_BYTES: u64 = 192 * MIB as u64;
@@ -77,7 +77,7 @@ pub const GROWTH_MAX: u64 = 9;
 pub const WARM_UP_BYTES_PER_SECOND: u64 = 256 * MIB as u64;
 /// Duration of one pass of the scrub thread, which reads the whole tree to find damage.
 pub const SCRUB_PASS_MS: u64 = 24 * 3_600_000;
-/// The pause after which a merge or a purge that has met damage is tried again.
+/// The pause after which a flush or a purge that has met damage is tried again.
 pub const DAMAGED_SLICE_RETRY_MS: u64 = 5_000;
 /// The cost of a write against the quota in addition to its bytes, as in etcd.
 pub const QUOTA_COST_PER_WRITE: u64 = 256;

@@ -159,7 +159,7 @@ impl KeyCounter {
                 }
                 steps += 1;
                 if entry.is_empty() {
-                    // The removal of this key waits for the merge.
+                    // The removal of this key is still in the write buffer.
                     return Ok(true);
                 }
                 let entry = LatestView::decode(key, entry)?;

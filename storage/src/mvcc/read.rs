@@ -264,7 +264,7 @@ impl<'a, T: TreeRead> View<'a, T> {
         revision: i64,
     ) -> Result<Option<ScanItem<'a>>, Error> {
         if entry.is_empty() {
-            // The removal of this key waits for the merge.
+            // The removal of this key is still in the write buffer.
             return Ok(None);
         }
         let entry = LatestView::decode(key, entry)?;

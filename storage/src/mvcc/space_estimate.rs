@@ -50,7 +50,7 @@ pub fn interval_delete_bytes<T: TreeRead>(
             // Includes deleted keys, because a change of a leaf copies all its entries.
             bytes += leaf_bytes(key.len(), value.len() + ENTRY_GROWTH);
             if value.is_empty() {
-                // The removal of this key waits for the merge.
+                // The removal of this key is still in the write buffer.
                 return Ok(true);
             }
             let latest = LatestView::decode(key, value)?.fields;

@@ -16,9 +16,9 @@
 //! 140  [u8; 1024] user data  opaque; zeros after its length
 //! 1164 the journal's root, as above. In version 2, all from here on is zeros
 //! 1188 u64      start        the journal's first entry that is needed
-//! 1196 u64      pass start   its first entry since the merge's pass began
+//! 1196 u64      pass start   its first entry since the flush's pass began
 //! 1204 u64      end          its next entry
-//! 1212 u8       pass         of the merge
+//! 1212 u8       pass         of the flush
 //! 1213 u8, [u8; 255]         length and bytes of the first key that the pass has not reached
 //! 1469 u16, [u8; 1000]       length and bytes of the journal's tail
 //! 2471 u16, [u8; 257]        length and bytes of the rest of that key. Zeros before version 4
@@ -81,10 +81,10 @@ impl Root {
     }
 }
 
-/// The state of the journal of waiting changes, and of their merge. Entries have consecutive numbers.
+/// The state of the journal of the write buffer, and of its flush. Entries have consecutive numbers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct JournalHead {
-    /// The first entry that may have a record which is not merged.
+    /// The first entry that may have a record which is not flushed.
     pub start: u64,
     /// The first entry since the current pass began.
     pub pass_start: u64,

@@ -15,7 +15,7 @@ pub enum TreeId {
     Revision = 1,
     /// Leases, members, alarms and other small state.
     State = 2,
-    /// The records of changes that wait in front of the key tree. Only the tree itself uses it.
+    /// The records of the write buffer. Only the tree itself uses it.
     Journal = 3,
 }
 
@@ -58,12 +58,12 @@ pub struct ScanMode {
     /// Whether the caller needs only the entries marked `counted`. The scan may skip others: the
     /// real tree skips every page that has no counted entry, and with it all pages below.
     pub only_counted: bool,
-    /// Whether a key whose removal waits is visited, with an empty value: it still takes time and space.
+    /// Whether a key whose removal is buffered is visited, with an empty value: it still takes time and space.
     pub with_removed: bool,
 }
 
 impl ScanMode {
-    /// Visits all entries in ascending order, and the waiting removals.
+    /// Visits all entries in ascending order, and the buffered removals.
     pub const WITH_REMOVED: ScanMode = ScanMode {
         reverse: false,
         only_counted: false,

@@ -29,8 +29,8 @@ pub struct CheckReport {
     pub leaves: [u64; TREES],
     /// Bytes in use in these leaf pages.
     pub leaf_bytes: [u64; TREES],
-    /// Changes that wait in front of the key tree. The other numbers do not include them.
-    pub waiting: u64,
+    /// Changes in the write buffer. The other numbers do not include them.
+    pub buffered: u64,
     /// Branch pages of all trees.
     pub branches: u64,
     /// Pages of long keys and values.
@@ -64,9 +64,9 @@ pub fn check(disk: &dyn Disk, name: &str) -> Result<CheckReport, TreeError> {
     }
     let mut report = check_state(pages, &metas.newest)?;
     report.both_metas = matches!(metas.other, OtherPage::Same | OtherPage::Older(_));
-    report.waiting = snapshot
+    report.buffered = snapshot
         .tree(TreeId::Key)
-        .map
+        .buffer
         .changes(Interval::ALL, false)
         .count() as u64;
     Ok(report)

@@ -48,18 +48,18 @@ impl PendingWriteback {
         debug_assert!(pages.start >= self.span.end, "pages are written in order");
         let span = PageRange::between(self.span.start, pages.end);
         if self.pages == 0 || span.len() > SPAN_PAGES_MAX {
-            self.flush(file)?;
+            self.start(file)?;
             self.span.start = pages.start;
         }
         self.pages += pages.len();
         self.span.end = pages.end;
         if self.pages >= WRITEBACK_PAGES {
-            self.flush(file)?;
+            self.start(file)?;
         }
         Ok(())
     }
 
-    fn flush(&mut self, file: &dyn PageFile) -> Result<(), TreeError> {
+    fn start(&mut self, file: &dyn PageFile) -> Result<(), TreeError> {
         if self.pages > 0 {
             self.pages = 0;
             file.start_writeback(self.span.start.offset(), self.span.bytes())?;
@@ -380,7 +380,7 @@ impl CheckpointJob {
             self.stage = Stage::Pages(next);
             return Ok(written);
         }
-        self.writeback.flush(file)?;
+        self.writeback.start(file)?;
         let bitmap = &mut self.plan.bitmap;
         bitmap.resize(bitmap.len().next_multiple_of(PAGE_SIZE), 0);
         self.stage = Stage::Bitmap(0);

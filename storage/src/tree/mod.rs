@@ -35,7 +35,7 @@ pub(crate) mod scrub;
 mod space;
 mod txn;
 mod version;
-mod waiting;
+mod write_buffer;
 mod writer;
 
 pub use api::{
@@ -53,6 +53,6 @@ pub use probe::{Probe, SeenPages};
 pub use read_only::{open_read_only, open_without_keys, read_user_data};
 pub use scrub::{Scrub, ScrubReport};
 pub use txn::Txn;
-pub use waiting::finder::{Finder, FoundKeys};
-pub use waiting::merge::{MergePlan, TrimPlan};
+pub use write_buffer::finder::{Finder, FoundKeys};
+pub use write_buffer::flush::{FlushPlan, TrimPlan};
 pub use writer::{TreeStats, Writer};

@@ -8,7 +8,7 @@ use super::meta_pages::MetaPages;
 use super::options::TreeOptions;
 use super::space::{PageAllocator, PageSet, ReserveFile};
 use super::version::Version;
-use super::waiting::changes::WaitingChanges;
+use super::write_buffer::buffer::WriteBuffer;
 use super::writer::{DurableMeta, Writer};
 use crate::disk::{Disk, PageFile};
 use crate::page::{JournalHead, MetaPage, PAGE_SIZE, PageId, Root, Run};
@@ -104,12 +104,12 @@ pub(super) fn frames_of(file: Arc<dyn PageFile>) -> Result<Arc<Frames>, TreeErro
 pub(super) fn share(
     frames: &Arc<Frames>,
     meta: &MetaPage,
-) -> Result<(TreeHandle, WaitingChanges), TreeError> {
-    let waiting = WaitingChanges::recover(frames, meta)?;
+) -> Result<(TreeHandle, WriteBuffer), TreeError> {
+    let write_buffer = WriteBuffer::recover(frames, meta)?;
     let readers = Arc::new(ReaderTable::new(PublishedRoot {
         version: Version(1),
         roots: meta.roots,
-        waiting: waiting.committed().clone(),
+        write_buffer: write_buffer.committed().clone(),
         user_data: meta.user_data.clone(),
     }));
     let shared = TreeHandle {
@@ -117,7 +117,7 @@ pub(super) fn share(
         readers,
         repaired: Arc::default(),
     };
-    Ok((shared, waiting))
+    Ok((shared, write_buffer))
 }
 
 /// Returns a state without all that can be derived: the key tree, the journal and the bitmap.
@@ -212,9 +212,9 @@ pub fn open(
     }
     let (frames, mut metas) = open_synced(&*disk, name, &options)?;
     let (live, bitmap_damage) = live_pages(&frames, &metas.newest)?;
-    // The replay skips merged entries, but damage to them would keep the journal from being trimmed.
+    // The replay skips flushed entries, but damage to them would keep the journal from being trimmed.
     check_pages_of(&frames, &metas.newest.roots[TreeId::Journal as usize])?;
-    let (mut shared, waiting) = share(&frames, &metas.newest)?;
+    let (mut shared, write_buffer) = share(&frames, &metas.newest)?;
     let meta_damage = metas.make_equal(&**frames.file())?;
     let held = match metas.older() {
         Some(older) => live_pages(&frames, older)?.0,
@@ -222,7 +222,7 @@ pub fn open(
     };
     let start = StartingState {
         meta: metas.newest.clone(),
-        waiting,
+        write_buffer,
         live,
         held,
         held_until: metas.newest.generation,
@@ -249,7 +249,7 @@ pub(crate) fn open_to_rebuild(
     let (frames, mut metas) = open_synced(disk, name, &options)?;
     let meta = without_keys(&metas.newest);
     let live = reached_pages(&frames, &meta)?;
-    let (shared, waiting) = share(&frames, &meta)?;
+    let (shared, write_buffer) = share(&frames, &meta)?;
     metas.make_equal(&**frames.file())?;
     let mut held = PageSet::new();
     for state in std::iter::once(&metas.newest).chain(metas.older()) {
@@ -260,7 +260,7 @@ pub(crate) fn open_to_rebuild(
     let start = StartingState {
         held_until: meta.generation + 1,
         meta,
-        waiting,
+        write_buffer,
         live,
         held,
     };
@@ -285,7 +285,7 @@ fn open_synced(
 /// The state with which a writer begins.
 struct StartingState {
     meta: MetaPage,
-    waiting: WaitingChanges,
+    write_buffer: WriteBuffer,
     /// The pages that it uses.
     live: PageSet,
     /// Pages that a meta page may reach in addition. They must not change until both meta pages have the
@@ -338,7 +338,7 @@ impl StartingState {
         allocator.set_backed(&backed);
         Ok(Writer::new(
             TreeEditor::new(FrameOwner::new(Arc::clone(frames)), allocator),
-            self.waiting,
+            self.write_buffer,
             Publisher::new(Arc::clone(&shared.readers)),
             durable,
             self.meta,

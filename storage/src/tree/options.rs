@@ -17,9 +17,9 @@ pub struct TreeOptions {
     /// The file grows in steps of this size, and single pages are allocated from free stretches of
     /// this length, so that checkpoints write long runs.
     pub extent_bytes: u64,
-    /// The memory for changes that wait in front of the key tree; they may take a quarter more. Unless it
-    /// is 0, the caller should run [`super::Writer::merge`].
-    pub waiting_bytes: u64,
+    /// The memory for the write buffer; it may take a quarter more. Unless it
+    /// is 0, the caller should run [`super::Writer::flush`].
+    pub write_buffer_bytes: u64,
 }
 
 impl Default for TreeOptions {
@@ -29,7 +29,7 @@ impl Default for TreeOptions {
             dirty_bytes_max: 64 << 20,
             reserve_file_bytes: 80 << 20,
             extent_bytes: 1 << 20,
-            waiting_bytes: 0,
+            write_buffer_bytes: 0,
         }
     }
 }

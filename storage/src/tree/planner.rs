@@ -45,7 +45,7 @@ pub(super) fn plan_removal(
     keys: &[&[u8]],
     removed: Removed<'_>,
 ) -> Result<EditPlan, TreeError> {
-    assert_ne!(tree, TreeId::Key, "changes may wait in front of this tree");
+    assert_ne!(tree, TreeId::Key, "this tree has a write buffer");
     let changes: Vec<_> = keys.iter().map(|key| Change::removal(key)).collect();
     plan_edits(source, tree, root, &changes, Some(removed))
 }

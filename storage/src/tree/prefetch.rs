@@ -3,8 +3,8 @@
 use super::api::{TreeError, WARM_KEYS};
 use super::page_source::{Link, PageSource, child_link, key_of, value_of};
 use super::version::Version;
-use super::waiting::node::NodeId;
-use super::waiting::read::TreeView;
+use super::write_buffer::node::NodeId;
+use super::write_buffer::read::TreeView;
 use crate::page::{KeyBounds, Page, Root, bisect_together, compare_keys};
 use std::cell::Cell;
 
@@ -102,7 +102,7 @@ fn find_stored(
 #[derive(Debug, Clone, Copy)]
 enum Found {
     Stored(Link, usize),
-    Waiting(NodeId, usize),
+    Buffered(NodeId, usize),
 }
 
 /// The positions of keys that are about to be looked up, in the order of the look-ups.
@@ -127,9 +127,9 @@ impl PrefetchedKeys {
     ) {
         let mut found = [None; WARM_KEYS];
         let (mut others, mut indexes, mut count) = ([&[][..]; WARM_KEYS], [0; WARM_KEYS], 0);
-        for (at, (key, position)) in keys.iter().zip(tree.map.find_together(keys)).enumerate() {
+        for (at, (key, position)) in keys.iter().zip(tree.buffer.find_together(keys)).enumerate() {
             let leaf = position.leaf.filter(|_| position.is_found);
-            found[at] = leaf.map(|leaf| Found::Waiting(leaf, position.slots[0].into()));
+            found[at] = leaf.map(|leaf| Found::Buffered(leaf, position.slots[0].into()));
             (others[count], indexes[count]) = (key, at);
             count += usize::from(!position.is_found);
         }
@@ -185,8 +185,8 @@ impl PrefetchedKeys {
                     Some(value_of(tree.source, leaf, index).ok()?),
                 ))
             }
-            Found::Waiting(leaf, index) => {
-                let change = tree.map.nodes.get(leaf).change(index);
+            Found::Buffered(leaf, index) => {
+                let change = tree.buffer.nodes.get(leaf).change(index);
                 Some((change.key, change.value))
             }
         }

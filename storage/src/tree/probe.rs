@@ -9,8 +9,8 @@ use super::edit::{MOVED_LEN_MAX, PACK_LEAVES};
 use super::memory::{Frames, PinnedPages, Snapshot};
 use super::page_source::{Link, PageSource, child_page, key_of, root_page};
 use super::read;
-use super::waiting::read::TreeView;
-use super::waiting::state::WaitingState;
+use super::write_buffer::read::TreeView;
+use super::write_buffer::state::BufferState;
 use crate::page::{KeyBounds, Page, PageId, PageRange, Run};
 use std::cell::{Cell, RefCell};
 
@@ -85,16 +85,16 @@ impl<'s> Probe<'s> {
         }
     }
 
-    pub(super) fn waiting(&self) -> &WaitingState {
-        self.snapshot.waiting()
+    pub(super) fn write_buffer(&self) -> &BufferState {
+        self.snapshot.write_buffer()
     }
 
     pub(super) fn tree(&self, tree: TreeId) -> TreeView<'_, Probe<'s>> {
-        let TreeView { root, map, .. } = self.snapshot.tree(tree);
+        let TreeView { root, buffer, .. } = self.snapshot.tree(tree);
         TreeView {
             source: self,
             root,
-            map,
+            buffer,
         }
     }
 
@@ -226,9 +226,9 @@ impl PageSource for Probe<'_> {
 
 impl TreeRead for Probe<'_> {
     fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
-        // A waiting change needs no page, but a sample must end all the same.
+        // A buffered change needs no page, but a sample must end all the same.
         let tree = self.tree(tree);
-        self.spend(tree.map.top().map_or(0, |top| top.level.into()));
+        self.spend(tree.buffer.top().map_or(0, |top| top.level.into()));
         tree.get(key)
     }
 

@@ -4,8 +4,8 @@ use super::api::{Interval, Removed, ScanMode, TreeError, TreeId, TreeRead, TreeW
 use super::memory::FrameOwner;
 use super::plan::{Change, EditPlan};
 use super::planner::plan_removal;
-use super::waiting::finder::FoundKeys;
-use super::waiting::read::TreeView;
+use super::write_buffer::finder::FoundKeys;
+use super::write_buffer::read::TreeView;
 use super::writer::Writer;
 use crate::page::PAGE_SIZE;
 use std::ops::Range;
@@ -22,8 +22,8 @@ pub struct Txn<'w> {
     writer: &'w mut Writer,
     use_reserve: bool,
     keep: bool,
-    /// Whether changes of keys may wait. Where space is short, each takes its pages at once.
-    may_wait: bool,
+    /// Whether changes of keys may be buffered. Where space is short, each takes its pages at once.
+    may_buffer: bool,
     /// The maximum number of pages that the transaction may allocate.
     pages_max: u64,
 }
@@ -34,7 +34,7 @@ impl Writer {
         self.open_txn();
         self.editor.owner.trim_copies();
         Txn {
-            may_wait: !self.full() && self.extra_reserve() == 0,
+            may_buffer: !self.full() && self.extra_reserve() == 0,
             writer: self,
             use_reserve: false,
             keep: false,
@@ -53,7 +53,7 @@ impl Txn<'_> {
     /// Limits the transaction: once its changes have made `new_bytes` bytes of new pages, further
     /// changes fail with [`TreeError::NoSpace`].
     pub fn limit(&mut self, new_bytes: u64) {
-        self.may_wait = false;
+        self.may_buffer = false;
         self.pages_max = new_bytes / PAGE_SIZE as u64;
     }
 
@@ -80,32 +80,34 @@ impl Txn<'_> {
 
     /// Offers look-ups for the next changes. They change no result: what is out of date is ignored.
     pub fn offer(&mut self, found: FoundKeys) {
-        self.writer.waiting.offered = found;
+        self.writer.write_buffer.offered = found;
     }
 
     /// Returns a tree as the transaction sees it.
     pub(super) fn tree(&self, tree: TreeId) -> TreeView<'_, FrameOwner> {
-        let (editor, mut map) = (&self.writer.editor, self.writer.waiting.map());
-        map.root.take_if(|_| tree != TreeId::Key);
+        let (editor, mut buffer) = (&self.writer.editor, self.writer.write_buffer.view());
+        buffer.root.take_if(|_| tree != TreeId::Key);
         TreeView {
             source: &editor.owner,
             root: editor.root(tree),
-            map,
+            buffer,
         }
     }
 
-    /// Returns whether a change with a key and a value of these lengths waits.
+    /// Returns whether a change with a key and a value of these lengths is buffered.
     #[inline]
-    fn waits(&self, tree: TreeId, key_len: usize, value_len: usize) -> bool {
+    fn can_buffer(&self, tree: TreeId, key_len: usize, value_len: usize) -> bool {
         let Writer {
-            waiting, options, ..
+            write_buffer,
+            options,
+            ..
         } = &*self.writer;
         tree == TreeId::Key
-            && self.may_wait
-            && waiting.has_room(key_len, value_len, options.waiting_bytes)
+            && self.may_buffer
+            && write_buffer.has_room(key_len, value_len, options.write_buffer_bytes)
     }
 
-    /// Changes the pages of a tree, without regard to waiting changes.
+    /// Changes the pages of a tree, without regard to the write buffer.
     pub(super) fn edit(&mut self, tree: TreeId, plan: &EditPlan) -> Result<(), TreeError> {
         // The rewrites come first, because the other changes may move entries between leaves.
         let mut installed = Vec::new();
@@ -153,12 +155,12 @@ impl Txn<'_> {
         Ok(())
     }
 
-    /// Records that the merge has reached a key; `None` means the end of its pass.
-    pub(super) fn merged_until(&mut self, end: Option<&[u8]>) -> Result<(), TreeError> {
+    /// Records that the flush has reached a key; `None` means the end of its pass.
+    pub(super) fn flushed_until(&mut self, end: Option<&[u8]>) -> Result<(), TreeError> {
         self.check_space(0)?;
         self.writer
-            .waiting
-            .merged_until(&mut self.writer.editor, end)
+            .write_buffer
+            .flushed_until(&mut self.writer.editor, end)
     }
 
     fn check_space(&mut self, pages: u64) -> Result<(), TreeError> {
@@ -184,7 +186,7 @@ impl Drop for Txn<'_> {
     fn drop(&mut self) {
         if !self.keep {
             self.writer.editor.abort();
-            self.writer.waiting.abort();
+            self.writer.write_buffer.abort();
         }
     }
 }
@@ -192,7 +194,7 @@ impl Drop for Txn<'_> {
 impl TreeRead for Txn<'_> {
     fn get(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
         match tree {
-            TreeId::Key => self.writer.waiting.get(&self.writer.editor, key),
+            TreeId::Key => self.writer.write_buffer.get(&self.writer.editor, key),
             _ => self.tree(tree).get(key),
         }
     }
@@ -224,9 +226,9 @@ impl TreeRead for Txn<'_> {
 
 impl TreeWrite for Txn<'_> {
     fn prepare(&mut self, keys: &[&[u8]]) {
-        if self.waits(TreeId::Key, 0, 0) {
+        if self.can_buffer(TreeId::Key, 0, 0) {
             self.writer.editor.owner.trim_copies();
-            self.writer.waiting.prepare(&self.writer.editor, keys);
+            self.writer.write_buffer.prepare(&self.writer.editor, keys);
         }
     }
 
@@ -244,13 +246,15 @@ impl TreeWrite for Txn<'_> {
         // Separators take space, too: each may need as many pages as the longest key that it
         // separates.
         self.check_space(((len + 3 * key.len()) / PAGE_SIZE) as u64)?;
-        let waits = self.waits(tree, key.len(), len);
+        let is_buffered = self.can_buffer(tree, key.len(), len);
         let Writer {
-            editor, waiting, ..
+            editor,
+            write_buffer,
+            ..
         } = &mut *self.writer;
-        if let (true, &[value]) = (waits, value) {
+        if let (true, &[value]) = (is_buffered, value) {
             let value = Some(value);
-            return waiting.add(
+            return write_buffer.add(
                 editor,
                 Change {
                     key,
@@ -261,19 +265,21 @@ impl TreeWrite for Txn<'_> {
         }
         editor.insert(tree, key, value, counted)?;
         match tree {
-            TreeId::Key => waiting.bypassed(editor, key),
+            TreeId::Key => write_buffer.bypassed(editor, key),
             _ => Ok(()),
         }
     }
 
     fn get_for_update(&mut self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
-        let waits = self.waits(tree, key.len(), 0);
+        let is_buffered = self.can_buffer(tree, key.len(), 0);
         let Writer {
-            editor, waiting, ..
+            editor,
+            write_buffer,
+            ..
         } = &mut *self.writer;
-        if waits || tree == TreeId::Key && waiting.contains(key) {
+        if is_buffered || tree == TreeId::Key && write_buffer.contains(key) {
             editor.owner.trim_copies();
-            return waiting.get_for_update(editor, key);
+            return write_buffer.get_for_update(editor, key);
         }
         editor.get_for_update(tree, key)
     }
@@ -286,15 +292,17 @@ impl TreeWrite for Txn<'_> {
         if self.get_for_update(tree, key)?.is_none() {
             return Ok(false);
         }
-        let waits = self.waits(tree, key.len(), 0);
+        let is_buffered = self.can_buffer(tree, key.len(), 0);
         let Writer {
-            editor, waiting, ..
+            editor,
+            write_buffer,
+            ..
         } = &mut *self.writer;
-        if waits {
-            waiting.add(editor, Change::removal(key))?;
+        if is_buffered {
+            write_buffer.add(editor, Change::removal(key))?;
         } else {
             editor.remove(tree, key)?;
-            waiting.bypassed(editor, key)?;
+            write_buffer.bypassed(editor, key)?;
         }
         Ok(true)
     }

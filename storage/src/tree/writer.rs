@@ -7,7 +7,7 @@ use super::memory::{PublishedRoot, Publisher};
 use super::options::TreeOptions;
 use super::space::{PageSet, ReserveFile};
 use super::version::Version;
-use super::waiting::changes::WaitingChanges;
+use super::write_buffer::buffer::WriteBuffer;
 use crate::disk::PageFile;
 use crate::page::{MetaPage, PAGE_SIZE, PageRange, Root, Run, USER_DATA_MAX};
 use std::sync::Arc;
@@ -83,7 +83,7 @@ pub struct TreeStats {
 /// The one writer of a tree file.
 pub struct Writer {
     pub(super) editor: TreeEditor,
-    pub(super) waiting: WaitingChanges,
+    pub(super) write_buffer: WriteBuffer,
     /// See [`Writer::key_changes`].
     pub(super) key_changes: u64,
     pub(super) options: TreeOptions,
@@ -123,7 +123,7 @@ pub struct Writer {
 impl Writer {
     pub(super) fn new(
         editor: TreeEditor,
-        waiting: WaitingChanges,
+        write_buffer: WriteBuffer,
         publisher: Publisher,
         durable: DurableMeta,
         meta: MetaPage,
@@ -134,7 +134,7 @@ impl Writer {
         let extra_reserve = reserve_file.extra();
         let mut writer = Writer {
             editor,
-            waiting,
+            write_buffer,
             key_changes: 0,
             options,
             publisher,
@@ -167,7 +167,7 @@ impl Writer {
         if !self.editor.is_open() {
             self.txn += 1;
             self.editor.begin(self.txn, self.roots);
-            self.waiting.begin(self.txn);
+            self.write_buffer.begin(self.txn);
         }
     }
 
@@ -346,7 +346,9 @@ impl Writer {
             user_data.len()
         );
         self.roots = self.editor.commit();
-        self.key_changes += self.waiting.commit(self.txn, Version(self.version.0 + 1));
+        self.key_changes += self
+            .write_buffer
+            .commit(self.txn, Version(self.version.0 + 1));
         self.user_data.clear();
         self.user_data.extend_from_slice(user_data);
         self.committed = self.txn;
@@ -365,7 +367,7 @@ impl Writer {
         self.version.0 += 1;
         self.publisher.publish(PublishedRoot {
             version: self.version,
-            waiting: self.waiting.committed().clone(),
+            write_buffer: self.write_buffer.committed().clone(),
             roots: self.roots,
             user_data: self.user_data.clone(),
         });
@@ -376,7 +378,7 @@ impl Writer {
     /// millions, and the caller has other work to do.
     fn reclaim(&mut self, more: usize) {
         let oldest = self.publisher.oldest_pinned();
-        self.waiting.reclaim(oldest);
+        self.write_buffer.reclaim(oldest);
         let TreeEditor {
             owner, allocator, ..
         } = &mut self.editor;
@@ -426,7 +428,7 @@ impl Writer {
             roots: self.roots,
             bitmap,
             user_data: self.user_data.clone(),
-            journal: self.waiting.committed_journal().clone(),
+            journal: self.write_buffer.committed_journal().clone(),
         };
         let allocate = self.editor.allocator.unbacked(&all);
         let more = allocate.iter().copied().map(PageRange::len).sum();
@@ -576,7 +578,7 @@ impl Writer {
         if durable {
             self.editor.allocator.set_backed(&running.pages);
             for id in running.pages.iter() {
-                self.editor.owner.mark_flushed(id, self.version);
+                self.editor.owner.mark_written(id, self.version);
             }
             let before = std::mem::replace(&mut self.durable.newest, running.generation);
             if meta_pages == MetaPagesWritten::Both {

@@ -19,7 +19,7 @@ fn small() -> TreeOptions {
     TreeOptions {
         dirty_bytes_max: 128 << 10,
         reserve_file_bytes: 16 << 10,
-        waiting_bytes: 32 << 10,
+        write_buffer_bytes: 32 << 10,
         ..options()
     }
 }
@@ -61,7 +61,7 @@ fn history(seed: u64, disk: &SimDisk, possible: &mut Possible) -> Result<(), Tre
             txn.commit(&model.user_data);
             committed = model;
         }
-        go_on(writer.merge_now(rng.below(25) as usize).map(drop))?;
+        go_on(writer.flush_now(rng.below(25) as usize).map(drop))?;
         let job = writer.checkpoint().expect("something changed");
         possible.begun.push(committed.clone());
         // The writer continues while the checkpoint runs.

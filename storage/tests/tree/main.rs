@@ -10,4 +10,4 @@ mod prop;
 mod scrub;
 mod space;
 mod support;
-mod waiting;
+mod write_buffer;

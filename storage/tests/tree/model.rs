@@ -16,7 +16,7 @@ fn run(seed: u64, history: &History) {
     let mut rng = seeded(seed);
     let disk = SimDisk::new(seed);
     let options = TreeOptions {
-        waiting_bytes: [256 << 10, 8 << 10, 0][seed as usize % 3],
+        write_buffer_bytes: [256 << 10, 8 << 10, 0][seed as usize % 3],
         ..history.options.clone()
     };
     let (mut writer, mut shared) = open_at(&disk, options.clone()).expect("a new file");
@@ -38,7 +38,7 @@ fn run(seed: u64, history: &History) {
                     }
                 }
                 1 | 2 => finish(&mut writer, &mut in_flight, &mut durable),
-                3 => drop(writer.merge_now(rng.below(200) as usize).expect("a merge")),
+                3 => drop(writer.flush_now(rng.below(200) as usize).expect("a flush")),
                 _ => {}
             }
         }

@@ -78,7 +78,7 @@ pub fn options() -> TreeOptions {
         dirty_bytes_max: 4 << 20,
         reserve_file_bytes: 64 << 10,
         extent_bytes: 16 << 10,
-        waiting_bytes: 0,
+        write_buffer_bytes: 0,
     }
 }
 
@@ -131,7 +131,7 @@ pub fn step(
     let value = shape.value(rng);
     let counted = rng.happens(70);
     let half = value.len() / 2;
-    // Only a value in one part can wait.
+    // Only a value in one part can be buffered.
     match value.len() % 8 {
         0 => txn.insert(tree, &key, &[&value[..half], &value[half..]], counted)?,
         _ => txn.insert(tree, &key, &[&value], counted)?,

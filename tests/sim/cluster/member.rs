@@ -462,7 +462,7 @@ impl Member {
                 address_space_bytes: 256 << 20,
                 dirty_bytes_max: 4 << 20,
                 reserve_file_bytes: self.reserve_bytes,
-                waiting_bytes: 8 << 10 << self.place,
+                write_buffer_bytes: 8 << 10 << self.place,
                 ..TreeOptions::default()
             },
         }

@@ -46,11 +46,11 @@ pub fn tree_report(report: &CheckReport, out: &mut dyn Write) -> Result<(), Comm
             100 * report.leaf_bytes[at] / (report.leaves[at] * PAGE_SIZE as u64).max(1)
         )?;
     }
-    if report.waiting > 0 {
+    if report.buffered > 0 {
         writeln!(
             out,
             "     {} changes wait in front of the key tree",
-            report.waiting
+            report.buffered
         )?;
     }
     if !report.both_metas {

@@ -1,4 +1,4 @@
-//! Reads of keys that are being overwritten, so that many changes wait in front of the key tree.
+//! Reads of keys that are being overwritten, so that many changes are in the write buffer.
 
 use super::{Experiment, Round};
 use crate::compare::background::while_running;

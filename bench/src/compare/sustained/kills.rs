@@ -68,7 +68,7 @@ fn kill_under_load(
         // The connections to the other members continue.
         |_| crate::run::run(load),
         || {
-            // The kill meets the merge and the purge at a random point, and the member lags by a random time.
+            // The kill meets the flush and the purge at a random point, and the member lags by a random time.
             std::thread::sleep(period.mul_f64(0.5 + random.unit()));
             victim.kill();
             std::thread::sleep(period.mul_f64(random.unit() / 2.0));

@@ -11,7 +11,7 @@ pub struct Activity {
     /// The changes of keys in the second that ends at this time.
     changes: u64,
     second_ends_ns: u64,
-    /// Until then the server is *busy*: the merge and the purge wait until they pay.
+    /// Until then the server is *busy*: the flush and the purge wait until they pay.
     pub busy_until_ns: u64,
     /// Until then clients count as writing, and the work in the background pauses between its slices.
     writes_until_ns: u64,

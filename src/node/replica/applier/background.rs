@@ -1,4 +1,4 @@
-//! The applier's work beside the entries: look-ups ahead, the merge and the purge. Other threads do its
+//! The applier's work beside the entries: look-ups ahead, the flush and the purge. Other threads do its
 //! reading, as [jobs](crate::jobs).
 
 use super::Applier;
@@ -43,15 +43,15 @@ impl Applier {
                 self.look_ups -= 1;
                 self.machine.offer(index, found);
             }
-            JobResult::Merge(plan) => self.merge.slices.job_ended(plan),
-            JobResult::Trim(plan) => self.merge.trims.job_ended(plan),
+            JobResult::Flush(plan) => self.flush.slices.job_ended(plan),
+            JobResult::Trim(plan) => self.flush.trims.job_ended(plan),
             JobResult::Purge(purge) => self.purge.slices.job_ended(purge),
         }
     }
 
-    /// Returns whether further entries have to wait for a slice of the merge or of the purge.
+    /// Returns whether further entries have to wait for a slice of the flush or of the purge.
     pub fn is_behind(&self) -> bool {
-        !self.is_stopping && (self.merge.is_behind() || self.purge.is_behind())
+        !self.is_stopping && (self.flush.is_behind() || self.purge.is_behind())
     }
 
     /// Records that a front starts to stream snapshots, or has no more to stream. Events that the purge has
@@ -73,7 +73,7 @@ impl Applier {
             .or_insert(now_ns + limits::SNAPSHOT_PURGE_WAIT_MS * MS);
     }
 
-    /// Continues the merge and the purge, as far as they are due, and no reader needs the history.
+    /// Continues the flush and the purge, as far as they are due, and no reader needs the history.
     /// `log_full` says that the log waits for a truncation.
     pub fn run_background(
         &mut self,
@@ -98,9 +98,9 @@ impl Applier {
             out.extend(job.map_err(Fatal::Store)?.map(ReplicaOutput::Job));
         }
         if self.can_commit_slice() {
-            let job = self.merge.trim(&mut self.machine, &self.activity, now_ns);
+            let job = self.flush.trim(&mut self.machine, &self.activity, now_ns);
             out.extend(job.map_err(Fatal::Store)?.map(ReplicaOutput::Job));
-            let job = self.merge.run(&mut self.machine, &self.activity, now_ns);
+            let job = self.flush.run(&mut self.machine, &self.activity, now_ns);
             out.extend(job.map_err(Fatal::Store)?.map(ReplicaOutput::Job));
         }
         self.advance_defragmentation(out);
@@ -122,8 +122,8 @@ impl Applier {
     }
 
     fn advance_defragmentation(&mut self, out: &mut Vec<ReplicaOutput>) {
-        (self.defragmentation).advance(&mut self.machine, &self.purge, &self.merge, out);
-        self.merge.is_urgent = self.defragmentation.awaits_merge();
+        (self.defragmentation).advance(&mut self.machine, &self.purge, &self.flush, out);
+        self.flush.is_urgent = self.defragmentation.awaits_flush();
     }
 
     /// Returns when [`Applier::run_background`] has something to do; `u64::MAX` if that depends on an input.
@@ -135,11 +135,11 @@ impl Applier {
             .purge
             .next_ns(&self.machine, &self.purge_context(log_full, now_ns));
         let trim_ns = self
-            .merge
+            .flush
             .next_trim_ns(self.machine.store(), &self.activity);
         purge_ns
             .min(trim_ns)
-            .min(self.merge.next_ns(self.machine.store(), &self.activity))
+            .min(self.flush.next_ns(self.machine.store(), &self.activity))
     }
 
     fn can_commit_slice(&self) -> bool {

@@ -4,7 +4,7 @@
 //! All of this happens in the background anyway. A defragmentation only makes it urgent, and waits for it.
 //! Each stage has an end that later writes do not postpone.
 
-use super::merge_throttle::{MergeThrottle, can_merge};
+use super::flush_throttle::{FlushThrottle, can_flush};
 use super::purge_throttle::PurgeThrottle;
 use super::reply_target::TreeStateMachine;
 use crate::messages::{FrontId, FrontInput, ReplicaOutput};
@@ -17,9 +17,9 @@ enum Stage {
     Purge {
         compacted: i64,
     },
-    /// The merge of the changes that wait, among them the removals of purged keys. That is complete at the
+    /// The flush of the write buffer, which holds the removals of purged keys. That is complete at the
     /// latest when this pass begins.
-    Merge {
+    Flush {
         pass: u64,
     },
     /// The removal of these changes from the journal.
@@ -69,8 +69,8 @@ impl Defragmentation {
         matches!(self.stage(), Some(Stage::Purge { .. }))
     }
 
-    pub fn awaits_merge(&self) -> bool {
-        matches!(self.stage(), Some(Stage::Merge { .. }))
+    pub fn awaits_flush(&self) -> bool {
+        matches!(self.stage(), Some(Stage::Flush { .. }))
     }
 
     fn stage(&self) -> Option<Stage> {
@@ -82,7 +82,7 @@ impl Defragmentation {
         &mut self,
         machine: &mut TreeStateMachine,
         purge: &PurgeThrottle,
-        merge: &MergeThrottle,
+        flush: &FlushThrottle,
         out: &mut Vec<ReplicaOutput>,
     ) {
         loop {
@@ -96,7 +96,7 @@ impl Defragmentation {
             let Some(running) = &mut self.running else {
                 return;
             };
-            match next_stage(running.stage, machine, purge, merge) {
+            match next_stage(running.stage, machine, purge, flush) {
                 None => return,
                 Some(Stage::Ended(result)) => {
                     for (front, &call) in (0..).map(FrontId).zip(&running.calls) {
@@ -116,26 +116,26 @@ fn next_stage(
     stage: Stage,
     machine: &mut TreeStateMachine,
     purge: &PurgeThrottle,
-    merge: &MergeThrottle,
+    flush: &FlushThrottle,
 ) -> Option<Stage> {
     let store = machine.store();
     match stage {
         Stage::Purge { compacted } if machine.has_purged(compacted) => {
             // The current pass may have left some of the changes behind.
-            let pass = store.merge_passes() + 2;
-            Some(Stage::Merge { pass })
+            let pass = store.flush_passes() + 2;
+            Some(Stage::Flush { pass })
         }
         Stage::Purge { .. } if purge.slices.has_met_damage => {
             Some(Stage::Ended(Err(Error::Corrupt)))
         }
         Stage::Purge { .. } => None,
-        Stage::Merge { pass } => {
-            // The merge frees little, so a full disk or damage need not fail the call.
-            let is_stuck = !can_merge(store) || merge.slices.has_met_damage;
-            (store.merge_passes() >= pass || is_stuck).then_some(Stage::Trim)
+        Stage::Flush { pass } => {
+            // The flush frees little, so a full disk or damage need not fail the call.
+            let is_stuck = !can_flush(store) || flush.slices.has_met_damage;
+            (store.flush_passes() >= pass || is_stuck).then_some(Stage::Trim)
         }
         Stage::Trim => {
-            let is_stuck = store.full() || merge.trims.has_met_damage;
+            let is_stuck = store.full() || flush.trims.has_met_damage;
             if store.has_trim_work() && !is_stuck {
                 return None;
             }

@@ -7,8 +7,8 @@ mod checkpoint_schedule;
 mod defragmentation;
 mod entry_queue;
 mod expected_growth;
+mod flush_throttle;
 mod front_readers;
-mod merge_throttle;
 mod page_waits;
 mod purge_throttle;
 mod reply_target;
@@ -24,8 +24,8 @@ use self::checkpoint_schedule::CheckpointSchedule;
 use self::defragmentation::Defragmentation;
 use self::entry_queue::EntryQueue;
 use self::expected_growth::ExpectedGrowth;
+use self::flush_throttle::FlushThrottle;
 use self::front_readers::FrontReaders;
-use self::merge_throttle::MergeThrottle;
 use self::page_waits::{PageWaits, Work};
 use self::purge_throttle::PurgeThrottle;
 use self::reply_target::ReplyTarget;
@@ -54,7 +54,7 @@ pub struct Applier {
     outcomes: Vec<(ReplyTarget, Outcome)>,
     pub responses: Responses,
     pub purge: PurgeThrottle,
-    merge: MergeThrottle,
+    flush: FlushThrottle,
     pub defragmentation: Defragmentation,
     activity: Activity,
     /// The number of look-ups that have not ended.
@@ -63,7 +63,7 @@ pub struct Applier {
     pub ended_slices: u64,
     /// Fronts whose snapshots wait for the purge, each until a time.
     postponed_holds: BTreeMap<u16, u64>,
-    /// Whether the member is about to stop, so that the merge and the purge rest.
+    /// Whether the member is about to stop, so that the flush and the purge rest.
     pub is_stopping: bool,
     /// The fronts' readers, for which purges wait.
     pub readers: FrontReaders,
@@ -94,7 +94,7 @@ impl Applier {
             outcomes: Vec::new(),
             responses: Responses::new(config.fronts),
             purge: PurgeThrottle::new(config),
-            merge: MergeThrottle::new(config, now_ns),
+            flush: FlushThrottle::new(config, now_ns),
             defragmentation: Defragmentation::new(config.fronts),
             activity: Activity::new(config),
             look_ups: 0,
@@ -309,7 +309,7 @@ impl Applier {
         out: &mut Vec<ReplicaOutput>,
     ) {
         if is_last && self.entries.is_empty() && !self.must_wait() {
-            merge_throttle::merge_before_stop(self.machine.store_mut());
+            flush_throttle::flush_before_stop(self.machine.store_mut());
         }
         let store = self.machine.store();
         if store.is_checkpointing() || self.machine.is_paused() && !store.changed() {

@@ -1,4 +1,4 @@
-//! What the merge and the purge share: one slice at a time, at a pace that follows the writes.
+//! What the flush and the purge share: one slice at a time, at a pace that follows the writes.
 
 use crate::replica::config::{MS, ReplicaConfig};
 use quoin_state::apply::{Damage, Failure};

@@ -48,7 +48,7 @@ fn tree_options() -> TreeOptions {
         dirty_bytes_max: memory::plan(1).dirty_bytes_pause
             + (limits::DIRTY_BYTES_MAX - limits::DIRTY_BYTES_PAUSE),
         reserve_file_bytes: limits::TREE_RESERVE_BYTES,
-        waiting_bytes: memory::plan(1).waiting_bytes,
+        write_buffer_bytes: memory::plan(1).write_buffer_bytes,
         ..TreeOptions::default()
     }
 }

@@ -14,7 +14,7 @@ use quoin_state::limits;
 use quoin_storage::tree::TreeHandle;
 use std::sync::Arc;
 
-/// The queues of the threads: that of the purge, that of the merge, and those of the look-ups. A single
+/// The queues of the threads: that of the purge, that of the flush, and those of the look-ups. A single
 /// thread runs all kinds.
 pub struct JobThreads(Vec<Sender<Job>>);
 
@@ -49,7 +49,7 @@ impl JobThreads {
     /// Passes a job to its thread. The replica bounds their number.
     pub fn send(&self, job: Job) {
         let queue = match (&job, &self.0[..]) {
-            (Job::Merge(_) | Job::Trim, [_, merge, ..]) => merge,
+            (Job::Flush(_) | Job::Trim, [_, flush, ..]) => flush,
             (Job::LookUp(index, _), [_, _, rest @ ..]) => &rest[*index as usize % rest.len()],
             _ => &self.0[0],
         };

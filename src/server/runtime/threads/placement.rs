@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// How many servers can claim the same core.
 const CLAIMS_PER_CORE: usize = 16;
-/// One for the purge, one for the merge and two for look-ups keep up with the replica.
+/// One for the purge, one for the flush and two for look-ups keep up with the replica.
 const JOB_CORES_MAX: usize = 4;
 
 /// Moves the first of `cores` that no other server has claimed to the front, so that servers on one
@@ -209,7 +209,7 @@ impl Placement {
         self.workers.iter().enumerate().map(settings).collect()
     }
 
-    /// Returns the cores of each thread for the replica's jobs: the purge, the merge, and then the look-ups.
+    /// Returns the cores of each thread for the replica's jobs: the purge, the flush, and then the look-ups.
     /// Beside a single worker, they share one thread.
     pub fn job_threads(&self) -> Vec<Vec<usize>> {
         match self.job_cores[..] {

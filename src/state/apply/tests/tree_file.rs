@@ -13,7 +13,7 @@ fn open_file(disk: &SimDisk) -> (StateMachine<Writer, u64>, TreeHandle) {
         address_space_bytes: 16 << 20,
         dirty_bytes_max: 1 << 20,
         reserve_file_bytes: 1 << 20,
-        waiting_bytes: 16 << 10,
+        write_buffer_bytes: 16 << 10,
         ..TreeOptions::default()
     };
     let (writer, shared) = tree::open(Arc::new(disk.clone()), "tree", options).unwrap();

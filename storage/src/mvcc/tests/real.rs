@@ -19,7 +19,7 @@ pub(super) fn options() -> TreeOptions {
         address_space_bytes: 64 << 20,
         dirty_bytes_max: 1 << 20,
         reserve_file_bytes: 1 << 20,
-        waiting_bytes: 16 << 10,
+        write_buffer_bytes: 16 << 10,
         ..TreeOptions::default()
     }
 }

@@ -91,8 +91,8 @@ fn store() -> SimDisk {
         write.put(&key(1), b"a long key", 0).unwrap();
         write.put(PURGED, b"gone", 0).unwrap();
     });
-    while writer.has_merge_work() {
-        writer.merge_now(100).unwrap();
+    while writer.has_flush_work() {
+        writer.flush_now(100).unwrap();
     }
     change(writer, &|write| {
         assert!(write.delete(PURGED).unwrap().is_some())

@@ -85,7 +85,7 @@ impl FileState {
     }
 
     /// Returns the state after a checkpoint has made the page durable.
-    pub fn flushed(self) -> FileState {
+    pub fn written(self) -> FileState {
         FileState(self.0 & FLAGS & !SPILLED)
     }
 }

@@ -496,14 +496,14 @@ impl FrameOwner {
     /// Records that the page is durable in the file: from now on readers find it there, and check
     /// its bytes. `version` is the newest published version; the frame is freed when
     /// no reader has pinned that version or an older one.
-    pub fn mark_flushed(&mut self, id: PageId, version: Version) {
+    pub fn mark_written(&mut self, id: PageId, version: Version) {
         let entry = self.entry(id);
         match NonNull::new(entry.load(Ordering::Relaxed)).filter(|at| is_frame(at.as_ptr())) {
             Some(frame) => {
                 entry.store(null_mut(), Ordering::Release);
                 self.retired.push_back(RetiredFrame { version, frame });
             }
-            None => FileState::update(entry, FileState::flushed),
+            None => FileState::update(entry, FileState::written),
         }
     }
 

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Number of frames allocated together as one chunk.
 pub const CHUNK_FRAMES: usize = if cfg!(miri) { 16 } else { 512 };
-/// The most chunks for nodes: far more than a map and all its pinned states take.
+/// The most chunks for nodes: far more than a write buffer and all its pinned states take.
 const NODE_CHUNKS: usize = 8192;
 /// Number of chunks that are prepared in advance.
 const PREPARED_CHUNKS: usize = 4;
@@ -75,7 +75,7 @@ pub struct Frames {
     /// The map of `file`, kept here to save an indirection.
     map: MemoryMap,
     table: PageTable,
-    /// The chunks that hold the nodes of the waiting changes.
+    /// The chunks that hold the nodes of the write buffer.
     pub(super) node_chunks: Box<[AtomicPtr<u8>]>,
     /// The number of the page after the file's last one: reading the map below it cannot fault.
     file_end: AtomicU64,
@@ -300,7 +300,7 @@ impl Frames {
             return false;
         }
         // SAFETY: a page that a checkpoint writes is published, so it does not change (rule 1). It
-        // keeps its frame until the checkpoint is reported done (`FrameOwner::mark_flushed`).
+        // keeps its frame until the checkpoint is reported done (`FrameOwner::mark_written`).
         into.extend_from_slice(unsafe { &*at.cast::<PageBytes>() });
         true
     }

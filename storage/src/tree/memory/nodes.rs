@@ -1,11 +1,11 @@
-//! The memory of the map of waiting changes.
+//! The memory of the write buffer.
 //!
 //! Rules 1 and 2 of the [parent module](super) hold for nodes as they do for frames.
 
 use super::frames::{CHUNK_FRAMES, Frames};
 use crate::page::PAGE_SIZE;
 use crate::tree::version::Version;
-use crate::tree::waiting::node::{Node, NodeId, NodeSize};
+use crate::tree::write_buffer::node::{Node, NodeId, NodeSize};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, Ordering};

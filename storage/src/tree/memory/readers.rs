@@ -8,7 +8,7 @@
 use crate::page::Root;
 use crate::tree::api::TREES;
 use crate::tree::version::Version;
-use crate::tree::waiting::state::WaitingState;
+use crate::tree::write_buffer::state::BufferState;
 use std::collections::VecDeque;
 use std::ptr::NonNull;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ struct Slot {
 pub struct PublishedRoot {
     pub version: Version,
     pub roots: [Root; TREES],
-    pub waiting: WaitingState,
+    pub write_buffer: BufferState,
     pub user_data: Vec<u8>,
 }
 

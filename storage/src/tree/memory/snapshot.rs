@@ -10,9 +10,9 @@ use crate::tree::plan::EditPlan;
 use crate::tree::planner::plan_removal;
 use crate::tree::prefetch::PrefetchedKeys;
 use crate::tree::read;
-use crate::tree::waiting::map::Map;
-use crate::tree::waiting::read::TreeView;
-use crate::tree::waiting::state::WaitingState;
+use crate::tree::write_buffer::read::TreeView;
+use crate::tree::write_buffer::state::BufferState;
+use crate::tree::write_buffer::view::BufferView;
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -114,21 +114,21 @@ impl<'r> Snapshot<'r> {
         &self.root.roots
     }
 
-    pub(in crate::tree) fn waiting(&self) -> &WaitingState {
-        &self.root.waiting
+    pub(in crate::tree) fn write_buffer(&self) -> &BufferState {
+        &self.root.write_buffer
     }
 
     #[inline(always)]
     pub(in crate::tree) fn tree(&self, tree: TreeId) -> TreeView<'_, PinnedPages<'r>> {
-        let map = Map {
-            // SAFETY: the snapshot has pinned the state that reaches the map's nodes.
+        let buffer = BufferView {
+            // SAFETY: the snapshot has pinned the state that reaches the buffer's nodes.
             nodes: unsafe { Nodes::new(&self.reader.frames) },
-            root: self.waiting().map.filter(|_| tree == TreeId::Key),
+            root: self.write_buffer().root.filter(|_| tree == TreeId::Key),
         };
         TreeView {
             source: self.pages(tree),
             root: &self.roots()[tree as usize],
-            map,
+            buffer,
         }
     }
 
@@ -152,7 +152,7 @@ impl TreeRead for Snapshot<'_> {
     }
 
     fn get_near(&self, tree: TreeId, key: &[u8]) -> Result<Option<&[u8]>, TreeError> {
-        if let Some(change) = self.tree(tree).map.get(key) {
+        if let Some(change) = self.tree(tree).buffer.get(key) {
             return Ok(change.value);
         }
         let last_leaf = &self.last_leaf[tree as usize];

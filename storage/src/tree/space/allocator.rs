@@ -267,7 +267,7 @@ impl PageAllocator {
             dirty += u64::from(self.remove_dirty(id));
         }
         if dirty > 0 {
-            debug_assert_eq!(dirty, pages.len(), "a run is flushed as a whole");
+            debug_assert_eq!(dirty, pages.len(), "a run is written as a whole");
             self.pending.push_dirty(pages, version);
         } else {
             self.pending.push_durable(pages, version, generation);

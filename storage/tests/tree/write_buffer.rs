@@ -1,10 +1,10 @@
-//! Changes that wait in front of the key tree: histories that consist mostly of them, with plans and
+//! The write buffer: histories that consist mostly of buffered changes, with plans and
 //! look-ups that arrive late, and readers on other threads.
 
 use crate::support::*;
 use quoin_storage::disk::sim::SimDisk;
 use quoin_storage::tree::{
-    Finder, FoundKeys, Inspector, Interval, MergePlan, ScanMode, TreeId, TreeOptions, TreeRead,
+    Finder, FlushPlan, FoundKeys, Inspector, Interval, ScanMode, TreeId, TreeOptions, TreeRead,
     TreeWrite, Writer, check,
 };
 
@@ -12,12 +12,12 @@ const KEYS: u64 = 6000;
 
 fn roomy() -> TreeOptions {
     TreeOptions {
-        waiting_bytes: 4 << 20,
+        write_buffer_bytes: 4 << 20,
         ..options()
     }
 }
 
-/// Instead of a prefix: keys of all lengths, of which a few are too long to wait.
+/// Instead of a prefix: keys of all lengths, of which a few are too long to be buffered.
 const MIXED: usize = usize::MAX;
 
 /// With a long prefix, few keys fill a node or a branch, so that both trees have several levels.
@@ -94,7 +94,7 @@ fn late_plans_and_look_ups_old_readers_and_restarts_see_the_state_of_the_model()
                 some_keys(prefix, &mut rng),
             );
             let found = finder.look_up(&old, &keys.iter().map(|key| &key[..]).collect::<Vec<_>>());
-            let plan = MergePlan::new(&old, rng.below(900) as usize).unwrap();
+            let plan = FlushPlan::new(&old, rng.below(900) as usize).unwrap();
             let others = some_keys(prefix, &mut rng);
             transact(
                 &mut writer,
@@ -103,13 +103,13 @@ fn late_plans_and_look_ups_old_readers_and_restarts_see_the_state_of_the_model()
                 FoundKeys::default(),
                 &mut rng,
             );
-            writer.merge(plan).unwrap();
+            writer.flush(plan).unwrap();
             transact(&mut writer, &mut model.maps[0], &keys, found, &mut rng);
             if rng.happens(25) {
                 assert!(writer.checkpoint_now().unwrap());
                 let crashed = SimDisk::new(seed);
                 crashed.set_bytes(NAME, disk.bytes(NAME).unwrap());
-                recovered += check(&crashed, NAME).unwrap().waiting;
+                recovered += check(&crashed, NAME).unwrap().buffered;
                 let (_, reopened) = open_at(&crashed, options()).unwrap();
                 compare_snapshot(&reopened.reader().unwrap().pin(), &model).unwrap();
             }
@@ -124,11 +124,11 @@ fn late_plans_and_look_ups_old_readers_and_restarts_see_the_state_of_the_model()
             )
             .unwrap();
         }
-        passes += writer.merge_passes();
-        while writer.has_merge_work() {
-            writer.merge_now(500).unwrap();
+        passes += writer.flush_passes();
+        while writer.has_flush_work() {
+            writer.flush_now(500).unwrap();
         }
-        assert_eq!(writer.waiting_bytes(), 0, "all nodes are free");
+        assert_eq!(writer.write_buffer_bytes(), 0, "all nodes are free");
         assert_eq!(
             writer.check().unwrap().entries,
             [model.maps[0].len() as u64, 0, 0, 0]
@@ -152,7 +152,7 @@ fn write(writer: &mut Writer, numbers: impl Iterator<Item = u64>, value: &[u8], 
 fn a_scan_leaps_over_the_deleted_keys_of_a_queue() {
     let (mut writer, shared) = open_at(&SimDisk::new(1), roomy()).unwrap();
     write(&mut writer, 0..20_000, b"live", true);
-    writer.merge_now(10_000).unwrap();
+    writer.flush_now(10_000).unwrap();
     let deleted = (0..20_000).filter(|n| n % 2_000 != 1_000);
     write(&mut writer, deleted, b"", false);
     let reader = shared.reader().unwrap();
@@ -182,14 +182,14 @@ fn a_scan_leaps_over_the_deleted_keys_of_a_queue() {
 
 #[test]
 #[cfg_attr(miri, ignore = "too slow")]
-fn memory_and_journal_stay_bounded_with_any_keys_and_even_without_a_merge() {
+fn memory_and_journal_stay_bounded_with_any_keys_and_even_without_a_flush() {
     let loads: [fn(u64) -> u64; 3] = [|n| n, |n| n % 10, |n| n * 7919 % 50_000];
-    for (load, merges) in loads
+    for (load, flushes) in loads
         .into_iter()
         .flat_map(|load| [(load, true), (load, false)])
     {
         let options = TreeOptions {
-            waiting_bytes: 128 << 10,
+            write_buffer_bytes: 128 << 10,
             ..options()
         };
         let (mut writer, _shared) = open_at(&SimDisk::new(1), options).unwrap();
@@ -201,14 +201,14 @@ fn memory_and_journal_stay_bounded_with_any_keys_and_even_without_a_merge() {
                 b"a value",
                 true,
             );
-            debt += 100.0 * writer.merge_rate();
-            while merges && debt >= 50.0 {
-                debt -= writer.merge_now(50).unwrap().max(1) as f64;
+            debt += 100.0 * writer.flush_rate();
+            while flushes && debt >= 50.0 {
+                debt -= writer.flush_now(50).unwrap().max(1) as f64;
             }
-            assert!(writer.waiting_bytes() <= if merges { 128 << 10 } else { 164 << 10 });
+            assert!(writer.write_buffer_bytes() <= if flushes { 128 << 10 } else { 164 << 10 });
         }
         let entries = writer.check().unwrap().entries[TreeId::Journal as usize];
-        assert!(entries < if merges { 400 } else { 600 }, "{entries}");
+        assert!(entries < if flushes { 400 } else { 600 }, "{entries}");
     }
 }
 
@@ -220,7 +220,7 @@ fn golden_records() {
     txn.insert(TreeId::Key, b"a", &[b"1"], true).unwrap();
     txn.insert(TreeId::Key, b"b", &[b"22"], false).unwrap();
     txn.commit(b"");
-    writer.merge_now(1).unwrap();
+    writer.flush_now(1).unwrap();
     let mut txn = writer.begin();
     txn.remove(TreeId::Key, b"a").unwrap();
     txn.insert(TreeId::Key, b"b", &[&[0; 200]], true).unwrap();
@@ -236,7 +236,7 @@ fn golden_records() {
 }
 
 #[test]
-fn long_keys_wait_and_need_format_4_only_until_they_are_merged() {
+fn long_keys_are_buffered_and_need_format_4_only_until_they_are_flushed() {
     let disk = SimDisk::new(1);
     let (mut writer, _shared) = open_at(&disk, roomy()).unwrap();
     let mut txn = writer.begin();
@@ -259,7 +259,7 @@ fn long_keys_wait_and_need_format_4_only_until_they_are_merged() {
     assert_eq!(meta.unwrap().unwrap().journal.tail, records.concat());
     assert_eq!(version(), 4);
 
-    writer.merge_now(2).unwrap();
+    writer.flush_now(2).unwrap();
     write(&mut writer, 0..1, b"short", true);
     assert!(writer.checkpoint_now().unwrap());
     assert_eq!(version(), 3);
@@ -294,7 +294,7 @@ fn a_reader_on_another_thread_sees_whole_commits() {
         let (rounds, keys) = if cfg!(miri) { (6, 40) } else { (1000u16, 600) };
         for round in 0..rounds {
             write(&mut writer, 0..keys, &round.to_le_bytes(), true);
-            writer.merge_now(keys as usize / 3).unwrap();
+            writer.flush_now(keys as usize / 3).unwrap();
         }
     });
     while !writing.is_finished() {

@@ -1,7 +1,7 @@
-//! Changes the map of waiting changes. Sparse nodes are never joined: the merge empties each of them.
+//! Changes the write buffer. Sparse nodes are never joined: the flush empties each of them.
 
-use super::map::{LEVELS_MAX, Map, Position};
 use super::node::{Draft, Flags, Node, NodeId, Subtree};
+use super::view::{BufferView, LEVELS_MAX, Position};
 use crate::page;
 use crate::tree::api::{Interval, WARM_KEYS};
 use crate::tree::memory::NodeOwner;
@@ -29,17 +29,17 @@ impl KnownKeys {
     }
 }
 
-/// The map, as the open transaction has changed it.
-pub struct MapEditor {
+/// The buffer, as the open transaction has changed it.
+pub struct BufferEditor {
     pub owner: NodeOwner,
     root: Option<Subtree>,
     /// The positions from the last search, so that reading and changing these keys needs no other.
     known: RefCell<KnownKeys>,
 }
 
-impl MapEditor {
-    pub fn new(owner: NodeOwner) -> MapEditor {
-        MapEditor {
+impl BufferEditor {
+    pub fn new(owner: NodeOwner) -> BufferEditor {
+        BufferEditor {
             owner,
             root: None,
             known: RefCell::default(),
@@ -53,39 +53,39 @@ impl MapEditor {
         self.known.get_mut().positions.clear();
     }
 
-    /// Like [`Map::find_together`], for keys that are about to change in this order.
+    /// Like [`BufferView::find_together`], for keys that are about to change in this order.
     pub fn prepare(&mut self, keys: &[&[u8]]) -> [Position; WARM_KEYS] {
-        let positions = self.map().find_together(keys);
+        let positions = self.view().find_together(keys);
         self.known.get_mut().set(keys, &positions);
         positions
     }
 
-    /// Like [`Map::find`], but faster for the last key, and for the next prepared one.
+    /// Like [`BufferView::find`], but faster for the last key, and for the next prepared one.
     #[inline]
     pub fn find(&self, key: &[u8]) -> Position {
         let known = &mut *self.known.borrow_mut();
         let mut near = (known.current..known.positions.len()).take(2);
         let Some(at) = near.find(|at| known.keys.key(*at) == key) else {
-            let position = self.map().find(key);
+            let position = self.view().find(key);
             known.set(&[key], &[position]);
             return position;
         };
         known.current = at;
-        *known.positions[at].get_or_insert_with(|| self.map().find(key))
+        *known.positions[at].get_or_insert_with(|| self.view().find(key))
     }
 
     #[inline(always)]
-    pub fn map(&self) -> Map<'_> {
-        Map {
+    pub fn view(&self) -> BufferView<'_> {
+        BufferView {
             nodes: self.owner.nodes(),
             root: self.root,
         }
     }
 
-    /// Returns whether the map takes at most `bytes_max`, and may become higher.
+    /// Returns whether the buffer takes at most `bytes_max`, and may become higher.
     pub fn has_room(&self, bytes_max: u64) -> bool {
         let is_low = |top: &Node| usize::from(top.level) < LEVELS_MAX;
-        self.owner.bytes() < bytes_max && self.map().top().is_none_or(is_low)
+        self.owner.bytes() < bytes_max && self.view().top().is_none_or(is_low)
     }
 
     /// Sets the change of a key, which has this position.
@@ -94,7 +94,7 @@ impl MapEditor {
         for other in known.positions.iter_mut().skip(known.current) {
             other.take_if(|other| other.is_near(position));
         }
-        let old = self.map().entry(position);
+        let old = self.view().entry(position);
         let growth = flags.growth() - old.map_or(0, |(leaf, at)| leaf.flags(at).growth());
         let owner = &mut self.owner;
         let root = self.root.get_or_insert_with(|| Subtree {

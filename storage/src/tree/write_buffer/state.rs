@@ -1,15 +1,15 @@
-//! What a published root says about the waiting changes.
+//! What a published root says about the write buffer.
 
 use super::node::{KEY_BYTES_MAX, Subtree};
 use crate::page::compare_keys;
 use std::sync::Arc;
 
-/// The waiting changes after a transaction.
+/// The write buffer buffer after a transaction.
 #[derive(Debug, Clone, Default)]
-pub struct WaitingState {
+pub struct BufferState {
     pub txn: u64,
-    /// The root of the map; `None` if no change waits.
-    pub map: Option<Subtree>,
+    /// The root of the buffer; `None` if it is empty.
+    pub root: Option<Subtree>,
     pub key_tree: KeyTreeVersion,
     /// The number of the journal's first entry that a start needs.
     pub journal_start: u64,
@@ -18,13 +18,13 @@ pub struct WaitingState {
 /// Tells whether what was read from the key tree still holds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyTreeVersion {
-    /// The number of the merge's current pass.
+    /// The number of the flush's current pass.
     pub pass: u64,
     /// The first key that this pass has not reached.
     pub next_key: Arc<[u8]>,
-    /// The number of changes that have not waited, although their keys are short enough.
+    /// The number of changes that have bypassed the buffer, although their keys are short enough.
     pub direct_changes: u64,
-    /// The number of changes of longer keys. These never wait, and say nothing about shorter keys.
+    /// The number of changes of longer keys. These are never buffered, and say nothing about shorter keys.
     pub long_key_changes: u64,
 }
 

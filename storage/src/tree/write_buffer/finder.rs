@@ -14,7 +14,7 @@ const BRANCHES_MAX: usize = if cfg!(miri) { 4 } else { 2048 };
 /// Each branch has one place among these, which it rarely shares with another.
 const PLACES: usize = 8 * BRANCHES_MAX;
 
-/// The entries that some keys had in the key tree, without regard to waiting changes.
+/// The entries that some keys had in the key tree, without regard to the write buffer.
 #[derive(Debug, Default)]
 pub struct FoundKeys {
     version: KeyTreeVersion,
@@ -156,7 +156,7 @@ impl Finder {
     /// Looks up keys for [`crate::tree::Txn::offer`]. Ends at damage, which the writer then finds itself.
     pub fn look_up(&mut self, snapshot: &Snapshot<'_>, keys: &[&[u8]]) -> FoundKeys {
         let mut found = FoundKeys::default();
-        found.reset(&snapshot.waiting().key_tree);
+        found.reset(&snapshot.write_buffer().key_tree);
         let snapshot = snapshot.checked();
         let tree = snapshot.tree(TreeId::Key);
         found.entries.reserve(keys.len());

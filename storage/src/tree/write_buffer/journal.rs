@@ -1,4 +1,4 @@
-//! The journal, which makes waiting changes durable.
+//! The journal, which makes the write buffer durable.
 //!
 //! Records are appended to a *tail* in the meta page. A full tail becomes the next entry of the journal's
 //! tree. So a checkpoint needs no transaction of its own, and a single put changes no page of this tree.
@@ -7,10 +7,10 @@
 //! record   u8 flags | u8 key length | u8 value length | (u16 key length, if the first is 255) | key | value
 //! ```
 //!
-//! Each record names the pass of the merge that reaches its key next, so a start can tell which records
-//! are merged already. docs/reference/formats.md describes every field.
+//! Each record names the pass of the flush that reaches its key next, so a start can tell which records
+//! are flushed already. docs/reference/formats.md describes every field.
 
-use super::map_edit::MapEditor;
+use super::editor::BufferEditor;
 use super::node::{Flags, KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use super::state::KeyTreeVersion;
 use crate::page::{JOURNAL_TAIL_MAX, JournalHead, Page, PageId, PagePointer, Root};
@@ -18,7 +18,7 @@ use crate::tree::api::{TreeError, WARM_KEYS};
 use crate::tree::memory::{Frames, Medium, Stored, as_page};
 use crate::tree::page_source::wrong_level;
 
-/// The record says that the key has no waiting change any more: a newer one is in the key tree.
+/// The record says that the key has no buffered change any more: a newer one is in the key tree.
 const WITHDRAWN: u8 = 8;
 /// The upper four bits of the flags are the lowest ones of the pass.
 const PASS_SHIFT: u32 = 4;
@@ -27,8 +27,8 @@ const HEADER: usize = 3;
 const LONG_KEY: u8 = u8::MAX;
 /// In format 3, the key and the value of a record have at most this many bytes together.
 const SHORT_RECORD_BYTES_MAX: usize = 192;
-/// No server lets this many bytes of changes wait.
-const MAP_BYTES_MAX: u64 = 1 << 30;
+/// No server has a write buffer of this size.
+const BUFFER_BYTES_MAX: u64 = 1 << 30;
 
 const _: () = assert!(HEADER + 2 + KEY_BYTES_MAX + VALUE_BYTES_MAX <= JOURNAL_TAIL_MAX);
 
@@ -45,7 +45,7 @@ fn pass_bits(pass: u64) -> u8 {
 }
 
 impl<'r> Record<'r> {
-    /// Returns the record of a waiting change; without flags, that of its withdrawal.
+    /// Returns the record of a buffered change; without flags, that of its withdrawal.
     pub fn new(flags: Option<Flags>, pass: u64, key: &'r [u8], value: &'r [u8]) -> Record<'r> {
         let flags = flags.map_or(WITHDRAWN, |flags| flags.0) | pass_bits(pass);
         Record { flags, key, value }
@@ -90,10 +90,10 @@ impl<'r> Record<'r> {
     }
 }
 
-/// Rebuilds the map from the journal of a checkpoint.
+/// Rebuilds the buffer from the journal of a checkpoint.
 pub struct Replay<'a> {
     pub frames: &'a Frames,
-    pub map: &'a mut MapEditor,
+    pub buffer: &'a mut BufferEditor,
     pub version: &'a KeyTreeVersion,
     pub head: &'a JournalHead,
 }
@@ -142,22 +142,22 @@ impl Replay<'_> {
 
     fn records(&mut self, page: PageId, mut bytes: &[u8]) -> Result<(), TreeError> {
         let invalid = || TreeError::corrupt(page, "it has an invalid record of the journal");
-        let mut waiting = Vec::with_capacity(2 * WARM_KEYS);
+        let mut unflushed = Vec::with_capacity(2 * WARM_KEYS);
         while !bytes.is_empty() {
             let record = Record::take(&mut bytes).ok_or_else(invalid)?;
             if record.flags & pass_bits(u64::MAX) == pass_bits(self.version.pass_of(record.key)) {
-                waiting.push(record);
+                unflushed.push(record);
             }
         }
-        for records in waiting.chunks(WARM_KEYS) {
+        for records in unflushed.chunks(WARM_KEYS) {
             let keys: Vec<&[u8]> = records.iter().map(|record| record.key).collect();
-            self.map.prepare(&keys);
+            self.buffer.prepare(&keys);
             for &Record { flags, key, value } in records {
                 if flags & WITHDRAWN != 0 {
-                    self.map.remove_key(key);
-                } else if self.map.has_room(MAP_BYTES_MAX) {
-                    let position = self.map.find(key);
-                    self.map
+                    self.buffer.remove_key(key);
+                } else if self.buffer.has_room(BUFFER_BYTES_MAX) {
+                    let position = self.buffer.find(key);
+                    self.buffer
                         .set(&position, key, Flags(flags & Flags::ALL), value);
                 } else {
                     return Err(invalid());

@@ -1,13 +1,13 @@
-//! One node of the map of waiting changes.
+//! One node of the write buffer.
 
 use crate::page::{CACHE_LINE, KEY_INLINE_MAX, compare_keys, prefetch, prefix_len, word};
 use crate::tree::plan::Change;
 use std::cmp::Ordering;
 use std::ops::{Deref, DerefMut, Range};
 
-/// The longest key whose changes wait. The merge builds leaves only for keys that lie inside them.
+/// The longest key whose changes are buffered. The flush builds leaves only for keys that lie inside them.
 pub const KEY_BYTES_MAX: usize = KEY_INLINE_MAX;
-/// The longest value of a change that waits.
+/// The longest value of a buffered change.
 pub const VALUE_BYTES_MAX: usize = 192;
 
 const ENTRIES: usize = 28;
@@ -16,7 +16,7 @@ const LARGE_BODY: usize = NodeSize::Large.body_bytes();
 /// A small node that is full with fewer entries becomes a large one, and is not split.
 const SPLIT_ENTRIES_MIN: usize = 6;
 
-// A full large node has four entries or more, so a split leaves two on each side, and the map stays low.
+// A full large node has four entries or more, so a split leaves two on each side, and the buffer stays low.
 const _: () = assert!(4 * (KEY_BYTES_MAX + 1 + VALUE_BYTES_MAX) <= LARGE_BODY);
 const _: () = assert!(VALUE_BYTES_MAX < u8::MAX as usize);
 const _: () = assert!(size_of::<Draft>() == NodeSize::Large.bytes());
@@ -43,7 +43,7 @@ impl NodeSize {
     }
 }
 
-/// What a waiting change does. The bits are part of the journal's format.
+/// What a buffered change does. The bits are part of the journal's format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Flags(pub u8);
 
@@ -138,7 +138,7 @@ pub struct Node<Body: ?Sized = [u8]> {
     body: Body,
 }
 
-/// A large node outside the map, in which a node is built before its size is known.
+/// A large node outside the buffer, in which a node is built before its size is known.
 pub struct Draft(Node<[u8; LARGE_BODY]>);
 
 impl Draft {

@@ -1,6 +1,6 @@
-//! Reads a tree together with the changes that wait in front of it.
+//! Reads a tree together with its write buffer.
 
-use super::map::Map;
+use super::view::BufferView;
 use crate::page::{Root, compare_keys};
 use crate::tree::api::{Interval, ScanMode, TreeError};
 use crate::tree::page_source::PageSource;
@@ -11,17 +11,17 @@ use std::ops::ControlFlow;
 /// A scan for counted entries searches for the next one after this many uncounted changes in a row.
 const UNCOUNTED_MAX: usize = 256;
 
-/// One state of a tree. The map is empty for all but the key tree.
+/// One state of a tree. The buffer is empty for all but the key tree.
 pub(in crate::tree) struct TreeView<'a, S> {
     pub source: &'a S,
     pub root: &'a Root,
-    pub map: Map<'a>,
+    pub buffer: BufferView<'a>,
 }
 
 impl<'a, S: PageSource> TreeView<'a, S> {
     #[inline]
     pub fn get(&self, key: &[u8]) -> Result<Option<&'a [u8]>, TreeError> {
-        match self.map.get(key) {
+        match self.buffer.get(key) {
             Some(change) => Ok(change.value),
             None => read::get(self.source, self.root, key),
         }
@@ -32,7 +32,7 @@ impl<'a, S: PageSource> TreeView<'a, S> {
             return Ok(0);
         }
         let growth =
-            self.map.growth_below(interval.end) - self.map.growth_below(Some(interval.start));
+            self.buffer.growth_below(interval.end) - self.buffer.growth_below(Some(interval.start));
         Ok(read::count(self.source, self.root, interval)?.saturating_add_signed(growth))
     }
 
@@ -42,7 +42,7 @@ impl<'a, S: PageSource> TreeView<'a, S> {
         mode: ScanMode,
         visit: Visit<'_, 'a>,
     ) -> Result<(), TreeError> {
-        if self.map.root.is_none() {
+        if self.buffer.root.is_none() {
             return read::scan(self.source, self.root, interval, mode, visit);
         }
         let (mut rest, mut uncounted_max) = (interval, UNCOUNTED_MAX);
@@ -57,7 +57,7 @@ impl<'a, S: PageSource> TreeView<'a, S> {
                 _ => rest.start,
             };
             // A short leap costs more than it saves, and the next one would probably be short, too.
-            if self.map.find(key).is_near(&self.map.find(reached)) {
+            if self.buffer.find(key).is_near(&self.buffer.find(reached)) {
                 uncounted_max *= 2;
             } else {
                 uncounted_max = UNCOUNTED_MAX;
@@ -87,7 +87,7 @@ impl<'a, S: PageSource> TreeView<'a, S> {
                 false => ControlFlow::Break(None),
             }
         };
-        let mut changes = self.map.changes(interval, mode.reverse);
+        let mut changes = self.buffer.changes(interval, mode.reverse);
         let (mut next, mut flow) = (changes.next(), ControlFlow::Continue(()));
         read::scan(self.source, self.root, interval, mode, &mut |key, value| {
             while let Some(change) = next {
@@ -113,7 +113,7 @@ impl<'a, S: PageSource> TreeView<'a, S> {
     }
 
     /// Shortens an interval at the end at which a scan begins, by keys that are not counted. Bisects the
-    /// keys of the map's branches, because a queue leaves any number of deleted keys behind.
+    /// keys of the buffer's branches, because a queue leaves any number of deleted keys behind.
     fn skip_uncounted<'k>(
         &self,
         mut rest: Interval<'k>,
@@ -122,7 +122,7 @@ impl<'a, S: PageSource> TreeView<'a, S> {
     where
         'a: 'k,
     {
-        let mut next = self.map.top();
+        let mut next = self.buffer.top();
         while let Some(node) = next.filter(|node| node.level > 0) {
             let (mut low, mut high) = (0, node.count());
             while high - low > 1 {
@@ -149,7 +149,7 @@ impl<'a, S: PageSource> TreeView<'a, S> {
                     (low, middle)
                 };
             }
-            next = Some(self.map.nodes.get(node.child(low).id));
+            next = Some(self.buffer.nodes.get(node.child(low).id));
         }
         Ok(rest)
     }

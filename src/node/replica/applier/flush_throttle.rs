@@ -1,6 +1,6 @@
-//! Decides when waiting changes are merged into the key tree.
+//! Decides when waiting changes are flushed into the key tree.
 //!
-//! A busy server merges only as much as new changes require. Any other merges all of them from time to
+//! A busy server flushes only as much as new changes require. Any other flushes all of them from time to
 //! time, so that reads look in one place.
 
 use super::activity::Activity;
@@ -11,70 +11,70 @@ use crate::replica::config::{MS, ReplicaConfig};
 use quoin_state::apply::Failure;
 use quoin_state::limits;
 use quoin_storage::mvcc;
-use quoin_storage::tree::{MergePlan, TreeError, TrimPlan, Writer};
+use quoin_storage::tree::{FlushPlan, TreeError, TrimPlan, Writer};
 
-/// Runs the merge; see the module.
+/// Runs the flush; see the module.
 #[derive(Debug)]
-pub struct MergeThrottle {
-    pub slices: Slices<Result<MergePlan, TreeError>>,
+pub struct FlushThrottle {
+    pub slices: Slices<Result<FlushPlan, TreeError>>,
     /// The slices that trim the journal. They only free space, so they never wait.
     pub trims: Slices<Result<TrimPlan, TreeError>>,
     debt: f64,
     /// [`Writer::key_changes`] when the debt was last raised.
     key_changes: u64,
-    /// A server that is not busy merges from this time on.
+    /// A server that is not busy flushes from this time on.
     rests_until_ns: u64,
-    /// Whether a defragmentation waits for the merge, which then runs at full speed.
+    /// Whether a defragmentation waits for the flush, which then runs at full speed.
     pub is_urgent: bool,
 }
 
-/// A merge may enlarge the tree, and nothing depends on it. So it leaves scarce space to others.
-pub fn can_merge(store: &Writer) -> bool {
-    store.has_merge_work() && !store.full() && store.extra_reserve() == 0
+/// A flush may enlarge the tree, and nothing depends on it. So it leaves scarce space to others.
+pub fn can_flush(store: &Writer) -> bool {
+    store.has_flush_work() && !store.full() && store.extra_reserve() == 0
 }
 
-/// Merges before the last checkpoints of a server that stops, if little waits. A file without a journal opens
+/// Flushs before the last checkpoints of a server that stops, if little waits. A file without a journal opens
 /// faster, and older releases can read it. Such a server has no clients to give way to.
-pub fn merge_before_stop(store: &mut Writer) {
-    while (can_merge(store) || store.has_trim_work() && !store.has_merge_work())
-        && store.waiting_bytes() <= limits::WAITING_BYTES_MERGED_AT_STOP
+pub fn flush_before_stop(store: &mut Writer) {
+    while (can_flush(store) || store.has_trim_work() && !store.has_flush_work())
+        && store.write_buffer_bytes() <= limits::WRITE_BUFFER_BYTES_FLUSHED_AT_STOP
         && store.dirty_bytes() < limits::DIRTY_BYTES_CHECKPOINT.min(store.reserve_left())
         // After a failure, the changes stay in the journal.
-        && store.merge_now(limits::SLICE_CHANGES).is_ok()
+        && store.flush_now(limits::SLICE_CHANGES).is_ok()
     {}
 }
 
-impl MergeThrottle {
-    pub fn new(config: &ReplicaConfig, now_ns: u64) -> MergeThrottle {
-        MergeThrottle {
+impl FlushThrottle {
+    pub fn new(config: &ReplicaConfig, now_ns: u64) -> FlushThrottle {
+        FlushThrottle {
             slices: Slices::new(config),
             trims: Slices::new(config),
             debt: 0.0,
             key_changes: 0,
-            rests_until_ns: now_ns + limits::MERGE_REST_MS * MS,
+            rests_until_ns: now_ns + limits::FLUSH_REST_MS * MS,
             is_urgent: false,
         }
     }
 
-    /// Returns whether writes have to wait for the merge.
+    /// Returns whether writes have to wait for the flush.
     pub fn is_behind(&self) -> bool {
         self.slices.is_behind(self.debt as usize)
     }
 
-    /// Returns when [`MergeThrottle::run`] has something to do.
+    /// Returns when [`FlushThrottle::run`] has something to do.
     pub fn next_ns(&self, store: &Writer, activity: &Activity) -> u64 {
         let paced_ns = activity.next_slice_ns(self.slices.began_ns, limits::SLICE_PAUSE_US);
         let due_ns = paced_ns
             .max(activity.busy_until_ns)
             .max(self.rests_until_ns);
-        match can_merge(store) {
+        match can_flush(store) {
             true if self.is_urgent => self.slices.next_ns(0, 0),
             true => self.slices.next_ns(self.debt as usize, due_ns),
             false => u64::MAX,
         }
     }
 
-    /// Returns when [`MergeThrottle::trim`] has something to do.
+    /// Returns when [`FlushThrottle::trim`] has something to do.
     pub fn next_trim_ns(&self, store: &Writer, activity: &Activity) -> u64 {
         match store.has_trim_work() {
             true => self.trims.next_ns(
@@ -85,7 +85,7 @@ impl MergeThrottle {
         }
     }
 
-    /// Like [`MergeThrottle::run`], for the journal.
+    /// Like [`FlushThrottle::run`], for the journal.
     pub fn trim(
         &mut self,
         machine: &mut TreeStateMachine,
@@ -115,14 +115,14 @@ impl MergeThrottle {
         let store = machine.store_mut();
         let changes =
             store.key_changes() - std::mem::replace(&mut self.key_changes, store.key_changes());
-        self.debt += store.merge_rate() * changes as f64;
-        if let Some(plan) = self.slices.take_result().filter(|_| can_merge(store)) {
-            let pass = store.merge_passes();
-            match plan.and_then(|plan| store.merge(plan)) {
-                Ok(merged) => {
-                    self.debt = (self.debt - merged.max(1) as f64).max(0.0);
-                    if store.merge_passes() > pass && activity.has_writes(now_ns) {
-                        self.rests_until_ns = now_ns + limits::MERGE_REST_MS * MS;
+        self.debt += store.flush_rate() * changes as f64;
+        if let Some(plan) = self.slices.take_result().filter(|_| can_flush(store)) {
+            let pass = store.flush_passes();
+            match plan.and_then(|plan| store.flush(plan)) {
+                Ok(flushed) => {
+                    self.debt = (self.debt - flushed.max(1) as f64).max(0.0);
+                    if store.flush_passes() > pass && activity.has_writes(now_ns) {
+                        self.rests_until_ns = now_ns + limits::FLUSH_REST_MS * MS;
                     }
                 }
                 Err(error) => self.slices.failed(
@@ -132,8 +132,8 @@ impl MergeThrottle {
                 )?,
             }
         }
-        if !can_merge(machine.store()) || now_ns < self.slices.retry_ns {
-            (self.debt, self.rests_until_ns) = (0.0, now_ns + limits::MERGE_REST_MS * MS);
+        if !can_flush(machine.store()) || now_ns < self.slices.retry_ns {
+            (self.debt, self.rests_until_ns) = (0.0, now_ns + limits::FLUSH_REST_MS * MS);
         }
         if self.next_ns(machine.store(), activity) > now_ns {
             return Ok(None);
@@ -144,6 +144,6 @@ impl MergeThrottle {
         } else {
             usize::MAX
         };
-        Ok(Some(Job::Merge(self.slices.size(wanted))))
+        Ok(Some(Job::Flush(self.slices.size(wanted))))
     }
 }

@@ -1,19 +1,19 @@
-//! Reads the map of waiting changes.
+//! Reads the write buffer.
 
 use super::node::{Node, NodeId, Subtree};
 use crate::tree::api::{Interval, WARM_KEYS};
 use crate::tree::memory::Nodes;
 use crate::tree::plan::Change;
 
-/// The most levels of branches. Changes do not wait while the map is that high.
+/// The most levels of branches. Changes bypass a buffer that is that high.
 pub const LEVELS_MAX: usize = 15;
 
-/// Where a key is in the map, or belongs.
+/// Where a key is in the buffer, or belongs.
 #[derive(Debug, Clone, Copy)]
 pub struct Position {
     /// For each level, the entry that leads to the key.
     pub slots: [u8; LEVELS_MAX + 1],
-    /// The leaf; `None` if the map is empty.
+    /// The leaf; `None` if the buffer is empty.
     pub leaf: Option<NodeId>,
     pub is_found: bool,
 }
@@ -26,14 +26,14 @@ impl Position {
     }
 }
 
-/// One state of the map.
+/// One state of the buffer.
 #[derive(Clone, Copy)]
-pub struct Map<'a> {
+pub struct BufferView<'a> {
     pub nodes: Nodes<'a>,
     pub root: Option<Subtree>,
 }
 
-impl<'a> Map<'a> {
+impl<'a> BufferView<'a> {
     pub fn top(self) -> Option<&'a Node> {
         self.root.map(|root| self.nodes.get(root.id))
     }

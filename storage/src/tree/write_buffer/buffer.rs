@@ -1,11 +1,11 @@
-//! The writer's side of the waiting changes.
+//! The writer's side of the write buffer.
 
+use super::editor::BufferEditor;
 use super::finder::{Finder, FoundKeys};
 use super::journal::{Record, Replay};
-use super::map::Map;
-use super::map_edit::MapEditor;
 use super::node::{Flags, KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use super::state::{KeyTreeVersion, WaitingState};
+use super::state::{BufferState, KeyTreeVersion};
+use super::view::BufferView;
 use crate::page::{JOURNAL_TAIL_MAX, JournalHead, MetaPage};
 use crate::tree::api::{Interval, TreeError, TreeId, WARM_KEYS};
 use crate::tree::edit::TreeEditor;
@@ -15,9 +15,9 @@ use crate::tree::read;
 use crate::tree::version::Version;
 use std::sync::Arc;
 
-/// Later changes of a transaction do not wait. They belong to a long delete, which changes whole leaves.
+/// Later changes of a transaction bypass the buffer. They belong to a long delete, which changes whole leaves.
 const CHANGES_PER_TXN: u64 = 1 << 15;
-/// Bounds [`WaitingChanges::misses`], so that it follows the load.
+/// Bounds [`WriteBuffer::misses`], so that it follows the load.
 const MISSES_MAX: i16 = 1024;
 
 /// The index of a key among those that were looked up.
@@ -26,13 +26,13 @@ enum LookUp {
     Offered(usize),
 }
 
-/// The waiting changes, and their journal.
-pub struct WaitingChanges {
+/// The write buffer buffer, and its journal.
+pub struct WriteBuffer {
     /// These three are as the open transaction has changed them.
-    map: MapEditor,
+    entries: BufferEditor,
     key_tree: KeyTreeVersion,
     journal: JournalHead,
-    committed: WaitingState,
+    committed: BufferState,
     committed_journal: JournalHead,
     /// The number of changes of keys in the open transaction.
     changes: u64,
@@ -44,18 +44,18 @@ pub struct WaitingChanges {
     pub offered: FoundKeys,
 }
 
-impl WaitingChanges {
-    /// Reads the changes that waited at a checkpoint.
-    pub fn recover(frames: &Arc<Frames>, meta: &MetaPage) -> Result<WaitingChanges, TreeError> {
-        let mut changes = WaitingChanges {
-            map: MapEditor::new(NodeOwner::new(Arc::clone(frames), meta.txn)),
+impl WriteBuffer {
+    /// Rebuilds the buffer from the journal of a checkpoint.
+    pub fn recover(frames: &Arc<Frames>, meta: &MetaPage) -> Result<WriteBuffer, TreeError> {
+        let mut changes = WriteBuffer {
+            entries: BufferEditor::new(NodeOwner::new(Arc::clone(frames), meta.txn)),
             key_tree: KeyTreeVersion {
                 pass: meta.journal.pass.into(),
                 next_key: meta.journal.next_key[..].into(),
                 ..KeyTreeVersion::default()
             },
             journal: meta.journal.clone(),
-            committed: WaitingState::default(),
+            committed: BufferState::default(),
             committed_journal: JournalHead::default(),
             changes: 0,
             misses: 0,
@@ -65,7 +65,7 @@ impl WaitingChanges {
         };
         let replay = Replay {
             frames,
-            map: &mut changes.map,
+            buffer: &mut changes.entries,
             version: &changes.key_tree,
             head: &meta.journal,
         };
@@ -74,11 +74,11 @@ impl WaitingChanges {
         Ok(changes)
     }
 
-    pub fn map(&self) -> Map<'_> {
-        self.map.map()
+    pub fn view(&self) -> BufferView<'_> {
+        self.entries.view()
     }
 
-    pub fn committed(&self) -> &WaitingState {
+    pub fn committed(&self) -> &BufferState {
         &self.committed
     }
 
@@ -88,21 +88,21 @@ impl WaitingChanges {
 
     /// Returns the memory that the changes take.
     pub fn bytes(&self) -> u64 {
-        self.map.owner.live_bytes()
+        self.entries.owner.live_bytes()
     }
 
     pub fn begin(&mut self, txn: u64) {
-        self.map.owner.open_txn(txn);
+        self.entries.owner.open_txn(txn);
         self.changes = 0;
     }
 
     /// Ends the transaction `txn`, which readers of `version` see. Returns its number of changes.
     pub fn commit(&mut self, txn: u64, version: Version) -> u64 {
-        self.map.owner.commit(version);
+        self.entries.owner.commit(version);
         self.committed_journal = self.journal.clone();
-        self.committed = WaitingState {
+        self.committed = BufferState {
             txn,
-            map: self.map().root,
+            root: self.view().root,
             key_tree: self.key_tree.clone(),
             journal_start: self.journal.start,
         };
@@ -110,7 +110,7 @@ impl WaitingChanges {
     }
 
     pub fn abort(&mut self) {
-        self.map.abort(self.committed.map);
+        self.entries.abort(self.committed.root);
         self.key_tree = self.committed.key_tree.clone();
         self.journal = self.committed_journal.clone();
         // A later transaction can reach the same version with other changes.
@@ -119,22 +119,22 @@ impl WaitingChanges {
 
     /// See [`NodeOwner::reclaim`].
     pub fn reclaim(&mut self, oldest_pinned: Version) {
-        self.map.owner.reclaim(oldest_pinned);
+        self.entries.owner.reclaim(oldest_pinned);
     }
 
-    /// Returns whether a change with a key and a value of these lengths can wait. The merge keeps the
-    /// map near `bytes`, so the limits on the map and the journal are reached only if it is stuck.
+    /// Returns whether a change with a key and a value of these lengths fits. The flush keeps the
+    /// buffer near `bytes`, so the limits on the buffer and the journal are reached only if it is stuck.
     pub fn has_room(&self, key_len: usize, value_len: usize, bytes: u64) -> bool {
         key_len <= KEY_BYTES_MAX
             && value_len <= VALUE_BYTES_MAX
             && self.changes < CHANGES_PER_TXN
-            && self.map.has_room(bytes + bytes / 4)
+            && self.entries.has_room(bytes + bytes / 4)
             && (self.journal.end - self.journal.start) * (JOURNAL_TAIL_MAX as u64) < 4 * bytes
     }
 
-    /// Returns whether a change of this key waits.
+    /// Returns whether a change of this key is buffered.
     pub fn contains(&self, key: &[u8]) -> bool {
-        self.map().root.is_some() && self.map.find(key).is_found
+        self.view().root.is_some() && self.entries.find(key).is_found
     }
 
     #[inline]
@@ -157,8 +157,8 @@ impl WaitingChanges {
         editor: &'a TreeEditor,
         key: &[u8],
     ) -> Result<Option<&'a [u8]>, TreeError> {
-        let waiting = self.map().entry(&self.map.find(key));
-        match waiting
+        let write_buffer = self.view().entry(&self.entries.find(key));
+        match write_buffer
             .map(|(leaf, at)| leaf.change(at))
             .or_else(|| Some(self.entry(self.found(key)?)))
         {
@@ -171,7 +171,7 @@ impl WaitingChanges {
     pub fn prepare(&mut self, editor: &TreeEditor, keys: &[&[u8]]) {
         self.found.reset(&self.key_tree);
         let (mut missing, mut count) = ([&[][..]; WARM_KEYS], 0);
-        for (key, position) in keys.iter().zip(self.map.prepare(keys)) {
+        for (key, position) in keys.iter().zip(self.entries.prepare(keys)) {
             missing[count] = key;
             count += usize::from(!position.is_found && self.found(key).is_none());
         }
@@ -198,28 +198,28 @@ impl WaitingChanges {
         Ok(self.entry(found.unwrap_or(LookUp::Own(0))))
     }
 
-    /// Returns the value of a key whose change is about to wait.
+    /// Returns the value of a key whose change is about to be buffered.
     #[inline]
     pub fn get_for_update(
         &mut self,
         editor: &TreeEditor,
         key: &[u8],
     ) -> Result<Option<&[u8]>, TreeError> {
-        let position = self.map.find(key);
+        let position = self.entries.find(key);
         match position.is_found {
             true => Ok(self
-                .map()
+                .view()
                 .entry(&position)
                 .and_then(|(leaf, at)| leaf.change(at).value)),
             false => Ok(self.look_up(editor, key)?.value),
         }
     }
 
-    /// Lets a change wait; there must be room for it.
+    /// Buffers a change; there must be room for it.
     pub fn add(&mut self, editor: &mut TreeEditor, change: Change<'_>) -> Result<(), TreeError> {
         let (key, value) = (change.key, change.value.unwrap_or_default());
-        let position = self.map.find(key);
-        let was_counted = match self.map().entry(&position) {
+        let position = self.entries.find(key);
+        let was_counted = match self.view().entry(&position) {
             Some((leaf, at)) => leaf.flags(at).was_counted(),
             None => self.look_up(editor, key)?.counted,
         };
@@ -230,7 +230,7 @@ impl WaitingChanges {
         )?;
         self.misses =
             (self.misses + if position.is_found { -1 } else { 1 }).clamp(-MISSES_MAX, MISSES_MAX);
-        self.map.set(&position, key, flags, value);
+        self.entries.set(&position, key, flags, value);
         self.changes += 1;
         Ok(())
     }
@@ -244,7 +244,7 @@ impl WaitingChanges {
                 editor,
                 Record::new(None, self.key_tree.pass_of(key), key, &[]),
             )?;
-            self.map.remove_key(key);
+            self.entries.remove_key(key);
         }
         Ok(())
     }
@@ -266,20 +266,20 @@ impl WaitingChanges {
         Ok(())
     }
 
-    /// Records that the merge has reached a key; `None` means the end of its pass.
-    pub fn merged_until(
+    /// Records that the flush has reached a key; `None` means the end of its pass.
+    pub fn flushed_until(
         &mut self,
         editor: &mut TreeEditor,
         end: Option<&[u8]>,
     ) -> Result<(), TreeError> {
         let start = &self.key_tree.next_key;
-        self.map.remove(Interval { start, end });
-        if self.map().root.is_none() {
+        self.entries.remove(Interval { start, end });
+        if self.view().root.is_none() {
             self.journal.tail.clear();
             self.journal.has_long_records = false;
             (self.journal.start, self.journal.pass_start) = (self.journal.end, self.journal.end);
         } else if end.is_none() {
-            // The pass has merged all that was recorded before it began.
+            // The pass has flushed all that was recorded before it began.
             self.store_tail(editor)?;
             self.journal.start = std::mem::replace(&mut self.journal.pass_start, self.journal.end);
         }
