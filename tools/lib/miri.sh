@@ -60,4 +60,4 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target/miri}
 cargo +nightly miri test --quiet -p quoin-storage --features sim \
     --lib --test tree -- \
     disk::aligned the_simulated_disk_keeps_its_promises page:: \
-    readers_on_threads_see_whole_states short_keys waiting::
+    readers_on_threads_see_whole_states short_keys write_buffer::

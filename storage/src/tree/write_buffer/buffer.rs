@@ -19,16 +19,22 @@ use std::sync::Arc;
 const CHANGES_PER_TXN: u64 = 1 << 15;
 /// Bounds [`WriteBuffer::misses`], so that it follows the load.
 const MISSES_MAX: i16 = 1024;
+/// The buffer may exceed its intended size by a quarter.
+const HEADROOM_DIVISOR: u64 = 4;
+/// The journal may grow to this multiple of the buffer's intended size.
+const JOURNAL_FACTOR: u64 = 4;
 
 /// The index of a key among those that were looked up.
 enum LookUp {
+    /// In [`WriteBuffer::found`].
     Own(usize),
+    /// In [`WriteBuffer::offered`].
     Offered(usize),
 }
 
-/// The write buffer buffer, and its journal.
+/// The write buffer, and its journal.
 pub struct WriteBuffer {
-    /// These three are as the open transaction has changed them.
+    /// `entries`, `key_tree` and `journal` include the changes of the open transaction.
     entries: BufferEditor,
     key_tree: KeyTreeVersion,
     journal: JournalHead,
@@ -39,15 +45,16 @@ pub struct WriteBuffer {
     /// Rises with each change that has needed the key tree, and falls with each other one.
     pub misses: i16,
     finder: Finder,
-    /// What the writer has looked up ahead, and what another thread has.
+    /// The keys that the writer has looked up ahead.
     found: FoundKeys,
+    /// The keys that another thread has looked up ahead.
     pub offered: FoundKeys,
 }
 
 impl WriteBuffer {
     /// Rebuilds the buffer from the journal of a checkpoint.
     pub fn recover(frames: &Arc<Frames>, meta: &MetaPage) -> Result<WriteBuffer, TreeError> {
-        let mut changes = WriteBuffer {
+        let mut buffer = WriteBuffer {
             entries: BufferEditor::new(NodeOwner::new(Arc::clone(frames), meta.txn)),
             key_tree: KeyTreeVersion {
                 pass: meta.journal.pass.into(),
@@ -65,13 +72,13 @@ impl WriteBuffer {
         };
         let replay = Replay {
             frames,
-            buffer: &mut changes.entries,
-            version: &changes.key_tree,
+            buffer: &mut buffer.entries,
+            version: &buffer.key_tree,
             head: &meta.journal,
         };
         replay.run(&meta.roots[TreeId::Journal as usize])?;
-        changes.commit(meta.txn, Version::default());
-        Ok(changes)
+        buffer.commit(meta.txn, Version::default());
+        Ok(buffer)
     }
 
     pub fn view(&self) -> BufferView<'_> {
@@ -125,11 +132,12 @@ impl WriteBuffer {
     /// Returns whether a change with a key and a value of these lengths fits. The flush keeps the
     /// buffer near `bytes`, so the limits on the buffer and the journal are reached only if it is stuck.
     pub fn has_room(&self, key_len: usize, value_len: usize, bytes: u64) -> bool {
+        let journal_bytes = (self.journal.end - self.journal.start) * JOURNAL_TAIL_MAX as u64;
         key_len <= KEY_BYTES_MAX
             && value_len <= VALUE_BYTES_MAX
             && self.changes < CHANGES_PER_TXN
-            && self.entries.has_room(bytes + bytes / 4)
-            && (self.journal.end - self.journal.start) * (JOURNAL_TAIL_MAX as u64) < 4 * bytes
+            && self.entries.has_room(bytes + bytes / HEADROOM_DIVISOR)
+            && journal_bytes < JOURNAL_FACTOR * bytes
     }
 
     /// Returns whether a change of this key is buffered.
@@ -137,8 +145,9 @@ impl WriteBuffer {
         self.view().root.is_some() && self.entries.find(key).is_found
     }
 
+    /// Returns an earlier look-up of a key, if its result is still valid.
     #[inline]
-    fn found(&self, key: &[u8]) -> Option<LookUp> {
+    fn earlier_look_up(&self, key: &[u8]) -> Option<LookUp> {
         let own = self.found.find(key, &self.key_tree).map(LookUp::Own);
         own.or_else(|| self.offered.find(key, &self.key_tree).map(LookUp::Offered))
     }
@@ -157,45 +166,46 @@ impl WriteBuffer {
         editor: &'a TreeEditor,
         key: &[u8],
     ) -> Result<Option<&'a [u8]>, TreeError> {
-        let write_buffer = self.view().entry(&self.entries.find(key));
-        match write_buffer
-            .map(|(leaf, at)| leaf.change(at))
-            .or_else(|| Some(self.entry(self.found(key)?)))
-        {
-            Some(known) => Ok(known.value),
-            None => read::get(&editor.owner, editor.root(TreeId::Key), key),
+        if let Some((leaf, at)) = self.view().entry(&self.entries.find(key)) {
+            return Ok(leaf.change(at).value);
         }
+        if let Some(look_up) = self.earlier_look_up(key) {
+            return Ok(self.entry(look_up).value);
+        }
+        read::get(&editor.owner, editor.root(TreeId::Key), key)
     }
 
     /// See [`crate::tree::TreeWrite::prepare`].
     pub fn prepare(&mut self, editor: &TreeEditor, keys: &[&[u8]]) {
         self.found.reset(&self.key_tree);
-        let (mut missing, mut count) = ([&[][..]; WARM_KEYS], 0);
+        let mut missing: [&[u8]; WARM_KEYS] = [&[]; WARM_KEYS];
+        let mut count = 0;
         for (key, position) in keys.iter().zip(self.entries.prepare(keys)) {
-            missing[count] = key;
-            count += usize::from(!position.is_found && self.found(key).is_none());
+            if !position.is_found && self.earlier_look_up(key).is_none() {
+                missing[count] = key;
+                count += 1;
+            }
         }
         if count > 0 {
             let root = editor.root(TreeId::Key);
             // The change that needs a damaged page reports it.
-            let _ = (self.finder).find(&editor.owner, root, &missing[..count], &mut self.found);
+            let _ = self
+                .finder
+                .find(&editor.owner, root, &missing[..count], &mut self.found);
         }
     }
 
     /// Returns the key tree's entry of a key, and keeps it for the next call.
     #[inline]
     fn look_up(&mut self, editor: &TreeEditor, key: &[u8]) -> Result<Change<'_>, TreeError> {
-        let found = self.found(key);
-        if found.is_none() {
-            self.found.reset(&self.key_tree);
-            self.finder.find(
-                &editor.owner,
-                editor.root(TreeId::Key),
-                &[key],
-                &mut self.found,
-            )?;
+        if let Some(look_up) = self.earlier_look_up(key) {
+            return Ok(self.entry(look_up));
         }
-        Ok(self.entry(found.unwrap_or(LookUp::Own(0))))
+        self.found.reset(&self.key_tree);
+        let root = editor.root(TreeId::Key);
+        self.finder
+            .find(&editor.owner, root, &[key], &mut self.found)?;
+        Ok(self.found.entry(0))
     }
 
     /// Returns the value of a key whose change is about to be buffered.
@@ -206,30 +216,27 @@ impl WriteBuffer {
         key: &[u8],
     ) -> Result<Option<&[u8]>, TreeError> {
         let position = self.entries.find(key);
-        match position.is_found {
-            true => Ok(self
-                .view()
-                .entry(&position)
-                .and_then(|(leaf, at)| leaf.change(at).value)),
-            false => Ok(self.look_up(editor, key)?.value),
+        if !position.is_found {
+            return Ok(self.look_up(editor, key)?.value);
         }
+        let entry = self.view().entry(&position);
+        Ok(entry.and_then(|(leaf, at)| leaf.change(at).value))
     }
 
     /// Buffers a change; there must be room for it.
     pub fn add(&mut self, editor: &mut TreeEditor, change: Change<'_>) -> Result<(), TreeError> {
-        let (key, value) = (change.key, change.value.unwrap_or_default());
+        let key = change.key;
+        let value = change.value.unwrap_or_default();
         let position = self.entries.find(key);
         let was_counted = match self.view().entry(&position) {
             Some((leaf, at)) => leaf.flags(at).was_counted(),
             None => self.look_up(editor, key)?.counted,
         };
         let flags = Flags::new(change, was_counted);
-        self.record(
-            editor,
-            Record::new(Some(flags), self.key_tree.pass_of(key), key, value),
-        )?;
-        self.misses =
-            (self.misses + if position.is_found { -1 } else { 1 }).clamp(-MISSES_MAX, MISSES_MAX);
+        let pass = self.key_tree.pass_of(key);
+        self.record(editor, Record::change(flags, pass, key, value))?;
+        let step = if position.is_found { -1 } else { 1 };
+        self.misses = (self.misses + step).clamp(-MISSES_MAX, MISSES_MAX);
         self.entries.set(&position, key, flags, value);
         self.changes += 1;
         Ok(())
@@ -238,17 +245,18 @@ impl WriteBuffer {
     /// Records that a key has changed directly in the key tree.
     pub fn bypassed(&mut self, editor: &mut TreeEditor, key: &[u8]) -> Result<(), TreeError> {
         self.key_tree.count_direct_change(key);
-        self.changes += u64::from(self.changes < CHANGES_PER_TXN);
+        if self.changes < CHANGES_PER_TXN {
+            self.changes += 1;
+        }
         if self.contains(key) {
-            self.record(
-                editor,
-                Record::new(None, self.key_tree.pass_of(key), key, &[]),
-            )?;
+            let pass = self.key_tree.pass_of(key);
+            self.record(editor, Record::withdrawal(pass, key))?;
             self.entries.remove_key(key);
         }
         Ok(())
     }
 
+    /// Appends a record to the journal.
     fn record(&mut self, editor: &mut TreeEditor, record: Record<'_>) -> Result<(), TreeError> {
         if self.journal.tail.len() + record.len() > JOURNAL_TAIL_MAX {
             self.store_tail(editor)?;
@@ -258,6 +266,7 @@ impl WriteBuffer {
         Ok(())
     }
 
+    /// Moves the journal's tail from the meta page into a new entry of the journal's tree.
     fn store_tail(&mut self, editor: &mut TreeEditor) -> Result<(), TreeError> {
         let JournalHead { end, tail, .. } = &mut self.journal;
         editor.insert(TreeId::Journal, &end.to_be_bytes(), &[tail], true)?;
@@ -275,15 +284,20 @@ impl WriteBuffer {
         let start = &self.key_tree.next_key;
         self.entries.remove(Interval { start, end });
         if self.view().root.is_none() {
+            // Everything is flushed, so recovery needs no record.
             self.journal.tail.clear();
             self.journal.has_long_records = false;
-            (self.journal.start, self.journal.pass_start) = (self.journal.end, self.journal.end);
+            self.journal.start = self.journal.end;
+            self.journal.pass_start = self.journal.end;
         } else if end.is_none() {
             // The pass has flushed all that was recorded before it began.
             self.store_tail(editor)?;
-            self.journal.start = std::mem::replace(&mut self.journal.pass_start, self.journal.end);
+            self.journal.start = self.journal.pass_start;
+            self.journal.pass_start = self.journal.end;
         }
-        self.key_tree.pass += u64::from(end.is_none());
+        if end.is_none() {
+            self.key_tree.pass += 1;
+        }
         self.key_tree.next_key = end.unwrap_or_default().into();
         self.journal.pass = self.key_tree.pass as u8;
         self.journal.next_key = self.key_tree.next_key.to_vec();

@@ -18,6 +18,14 @@ struct KnownKeys {
 }
 
 impl KnownKeys {
+    /// Forgets the positions that a change at `changed` may move.
+    #[inline]
+    fn forget_near(&mut self, changed: &Position) {
+        for position in self.positions.iter_mut().skip(self.current) {
+            position.take_if(|position| position.is_near(changed));
+        }
+    }
+
     fn set(&mut self, keys: &[&[u8]], positions: &[Position]) {
         self.keys.clear();
         self.positions.clear();
@@ -64,8 +72,8 @@ impl BufferEditor {
     #[inline]
     pub fn find(&self, key: &[u8]) -> Position {
         let known = &mut *self.known.borrow_mut();
-        let mut near = (known.current..known.positions.len()).take(2);
-        let Some(at) = near.find(|at| known.keys.key(*at) == key) else {
+        let mut current_and_next = (known.current..known.positions.len()).take(2);
+        let Some(at) = current_and_next.find(|at| known.keys.key(*at) == key) else {
             let position = self.view().find(key);
             known.set(&[key], &[position]);
             return position;
@@ -90,12 +98,26 @@ impl BufferEditor {
 
     /// Sets the change of a key, which has this position.
     pub fn set(&mut self, position: &Position, key: &[u8], flags: Flags, value: &[u8]) {
-        let known = self.known.get_mut();
-        for other in known.positions.iter_mut().skip(known.current) {
-            other.take_if(|other| other.is_near(position));
-        }
+        self.known.get_mut().forget_near(position);
         let old = self.view().entry(position);
         let growth = flags.growth() - old.map_or(0, |(leaf, at)| leaf.flags(at).growth());
+        let path = self.make_path_writable(position, growth);
+        let leaf = self.owner.node_mut(path[0]);
+        let index = usize::from(position.slots[0]);
+        let parts = [&[flags.0][..], value];
+        if position.is_found {
+            if leaf.replace(index, parts) {
+                return;
+            }
+            leaf.remove(index..index + 1);
+        }
+        self.insert(&path, &position.slots[1..], index, key, parts);
+    }
+
+    /// Makes the nodes that lead to a position writable, and adds `growth` to the pointers to them.
+    /// Returns the nodes by level.
+    #[inline(always)]
+    fn make_path_writable(&mut self, position: &Position, growth: i32) -> [NodeId; LEVELS_MAX + 1] {
         let owner = &mut self.owner;
         let root = self.root.get_or_insert_with(|| Subtree {
             id: owner.add(&Draft::empty(0)),
@@ -112,15 +134,7 @@ impl BufferEditor {
             owner.node_mut(path[level]).set_child(slot, child);
             path[level - 1] = child.id;
         }
-        let (leaf, index) = (owner.node_mut(path[0]), position.slots[0].into());
-        let parts = [&[flags.0][..], value];
-        if position.is_found {
-            if leaf.replace(index, parts) {
-                return;
-            }
-            leaf.remove(index..index + 1);
-        }
-        self.insert(&path, &position.slots[1..], index, key, parts);
+        path
     }
 
     /// Inserts an entry into the first node of a path, which leads up to the root through `slots`.
@@ -146,6 +160,7 @@ impl BufferEditor {
         }
         let mut right = left.split();
         if right.level > 0 {
+            // The split of a branch also moves keys that are not near this one.
             self.known.get_mut().positions.fill(None);
         }
         let fits = if index <= left.count() {
@@ -154,21 +169,26 @@ impl BufferEditor {
             right.insert(index - left.count(), key, parts)
         };
         assert!(fits, "half of a node has room for any entry");
+        self.store_halves(path, slots, &left, &right);
+    }
+
+    /// Puts the halves of a split node in the place of the first node of a path.
+    fn store_halves(&mut self, path: &[NodeId], slots: &[u8], left: &Node, right: &Node) {
         let mut separator = right.key(0);
         if right.level == 0 {
             separator = page::separator(left.key(left.count() - 1), separator);
         }
-        let new = self.add(&right).encode();
+        let new = self.add(right).encode();
         if self.is_root(path[0]) {
             self.owner.retire(path[0]);
-            let old = self.add(&left).encode();
+            let old = self.add(left).encode();
             let mut top = Draft::empty(right.level + 1);
             let fits = top.insert(0, &[], [&old, &[]]) && top.insert(1, separator, [&new, &[]]);
             assert!(fits, "a node holds two children");
             self.root = Some(self.add(&top));
             return;
         }
-        self.replace(path, slots, &left);
+        self.replace(path, slots, left);
         let next_slot = usize::from(slots[0]) + 1;
         self.insert(&path[1..], &slots[1..], next_slot, separator, [&new, &[]]);
     }
@@ -210,6 +230,11 @@ impl BufferEditor {
         self.root = self
             .root
             .and_then(|root| self.remove_below(root.id, interval));
+        self.lower_root();
+    }
+
+    /// Replaces the root by its child, as long as it has only one.
+    fn lower_root(&mut self) {
         while let Some(root) = self.root
             && let top = self.owner.nodes().get(root.id)
             && top.level > 0
@@ -223,22 +248,26 @@ impl BufferEditor {
     /// Returns what is left of a subtree. Recursion is bounded by the level.
     fn remove_below(&mut self, mut id: NodeId, interval: Interval<'_>) -> Option<Subtree> {
         let node = self.owner.nodes().get(id);
-        let (count, place) = (node.count(), |key| node.find(key).unwrap_or_else(|at| at));
-        let end = interval.end.map_or(count, place);
-        let mut removed = match node.level {
-            0 => place(interval.start)..end,
-            _ => node.find_child(interval.start)..end,
+        let count = node.count();
+        let is_leaf = node.level == 0;
+        let end = interval.end.map_or(count, |end| node.lower_bound(end));
+        let start = if is_leaf {
+            node.lower_bound(interval.start)
+        } else {
+            node.find_child(interval.start)
         };
-        let children = (node.level > 0).then(|| removed.clone());
-        for slot in children.unwrap_or_default() {
+        let mut removed = start..end;
+        let children = if is_leaf { 0..0 } else { start..end };
+        for slot in children {
             let child = self.owner.nodes().get(id).child(slot).id;
             // Only the two outermost children can keep anything.
             if let Some(rest) = self.remove_below(child, interval) {
                 id = self.owner.make_writable(id);
                 self.owner.node_mut(id).set_child(slot, rest);
-                match slot == removed.start {
-                    true => removed.start += 1,
-                    false => removed.end = slot,
+                if slot == removed.start {
+                    removed.start += 1;
+                } else {
+                    removed.end = slot;
                 }
             }
         }

@@ -13,6 +13,8 @@ use std::cell::{Cell, OnceCell, RefCell};
 const BRANCHES_MAX: usize = if cfg!(miri) { 4 } else { 2048 };
 /// Each branch has one place among these, which it rarely shares with another.
 const PLACES: usize = 8 * BRANCHES_MAX;
+/// A key is searched among this many entries from the one that was used last.
+const SEARCH_AHEAD: usize = 16 * WARM_KEYS;
 
 /// The entries that some keys had in the key tree, without regard to the write buffer.
 #[derive(Debug, Default)]
@@ -25,10 +27,16 @@ pub struct FoundKeys {
     last: Cell<usize>,
 }
 
+/// Returns a cheap hash of a key.
 fn tag(key: &[u8]) -> u32 {
-    let mix =
-        |hash: u64, at| (hash.rotate_left(29) ^ word(key, at)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    ((0..key.len()).step_by(8).fold(0, mix) >> 32) as u32
+    /// 2^64 divided by the golden ratio, as in Fibonacci hashing.
+    const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+    const ROTATION: u32 = 29;
+    let mut hash = 0_u64;
+    for at in (0..key.len()).step_by(size_of::<u64>()) {
+        hash = (hash.rotate_left(ROTATION) ^ word(key, at)).wrapping_mul(MULTIPLIER);
+    }
+    (hash >> u32::BITS) as u32
 }
 
 impl FoundKeys {
@@ -49,17 +57,23 @@ impl FoundKeys {
         if self.tags.is_empty() {
             return None;
         }
-        let (last, len) = (self.last.get(), self.tags.len());
-        let has_key = |at: &usize| self.entries.key(*at) == key;
-        let at = (last..len.min(last + 2)).find(has_key).or_else(|| {
-            let (near, wanted) = (
-                last.saturating_sub(WARM_KEYS)..len.min(last + 16 * WARM_KEYS),
-                tag(key),
-            );
-            near.filter(|at| self.tags[*at] == wanted).find(has_key)
-        })?;
+        let at = self.search_near_last(key)?;
         self.last.set(at);
-        (self.version.agrees_on(version, key)).then_some(at)
+        self.version.agrees_on(version, key).then_some(at)
+    }
+
+    #[inline]
+    fn search_near_last(&self, key: &[u8]) -> Option<usize> {
+        let last = self.last.get();
+        let len = self.tags.len();
+        let has_key = |at: &usize| self.entries.key(*at) == key;
+        // Usually it is the same key again, or the next one.
+        if let Some(at) = (last..len.min(last + 2)).find(has_key) {
+            return Some(at);
+        }
+        let wanted = tag(key);
+        let near = last.saturating_sub(WARM_KEYS)..len.min(last + SEARCH_AHEAD);
+        near.filter(|at| self.tags[*at] == wanted).find(has_key)
     }
 
     fn push(&mut self, entry: Change<'_>) {
@@ -88,6 +102,7 @@ pub struct Finder {
     leaf: Option<KeptPage>,
 }
 
+/// A direct-mapped cache of checked branches.
 #[derive(Default)]
 struct Branches {
     places: Vec<OnceCell<KeptPage>>,
@@ -99,15 +114,20 @@ struct Branches {
 }
 
 impl Branches {
+    /// Evicts the copies whose places are wanted, and those beyond [`BRANCHES_MAX`].
     fn make_room(&mut self) {
         self.places.resize_with(PLACES, OnceCell::new);
         let count = self.count.get_mut();
         for at in self.wanted.get_mut().drain(..) {
-            *count -= usize::from(self.places[at].take().is_some());
+            if self.places[at].take().is_some() {
+                *count -= 1;
+            }
         }
         while *count > BRANCHES_MAX {
             self.hand = (self.hand + 1) % PLACES;
-            *count -= usize::from(self.places[self.hand].take().is_some());
+            if self.places[self.hand].take().is_some() {
+                *count -= 1;
+            }
         }
     }
 }
@@ -118,12 +138,16 @@ fn is_stored(frames: &Frames, pointer: PagePointer) -> bool {
 }
 
 /// A source whose branches come from the kept copies.
-struct WithBranches<'a, S>(&'a S, &'a Branches);
+struct WithBranches<'a, S> {
+    source: &'a S,
+    branches: &'a Branches,
+}
 
 impl<S: PageSource> PageSource for WithBranches<'_, S> {
     #[inline]
     fn page(&self, link: impl Into<Link>, level: u8) -> Result<&Page, TreeError> {
-        let (WithBranches(source, branches), pointer) = (self, link.into().pointer);
+        let WithBranches { source, branches } = self;
+        let pointer = link.into().pointer;
         if is_stored(source.frames(), pointer) {
             let at = pointer.id.number() as usize % PLACES;
             let kept = match branches.places[at].get() {
@@ -144,11 +168,11 @@ impl<S: PageSource> PageSource for WithBranches<'_, S> {
     }
 
     fn run(&self, holder: &Page, run: Run) -> Result<&[u8], TreeError> {
-        self.0.run(holder, run)
+        self.source.run(holder, run)
     }
 
     fn frames(&self) -> &Frames {
-        self.0.frames()
+        self.source.frames()
     }
 }
 
@@ -160,9 +184,11 @@ impl Finder {
         let snapshot = snapshot.checked();
         let tree = snapshot.tree(TreeId::Key);
         found.entries.reserve(keys.len());
-        let _ = keys
-            .chunks(WARM_KEYS)
-            .try_for_each(|keys| self.find(tree.source, tree.root, keys, &mut found));
+        for keys in keys.chunks(WARM_KEYS) {
+            if self.find(tree.source, tree.root, keys, &mut found).is_err() {
+                break;
+            }
+        }
         found
     }
 
@@ -175,15 +201,23 @@ impl Finder {
         found: &mut FoundKeys,
     ) -> Result<(), TreeError> {
         self.branches.make_room();
-        let (branches, frames) = (WithBranches(source, &self.branches), source.frames());
+        let branches = WithBranches {
+            source,
+            branches: &self.branches,
+        };
+        let frames = source.frames();
         let Some(leaves) = find_leaves(&branches, root, keys)? else {
-            keys.iter().for_each(|key| found.push(Change::removal(key)));
+            // The tree is empty.
+            for key in keys {
+                found.push(Change::removal(key));
+            }
             return Ok(());
         };
         for (&key, (_, Link { pointer, .. })) in keys.iter().zip(leaves) {
-            let leaf = match is_stored(frames, pointer) {
-                true => copy_leaf(&mut self.leaf, frames, pointer)?,
-                false => source.page(pointer, 0)?,
+            let leaf = if is_stored(frames, pointer) {
+                copy_leaf(&mut self.leaf, frames, pointer)?
+            } else {
+                source.page(pointer, 0)?
             };
             found.push(match leaf.bisect(key, &|run| source.run(leaf, run))? {
                 Ok(index) => Change {

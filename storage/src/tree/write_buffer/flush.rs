@@ -16,6 +16,14 @@ use crate::tree::writer::Writer;
 const LATE_CHANGES_MAX: usize = 512;
 /// The most entries that a slice removes from the journal.
 const JOURNAL_ENTRIES: usize = 256;
+/// The intended size of the buffer is a sixteenth of the file's live pages.
+const FILE_BYTES_DIVISOR: u64 = 16;
+/// In a small file, the intended size is still a third of the configured one.
+const SMALLEST_SIZE_DIVISOR: u64 = 3;
+/// How steeply the rate rises once the journal records of one pass exceed the intended size.
+const JOURNAL_RATE_SLOPE: f64 = 2.0;
+/// The most changes that are flushed for each new one.
+const RATE_MAX: f64 = 4.0;
 
 /// The next slice of the flush.
 #[derive(Debug)]
@@ -36,7 +44,7 @@ fn rest_of_pass(state: &BufferState) -> Interval<'_> {
 impl FlushPlan {
     /// Plans the flush of at most this many changes, on any thread.
     pub fn new(snapshot: &Snapshot<'_>, changes: usize) -> Result<FlushPlan, TreeError> {
-        FlushPlan::of(
+        FlushPlan::from_view(
             &snapshot.checked().tree(TreeId::Key),
             snapshot.write_buffer(),
             changes,
@@ -45,7 +53,8 @@ impl FlushPlan {
 
     /// Looks at the pages that such a slice reads.
     pub fn probe(probe: &Probe<'_>, changes: usize) {
-        let (buffer, state) = (probe.tree(TreeId::Key).buffer, probe.write_buffer());
+        let buffer = probe.tree(TreeId::Key).buffer;
+        let state = probe.write_buffer();
         let next = buffer.changes(rest_of_pass(state), false).take(changes);
         probe.removal(
             TreeId::Key,
@@ -53,7 +62,7 @@ impl FlushPlan {
         );
     }
 
-    fn of(
+    fn from_view(
         tree: &TreeView<'_, impl PageSource>,
         state: &BufferState,
         count: usize,
@@ -73,20 +82,27 @@ impl FlushPlan {
         })
     }
 
-    /// Returns the changes among the slice's keys that the plan may lack; `None` if it is useless.
+    /// Returns the changes among the slice's keys that the plan may lack; `None` if the plan is too old.
     fn late_changes(&self, txn: &Txn<'_>, state: &BufferState) -> Option<ChangeList> {
-        let (start, end) = (&self.version.next_key[..], self.end.as_deref());
+        let start = &self.version.next_key[..];
+        let end = self.end.as_deref();
         let mut changes = txn
             .tree(TreeId::Key)
             .buffer
             .changes(Interval { start, end }, false);
         let mut late = ChangeList::default();
-        while let Some(change) = changes.next().filter(|_| late.len() <= LATE_CHANGES_MAX) {
+        while let Some(change) = changes.next() {
             if changes.leaf_txn() > self.txn {
                 late.push(change);
             }
+            if late.len() > LATE_CHANGES_MAX {
+                return None;
+            }
         }
-        (self.version == state.key_tree && late.len() <= LATE_CHANGES_MAX).then_some(late)
+        if self.version != state.key_tree {
+            return None;
+        }
+        Some(late)
     }
 }
 
@@ -95,20 +111,21 @@ impl FlushPlan {
 pub struct TrimPlan(EditPlan);
 
 impl TrimPlan {
-    /// Plans it, on any thread.
+    /// Plans the removal, on any thread.
     pub fn new(snapshot: &Snapshot<'_>) -> Result<TrimPlan, TreeError> {
-        flushed_entries(snapshot, snapshot.write_buffer()).map(TrimPlan)
+        plan_trim(snapshot, snapshot.write_buffer()).map(TrimPlan)
     }
 
-    /// Looks at the pages that it reads.
+    /// Looks at the pages that the removal reads.
     pub fn probe(probe: &Probe<'_>) {
-        let _ = flushed_entries(probe, probe.write_buffer());
+        let _ = plan_trim(probe, probe.write_buffer());
     }
 }
 
-/// Returns the removals of the first entries of the journal that no start needs.
-fn flushed_entries(tree: &impl TreeRead, state: &BufferState) -> Result<EditPlan, TreeError> {
-    let (mut keys, end) = (Vec::new(), state.journal_start.to_be_bytes());
+/// Returns the removals of the first entries of the journal that recovery does not need.
+fn plan_trim(tree: &impl TreeRead, state: &BufferState) -> Result<EditPlan, TreeError> {
+    let mut keys = Vec::new();
+    let end = state.journal_start.to_be_bytes();
     tree.scan(TreeId::Journal, Interval::new(b"", &end), &mut |key, _| {
         keys.push(key);
         keys.len() < JOURNAL_ENTRIES
@@ -122,19 +139,20 @@ impl Writer {
         self.write_buffer.bytes()
     }
 
-    /// Returns whether a start would replay anything.
+    /// Returns whether recovery would replay anything.
     pub fn has_flush_work(&self) -> bool {
         let journal = self.write_buffer.committed_journal();
         journal.start < journal.end || !journal.tail.is_empty()
     }
 
-    /// Returns whether the journal has entries that no start needs.
+    /// Returns whether the journal has entries that recovery does not need.
     pub fn has_trim_work(&self) -> bool {
         let journal = self.write_buffer.committed_journal();
         self.roots[TreeId::Journal as usize].counted > journal.end - journal.start
     }
 
-    /// Removes some of these entries; otherwise like [`Writer::flush`].
+    /// Commits the removal of flushed entries from the journal. No transaction may be suspended.
+    /// If this fails, nothing has changed.
     pub fn trim(&mut self, plan: &TrimPlan) -> Result<(), TreeError> {
         assert!(!self.editor.is_open(), "a transaction is suspended");
         let user_data = self.user_data().to_vec();
@@ -164,32 +182,31 @@ impl Writer {
     /// The rate grows with the buffer, and equals that of new changes when the buffer has its intended size. So
     /// writes never meet a sudden limit. That size also bounds the journal, and is lower in a small file.
     pub fn flush_rate(&self) -> f64 {
-        let (most, journal) = (
-            self.options.write_buffer_bytes,
-            self.write_buffer.committed_journal(),
-        );
+        let configured = self.options.write_buffer_bytes;
+        let smallest = configured / SMALLEST_SIZE_DIVISOR;
         let file_bytes = self.editor.allocator.live_pages() * PAGE_SIZE as u64;
-        let intended = (file_bytes / 16).clamp(most / 3, most).max(1) as f64;
+        let intended = (file_bytes / FILE_BYTES_DIVISOR)
+            .clamp(smallest, configured)
+            .max(1) as f64;
+        let buffer_rate = (self.write_buffer.bytes() as f64 / intended).powi(2);
+
         // Changes just ahead of the flush could keep a pass from ending, and the journal from shrinking.
+        let journal = self.write_buffer.committed_journal();
         let recorded = ((journal.end - journal.pass_start) * JOURNAL_TAIL_MAX as u64) as f64;
-        let rate = (self.write_buffer.bytes() as f64 / intended)
-            .powi(2)
-            .max(2.0 * (recorded / intended - 1.0));
-        rate.min(4.0)
+        let journal_rate = JOURNAL_RATE_SLOPE * (recorded / intended - 1.0);
+        buffer_rate.max(journal_rate).min(RATE_MAX)
     }
 
     /// Commits a slice of the flush, and returns its number of changes. No transaction may be suspended.
     /// If this fails, nothing has changed.
     pub fn flush(&mut self, mut plan: FlushPlan) -> Result<usize, TreeError> {
         assert!(!self.editor.is_open(), "a transaction is suspended");
-        let (state, user_data) = (
-            self.write_buffer.committed().clone(),
-            self.user_data().to_vec(),
-        );
+        let state = self.write_buffer.committed().clone();
+        let user_data = self.user_data().to_vec();
         let mut txn = self.begin();
         let late = plan.late_changes(&txn, &state);
         if late.is_none() {
-            plan = FlushPlan::of(&txn.tree(TreeId::Key), &state, plan.edits.planned())?;
+            plan = FlushPlan::from_view(&txn.tree(TreeId::Key), &state, plan.edits.planned())?;
         }
         txn.edit(TreeId::Key, &plan.edits)?;
         txn.edit(TreeId::Key, &late.unwrap_or_default().into())?;
@@ -202,11 +219,11 @@ impl Writer {
     pub fn flush_now(&mut self, changes: usize) -> Result<usize, TreeError> {
         assert!(!self.editor.is_open(), "a transaction is suspended");
         let state = self.write_buffer.committed().clone();
-        let plan = FlushPlan::of(&self.begin().tree(TreeId::Key), &state, changes)?;
+        let plan = FlushPlan::from_view(&self.begin().tree(TreeId::Key), &state, changes)?;
         let flushed = self.flush(plan)?;
         while self.has_trim_work() {
             let state = self.write_buffer.committed().clone();
-            let plan = flushed_entries(&self.begin(), &state)?;
+            let plan = plan_trim(&self.begin(), &state)?;
             self.trim(&TrimPlan(plan))?;
         }
         Ok(flushed)

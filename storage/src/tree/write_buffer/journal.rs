@@ -7,7 +7,7 @@
 //! record   u8 flags | u8 key length | u8 value length | (u16 key length, if the first is 255) | key | value
 //! ```
 //!
-//! Each record names the pass of the flush that reaches its key next, so a start can tell which records
+//! Each record names the pass of the flush that reaches its key next, so recovery can tell which records
 //! are flushed already. docs/reference/formats.md describes every field.
 
 use super::editor::BufferEditor;
@@ -22,15 +22,18 @@ use crate::tree::page_source::wrong_level;
 const WITHDRAWN: u8 = 8;
 /// The upper four bits of the flags are the lowest ones of the pass.
 const PASS_SHIFT: u32 = 4;
+const PASS_MASK: u8 = u8::MAX << PASS_SHIFT;
 const HEADER: usize = 3;
 /// As the length of a key, says that the real length follows the header.
 const LONG_KEY: u8 = u8::MAX;
+const LONG_LENGTH_BYTES: usize = size_of::<u16>();
 /// In format 3, the key and the value of a record have at most this many bytes together.
 const SHORT_RECORD_BYTES_MAX: usize = 192;
 /// No server has a write buffer of this size.
 const BUFFER_BYTES_MAX: u64 = 1 << 30;
 
-const _: () = assert!(HEADER + 2 + KEY_BYTES_MAX + VALUE_BYTES_MAX <= JOURNAL_TAIL_MAX);
+const _: () =
+    assert!(HEADER + LONG_LENGTH_BYTES + KEY_BYTES_MAX + VALUE_BYTES_MAX <= JOURNAL_TAIL_MAX);
 
 /// One record.
 #[derive(Debug, Clone, Copy)]
@@ -45,10 +48,19 @@ fn pass_bits(pass: u64) -> u8 {
 }
 
 impl<'r> Record<'r> {
-    /// Returns the record of a buffered change; without flags, that of its withdrawal.
-    pub fn new(flags: Option<Flags>, pass: u64, key: &'r [u8], value: &'r [u8]) -> Record<'r> {
-        let flags = flags.map_or(WITHDRAWN, |flags| flags.0) | pass_bits(pass);
+    /// Returns the record of a buffered change, which this `pass` will flush.
+    pub fn change(flags: Flags, pass: u64, key: &'r [u8], value: &'r [u8]) -> Record<'r> {
+        let flags = flags.0 | pass_bits(pass);
         Record { flags, key, value }
+    }
+
+    /// Returns the record that withdraws the buffered change of a key.
+    pub fn withdrawal(pass: u64, key: &'r [u8]) -> Record<'r> {
+        Record {
+            flags: WITHDRAWN | pass_bits(pass),
+            key,
+            value: &[],
+        }
     }
 
     /// Returns whether the record needs format 4; see [`JournalHead::has_long_records`].
@@ -61,7 +73,11 @@ impl<'r> Record<'r> {
     }
 
     pub fn len(self) -> usize {
-        let length_bytes = if self.has_long_key() { 2 } else { 0 };
+        let length_bytes = if self.has_long_key() {
+            LONG_LENGTH_BYTES
+        } else {
+            0
+        };
         HEADER + length_bytes + self.key.len() + self.value.len()
     }
 
@@ -77,10 +93,11 @@ impl<'r> Record<'r> {
         out.extend_from_slice(self.value);
     }
 
+    /// Decodes the first record of `bytes`, and advances past it; `None` if it is invalid.
     fn take(bytes: &mut &'r [u8]) -> Option<Record<'r>> {
         let &[flags, key_len, value_len] = bytes.split_off(..HEADER)?.first_chunk()?;
         let key_len = match key_len {
-            LONG_KEY => u16::from_le_bytes(*bytes.split_off(..2)?.first_chunk()?),
+            LONG_KEY => u16::from_le_bytes(*bytes.split_off(..LONG_LENGTH_BYTES)?.first_chunk()?),
             short => short.into(),
         };
         let key = bytes.split_off(..usize::from(key_len))?;
@@ -101,18 +118,20 @@ pub struct Replay<'a> {
 impl Replay<'_> {
     pub fn run(mut self, root: &Root) -> Result<(), TreeError> {
         let mut next = self.head.start;
-        if let Some(top) = root.page.filter(|_| next < self.head.end) {
-            self.subtree(top, root.level, &mut next)?;
+        if let Some(top) = root.page
+            && next < self.head.end
+        {
+            self.replay_subtree(top, root.level, &mut next)?;
         }
         let meta = PageId::META[0];
         if next != self.head.end {
             return Err(TreeError::corrupt(meta, "the journal lacks entries"));
         }
-        self.records(meta, &self.head.tail)
+        self.replay_records(meta, &self.head.tail)
     }
 
     /// Replays the entries from the number `next` on. Recursion is bounded by the level.
-    fn subtree(
+    fn replay_subtree(
         &mut self,
         pointer: PagePointer,
         level: u8,
@@ -126,7 +145,7 @@ impl Replay<'_> {
         if page.is_leaf() {
             for index in 0..page.count() {
                 if page.stored_key(index) == next.to_be_bytes() && *next < self.head.end {
-                    self.records(pointer.id, page.stored_value(index))?;
+                    self.replay_records(pointer.id, page.stored_value(index))?;
                     *next += 1;
                 }
             }
@@ -137,15 +156,16 @@ impl Replay<'_> {
         let mut children = (first..page.count()).map(|index| page.child(index).page);
         let mut ids: Vec<PageId> = children.clone().map(|child| child.id).collect();
         self.frames.will_need(&mut ids);
-        children.try_for_each(|child| self.subtree(child, level - 1, next))
+        children.try_for_each(|child| self.replay_subtree(child, level - 1, next))
     }
 
-    fn records(&mut self, page: PageId, mut bytes: &[u8]) -> Result<(), TreeError> {
+    /// Adds the records in `bytes` to the buffer, except those that are flushed already.
+    fn replay_records(&mut self, page: PageId, mut bytes: &[u8]) -> Result<(), TreeError> {
         let invalid = || TreeError::corrupt(page, "it has an invalid record of the journal");
         let mut unflushed = Vec::with_capacity(2 * WARM_KEYS);
         while !bytes.is_empty() {
             let record = Record::take(&mut bytes).ok_or_else(invalid)?;
-            if record.flags & pass_bits(u64::MAX) == pass_bits(self.version.pass_of(record.key)) {
+            if record.flags & PASS_MASK == pass_bits(self.version.pass_of(record.key)) {
                 unflushed.push(record);
             }
         }

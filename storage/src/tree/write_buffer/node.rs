@@ -10,6 +10,7 @@ pub const KEY_BYTES_MAX: usize = KEY_INLINE_MAX;
 /// The longest value of a buffered change.
 pub const VALUE_BYTES_MAX: usize = 192;
 
+/// The most entries in a node.
 const ENTRIES: usize = 28;
 const HEADER_BYTES: usize = std::mem::offset_of!(Node<[u8; 0]>, body);
 const LARGE_BODY: usize = NodeSize::Large.body_bytes();
@@ -128,6 +129,7 @@ pub struct Node<Body: ?Sized = [u8]> {
     pub txn: u64,
     /// The four bytes of each key that follow the shared ones. They decide most comparisons.
     heads: [u32; ENTRIES],
+    /// The offset of each entry in the body, followed by the end of the last one.
     starts: [u16; ENTRIES + 1],
     /// All keys begin with the same bytes, at least this many.
     shared: u16,
@@ -188,6 +190,7 @@ impl DerefMut for Draft {
     }
 }
 
+/// Returns the four bytes of a key that follow the `shared` ones, as a number with the same order.
 fn head(key: &[u8], shared: u16) -> u32 {
     (word(key, shared.into()) >> 32) as u32
 }
@@ -233,7 +236,7 @@ impl Node {
     /// Returns the index of the first key that has a meaning.
     #[inline(always)]
     pub fn first_key(&self) -> usize {
-        usize::from(self.level > 0)
+        if self.level == 0 { 0 } else { 1 }
     }
 
     #[inline(always)]
@@ -259,6 +262,7 @@ impl Node {
 
     #[inline(always)]
     pub fn change(&self, index: usize) -> Change<'_> {
+        debug_assert_eq!(self.level, 0, "only a leaf has changes");
         let rest = &self.body[self.after_key(index)];
         Change {
             key: self.key(index),
@@ -269,6 +273,7 @@ impl Node {
 
     #[inline(always)]
     pub fn child(&self, index: usize) -> Subtree {
+        debug_assert!(self.level > 0, "only a branch has children");
         let bytes = self.body[..self.start(index + 1)].last_chunk();
         let both = u64::from_le_bytes(*bytes.expect("an entry of a branch"));
         Subtree {
@@ -295,14 +300,16 @@ impl Node {
     #[inline(always)]
     pub fn prefetch(&self) {
         let start = std::ptr::from_ref(self).cast::<u8>();
-        (0..NodeSize::Small.bytes() / CACHE_LINE)
-            .for_each(|line| prefetch(start.wrapping_add(line * CACHE_LINE)));
+        for line in 0..NodeSize::Small.bytes() / CACHE_LINE {
+            prefetch(start.wrapping_add(line * CACHE_LINE));
+        }
     }
 
     /// Returns the entry of a key, or the index at which to insert it.
     #[inline]
     pub fn find(&self, key: &[u8]) -> Result<usize, usize> {
-        let (first, count) = (self.first_key(), self.count());
+        let first = self.first_key();
+        let count = self.count();
         if count <= first {
             return Err(count);
         }
@@ -326,6 +333,12 @@ impl Node {
         Err(at)
     }
 
+    /// Returns the index of the first entry at or after a key.
+    #[inline]
+    pub fn lower_bound(&self, key: &[u8]) -> usize {
+        self.find(key).unwrap_or_else(|at| at)
+    }
+
     /// Returns the entry of a branch whose child covers a key.
     #[inline]
     pub fn find_child(&self, key: &[u8]) -> usize {
@@ -335,7 +348,8 @@ impl Node {
     /// Replaces what follows the key of an entry; returns `false` if that does not fit.
     #[must_use]
     pub fn replace(&mut self, index: usize, parts: [&[u8]; 2]) -> bool {
-        let (old, end) = (self.after_key(index), self.start(self.count()));
+        let old = self.after_key(index);
+        let end = self.start(self.count());
         let len = parts[0].len() + parts[1].len();
         if end - old.len() + len > self.body.len() {
             return false;
@@ -363,8 +377,10 @@ impl Node {
     /// Inserts an entry; returns `false` if it does not fit.
     #[must_use]
     pub fn insert(&mut self, index: usize, key: &[u8], parts: [&[u8]; 2]) -> bool {
-        let (count, len) = (self.count(), key.len() + parts[0].len() + parts[1].len());
-        let (start, end) = (self.start(index), self.start(count));
+        let count = self.count();
+        let len = key.len() + parts[0].len() + parts[1].len();
+        let start = self.start(index);
+        let end = self.start(count);
         if count == ENTRIES || end + len > self.body.len() {
             return false;
         }
@@ -378,8 +394,9 @@ impl Node {
         self.rest_lens[index] = (len - key.len()) as u8;
         self.heads[index] = head(key, self.shared);
         self.count += 1;
+        // Only a new first or last key can shorten the shared prefix.
         let is_outermost = index <= self.first_key() || index == count;
-        if count <= self.first_key() || is_outermost && self.shared_len() != self.shared {
+        if count <= self.first_key() || (is_outermost && self.shared_len() != self.shared) {
             self.compute_heads();
         }
         true
@@ -387,10 +404,8 @@ impl Node {
 
     pub fn remove(&mut self, entries: Range<usize>) {
         let count = self.count();
-        let (start, rest) = (
-            self.start(entries.start),
-            self.start(entries.end)..self.start(count),
-        );
+        let start = self.start(entries.start);
+        let rest = self.start(entries.end)..self.start(count);
         for at in entries.end..=count {
             self.starts[at - entries.len()] = self.starts[at] - (rest.start - start) as u16;
         }

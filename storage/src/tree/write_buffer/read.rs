@@ -11,6 +11,14 @@ use std::ops::ControlFlow;
 /// A scan for counted entries searches for the next one after this many uncounted changes in a row.
 const UNCOUNTED_MAX: usize = 256;
 
+/// Why a part of a scan has ended.
+enum ScanEnd<'a> {
+    /// The interval has ended, or the visitor needs no more.
+    Done,
+    /// The change of this key follows many uncounted ones, which the caller does not need.
+    Uncounted(&'a [u8]),
+}
+
 /// One state of a tree. The buffer is empty for all but the key tree.
 pub(in crate::tree) struct TreeView<'a, S> {
     pub source: &'a S,
@@ -45,11 +53,15 @@ impl<'a, S: PageSource> TreeView<'a, S> {
         if self.buffer.root.is_none() {
             return read::scan(self.source, self.root, interval, mode, visit);
         }
-        let (mut rest, mut uncounted_max) = (interval, UNCOUNTED_MAX);
-        while let Some(key) = self.scan_until_uncounted(rest, mode, uncounted_max, visit)? {
-            match mode.reverse {
-                true => rest.end = Some(key),
-                false => rest.start = key,
+        let mut rest = interval;
+        let mut uncounted_max = UNCOUNTED_MAX;
+        while let ScanEnd::Uncounted(key) =
+            self.scan_until_uncounted(rest, mode, uncounted_max, visit)?
+        {
+            if mode.reverse {
+                rest.end = Some(key);
+            } else {
+                rest.start = key;
             }
             rest = self.skip_uncounted(rest, mode.reverse)?;
             let reached = match rest.end {
@@ -66,53 +78,69 @@ impl<'a, S: PageSource> TreeView<'a, S> {
         Ok(())
     }
 
-    /// Scans to the end, or returns the key of a change that follows `uncounted_max` uncounted ones
-    /// which the caller does not need.
+    /// Visits the entries of the tree and of the buffer in order. A scan for counted entries ends after
+    /// `uncounted_max` uncounted changes in a row.
     fn scan_until_uncounted(
         &self,
         interval: Interval<'_>,
         mode: ScanMode,
         uncounted_max: usize,
         visit: Visit<'_, 'a>,
-    ) -> Result<Option<&'a [u8]>, TreeError> {
+    ) -> Result<ScanEnd<'a>, TreeError> {
         let mut uncounted = 0;
         let mut visit_change = |change: Change<'a>, visit: Visit<'_, 'a>| {
             uncounted = if change.counted { 0 } else { uncounted + 1 };
             if uncounted > uncounted_max && mode.only_counted {
-                return ControlFlow::Break(Some(change.key));
+                return ControlFlow::Break(ScanEnd::Uncounted(change.key));
             }
-            let value = change.value.or(mode.with_removed.then_some(&[]));
-            match value.is_none_or(|value| visit(change.key, value)) {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(None),
+            let value = match change.value {
+                Some(value) => value,
+                None if mode.with_removed => &[],
+                None => return ControlFlow::Continue(()),
+            };
+            if visit(change.key, value) {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(ScanEnd::Done)
             }
         };
         let mut changes = self.buffer.changes(interval, mode.reverse);
-        let (mut next, mut flow) = (changes.next(), ControlFlow::Continue(()));
+        let mut next = changes.next();
+        let mut flow = ControlFlow::Continue(());
         read::scan(self.source, self.root, interval, mode, &mut |key, value| {
             while let Some(change) = next {
                 let order = compare_keys(change.key, key);
-                if order.is_ne() && order.is_gt() != mode.reverse {
+                let comes_later = if mode.reverse {
+                    order.is_lt()
+                } else {
+                    order.is_gt()
+                };
+                if comes_later {
                     break;
                 }
-                (next, flow) = (changes.next(), visit_change(change, visit));
+                next = changes.next();
+                flow = visit_change(change, visit);
+                // A buffered change hides the tree's entry of the same key.
                 if flow.is_break() || order.is_eq() {
                     return flow.is_continue();
                 }
             }
             if !visit(key, value) {
-                flow = ControlFlow::Break(None);
+                flow = ControlFlow::Break(ScanEnd::Done);
             }
             flow.is_continue()
         })?;
         if flow.is_continue() {
-            flow = (next.into_iter().chain(changes))
+            // These changes come after the tree's last entry.
+            flow = next
+                .into_iter()
+                .chain(changes)
                 .try_for_each(|change| visit_change(change, visit));
         }
-        Ok(flow.break_value().flatten())
+        Ok(flow.break_value().unwrap_or(ScanEnd::Done))
     }
 
-    /// Shortens an interval at the end at which a scan begins, by keys that are not counted. Bisects the
+    /// Returns `rest` without most of the uncounted keys that a scan would meet first. Bisects the
     /// keys of the buffer's branches, because a queue leaves any number of deleted keys behind.
     fn skip_uncounted<'k>(
         &self,
@@ -124,30 +152,27 @@ impl<'a, S: PageSource> TreeView<'a, S> {
     {
         let mut next = self.buffer.top();
         while let Some(node) = next.filter(|node| node.level > 0) {
-            let (mut low, mut high) = (0, node.count());
+            let mut low = 0;
+            let mut high = node.count();
             while high - low > 1 {
                 let middle = (low + high) / 2;
                 let key = node.key(middle);
                 let mut goes_right = key < rest.start;
                 if rest.contains(key) {
-                    let (below, above) = (
-                        Interval::new(rest.start, key),
-                        Interval { start: key, ..rest },
-                    );
-                    let (passed, left) = if reverse {
-                        (above, below)
-                    } else {
-                        (below, above)
-                    };
-                    let is_skipped = self.count(passed)? == 0;
-                    rest = if is_skipped { left } else { rest };
-                    goes_right = is_skipped != reverse;
+                    let below = Interval::new(rest.start, key);
+                    let above = Interval { start: key, ..rest };
+                    let before_key = if reverse { above } else { below };
+                    let is_skipped = self.count(before_key)? == 0;
+                    if is_skipped {
+                        rest = if reverse { below } else { above };
+                    }
+                    goes_right = if reverse { !is_skipped } else { is_skipped };
                 }
-                (low, high) = if goes_right {
-                    (middle, high)
+                if goes_right {
+                    low = middle;
                 } else {
-                    (low, middle)
-                };
+                    high = middle;
+                }
             }
             next = Some(self.buffer.nodes.get(node.child(low).id));
         }

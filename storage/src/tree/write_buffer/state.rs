@@ -4,14 +4,14 @@ use super::node::{KEY_BYTES_MAX, Subtree};
 use crate::page::compare_keys;
 use std::sync::Arc;
 
-/// The write buffer buffer after a transaction.
+/// The write buffer after a transaction.
 #[derive(Debug, Clone, Default)]
 pub struct BufferState {
     pub txn: u64,
     /// The root of the buffer; `None` if it is empty.
     pub root: Option<Subtree>,
     pub key_tree: KeyTreeVersion,
-    /// The number of the journal's first entry that a start needs.
+    /// The number of the journal's first entry that recovery needs.
     pub journal_start: u64,
 }
 
@@ -41,7 +41,8 @@ impl KeyTreeVersion {
     /// Returns the pass that reaches a key next.
     #[inline]
     pub fn pass_of(&self, key: &[u8]) -> u64 {
-        self.pass + u64::from(compare_keys(key, &self.next_key).is_lt())
+        let is_passed = compare_keys(key, &self.next_key).is_lt();
+        if is_passed { self.pass + 1 } else { self.pass }
     }
 
     /// Returns whether the key tree's entry of a key is certainly the same in both versions.
@@ -50,8 +51,11 @@ impl KeyTreeVersion {
         if key.len() > KEY_BYTES_MAX {
             return self.long_key_changes == other.long_key_changes;
         }
-        self.direct_changes == other.direct_changes
-            && (self.pass == other.pass && Arc::ptr_eq(&self.next_key, &other.next_key)
-                || self.pass_of(key) == other.pass_of(key))
+        if self.direct_changes != other.direct_changes {
+            return false;
+        }
+        // Usually no slice was flushed in between, and then no keys have to be compared.
+        let is_same_slice = self.pass == other.pass && Arc::ptr_eq(&self.next_key, &other.next_key);
+        is_same_slice || self.pass_of(key) == other.pass_of(key)
     }
 }

@@ -5,8 +5,10 @@ use crate::tree::api::{Interval, WARM_KEYS};
 use crate::tree::memory::Nodes;
 use crate::tree::plan::Change;
 
-/// The most levels of branches. Changes bypass a buffer that is that high.
+/// The most levels of branches. Changes bypass a buffer of this height.
 pub const LEVELS_MAX: usize = 15;
+/// Children are prefetched from branches up to this level. The few higher nodes are usually in the cache.
+const PREFETCH_LEVEL_MAX: u8 = 2;
 
 /// Where a key is in the buffer, or belongs.
 #[derive(Debug, Clone, Copy)]
@@ -22,7 +24,10 @@ impl Position {
     /// Returns whether both leaves have the same parent.
     #[inline(always)]
     pub fn is_near(&self, other: &Position) -> bool {
-        (u128::from_le_bytes(self.slots) ^ u128::from_le_bytes(other.slots)) >> 16 == 0
+        // Compares all slots at once, except those in the leaf and in its parent.
+        const IGNORED_BITS: u32 = 2 * u8::BITS;
+        let difference = u128::from_le_bytes(self.slots) ^ u128::from_le_bytes(other.slots);
+        difference >> IGNORED_BITS == 0
     }
 }
 
@@ -58,7 +63,8 @@ impl<'a> BufferView<'a> {
         }
         let slot = node.find_child(key);
         let child = node.child(slot).id;
-        (position.slots[usize::from(node.level)], position.leaf) = (slot as u8, Some(child));
+        position.slots[usize::from(node.level)] = slot as u8;
+        position.leaf = Some(child);
         Some(self.nodes.get(child))
     }
 
@@ -72,10 +78,12 @@ impl<'a> BufferView<'a> {
     /// Finds the first [`WARM_KEYS`] keys level by level, so that they wait for memory together.
     pub fn find_together(self, keys: &[&[u8]]) -> [Position; WARM_KEYS] {
         let mut positions = [self.at_top(); WARM_KEYS];
-        for level in (0..self.top().map_or(0, |top| top.level + 1)).rev() {
+        let height = self.top().map_or(0, |top| top.level + 1);
+        for level in (0..height).rev() {
             for (position, key) in positions.iter_mut().zip(keys) {
-                // The few nodes of the higher levels are usually in the cache.
-                if let Some(child) = self.descend(position, key).filter(|_| level <= 2) {
+                if let Some(child) = self.descend(position, key)
+                    && level <= PREFETCH_LEVEL_MAX
+                {
                     child.prefetch();
                 }
             }
@@ -86,13 +94,17 @@ impl<'a> BufferView<'a> {
     /// Returns the leaf and the entry at a position, if the key was found.
     #[inline(always)]
     pub fn entry(self, position: &Position) -> Option<(&'a Node, usize)> {
-        let leaf = position.leaf.filter(|_| position.is_found)?;
+        if !position.is_found {
+            return None;
+        }
+        let leaf = position.leaf?;
         Some((self.nodes.get(leaf), position.slots[0].into()))
     }
 
     /// Returns the change of a key.
     #[inline]
     pub fn get(self, key: &[u8]) -> Option<Change<'a>> {
+        // An empty buffer needs no search.
         self.root?;
         let (leaf, index) = self.entry(&self.find(key))?;
         Some(leaf.change(index))
@@ -109,7 +121,7 @@ impl<'a> BufferView<'a> {
             sum += node.growth(0..slot);
             node = self.nodes.get(node.child(slot).id);
         }
-        (sum + node.growth(0..node.find(key).unwrap_or_else(|at| at))).into()
+        (sum + node.growth(0..node.lower_bound(key))).into()
     }
 
     /// Returns the changes in an interval, in ascending or `reverse` order.
@@ -141,19 +153,25 @@ pub struct Changes<'a, 'k> {
     nodes: Nodes<'a>,
     interval: Interval<'k>,
     reverse: bool,
-    /// By level.
+    /// The node that is visited at each level; the leaf comes first.
     path: [Option<Visit<'a>>; LEVELS_MAX + 1],
 }
 
 impl<'a> Changes<'a, '_> {
+    /// Begins to visit a node. `has_start` and `has_end` say which bounds of the interval may lie in it.
     fn enter(&mut self, node: &'a Node, has_start: bool, has_end: bool) {
         let slot = |key| match node.level {
-            0 => node.find(key).unwrap_or_else(|at| at) as u8,
+            0 => node.lower_bound(key) as u8,
             _ => node.find_child(key) as u8,
         };
         let start_slot = has_start.then(|| slot(self.interval.start));
         let end_slot = self.interval.end.filter(|_| has_end).map(slot);
-        let end = end_slot.map_or(node.count() as u8, |end| end + u8::from(node.level > 0));
+        let end = match end_slot {
+            None => node.count() as u8,
+            Some(slot) if node.level == 0 => slot,
+            // The child that contains the end also has keys before it.
+            Some(slot) => slot + 1,
+        };
         self.path[usize::from(node.level)] = Some(Visit {
             node,
             rest: start_slot.unwrap_or(0)..end,
@@ -162,12 +180,14 @@ impl<'a> Changes<'a, '_> {
         });
     }
 
+    /// Takes the next slot of the node that is visited at this level.
     #[inline(always)]
     fn take(&mut self, level: usize) -> Option<(&Visit<'a>, u8)> {
         let visit = self.path[level].as_mut()?;
-        let slot = match self.reverse {
-            true => visit.rest.next_back(),
-            false => visit.rest.next(),
+        let slot = if self.reverse {
+            visit.rest.next_back()
+        } else {
+            visit.rest.next()
         };
         Some((visit, slot?))
     }
@@ -175,14 +195,18 @@ impl<'a> Changes<'a, '_> {
     /// Enters the next node below the lowest branch that has one left.
     fn advance(&mut self) -> Option<()> {
         let has_rest = |visit: &Visit<'_>| !visit.rest.is_empty();
-        let level = (self.path.iter()).position(|visit| visit.as_ref().is_some_and(has_rest))?;
+        let level = self
+            .path
+            .iter()
+            .position(|visit| visit.as_ref().is_some_and(has_rest))?;
         let nodes = self.nodes;
         let (visit, slot) = self.take(level)?;
         let child = |slot: u8| nodes.get(visit.node.child(slot.into()).id);
         if visit.rest.contains(&(slot + 1)) {
             child(slot + 1).prefetch();
         }
-        let (has_start, has_end) = (visit.start_slot == Some(slot), visit.end_slot == Some(slot));
+        let has_start = visit.start_slot == Some(slot);
+        let has_end = visit.end_slot == Some(slot);
         let child = child(slot);
         self.enter(child, has_start, has_end);
         Some(())
