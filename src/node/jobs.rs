@@ -15,24 +15,42 @@ use quoin_storage::tree::{Finder, FlushPlan, FoundKeys, Probe, Reader, TreeError
 /// Work for a [`JobRunner`].
 #[derive(Debug)]
 pub enum Job {
-    /// Look up the keys of the batch that has this index in the log.
-    LookUp(u64, Bytes),
-    /// Plan the flush of this many waiting changes.
-    Flush(usize),
+    /// Look up the keys that a batch may change.
+    LookUp {
+        /// The index of the batch in the log.
+        index: u64,
+        /// The encoded batch.
+        batch: Bytes,
+    },
+    /// Plan the next slice of the write buffer's flush.
+    Flush {
+        /// The most changes in the slice.
+        changes: usize,
+    },
     /// Plan the removal of flushed entries from the journal.
     Trim,
     /// Read the next slice of the purge.
-    Purge(Box<Purge>, PurgeWork),
+    Purge {
+        /// The state of the purge, which the result returns.
+        purge: Box<Purge>,
+        /// What the slice has to do.
+        work: PurgeWork,
+    },
 }
 
 /// The result of the [`Job`] with the same name.
 #[derive(Debug)]
 pub enum JobResult {
-    /// The index of the batch, and what was found.
-    LookUp(u64, FoundKeys),
-    /// The plan.
+    /// The keys of a batch were looked up.
+    LookUp {
+        /// The index of the batch in the log.
+        index: u64,
+        /// The key tree's entries for these keys.
+        found: FoundKeys,
+    },
+    /// The next slice of the flush.
     Flush(Result<FlushPlan, TreeError>),
-    /// The plan.
+    /// The next entries to remove from the journal.
     Trim(Result<TrimPlan, TreeError>),
     /// The purge, with the slice.
     Purge(Box<Purge>),
@@ -49,12 +67,16 @@ enum Reads {
     Journal,
 }
 
+impl Reads {
+    const COUNT: usize = Reads::Journal as usize + 1;
+}
+
 /// Runs jobs, on a thread that may block.
 pub struct JobRunner {
     reader: Reader,
     finder: Finder,
     /// For each of [`Reads`].
-    loading: [Loading; 4],
+    loading: [Loading; Reads::COUNT],
     load: Load,
 }
 
@@ -77,15 +99,16 @@ impl JobRunner {
         // A job that needs this record reads it again, and reports its damage.
         let meta = Meta::decode(self.reader.pin().user_data()).unwrap_or_default();
         match job {
-            Job::LookUp(index, batch) => {
-                let batch = if index > meta.applied_index {
-                    &batch[..]
+            Job::LookUp { index, batch } => {
+                let is_applied = index <= meta.applied_index;
+                let found = if is_applied {
+                    FoundKeys::default()
                 } else {
-                    &[]
+                    self.look_up(&keys_of(&batch), now_ns)
                 };
-                JobResult::LookUp(index, self.look_up(&keys_of(batch), now_ns))
+                JobResult::LookUp { index, found }
             }
-            Job::Flush(changes) => {
+            Job::Flush { changes } => {
                 self.load_pages(Reads::Flush, now_ns, |view| {
                     FlushPlan::probe(view.tree(), changes)
                 });
@@ -95,7 +118,7 @@ impl JobRunner {
                 self.load_pages(Reads::Journal, now_ns, |view| TrimPlan::probe(view.tree()));
                 JobResult::Trim(TrimPlan::new(&self.reader.pin()))
             }
-            Job::Purge(mut purge, work) => {
+            Job::Purge { mut purge, work } => {
                 self.load_pages(Reads::History, now_ns, |view| {
                     purge.probe(view, &meta, work)
                 });
@@ -113,8 +136,13 @@ impl JobRunner {
             return FoundKeys::default();
         }
         self.load_pages(Reads::Keys, now_ns, |view| {
-            let keys = keys.iter().take_while(|_| view.tree().visits_left() > 0);
-            keys.for_each(|key| drop(view.latest(key)));
+            for key in keys {
+                if view.tree().visits_left() == 0 {
+                    break;
+                }
+                // Only the pages that the read touches matter.
+                let _ = view.latest(key);
+            }
         });
         self.finder.look_up(&self.reader.pin(), keys)
     }
@@ -122,7 +150,8 @@ impl JobRunner {
     /// Loads the pages that a probe finds missing, together. No root is pinned meanwhile, because that would
     /// keep everything in memory that the replica replaces.
     fn load_pages(&mut self, reads: Reads, now_ns: u64, probe: impl Fn(&View<'_, Probe<'_>>)) {
-        let (loading, mut wait) = (&mut self.loading[reads as usize], PageWait::default());
+        let loading = &mut self.loading[reads as usize];
+        let mut wait = PageWait::default();
         while loading.must_wait(&mut wait, (&self.reader, now_ns), &probe)
             && let Some(pages) = loading.begin_load()
         {

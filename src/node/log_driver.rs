@@ -103,10 +103,12 @@ impl LogDriver {
     /// Returns how long to wait for work before calling [`LogDriver::turn`] without any; `None`
     /// means for ever.
     pub fn wait_timeout_ms(&self) -> Option<u64> {
-        match (self.full, self.confirmed) {
-            (true, _) => Some(limits::LOG_RETRY_MS),
-            (false, false) => Some(limits::LOG_QUIET_MS),
-            (false, true) => None,
+        if self.full {
+            Some(limits::LOG_RETRY_MS)
+        } else if self.confirmed {
+            None
+        } else {
+            Some(limits::LOG_QUIET_MS)
         }
     }
 
@@ -128,16 +130,7 @@ impl LogDriver {
         work: &mut Vec<LogTask>,
         host: &mut dyn LogHost,
     ) -> Result<(), LogError> {
-        let quiet = work.is_empty();
-        let truncates = |task: &LogTask| matches!(task, LogTask::Truncate { .. });
-        // After a pause, or after a truncation, there may be space again.
-        self.full &= !quiet && !work.iter().any(truncates);
-        let taken = self.take(work, host);
-        let mut done = taken.and_then(|()| self.write_or_free(host));
-        if done.is_ok() && quiet {
-            done = self.confirm();
-        }
-        match done {
+        match self.try_turn(work, host) {
             Err(LogError::NoSpace) => {
                 self.full = true;
                 self.report_full(true, host);
@@ -147,7 +140,31 @@ impl LogDriver {
         }
     }
 
-    fn take(&mut self, work: &mut Vec<LogTask>, host: &mut dyn LogHost) -> Result<(), LogError> {
+    fn try_turn(
+        &mut self,
+        work: &mut Vec<LogTask>,
+        host: &mut dyn LogHost,
+    ) -> Result<(), LogError> {
+        let is_idle = work.is_empty();
+        let truncates = |task: &LogTask| matches!(task, LogTask::Truncate { .. });
+        // After a pause, or after a truncation, there may be space again.
+        if is_idle || work.iter().any(truncates) {
+            self.full = false;
+        }
+        self.accept_tasks(work, host)?;
+        self.write_or_free(host)?;
+        if is_idle {
+            self.confirm()?;
+        }
+        Ok(())
+    }
+
+    /// Queues the appends and the read, and carries out the other tasks.
+    fn accept_tasks(
+        &mut self,
+        work: &mut Vec<LogTask>,
+        host: &mut dyn LogHost,
+    ) -> Result<(), LogError> {
         let mut truncation = None;
         let mut spare = Ok(());
         for item in work.drain(..) {
@@ -163,18 +180,18 @@ impl LogDriver {
         // Truncate before any write, because that may free the space for it.
         if let Some((index, retention)) = truncation {
             self.unneeded = index;
-            match retention.bytes {
-                0 => self.truncate(index, host)?,
-                _ => {
-                    self.free_segments(usize::MAX, retention, host)?;
-                }
+            if retention.bytes == 0 {
+                self.truncate(index, host)?;
+            } else {
+                self.free_segments(usize::MAX, retention, host)?;
             }
         }
         match spare {
             // The disk has no space for a spare segment, so reuse one that only other members need.
             // If there is none, the log continues until the current segment is full.
             Err(LogError::NoSpace) => {
-                self.full = !self.free_segments(1, LogRetention::default(), host)?;
+                let has_freed = self.free_oldest_segment(host)?;
+                self.full = !has_freed;
                 Ok(())
             }
             other => other,
@@ -191,32 +208,41 @@ impl LogDriver {
         host: &mut dyn LogHost,
     ) -> Result<bool, LogError> {
         let unneeded = self.unneeded;
-        let free = self.writer.free_disk_bytes()?;
-        let files = |factor| retention.bytes.saturating_mul(factor);
-        // If the disk is nearly full, the store needs the space more.
-        let mut files_kept = match free < files(limits::LOG_FILES_FACTOR) {
-            true => retention.bytes,
-            false => files(limits::LOG_FILES_FACTOR),
-        };
-        if retention.follows_snapshot {
-            let used = self
-                .writer
-                .truncations()
-                .next()
-                .map_or(0, |(_, left)| left.files);
-            let half = free.saturating_add(used) / 2;
-            files_kept = files_kept.max(half.min(files(limits::LOG_FILES_FACTOR_SNAPSHOT)));
-        }
+        let files_kept = self.file_bytes_kept(retention)?;
         let may_free = |&(index, left): &(u64, LogSize)| {
             let is_surplus = left.records >= retention.bytes && index <= retention.stored_by_all;
             index <= unneeded && (is_surplus || left.files >= files_kept)
         };
         let truncations = self.writer.truncations().take(max);
-        let truncation = truncations.take_while(may_free).last();
-        if let Some((index, _)) = truncation {
-            self.truncate(index, host)?;
+        let Some((index, _)) = truncations.take_while(may_free).last() else {
+            return Ok(false);
+        };
+        self.truncate(index, host)?;
+        Ok(true)
+    }
+
+    /// Frees the oldest segment, even if other members need it. Returns `false` if this member needs it.
+    fn free_oldest_segment(&mut self, host: &mut dyn LogHost) -> Result<bool, LogError> {
+        self.free_segments(1, LogRetention::default(), host)
+    }
+
+    /// Returns the size of the log's files up to which entries are kept for other members.
+    fn file_bytes_kept(&self, retention: LogRetention) -> Result<u64, LogError> {
+        let free = self.writer.free_disk_bytes()?;
+        let usual = retention.bytes.saturating_mul(limits::LOG_FILES_FACTOR);
+        // If the disk is nearly full, the store needs the space more.
+        let kept = if free < usual { retention.bytes } else { usual };
+        if !retention.follows_snapshot {
+            return Ok(kept);
         }
-        Ok(truncation.is_some())
+        // A member that installs a snapshot needs all entries that are written meanwhile.
+        let wanted = retention
+            .bytes
+            .saturating_mul(limits::LOG_FILES_FACTOR_SNAPSHOT);
+        let first_truncation = self.writer.truncations().next();
+        let used = first_truncation.map_or(0, |(_, left)| left.files);
+        let half_of_space = free.saturating_add(used) / 2;
+        Ok(kept.max(wanted.min(half_of_space)))
     }
 
     fn truncate(&mut self, index: u64, host: &mut dyn LogHost) -> Result<(), LogError> {
@@ -229,26 +255,17 @@ impl LogDriver {
     /// new entries are more important than old ones that only another member may need.
     fn write_or_free(&mut self, host: &mut dyn LogHost) -> Result<(), LogError> {
         loop {
-            match self.write(host) {
-                Err(LogError::NoSpace)
-                    if self.free_segments(1, LogRetention::default(), host)? => {}
-                done => return done,
+            let written = self.write(host);
+            let lacks_space = matches!(written, Err(LogError::NoSpace));
+            if !lacks_space || !self.free_oldest_segment(host)? {
+                return written;
             }
         }
     }
 
     /// Makes all waiting appends durable, and reports them.
     fn write(&mut self, host: &mut dyn LogHost) -> Result<(), LogError> {
-        while let Some(request) = self.waiting.front() {
-            let entries = request.entries.iter().map(LogEntry::as_ref);
-            self.writer.stage(request.hard_state.as_ref(), entries)?;
-            let bytes = request.entries.iter().map(|entry| entry.data.len() as u64);
-            self.staged = Some(Staged {
-                number: request.number,
-                bytes: self.staged.as_ref().map_or(0, |staged| staged.bytes) + bytes.sum::<u64>(),
-            });
-            self.waiting.pop_front();
-        }
+        self.stage_waiting()?;
         let Some(Staged { number, bytes }) = self.staged else {
             return Ok(());
         };
@@ -260,6 +277,22 @@ impl LogDriver {
         self.report_full(false, host);
         host.notify(ReplicaInput::Appended { number });
         host.wrote(bytes, took_ns);
+        Ok(())
+    }
+
+    /// Adds the waiting appends to the next write. An append that fails stays in the queue.
+    fn stage_waiting(&mut self) -> Result<(), LogError> {
+        while let Some(request) = self.waiting.front() {
+            let entries = request.entries.iter().map(LogEntry::as_ref);
+            self.writer.stage(request.hard_state.as_ref(), entries)?;
+            let earlier_bytes = self.staged.as_ref().map_or(0, |staged| staged.bytes);
+            let lengths = request.entries.iter().map(|entry| entry.data.len() as u64);
+            self.staged = Some(Staged {
+                number: request.number,
+                bytes: earlier_bytes + lengths.sum::<u64>(),
+            });
+            self.waiting.pop_front();
+        }
         Ok(())
     }
 

@@ -5,10 +5,12 @@ use super::reads::barriers::read_ready;
 use crate::consensus::PeerError;
 use crate::fatal::Fatal;
 use crate::messages::{
-    FrontId, FrontInput, LogRetention, PeerBody, PeerMessage, ReplicaInput, ReplicaOutput,
+    ForwardedWrites, FrontId, FrontInput, LeaseRequests, LogRetention, PeerBody, PeerMessage,
+    ReplicaInput, ReplicaOutput,
 };
 use crate::propose::waiters::WaiterId;
 use quoin_etcd::cluster::MemberRequest;
+use quoin_state::command::EncodedBatch;
 use quoin_storage::tree::CheckpointDone;
 
 impl Replica {
@@ -18,11 +20,7 @@ impl Replica {
             return;
         }
         match input {
-            ReplicaInput::Propose(batch) => {
-                let (lacks_space, is_draining) = (self.lacks_space(), self.drain.has_begun());
-                self.proposals
-                    .accept(batch, lacks_space, is_draining, &mut self.applier);
-            }
+            ReplicaInput::Propose(batch) => self.accept_batch(batch),
             ReplicaInput::Withdraw { front, waiters } => {
                 self.proposals.withdraw(front, &waiters, &mut self.applier);
             }
@@ -41,11 +39,7 @@ impl Replica {
             ReplicaInput::SnapshotProgress { member, bytes } => {
                 self.proposals.pacing.snapshot_sent(member, bytes);
             }
-            ReplicaInput::Leases(requests) => {
-                let (leases, revision) =
-                    (&mut self.leader_tasks.leases, self.applier.meta().revision);
-                leases.accept(requests, &self.config, &self.raft, revision, now_ns, out);
-            }
+            ReplicaInput::Leases(requests) => self.accept_lease_requests(requests, now_ns, out),
             ReplicaInput::TransferLeader { to } => self.raft.transfer_leader(to),
             ReplicaInput::Appended { number } => self.persisted(number, now_ns),
             ReplicaInput::EntriesRead(entries) => self.raft.entries_read(entries),
@@ -83,6 +77,33 @@ impl Replica {
         }
     }
 
+    fn accept_batch(&mut self, batch: EncodedBatch) {
+        let lacks_space = self.lacks_space();
+        let is_draining = self.drain.has_begun();
+        self.proposals
+            .accept(batch, lacks_space, is_draining, &mut self.applier);
+    }
+
+    fn accept_forwarded(&mut self, writes: ForwardedWrites) {
+        let led_term = self.led_term();
+        let lacks_space = self.lacks_space();
+        let is_draining = self.drain.has_begun();
+        let applier = &mut self.applier;
+        self.proposals
+            .accept_forwarded(writes, led_term, lacks_space, is_draining, applier);
+    }
+
+    fn accept_lease_requests(
+        &mut self,
+        requests: LeaseRequests,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) {
+        let revision = self.applier.meta().revision;
+        let leases = &mut self.leader_tasks.leases;
+        leases.accept(requests, &self.config, &self.raft, revision, now_ns, out);
+    }
+
     fn accept_change(
         &mut self,
         waiter: Option<(FrontId, WaiterId)>,
@@ -92,7 +113,9 @@ impl Replica {
     ) {
         let deadline_ns = now_ns + self.config.request_limit_ns();
         let added = self.members.own_calls.add(waiter, request, deadline_ns);
-        if let (Some((front, waiter)), Err(refusal)) = (waiter, added) {
+        if let Err(refusal) = added
+            && let Some((front, waiter)) = waiter
+        {
             let refused = FrontInput::MembersChanged(waiter, Err(refusal));
             out.push(ReplicaOutput::Front(front, refused));
         }
@@ -124,9 +147,10 @@ impl Replica {
     /// Returns which entries the log keeps for other members.
     fn log_retention(&self, now_ns: u64) -> LogRetention {
         LogRetention {
-            bytes: match self.raft.is_alone() {
-                true => 0,
-                false => self.config.log_bytes_kept,
+            bytes: if self.raft.is_alone() {
+                0
+            } else {
+                self.config.log_bytes_kept
             },
             stored_by_all: self.raft.stored_by_all(),
             follows_snapshot: self.applier.readers.is_snapshot_followed(now_ns),
@@ -138,10 +162,11 @@ impl Replica {
     /// has lost data.
     fn accept_peer_message(&mut self, message: PeerMessage, now_ns: u64) -> Result<(), Fatal> {
         let config = &self.config;
-        if (message.cluster, message.to) != (config.cluster, config.core.member) {
+        if message.cluster != config.cluster || message.to != config.core.member {
             return Ok(());
         }
-        let (from, is_draining) = (message.from, self.drain.has_begun());
+        let from = message.from;
+        let is_draining = self.drain.has_begun();
         self.leadership.heard_from(from);
         match message.body {
             PeerBody::Raft(message) if self.drain.refuses_to_lead() && message.asks_to_lead() => {}
@@ -153,17 +178,7 @@ impl Replica {
                     return Err(Fatal::EntriesLost { commit, last });
                 }
             }
-            PeerBody::Writes(writes) => {
-                let (led_term, lacks_space) = (self.led_term(), self.lacks_space());
-                let applier = &mut self.applier;
-                self.proposals.accept_forwarded(
-                    writes,
-                    led_term,
-                    lacks_space,
-                    is_draining,
-                    applier,
-                );
-            }
+            PeerBody::Writes(writes) => self.accept_forwarded(writes),
             PeerBody::WritesRefused(refused) => {
                 self.proposals
                     .forwarded_refused(&refused, from, is_draining, &mut self.applier);
@@ -187,7 +202,8 @@ impl Replica {
                 self.leadership.log_begins(from, first, &mut self.raft)
             }
             PeerBody::MemberCall(term, id, request) => {
-                let (raft, messages) = (&self.raft, &mut self.proposals.messages);
+                let raft = &self.raft;
+                let messages = &mut self.proposals.messages;
                 self.members
                     .accept(term, id, request, raft, messages, now_ns);
             }

@@ -68,6 +68,9 @@ use quoin_protocol::api::Error;
 use quoin_state::audit::{Batch, ChangeRecorder};
 use quoin_state::limits;
 
+/// A leadership counts as new for this many election timeouts.
+const SETTLING_ELECTION_TIMEOUTS: u64 = 1;
+
 /// When the replica needs its next turn if no input arrives before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NextTurn {
@@ -181,6 +184,7 @@ impl Replica {
         self.failed = true;
     }
 
+    /// The first half of a turn: passes the new writes to Raft, and its entries to the log and the peers.
     fn order(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) -> Result<(), Fatal> {
         self.proposals.times.now_ns = now_ns;
         // Leadership is checked before new proposals: writes that others forwarded to this member
@@ -195,19 +199,38 @@ impl Replica {
         Ok(())
     }
 
+    /// The second half of a turn.
     fn apply_and_respond(
         &mut self,
         now_ns: u64,
         out: &mut Vec<ReplicaOutput>,
     ) -> Result<(), Fatal> {
-        // Apply what is committed: `apply::execute` runs each command.
+        self.apply_committed(now_ns)?;
+        self.maintain_store(now_ns, out)?;
+        self.propose_after_apply(now_ns, out)?;
+        // The transaction with the writes is published by now.
+        self.respond(now_ns, out)?;
+        self.notify_peers(now_ns, out);
+        self.checkpoint_if_due(now_ns, out);
+        self.drain(now_ns, out);
+        Ok(())
+    }
+
+    /// Applies the next committed entries; `apply::execute` runs each of their commands.
+    fn apply_committed(&mut self, now_ns: u64) -> Result<(), Fatal> {
         self.proposals.times.committed(self.raft.commit_index());
         self.applier.is_stopping = self.drain.has_begun();
         self.queue_committed(now_ns);
         self.applier.set_alone(self.raft.is_alone());
-        if self.applier.apply(now_ns)? {
+        let has_applied = self.applier.apply(now_ns)?;
+        if has_applied {
             self.raft.applied(self.applier.meta().applied_index);
         }
+        Ok(())
+    }
+
+    /// Continues the flush and the purge, and checks the data and the disks.
+    fn maintain_store(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) -> Result<(), Fatal> {
         let log_full = self.disks.is_log_full();
         self.applier
             .run_background(log_full, &self.raft, now_ns, out)?;
@@ -216,51 +239,85 @@ impl Replica {
             .return_reserve(is_reserve_needed, &self.raft, &mut self.applier);
         self.check_for_corruption(now_ns)?;
         self.review_disks(now_ns);
-        self.run_leader_tasks(now_ns)?;
-        self.change_members(now_ns, out)?;
-        // Propose the batches that had to wait until other entries were applied.
-        self.propose(now_ns)?;
-
-        // Notify the fronts. The transaction with the writes is published by now.
-        self.send_status(now_ns, out);
-        let can_raise_alarm = self.leads() && !log_full && !self.drain.has_begun();
-        self.proposals
-            .send_refusals(can_raise_alarm, &mut self.applier);
-        self.applier.send_responses(out);
-        self.proposals
-            .times
-            .attach(self.applier.meta().applied_index, out);
-        self.applier.notify_fronts(now_ns, out);
-        self.serve_reads(now_ns, out);
-        self.report_ready(now_ns, out)?;
-        let (leases, applied) = (
-            &mut self.leader_tasks.leases,
-            self.applier.meta().applied_index,
-        );
-        leases.send_responses(&self.config, applied, now_ns, out);
-        self.commit_notice.send(&mut self.raft, now_ns);
-        // Raft messages that applying and reading have caused are sent in this turn, too.
-        self.collect_raft_output(out);
-
-        let is_last = self.is_last_checkpoint();
-        self.applier.checkpoint(log_full, is_last, now_ns, out);
-        self.drain(now_ns, out);
         Ok(())
     }
 
+    /// Proposes what depends on the applied state: the leader's own commands, changes of the members,
+    /// and the batches that had to wait for other entries.
+    fn propose_after_apply(
+        &mut self,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) -> Result<(), Fatal> {
+        self.run_leader_tasks(now_ns)?;
+        self.change_members(now_ns, out)?;
+        self.propose(now_ns)
+    }
+
+    /// Sends the results of this turn to the fronts.
+    fn respond(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) -> Result<(), Fatal> {
+        self.send_status(now_ns, out);
+        self.respond_to_writes(out);
+        self.applier.notify_fronts(now_ns, out);
+        self.serve_reads(now_ns, out);
+        self.report_ready(now_ns, out)?;
+        self.respond_to_lease_requests(now_ns, out);
+        Ok(())
+    }
+
+    fn respond_to_writes(&mut self, out: &mut Vec<ReplicaOutput>) {
+        let can_raise_alarm = self.leads() && !self.disks.is_log_full() && !self.drain.has_begun();
+        self.proposals
+            .send_refusals(can_raise_alarm, &mut self.applier);
+        self.applier.send_responses(out);
+        let applied = self.applier.meta().applied_index;
+        self.proposals.times.attach(applied, out);
+    }
+
+    fn respond_to_lease_requests(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        let applied = self.applier.meta().applied_index;
+        let leases = &mut self.leader_tasks.leases;
+        leases.send_responses(&self.config, applied, now_ns, out);
+    }
+
+    /// Sends the commit index if it is due, and the Raft messages that applying and reading have caused.
+    fn notify_peers(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        self.commit_notice.send(&mut self.raft, now_ns);
+        self.collect_raft_output(out);
+    }
+
+    fn checkpoint_if_due(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        let log_full = self.disks.is_log_full();
+        let is_last = self.is_last_checkpoint();
+        self.applier.checkpoint(log_full, is_last, now_ns, out);
+    }
+
+    /// Does the periodic work, if a tick of Raft's clock is due.
     fn tick(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         if !self.ticker.tick(&mut self.raft, now_ns) {
             return;
         }
         self.members.tick(&self.raft);
         let lagging = self.raft.lagging_voters();
-        (self.proposals.pacing).review(self.raft.commit_index(), lagging, now_ns);
+        self.proposals
+            .pacing
+            .review(self.raft.commit_index(), lagging, now_ns);
+        self.review_priorities();
+        self.handle_overdue_requests(now_ns, out);
+        self.notify_members_behind_log();
+    }
+
+    /// Lets Raft move the leadership to a member with a higher priority.
+    fn review_priorities(&mut self) {
         let is_healthy = self.start_barrier.has_passed()
             && !self.drain.has_begun()
             && !self.disks.has_stalled(self.config.election_ns());
-        // Writes that the handover makes their members repeat would wait for a long command, and fail.
+        // A handover makes members repeat their writes. These would wait for a long command, and fail.
         let is_busy = self.applier.machine.is_paused();
         self.raft.review_priorities(is_healthy, is_busy);
+    }
+
+    fn handle_overdue_requests(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         let unanswered = &mut self.leader_tasks.leases.unanswered;
         let overdue = unanswered.overdue(&self.config, now_ns);
         if self.led_term().is_none() {
@@ -269,6 +326,10 @@ impl Replica {
                 .expire_forwarded(&self.config, now_ns, &mut self.applier);
             self.repeat_lease_requests(overdue, now_ns, out);
         }
+    }
+
+    /// Sends the first index of the log to the members that need earlier entries.
+    fn notify_members_behind_log(&mut self) {
         let first = self.raft.first_index();
         let behind = self.raft.members_behind_log();
         let messages = behind.map(|to| (to, PeerBody::LogTruncated(first)));
@@ -297,7 +358,8 @@ impl Replica {
         now_ns: u64,
         out: &mut Vec<ReplicaOutput>,
     ) {
-        let (leases, revision) = (&mut self.leader_tasks.leases, self.applier.meta().revision);
+        let leases = &mut self.leader_tasks.leases;
+        let revision = self.applier.meta().revision;
         for requests in all {
             leases.send_to_leader(requests, &self.config, &self.raft, revision, now_ns, out);
         }
@@ -313,12 +375,7 @@ impl Replica {
         if !is_leaderless && !self.leadership.cannot_follow(&self.raft, &self.disks) {
             return;
         }
-        let refused = self.proposals.refused();
-        self.proposals
-            .refuse_queued(Error::NoLeader, &mut self.applier);
-        if self.proposals.refused() > refused {
-            self.leadership.writes_refused(now_ns);
-        }
+        self.refuse_queued_writes(now_ns);
         self.members.own_calls.refuse_unsent();
         // The fronts must know the leader before their read barriers fail: without a leader, they
         // accept that a backup contains old data.
@@ -327,9 +384,21 @@ impl Replica {
         // If only the disk of this member hangs, the leader can still renew leases for its clients.
         // A full disk stays full until an operator acts, so clients have to use another member.
         let needs_snapshot = self.leadership.needs_snapshot(&self.raft);
-        if !is_leaderless && !needs_snapshot && !self.disks.is_full(&self.applier) {
-            return;
+        if is_leaderless || needs_snapshot || self.disks.is_full(&self.applier) {
+            self.refuse_lease_requests();
         }
+    }
+
+    fn refuse_queued_writes(&mut self, now_ns: u64) {
+        let refused_before = self.proposals.refused();
+        self.proposals
+            .refuse_queued(Error::NoLeader, &mut self.applier);
+        if self.proposals.refused() > refused_before {
+            self.leadership.writes_refused(now_ns);
+        }
+    }
+
+    fn refuse_lease_requests(&mut self) {
         let leases = &mut self.leader_tasks.leases;
         for requests in leases.unanswered.all() {
             leases.refuse(requests);
@@ -352,13 +421,16 @@ impl Replica {
                 .look_ahead(&append.entries, self.config.look_up_commands_min, out);
             out.push(ReplicaOutput::Append(append));
         }
-        let read = self.raft.take_log_read();
-        out.extend(read.map(|first| ReplicaOutput::ReadLog { first }));
-        let messages = output.messages.drain(..);
-        let messages = messages.map(|message| (message.to(), PeerBody::Raft(message)));
-        let messages = messages.chain(self.proposals.messages.drain(..));
-        let messages = messages.map(|(to, body)| Box::new(self.config.message_to(to, body)));
-        out.extend(messages.map(ReplicaOutput::Peer));
+        if let Some(first) = self.raft.take_log_read() {
+            out.push(ReplicaOutput::ReadLog { first });
+        }
+        let to_peer = |to, body| ReplicaOutput::Peer(Box::new(self.config.message_to(to, body)));
+        for message in output.messages.drain(..) {
+            out.push(to_peer(message.to(), PeerBody::Raft(message)));
+        }
+        for (to, body) in self.proposals.messages.drain(..) {
+            out.push(to_peer(to, body));
+        }
         for read in output.reads.drain(..) {
             self.reads.confirmed(read.context, read.index);
         }
@@ -366,6 +438,23 @@ impl Replica {
 
     /// Passes committed entries to the applier, as many as it applies in one turn.
     fn queue_committed(&mut self, now_ns: u64) {
+        let repeated_since_ns = if self.drain.has_begun() {
+            // A member that is about to stop does not repeat lost writes.
+            u64::MAX
+        } else {
+            now_ns.saturating_sub(self.config.election_ns())
+        };
+        for _ in 0..self.entries_this_turn() {
+            let committed = &mut self.raft_output.committed;
+            let entry = committed.pop_front().expect("they were counted");
+            self.proposals
+                .reached_term(entry.term, repeated_since_ns, &mut self.applier);
+            self.queue_entry(entry);
+        }
+    }
+
+    /// Returns how many of the committed entries this turn applies.
+    fn entries_this_turn(&self) -> usize {
         let committed = &self.raft_output.committed;
         let applied = self.applier.meta().applied_index;
         // Under a steady load, a backlog that is applied in parts never ends. But the extra part of
@@ -373,38 +462,35 @@ impl Replica {
         // only when the leader has applied all that is committed.
         let in_parts = self.applier.machine.store().extra_reserve() == 0
             && !self.corruption_check.compares_state();
-        let count = (self.applier.accepts(committed, in_parts))
+        self.applier
+            .accepts(committed, in_parts)
             .min(self.corruption_check.accepts(committed, applied))
-            .min(self.applicable());
-        let repeated_since_ns = match self.drain.has_begun() {
-            // A member that is about to stop does not repeat lost writes.
-            true => u64::MAX,
-            false => now_ns.saturating_sub(self.config.election_ns()),
-        };
-        for _ in 0..count {
-            let entry = self
-                .raft_output
-                .committed
-                .pop_front()
-                .expect("they were counted");
-            self.proposals
-                .reached_term(entry.term, repeated_since_ns, &mut self.applier);
-            let (mut front, mut change) = (None, None);
-            match &entry.data {
-                CommittedData::Empty => {}
-                CommittedData::Batch(batch) => {
-                    front = (self.proposals).committed(entry.index, batch, &mut self.applier);
-                }
-                CommittedData::Change(data) => {
-                    let (raft, local_reads) = (&mut self.raft, &mut self.local_reads);
-                    change = Some(self.members.commit(entry.index, data, raft, local_reads));
-                }
+            .min(self.applicable())
+    }
+
+    fn queue_entry(&mut self, entry: Committed) {
+        let mut front = None;
+        let mut change = None;
+        match &entry.data {
+            CommittedData::Empty => {}
+            CommittedData::Batch(batch) => {
+                front = self
+                    .proposals
+                    .committed(entry.index, batch, &mut self.applier);
             }
-            if front.is_none() {
-                self.commit_notice.expect();
+            CommittedData::Change(data) => {
+                let local_reads = &mut self.local_reads;
+                change = Some(
+                    self.members
+                        .commit(entry.index, data, &mut self.raft, local_reads),
+                );
             }
-            self.applier.queue(entry, change, front);
         }
+        if front.is_none() {
+            // A client of another member may wait for this entry.
+            self.commit_notice.expect();
+        }
+        self.applier.queue(entry, change, front);
     }
 
     /// Returns how many of the committed entries come before a change that has to wait for the log.
@@ -448,14 +534,16 @@ impl Replica {
         if !self.may_propose() {
             return Ok(());
         }
-        let (raft, alarm) = (&mut self.raft, &mut self.proposals.no_space_alarm);
+        let raft = &mut self.raft;
+        let alarm = &mut self.proposals.no_space_alarm;
         self.leader_tasks
             .propose(leads, raft, &mut self.applier, alarm, now_ns)
     }
 
     /// Continues to compare this member's data with that of the others.
     fn check_for_corruption(&mut self, now_ns: u64) -> Result<(), Fatal> {
-        let (leads, messages) = (self.leads(), &mut self.proposals.messages);
+        let leads = self.leads();
+        let messages = &mut self.proposals.messages;
         let corrupt =
             self.corruption_check
                 .turn(leads, &self.raft, &mut self.applier, messages, now_ns)?;
@@ -467,13 +555,19 @@ impl Replica {
 
     /// Records whether the disks are full or hang. A leader whose disk hangs hands over its leadership.
     fn review_disks(&mut self, now_ns: u64) {
-        let (raft, applier, disks) = (&mut self.raft, &self.applier, &mut self.disks);
+        let raft = &mut self.raft;
+        let applier = &self.applier;
+        let disks = &mut self.disks;
         disks.review_space(raft, applier, &mut self.proposals.no_space_alarm);
         let hangs = disks.review_stall(&self.config, raft, applier, &self.proposals, now_ns);
         // The disks of the other members may hang, too. Without this pause, the members would hand
         // over as fast as the network allows. Each new leader adds an entry to the log, which
         // cannot be truncated before a checkpoint has ended.
-        if hangs && self.leadership.has_lasted(1, now_ns) {
+        if hangs
+            && self
+                .leadership
+                .has_lasted(SETTLING_ELECTION_TIMEOUTS, now_ns)
+        {
             raft.hand_over();
         }
     }
@@ -486,9 +580,14 @@ impl Replica {
                 && self.raft.accepts_proposals()
                 && self.may_propose()
                 && !self.local_reads.are_suspended(applied);
-            let is_new = !self.leadership.has_lasted(1, now_ns);
-            let (config, raft, applier) = (&self.config, &mut self.raft, &mut self.applier);
-            let (members, messages) = (&mut self.members, &mut self.proposals.messages);
+            let is_new = !self
+                .leadership
+                .has_lasted(SETTLING_ELECTION_TIMEOUTS, now_ns);
+            let config = &self.config;
+            let raft = &mut self.raft;
+            let applier = &mut self.applier;
+            let members = &mut self.members;
+            let messages = &mut self.proposals.messages;
             members.send(config, raft, applier, messages, now_ns)?;
             if may_decide
                 && let Some(change) =
@@ -503,15 +602,17 @@ impl Replica {
 
     /// Sends the status of Raft to the fronts if it has changed.
     fn send_status(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        let (raft, leadership) = (&self.raft, &self.leadership);
+        let raft = &self.raft;
+        let leadership = &self.leadership;
         // After the leader has been found, a member that starts has a little time to catch up.
-        let is_starting = !self.start_barrier.has_passed() && leadership.has_lasted(1, now_ns);
+        let is_starting = !self.start_barrier.has_passed()
+            && leadership.has_lasted(SETTLING_ELECTION_TIMEOUTS, now_ns);
         let status = RaftStatus {
             term: raft.term(),
             leader: raft.leader(),
             local_reads: self.can_serve_local_reads(),
             needs_snapshot: leadership.needs_snapshot(raft),
-            is_behind: is_starting && raft.other_leader().is_some()
+            is_behind: (is_starting && raft.other_leader().is_some())
                 || leadership.cannot_follow(raft, &self.disks)
                 || leadership.seems_cut_off(raft, now_ns),
         };
@@ -527,7 +628,9 @@ impl Replica {
 
     /// Ends the drain when everything accepted is applied, or when its time is up.
     fn drain(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        let (drain, raft, applier) = (&mut self.drain, &mut self.raft, &mut self.applier);
+        let drain = &mut self.drain;
+        let raft = &mut self.raft;
+        let applier = &mut self.applier;
         if !drain.finish_writes(raft, &mut self.proposals, applier, now_ns, out) {
             return;
         }
@@ -548,31 +651,45 @@ impl Replica {
     fn next_turn(&self, now_ns: u64) -> NextTurn {
         let log_full = self.disks.is_log_full();
         let background_ns = self.applier.next_background_ns(log_full, now_ns);
-        let is_last = self.is_last_checkpoint();
-        let tick_ns = self.ticker.next_ns();
-        let mut at_ns = (tick_ns.min(background_ns)).min(self.applier.next_checkpoint_ns(is_last));
+        let paced_ns = self.proposals.paced_until(now_ns);
+        let has_work = self.has_entries_to_apply()
+            || background_ns <= now_ns
+            || self.can_check_space(paced_ns.is_some(), now_ns);
+        let can_work = has_work && !self.applier.must_wait() && !self.applier.waits_for_pages();
+        let timers = [paced_ns, self.commit_notice.due_ns()];
+        NextTurn {
+            now: can_work || self.local_reads.can_propose(&self.raft),
+            at_ns: self.next_periodic_ns().min(background_ns).max(now_ns),
+            timer_ns: timers.into_iter().flatten().min(),
+        }
+    }
+
+    fn has_entries_to_apply(&self) -> bool {
+        let can_queue = self.applicable() > 0 && !self.applier.is_behind();
+        can_queue || !self.applier.entries.is_empty()
+    }
+
+    /// Returns whether the check of the space for an expiry, or for queued writes, can continue.
+    fn can_check_space(&self, are_writes_paced: bool, now_ns: u64) -> bool {
+        let log_full = self.disks.is_log_full();
+        let for_expiry = self.leader_tasks.expiry_check.is_counting(now_ns);
+        let is_needed = for_expiry
+            || (!are_writes_paced
+                && self
+                    .proposals
+                    .can_be_checked(log_full, &self.raft, &self.applier));
+        is_needed && !self.applier.estimate_waits()
+    }
+
+    /// Returns when the next tick, checkpoint, task of the leader or check for corruption is due.
+    fn next_periodic_ns(&self) -> u64 {
+        let checkpoint_ns = self.applier.next_checkpoint_ns(self.is_last_checkpoint());
+        let mut at_ns = self.ticker.next_ns().min(checkpoint_ns);
         if self.may_propose() && !self.applier.needs_last_space(&self.raft) {
             at_ns = at_ns.min(self.leader_tasks.next_ns());
         }
         let applied = self.applier.meta().applied_index;
-        at_ns = at_ns.min(self.corruption_check.next_ns(applied));
-        let paced_ns = self.proposals.paced_until(now_ns);
-        let checks_space = self.leader_tasks.expiry_check.is_counting(now_ns)
-            || paced_ns.is_none()
-                && (self.proposals).can_be_checked(log_full, &self.raft, &self.applier);
-        let has_work = self.applicable() > 0 && !self.applier.is_behind()
-            || !self.applier.entries.is_empty()
-            || background_ns <= now_ns
-            || checks_space && !self.applier.estimate_waits();
-        NextTurn {
-            now: has_work && !self.applier.must_wait() && !self.applier.waits_for_pages()
-                || self.local_reads.can_propose(&self.raft),
-            at_ns: at_ns.max(now_ns),
-            timer_ns: paced_ns
-                .into_iter()
-                .chain(self.commit_notice.due_ns())
-                .min(),
-        }
+        at_ns.min(self.corruption_check.next_ns(applied))
     }
 
     /// Makes entries wait for pages that are not in memory. The caller then has to carry out

@@ -8,11 +8,12 @@ use crate::fatal::Fatal;
 use crate::jobs::{Job, JobResult};
 use crate::messages::{FrontId, LogEntry, ReplicaOutput};
 use crate::replica::config::MS;
+use quoin_state::apply::Failure;
 use quoin_state::command::Batch;
 use quoin_state::limits;
 
 impl Applier {
-    /// Asks for the keys of entries that are on their way to the log. Skips those with few commands.
+    /// Starts look-ups for entries that are on their way to the log. Skips those with few commands.
     pub fn look_ahead(
         &mut self,
         entries: &[LogEntry],
@@ -28,18 +29,21 @@ impl Applier {
                 && Batch::head(&entry.data).is_some_and(|(_, count)| count >= commands_min)
             {
                 self.look_ups += 1;
-                out.push(ReplicaOutput::Job(Job::LookUp(
-                    entry.index,
-                    entry.data.clone(),
-                )));
+                out.push(ReplicaOutput::Job(Job::LookUp {
+                    index: entry.index,
+                    batch: entry.data.clone(),
+                }));
             }
         }
     }
 
+    /// Keeps the result of a job for the turn that uses it.
     pub fn job_ended(&mut self, result: JobResult) {
-        self.ended_slices += u64::from(!matches!(result, JobResult::LookUp(..)));
+        if !matches!(result, JobResult::LookUp { .. }) {
+            self.ended_slices += 1;
+        }
         match result {
-            JobResult::LookUp(index, found) => {
+            JobResult::LookUp { index, found } => {
                 self.look_ups -= 1;
                 self.machine.offer(index, found);
             }
@@ -65,7 +69,8 @@ impl Applier {
     ) {
         if !on || !self.purge.has_deferred() {
             self.postponed_holds.remove(&front.0);
-            return self.readers.hold_purge(front, on, now_ns, out);
+            self.readers.hold_purge(front, on, now_ns, out);
+            return;
         }
         self.purge.hurry(self.machine.meta().compacted);
         self.postponed_holds
@@ -82,6 +87,17 @@ impl Applier {
         now_ns: u64,
         out: &mut Vec<ReplicaOutput>,
     ) -> Result<(), Fatal> {
+        self.grant_postponed_holds(now_ns, out);
+        self.advance_defragmentation(out);
+        self.advance_purge(log_full, raft, now_ns, out)
+            .map_err(Fatal::Store)?;
+        self.advance_flush(now_ns, out).map_err(Fatal::Store)?;
+        self.advance_defragmentation(out);
+        Ok(())
+    }
+
+    /// Lets the snapshots begin that no longer wait for the purge.
+    fn grant_postponed_holds(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         self.postponed_holds.retain(|front, until_ns| {
             let waits = now_ns < *until_ns && self.purge.has_deferred();
             if !waits {
@@ -89,30 +105,49 @@ impl Applier {
             }
             waits
         });
-        self.advance_defragmentation(out);
+    }
+
+    fn advance_purge(
+        &mut self,
+        log_full: bool,
+        raft: &RaftCore,
+        now_ns: u64,
+        out: &mut Vec<ReplicaOutput>,
+    ) -> Result<(), Failure> {
         let context = self.purge_context(log_full, now_ns);
         let allowed_ns = self.purge_allowed_ns(&context, raft);
         self.purge.wait_until(allowed_ns, now_ns);
-        if self.can_commit_slice() {
-            let job = self.purge.run(&mut self.machine, &context);
-            out.extend(job.map_err(Fatal::Store)?.map(ReplicaOutput::Job));
+        if !self.can_commit_slice() {
+            return Ok(());
         }
-        if self.can_commit_slice() {
-            let job = self.flush.trim(&mut self.machine, &self.activity, now_ns);
-            out.extend(job.map_err(Fatal::Store)?.map(ReplicaOutput::Job));
-            let job = self.flush.run(&mut self.machine, &self.activity, now_ns);
-            out.extend(job.map_err(Fatal::Store)?.map(ReplicaOutput::Job));
+        if let Some(job) = self.purge.run(&mut self.machine, &context)? {
+            out.push(ReplicaOutput::Job(job));
         }
-        self.advance_defragmentation(out);
+        Ok(())
+    }
+
+    fn advance_flush(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) -> Result<(), Failure> {
+        if !self.can_commit_slice() {
+            return Ok(());
+        }
+        if let Some(job) = self.flush.trim(&mut self.machine, &self.activity, now_ns)? {
+            out.push(ReplicaOutput::Job(job));
+        }
+        if let Some(job) = self.flush.run(&mut self.machine, &self.activity, now_ns)? {
+            out.push(ReplicaOutput::Job(job));
+        }
         Ok(())
     }
 
     /// Returns the time from which the purge may go on.
     fn purge_allowed_ns(&mut self, context: &PurgeContext, raft: &RaftCore) -> u64 {
-        let (horizon, now_ns) = (self.meta().horizon(), context.now_ns);
+        let horizon = self.meta().horizon();
+        let now_ns = context.now_ns;
         let pending = self.purge.is_pending(&self.machine, context);
         let readers_ns = self.readers.purge_at(&horizon, pending, now_ns);
-        let hashes_ns = (self.readers).hash_wait_end(closed_batch(&self.machine), now_ns);
+        let hashes_ns = self
+            .readers
+            .hash_wait_end(closed_batch(&self.machine), now_ns);
         // On a full disk, entries in the log rely on the space that was free when they were
         // admitted, so the purge must not use any before they are applied.
         if self.needs_last_space(raft) {
@@ -122,7 +157,8 @@ impl Applier {
     }
 
     fn advance_defragmentation(&mut self, out: &mut Vec<ReplicaOutput>) {
-        (self.defragmentation).advance(&mut self.machine, &self.purge, &self.flush, out);
+        self.defragmentation
+            .advance(&mut self.machine, &self.purge, &self.flush, out);
         self.flush.is_urgent = self.defragmentation.awaits_flush();
     }
 
@@ -131,15 +167,12 @@ impl Applier {
         if !self.can_commit_slice() {
             return u64::MAX;
         }
-        let purge_ns = self
-            .purge
-            .next_ns(&self.machine, &self.purge_context(log_full, now_ns));
-        let trim_ns = self
-            .flush
-            .next_trim_ns(self.machine.store(), &self.activity);
-        purge_ns
-            .min(trim_ns)
-            .min(self.flush.next_ns(self.machine.store(), &self.activity))
+        let store = self.machine.store();
+        let context = self.purge_context(log_full, now_ns);
+        let purge_ns = self.purge.next_ns(&self.machine, &context);
+        let trim_ns = self.flush.next_trim_ns(store, &self.activity);
+        let flush_ns = self.flush.next_ns(store, &self.activity);
+        purge_ns.min(trim_ns).min(flush_ns)
     }
 
     fn can_commit_slice(&self) -> bool {

@@ -16,6 +16,18 @@ use std::collections::VecDeque;
 
 const _: () = assert!(TURN_BYTES <= APPLY_BYTES_MAX);
 
+/// A turn applies one of this many parts of a backlog.
+const BACKLOG_PARTS: usize = 4;
+
+/// What the store records about a committed change of the members.
+#[derive(Debug)]
+pub struct CommittedChange {
+    /// The new membership, in its stored form.
+    pub conf_state: Vec<u8>,
+    /// The change of a member's record, if there is one.
+    pub roster: Option<RosterChange>,
+}
+
 /// An entry that is being applied.
 #[derive(Debug)]
 struct QueuedEntry {
@@ -74,19 +86,22 @@ impl EntryQueue {
     /// ones, and the log writes those while the rest is applied; see
     /// docs/internals/decisions/apply.md.
     pub fn turn_len(&self, committed: &VecDeque<Committed>, in_parts: bool) -> usize {
-        let (mut commands, mut bytes) = (0, 0);
-        let over = committed.iter().enumerate().position(|(taken, entry)| {
-            let has_part =
-                in_parts && taken >= committed.len() / 4 && commands >= TURN_COMMANDS_MIN;
-            let over = has_part || commands >= self.commands_per_turn || bytes >= TURN_BYTES;
+        let mut commands = 0;
+        let mut bytes = 0;
+        for (taken, entry) in committed.iter().enumerate() {
+            let has_part = in_parts
+                && taken >= committed.len() / BACKLOG_PARTS
+                && commands >= TURN_COMMANDS_MIN;
+            if has_part || commands >= self.commands_per_turn || bytes >= TURN_BYTES {
+                return taken;
+            }
             if let CommittedData::Batch(data) = &entry.data {
                 // A batch that cannot be decoded counts as empty; it ends the process anyway.
                 commands += Batch::head(data).map_or(0, |(_, count)| count as usize);
                 bytes += data.len();
             }
-            over
-        });
-        over.unwrap_or(committed.len())
+        }
+        committed.len()
     }
 
     /// Adds an entry. The very first entry of a log also stores the founding voters; `has_voters`
@@ -94,20 +109,23 @@ impl EntryQueue {
     pub fn push(
         &mut self,
         entry: Committed,
-        change: Option<(Vec<u8>, Option<RosterChange>)>,
+        change: Option<CommittedChange>,
         front: Option<FrontId>,
         has_voters: bool,
     ) {
-        let (mut conf_state, roster) = change.unzip();
-        if !has_voters && self.entries.is_empty() {
-            conf_state.get_or_insert_with(|| self.voters.clone());
-        }
-        self.entries.push(QueuedEntry {
+        let mut queued = QueuedEntry {
             entry,
-            conf_state,
-            roster: roster.flatten(),
+            conf_state: None,
+            roster: None,
             front,
-        });
+        };
+        if let Some(change) = change {
+            queued.conf_state = Some(change.conf_state);
+            queued.roster = change.roster;
+        } else if !has_voters && self.entries.is_empty() {
+            queued.conf_state = Some(self.voters.clone());
+        }
+        self.entries.push(queued);
     }
 
     /// Decodes the entries, and describes their most expensive command.
@@ -134,18 +152,21 @@ impl EntryQueue {
 /// because it may delete any number of keys.
 fn estimated_cost(request: &Request<'_>) -> usize {
     const INTERVAL: usize = 1 << 40;
+    const TXN: usize = INTERVAL / 2;
+    const LEASE_END: usize = INTERVAL / 4;
     match request {
         Request::Put(put) => put.key.len() + put.value.len(),
         Request::DeleteRange(delete) if !delete.range_end.is_empty() => INTERVAL,
-        Request::Txn(txn) => INTERVAL / 2 + txn.success.len().max(txn.failure.len()),
-        Request::LeaseRevoke(_) | Request::LeaseExpire(_) => INTERVAL / 4,
+        Request::Txn(txn) => TXN + txn.success.len().max(txn.failure.len()),
+        Request::LeaseRevoke(_) | Request::LeaseExpire(_) => LEASE_END,
         _ => 0,
     }
 }
 
 impl QueuedEntry {
     fn decode(&self) -> Result<apply::Entry<'_, ReplyTarget>, Fatal> {
-        let (index, mut bytes) = (self.entry.index, 0);
+        let index = self.entry.index;
+        let mut bytes = 0;
         let mut commands = Vec::new();
         if let CommittedData::Batch(data) = &self.entry.data {
             let batch = Batch::decode(data).map_err(|error| Fatal::Entry { index, error })?;

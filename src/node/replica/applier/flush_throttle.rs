@@ -1,6 +1,6 @@
-//! Decides when waiting changes are flushed into the key tree.
+//! Decides when the write buffer is flushed into the key tree.
 //!
-//! A busy server flushes only as much as new changes require. Any other flushes all of them from time to
+//! A busy server flushes only as much as new changes require. Any other flushes everything from time to
 //! time, so that reads look in one place.
 
 use super::activity::Activity;
@@ -19,6 +19,7 @@ pub struct FlushThrottle {
     pub slices: Slices<Result<FlushPlan, TreeError>>,
     /// The slices that trim the journal. They only free space, so they never wait.
     pub trims: Slices<Result<TrimPlan, TreeError>>,
+    /// The number of changes that have to be flushed because of recent writes.
     debt: f64,
     /// [`Writer::key_changes`] when the debt was last raised.
     key_changes: u64,
@@ -28,20 +29,28 @@ pub struct FlushThrottle {
     pub is_urgent: bool,
 }
 
-/// A flush may enlarge the tree, and nothing depends on it. So it leaves scarce space to others.
+/// Returns whether there is something to flush, and space for it. A flush may enlarge the tree, and nothing
+/// depends on it, so it leaves scarce space to other work.
 pub fn can_flush(store: &Writer) -> bool {
     store.has_flush_work() && !store.full() && store.extra_reserve() == 0
 }
 
-/// Flushs before the last checkpoints of a server that stops, if little waits. A file without a journal opens
-/// faster, and older releases can read it. Such a server has no clients to give way to.
+/// Flushes a small write buffer before the last checkpoints of a server that stops. A file without a journal
+/// opens faster, and older releases can read it. The flush blocks the thread, but no client is left to wait.
 pub fn flush_before_stop(store: &mut Writer) {
-    while (can_flush(store) || store.has_trim_work() && !store.has_flush_work())
+    while should_flush_before_stop(store) {
+        if store.flush_now(limits::SLICE_CHANGES).is_err() {
+            // The changes stay in the journal.
+            return;
+        }
+    }
+}
+
+fn should_flush_before_stop(store: &Writer) -> bool {
+    let is_only_trim_left = store.has_trim_work() && !store.has_flush_work();
+    (can_flush(store) || is_only_trim_left)
         && store.write_buffer_bytes() <= limits::WRITE_BUFFER_BYTES_FLUSHED_AT_STOP
         && store.dirty_bytes() < limits::DIRTY_BYTES_CHECKPOINT.min(store.reserve_left())
-        // After a failure, the changes stay in the journal.
-        && store.flush_now(limits::SLICE_CHANGES).is_ok()
-    {}
 }
 
 impl FlushThrottle {
@@ -63,26 +72,26 @@ impl FlushThrottle {
 
     /// Returns when [`FlushThrottle::run`] has something to do.
     pub fn next_ns(&self, store: &Writer, activity: &Activity) -> u64 {
+        if !can_flush(store) {
+            return u64::MAX;
+        }
+        if self.is_urgent {
+            return self.slices.next_ns(0, 0);
+        }
         let paced_ns = activity.next_slice_ns(self.slices.began_ns, limits::SLICE_PAUSE_US);
         let due_ns = paced_ns
             .max(activity.busy_until_ns)
             .max(self.rests_until_ns);
-        match can_flush(store) {
-            true if self.is_urgent => self.slices.next_ns(0, 0),
-            true => self.slices.next_ns(self.debt as usize, due_ns),
-            false => u64::MAX,
-        }
+        self.slices.next_ns(self.debt as usize, due_ns)
     }
 
     /// Returns when [`FlushThrottle::trim`] has something to do.
     pub fn next_trim_ns(&self, store: &Writer, activity: &Activity) -> u64 {
-        match store.has_trim_work() {
-            true => self.trims.next_ns(
-                0,
-                activity.next_slice_ns(self.trims.began_ns, limits::SLICE_PAUSE_US),
-            ),
-            false => u64::MAX,
+        if !store.has_trim_work() {
+            return u64::MAX;
         }
+        let paced_ns = activity.next_slice_ns(self.trims.began_ns, limits::SLICE_PAUSE_US);
+        self.trims.next_ns(0, paced_ns)
     }
 
     /// Like [`FlushThrottle::run`], for the journal.
@@ -112,38 +121,70 @@ impl FlushThrottle {
         activity: &Activity,
         now_ns: u64,
     ) -> Result<Option<Job>, Failure> {
-        let store = machine.store_mut();
-        let changes =
-            store.key_changes() - std::mem::replace(&mut self.key_changes, store.key_changes());
-        self.debt += store.flush_rate() * changes as f64;
-        if let Some(plan) = self.slices.take_result().filter(|_| can_flush(store)) {
-            let pass = store.flush_passes();
-            match plan.and_then(|plan| store.flush(plan)) {
-                Ok(flushed) => {
-                    self.debt = (self.debt - flushed.max(1) as f64).max(0.0);
-                    if store.flush_passes() > pass && activity.has_writes(now_ns) {
-                        self.rests_until_ns = now_ns + limits::FLUSH_REST_MS * MS;
-                    }
-                }
-                Err(error) => self.slices.failed(
-                    mvcc::Error::from(error).into(),
-                    &mut machine.damage,
-                    now_ns,
-                )?,
-            }
-        }
+        self.raise_debt(machine.store());
+        self.commit_slice(machine, activity, now_ns)?;
         if !can_flush(machine.store()) || now_ns < self.slices.retry_ns {
-            (self.debt, self.rests_until_ns) = (0.0, now_ns + limits::FLUSH_REST_MS * MS);
+            // Writes must not wait for a flush that cannot run.
+            self.debt = 0.0;
+            self.rest(now_ns);
         }
         if self.next_ns(machine.store(), activity) > now_ns {
             return Ok(None);
         }
+        Ok(Some(self.begin_slice(activity, now_ns)))
+    }
+
+    /// Adds the debt for the changes since the last call.
+    fn raise_debt(&mut self, store: &Writer) {
+        let changes = store.key_changes() - self.key_changes;
+        self.key_changes = store.key_changes();
+        self.debt += store.flush_rate() * changes as f64;
+    }
+
+    /// Commits the slice whose job has ended, if any. Drops it if space has become scarce meanwhile.
+    fn commit_slice(
+        &mut self,
+        machine: &mut TreeStateMachine,
+        activity: &Activity,
+        now_ns: u64,
+    ) -> Result<(), Failure> {
+        let Some(plan) = self.slices.take_result() else {
+            return Ok(());
+        };
+        let store = machine.store_mut();
+        if !can_flush(store) {
+            return Ok(());
+        }
+        let pass = store.flush_passes();
+        let flushed = match plan.and_then(|plan| store.flush(plan)) {
+            Ok(flushed) => flushed,
+            Err(error) => {
+                let failure = mvcc::Error::from(error).into();
+                return self.slices.failed(failure, &mut machine.damage, now_ns);
+            }
+        };
+        self.debt = (self.debt - flushed.max(1) as f64).max(0.0);
+        let has_ended_pass = store.flush_passes() > pass;
+        if has_ended_pass && activity.has_writes(now_ns) {
+            self.rest(now_ns);
+        }
+        Ok(())
+    }
+
+    fn begin_slice(&mut self, activity: &Activity, now_ns: u64) -> Job {
         self.slices.begin(now_ns);
         let wanted = if activity.has_writes(now_ns) && !self.is_urgent {
             self.debt as usize
         } else {
             usize::MAX
         };
-        Ok(Some(Job::Flush(self.slices.size(wanted))))
+        Job::Flush {
+            changes: self.slices.size(wanted),
+        }
+    }
+
+    /// Lets new changes collect for a while.
+    fn rest(&mut self, now_ns: u64) {
+        self.rests_until_ns = now_ns + limits::FLUSH_REST_MS * MS;
     }
 }

@@ -16,6 +16,7 @@ mod responses;
 mod slices;
 mod trial;
 
+pub use self::entry_queue::CommittedChange;
 pub use self::purge_throttle::PurgeCounts;
 pub use self::reply_target::TreeStateMachine;
 
@@ -31,14 +32,14 @@ use self::purge_throttle::PurgeThrottle;
 use self::reply_target::ReplyTarget;
 use self::responses::Responses;
 use self::trial::FittingCommands;
-use super::config::ReplicaConfig;
+use super::config::{MS, ReplicaConfig};
 use crate::consensus::{Committed, RaftCore, RecoveredLog};
 use crate::fatal::Fatal;
 use crate::loading::probes;
 use crate::messages::{FrontId, LogRetention, ReplicaOutput};
 use bytes::Bytes;
 use quoin_protocol::api::Error;
-use quoin_state::apply::{LargeChange, Outcome, RosterChange, SpaceEstimate, Store};
+use quoin_state::apply::{LargeChange, Outcome, SpaceEstimate, Store};
 use quoin_state::auth::AuthState;
 use quoin_state::command::Batch;
 use quoin_state::limits;
@@ -119,18 +120,17 @@ impl Applier {
     /// Returns how many of these entries can be queued now: none before the previous ones are
     /// applied. `in_parts` says whether a backlog may be spread over several turns.
     pub fn accepts(&self, committed: &VecDeque<Committed>, in_parts: bool) -> usize {
-        match self.entries.is_empty() && !self.must_wait() && !self.is_behind() {
-            true => self.entries.turn_len(committed, in_parts),
-            false => 0,
+        if !self.entries.is_empty() || self.must_wait() || self.is_behind() {
+            return 0;
         }
+        self.entries.turn_len(committed, in_parts)
     }
 
-    /// Queues a committed entry. `change` is the new membership and the changed record, if the
-    /// entry changes them; `front` waits for the outcomes.
+    /// Queues a committed entry. `front` waits for its outcomes.
     pub fn queue(
         &mut self,
         entry: Committed,
-        change: Option<(Vec<u8>, Option<RosterChange>)>,
+        change: Option<CommittedChange>,
         front: Option<FrontId>,
     ) {
         let has_voters = !self.machine.meta().conf_state.is_empty();
@@ -164,17 +164,23 @@ impl Applier {
             .apply(&entries, &mut self.responses, &mut self.outcomes)
             .map_err(Fatal::Store)?;
         let changes = self.machine.store().key_changes() - changes_before;
-        self.activity.applied(changes, now_ns);
         let applied = self.machine.meta().applied_index;
         let done = entries.partition_point(|entry| entry.index <= applied);
-        let bytes = entries[..done].iter().map(|entry| entry.bytes as u64);
-        let (bytes, compacted) = (bytes.sum::<u64>(), self.machine.meta().compacted);
-        self.checkpoints.applied(done as u64, bytes);
-        self.purge
-            .applied((changes as usize).max(bytes as usize / limits::DEBT_EVENT_BYTES));
-        self.growth.applied(bytes, compacted, now_ns);
+        let bytes = entries[..done].iter().map(|entry| entry.bytes as u64).sum();
+        self.record_progress(done, bytes, changes, now_ns);
         self.entries.remove(done);
         Ok(true)
+    }
+
+    /// Reports applied entries, their bytes and their changes of keys to the work whose pace follows the writes.
+    fn record_progress(&mut self, entries: usize, bytes: u64, changes: u64, now_ns: u64) {
+        self.activity.applied(changes, now_ns);
+        self.checkpoints.applied(entries as u64, bytes);
+        // A large value counts as several events.
+        let events = (changes as usize).max(bytes as usize / limits::DEBT_EVENT_BYTES);
+        self.purge.applied(events);
+        let compacted = self.machine.meta().compacted;
+        self.growth.applied(bytes, compacted, now_ns);
     }
 
     /// Decides what happens to work that meets damage. A server that `is_alone` lets it fail; a
@@ -211,8 +217,9 @@ impl Applier {
     pub fn send_responses(&mut self, out: &mut Vec<ReplicaOutput>) {
         self.responses.add(self.outcomes.drain(..));
         self.responses.send(self.machine.is_paused(), out);
-        let found = self.machine.damage.found.take();
-        out.extend(found.map(|damage| ReplicaOutput::Damage(damage.to_string())));
+        if let Some(damage) = self.machine.damage.found.take() {
+            out.push(ReplicaOutput::Damage(damage.to_string()));
+        }
     }
 
     /// Reports a newer root to the fronts that have watches.
@@ -272,17 +279,20 @@ impl Applier {
         now_ns: u64,
     ) -> Result<bool, Fatal> {
         let probe = |view: &View<'_, Probe<'_>>| {
-            let (mut estimate, mut steps) = (estimate.clone(), *steps);
+            let mut estimate = estimate.clone();
+            let mut steps = *steps;
             let _ = estimate.advance(view.tree(), changes, pending_len, &mut steps);
         };
         if self.pages.must_wait(Work::Estimate, now_ns, probe) {
             return Ok(false);
         }
-        let is_complete = (self.machine).estimate_space(changes, pending_len, estimate, steps);
+        let is_complete = self
+            .machine
+            .estimate_space(changes, pending_len, estimate, steps);
         is_complete.map_err(Fatal::Store)
     }
 
-    /// Returns whether such an estimate waits for pages.
+    /// Returns whether [`Applier::estimate_space`] waits for pages.
     pub fn estimate_waits(&self) -> bool {
         self.pages.waits(Work::Estimate)
     }
@@ -311,27 +321,40 @@ impl Applier {
         if is_last && self.entries.is_empty() && !self.must_wait() {
             flush_throttle::flush_before_stop(self.machine.store_mut());
         }
+        if self.is_checkpoint_due(log_full, is_last, now_ns) && self.checkpoints.is_allowed(now_ns)
+        {
+            self.begin_checkpoint(log_full, now_ns, out);
+        }
+    }
+
+    fn is_checkpoint_due(&self, log_full: bool, is_last: bool, now_ns: u64) -> bool {
         let store = self.machine.store();
-        if store.is_checkpointing() || self.machine.is_paused() && !store.changed() {
-            return;
+        if store.is_checkpointing() {
+            return false;
+        }
+        // An unchanged store needs a new commit, which would publish a part of the paused command.
+        if self.machine.is_paused() && !store.changed() {
+            return false;
         }
         // A full log waits for a truncation, which follows a checkpoint. That checkpoint is needed
         // even if the store has not changed, as long as the log still contains applied entries.
-        let relief = log_full && self.log_cut < self.meta().applied_index;
-        let is_due_unchanged = !is_last && now_ns >= self.next_unchanged_ns();
-        if !store.changed() && !relief && !is_due_unchanged {
-            return;
+        if log_full && self.log_cut < self.meta().applied_index {
+            return true;
         }
-        let is_due = is_last
-            || relief
-            || is_due_unchanged
-            || store.is_withholding()
-            || now_ns >= self.purge_checkpoint_ns()
-            || self.checkpoints.due(now_ns, store);
-        if !is_due || !self.checkpoints.is_allowed(now_ns) {
-            return;
+        if !is_last && now_ns >= self.next_unchanged_ns() {
+            return true;
         }
         if !store.changed() {
+            return false;
+        }
+        is_last
+            || store.is_withholding()
+            || now_ns >= self.purge_checkpoint_ns()
+            || self.checkpoints.due(now_ns, store)
+    }
+
+    fn begin_checkpoint(&mut self, log_full: bool, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
+        if !self.machine.store().changed() {
             self.recommit();
         }
         // On a full disk, the log and the reserve need the freed space. With a physical compaction
@@ -354,7 +377,7 @@ impl Applier {
     /// space again, and release the replies to physical compactions, also to those that have failed.
     fn next_unchanged_ns(&self) -> u64 {
         let store = self.machine.store();
-        let interval_ns = limits::PURGE_CHECKPOINT_MS * 1_000_000;
+        let interval_ns = limits::PURGE_CHECKPOINT_MS * MS;
         if store.is_shrinking() {
             self.checkpoints.allowed_ns()
         } else if store.has_surplus() || self.purge.has_ended_physical() {
@@ -420,7 +443,8 @@ impl Applier {
     /// Requests a checkpoint, which may free space. Returns whether there is one to wait for.
     pub fn request_checkpoint(&mut self) -> bool {
         let store = self.machine.store();
-        let (changed, is_running) = (store.changed(), store.is_checkpointing());
+        let changed = store.changed();
+        let is_running = store.is_checkpointing();
         if changed {
             self.checkpoints.request();
         }
@@ -434,13 +458,17 @@ impl Applier {
         if store.is_checkpointing() {
             return u64::MAX;
         }
-        let due_ns = match store.changed() {
-            true => (self.checkpoints.due_at(store.full())).min(self.purge_checkpoint_ns()),
-            false => u64::MAX,
+        let due_ns = if store.changed() {
+            self.checkpoints
+                .due_at(store.full())
+                .min(self.purge_checkpoint_ns())
+        } else {
+            u64::MAX
         };
-        match is_last {
-            true => due_ns,
-            false => due_ns.min(self.next_unchanged_ns()),
+        if is_last {
+            due_ns
+        } else {
+            due_ns.min(self.next_unchanged_ns())
         }
     }
 

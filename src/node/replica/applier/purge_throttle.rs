@@ -251,7 +251,8 @@ impl PurgeThrottle {
             read: size(self.debt.read),
             removed: size(self.debt.removed),
         };
-        Ok(Some(Job::Purge(machine.take_purge(), work)))
+        let purge = machine.take_purge();
+        Ok(Some(Job::Purge { purge, work }))
     }
 
     fn commit(

@@ -79,9 +79,10 @@ impl Responses {
             }
             let replies = Replies {
                 list: std::mem::take(&mut front.replies),
-                response_bytes: match is_paused {
-                    true => 0,
-                    false => front.take_sent_bytes(),
+                response_bytes: if is_paused {
+                    0
+                } else {
+                    front.take_sent_bytes()
                 },
                 ..Replies::default()
             };
@@ -120,9 +121,11 @@ impl FrontResponses {
 impl ResponseBudget<ReplyTarget> for Responses {
     #[inline]
     fn budget_for(&mut self, target: ReplyTarget) -> &mut usize {
-        let front = target.front.map_or(usize::MAX, |front| front.0.into());
-        match self.fronts.get_mut(front) {
-            Some(budget) => &mut budget.left,
+        let front = target
+            .front
+            .and_then(|front| self.fronts.get_mut(usize::from(front.0)));
+        match front {
+            Some(front) => &mut front.left,
             None => &mut self.unclaimed,
         }
     }

@@ -38,12 +38,18 @@ impl<R> Slices<R> {
 
     /// Returns when the replica has something to do. Without a debt, the next slice is due at `due_ns`.
     pub fn next_ns(&self, debt: usize, due_ns: u64) -> u64 {
-        match (self.is_running, &self.result) {
-            (_, Some(_)) => 0,
-            (true, None) => u64::MAX,
-            _ if debt >= limits::SLICE_UNITS_DUE * self.unit => self.retry_ns,
-            _ => due_ns.max(self.retry_ns),
+        if self.result.is_some() {
+            // The slice can be committed at once.
+            return 0;
         }
+        if self.is_running {
+            // The end of the job causes a turn.
+            return u64::MAX;
+        }
+        if debt >= limits::SLICE_UNITS_DUE * self.unit {
+            return self.retry_ns;
+        }
+        due_ns.max(self.retry_ns)
     }
 
     /// Returns the size of a slice that pays a debt.
@@ -58,18 +64,24 @@ impl<R> Slices<R> {
 
     pub fn begin(&mut self, now_ns: u64) {
         assert!(!self.is_running, "one slice runs at a time");
-        (self.is_running, self.began_ns) = (true, now_ns);
+        self.is_running = true;
+        self.began_ns = now_ns;
         self.has_met_damage = false;
     }
 
     pub fn job_ended(&mut self, result: R) {
-        assert!(self.is_running && self.result.is_none(), "a job has run");
+        assert!(
+            self.is_running && self.result.is_none(),
+            "a slice has exactly one job"
+        );
         self.result = Some(result);
     }
 
     /// Ends the slice, if its job has ended.
     pub fn take_result(&mut self) -> Option<R> {
-        self.result.take().inspect(|_| self.is_running = false)
+        let result = self.result.take()?;
+        self.is_running = false;
+        Some(result)
     }
 
     /// Records the failure of a slice; returns it if the server has to stop.

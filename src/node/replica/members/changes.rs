@@ -10,11 +10,10 @@ use crate::cluster::roster::Roster;
 use crate::consensus::RaftCore;
 use crate::fatal::Fatal;
 use crate::messages::{MembershipRequest, PeerBody};
-use crate::replica::applier::Applier;
+use crate::replica::applier::{Applier, CommittedChange};
 use crate::replica::config::ReplicaConfig;
 use crate::replica::reads::local_reads::LocalReads;
 use quoin_etcd::cluster::{MemberRefusal, MemberRequest};
-use quoin_state::apply::RosterChange;
 use quoin_state::command::MemberRun;
 
 /// The requests to promote a learner that this member has decided as the leader.
@@ -200,7 +199,7 @@ impl MemberChanges {
         data: &[u8],
         raft: &mut RaftCore,
         local_reads: &mut LocalReads,
-    ) -> (Vec<u8>, Option<RosterChange>) {
+    ) -> CommittedChange {
         let (conf_state, context) = raft.apply_change(data);
         // A member that leaves may still apply, and show to its clients, all that it has received.
         local_reads.suspend_until(raft.last_index());
@@ -211,10 +210,8 @@ impl MemberChanges {
             self.promotions.successes += u64::from(promoted.is_some());
             change
         });
-        (
-            conf_state,
-            change.filter(|change| change.version_floor != context::ROLES_ONLY),
-        )
+        let roster = change.filter(|change| change.version_floor != context::ROLES_ONLY);
+        CommittedChange { conf_state, roster }
     }
 }
 

@@ -17,26 +17,40 @@ use std::collections::BTreeMap;
 /// restarted member count again.
 const FRONTS_MAX: usize = 1 << 16;
 
+/// What the leader does with a forwarded batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// The batch is new, and may be proposed.
+    Accept,
+    /// The batch is a copy, a later batch has overtaken it, or it was sent to the leader of another
+    /// term. It is not refused, because this member may have proposed an earlier copy. The follower
+    /// learns the outcome from the log.
+    Ignore,
+    /// The batch was never proposed, and the follower receives this error.
+    Refuse(Error),
+}
+
+/// A front in one run of another member.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct RemoteFront {
+    member: u64,
+    boot: u64,
+    front: u16,
+}
+
 /// The leader's record, for one term, of the writes that were forwarded to it.
 #[derive(Debug, Default)]
 pub struct ForwardedBatches {
     term: u64,
-    /// The newest batch of each front.
-    newest: BTreeMap<(u64, u64, u16), u64>,
+    /// The sequence number of the newest batch of each front.
+    newest: BTreeMap<RemoteFront, u64>,
 }
 
 impl ForwardedBatches {
-    /// Returns whether a batch may be proposed; `led_term` is the term in which this member leads.
-    /// `Ok(false)` means that the batch is ignored: it is a copy, a later batch has overtaken it,
-    /// or it was sent to the leader of another term. It is not refused, because this member may
-    /// have proposed an earlier copy. The follower learns the outcome from the log.
-    pub fn accept(
-        &mut self,
-        writes: &ForwardedWrites,
-        led_term: Option<u64>,
-    ) -> Result<bool, Error> {
+    /// Decides whether a batch may be proposed; `led_term` is the term in which this member leads.
+    pub fn accept(&mut self, writes: &ForwardedWrites, led_term: Option<u64>) -> Verdict {
         if led_term != Some(writes.term) {
-            return Ok(false);
+            return Verdict::Ignore;
         }
         if self.term != writes.term {
             *self = ForwardedBatches {
@@ -49,14 +63,20 @@ impl ForwardedBatches {
             front,
             sequence,
         } = writes.id;
-        let front = (member, boot, front);
+        let front = RemoteFront {
+            member,
+            boot,
+            front,
+        };
         if !self.newest.contains_key(&front) && self.newest.len() >= FRONTS_MAX {
-            return Err(Error::TooManyRequests);
+            return Verdict::Refuse(Error::TooManyRequests);
         }
         let newest = self.newest.entry(front).or_default();
-        let is_new = sequence > *newest;
-        *newest = sequence.max(*newest);
-        Ok(is_new)
+        if sequence <= *newest {
+            return Verdict::Ignore;
+        }
+        *newest = sequence;
+        Verdict::Accept
     }
 }
 
@@ -64,15 +84,23 @@ impl ForwardedBatches {
 /// stop every member.
 pub fn check(writes: ForwardedWrites) -> Option<EncodedBatch> {
     let batch = Batch::decode(&writes.batch).ok()?;
-    let (id, count) = (batch.id(), batch.count());
-    let (mut longest_command, mut may_change_much) = (0, false);
+    let id = batch.id();
+    let count = batch.count();
+    let mut longest_command = 0;
+    let mut may_change_much = false;
     for command in batch.commands() {
         Envelope::decode(id, &command).ok()?;
         longest_command =
             longest_command.max(command.body.len() + envelope_bytes(command.envelope));
-        may_change_much |= !Action::decode(&command).ok()?.large_changes().is_empty();
+        let action = Action::decode(&command).ok()?;
+        if !action.large_changes().is_empty() {
+            may_change_much = true;
+        }
     }
-    (id == writes.id).then_some(EncodedBatch {
+    if id != writes.id {
+        return None;
+    }
+    Some(EncodedBatch {
         id,
         count,
         longest_command,
@@ -104,14 +132,14 @@ mod tests {
     fn a_batch_is_accepted_once_and_only_in_its_term() {
         let mut batches = ForwardedBatches::default();
         for led_term in [None, Some(6)] {
-            assert_eq!(batches.accept(&writes(1, 1, 5), led_term), Ok(false));
+            assert_eq!(batches.accept(&writes(1, 1, 5), led_term), Verdict::Ignore);
         }
-        assert_eq!(batches.accept(&writes(1, 2, 5), Some(5)), Ok(true));
-        assert_eq!(batches.accept(&writes(1, 2, 5), Some(5)), Ok(false));
-        assert_eq!(batches.accept(&writes(1, 1, 5), Some(5)), Ok(false));
-        assert_eq!(batches.accept(&writes(2, 1, 5), Some(5)), Ok(true));
-        assert_eq!(batches.accept(&writes(1, 2, 5), Some(5)), Ok(false));
-        assert_eq!(batches.accept(&writes(1, 2, 6), Some(6)), Ok(true));
+        assert_eq!(batches.accept(&writes(1, 2, 5), Some(5)), Verdict::Accept);
+        assert_eq!(batches.accept(&writes(1, 2, 5), Some(5)), Verdict::Ignore);
+        assert_eq!(batches.accept(&writes(1, 1, 5), Some(5)), Verdict::Ignore);
+        assert_eq!(batches.accept(&writes(2, 1, 5), Some(5)), Verdict::Accept);
+        assert_eq!(batches.accept(&writes(1, 2, 5), Some(5)), Verdict::Ignore);
+        assert_eq!(batches.accept(&writes(1, 2, 6), Some(6)), Verdict::Accept);
     }
 
     #[test]

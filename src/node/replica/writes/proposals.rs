@@ -18,7 +18,7 @@
 
 mod space;
 
-use super::forwarding::{self, ForwardedBatches};
+use super::forwarding::{self, ForwardedBatches, Verdict};
 use super::in_flight::{InFlightBatch, InFlightBatches, ProposedBatch};
 use super::pacing::Pacing;
 use super::times::WriteTimes;
@@ -47,6 +47,15 @@ enum SpaceWait {
     Done,
 }
 
+/// The refusal of a command, until it is sent.
+#[derive(Debug)]
+struct Refusal {
+    front: FrontId,
+    waiter: u64,
+    revision: i64,
+    error: Error,
+}
+
 /// The fronts' writes that are not applied yet; see the module. In the methods, `log_full` says
 /// that the log has no space for more data.
 #[derive(Debug)]
@@ -67,9 +76,9 @@ pub struct Proposals {
     /// it writes. Starts again at 0 together with `large_change_bytes`.
     longest_command: usize,
     pub no_space_alarm: NoSpaceAlarm,
-    /// Commands that were refused for lack of space, as front, waiter, revision and error. Their
-    /// clients receive the refusal after the alarm has been raised.
-    refusals: Vec<(FrontId, u64, i64, Error)>,
+    /// Commands that were refused for lack of space. Their clients receive the refusal
+    /// after the alarm has been raised.
+    refusals: Vec<Refusal>,
     /// The number of commands refused before they reached the log.
     refused: u64,
     /// The writes that other members have forwarded to this member.
@@ -123,19 +132,23 @@ impl Proposals {
     ) {
         assert_eq!(batch.id.run, self.run, "a front names another run");
         let batch = InFlightBatch::new(batch);
-        match is_draining {
-            true => self.refuse(&batch, Error::Stopped, applier),
-            false => self.queue(batch, lacks_space, applier),
+        if is_draining {
+            self.refuse(&batch, Error::Stopped, applier);
+        } else {
+            self.queue(batch, lacks_space, applier);
         }
     }
 
     /// Queues a batch, or refuses it.
     fn queue(&mut self, batch: InFlightBatch, lacks_space: bool, applier: &mut Applier) {
-        let batch = match lacks_space {
-            true => self.retain_freeing(batch, applier),
-            false => Some(batch),
+        let batch = if lacks_space {
+            self.retain_freeing(batch, applier)
+        } else {
+            Some(batch)
         };
-        if let Some(Err(batch)) = batch.map(|batch| self.in_flight.take(batch)) {
+        if let Some(batch) = batch
+            && let Err(batch) = self.in_flight.take(batch)
+        {
             self.refuse(&batch, Error::TooManyRequests, applier);
         }
     }
@@ -148,23 +161,30 @@ impl Proposals {
         }
         let waiters: BTreeSet<u64> = waiters.iter().map(|waiter| waiter.0).collect();
         let is_withdrawn = |command: &Command<'_>| waiters.contains(&command.waiter);
-        let (run, revision) = (self.run, applier.meta().revision);
+        let run = self.run;
+        let revision = applier.meta().revision;
         let is_affected = |batch: &InFlightBatch| {
-            let is_own = (batch.id.run, batch.id.front) == (run, front.0);
-            let decoded = is_own.then(|| Batch::decode(&batch.bytes).ok()).flatten();
-            let mut commands = decoded.iter().flat_map(Batch::commands);
-            commands.any(|command| is_withdrawn(&command))
+            let is_own = batch.id.run == run && batch.id.front == front.0;
+            if !is_own {
+                return false;
+            }
+            let Ok(decoded) = Batch::decode(&batch.bytes) else {
+                return false;
+            };
+            decoded.commands().any(|command| is_withdrawn(&command))
         };
         self.in_flight.withdraw(is_affected);
         for batch in self.in_flight.take_queued() {
-            let decoded = Batch::decode(&batch.bytes).ok();
-            let Some(decoded) = decoded.filter(|_| is_affected(&batch)) else {
+            if !is_affected(&batch) {
                 self.in_flight.put_back(batch);
                 continue;
-            };
+            }
+            let decoded = Batch::decode(&batch.bytes).expect("`is_affected` has decoded it");
             for command in decoded.commands().filter(is_withdrawn) {
                 let waiter = command.waiter;
-                (applier.responses).refuse(front, waiter, revision, Error::Cancelled);
+                applier
+                    .responses
+                    .refuse(front, waiter, revision, Error::Cancelled);
                 self.refused += 1;
             }
             if let Some(left) = decoded.retain(|command| !is_withdrawn(command)) {
@@ -203,7 +223,8 @@ impl Proposals {
     fn forward(&mut self, leader: u64, term: u64, now_ns: u64) {
         let count = self.in_flight.queued().len();
         let forwarded = self.in_flight.queued().iter().map(|batch| {
-            let (id, batch) = (batch.id, batch.bytes.clone());
+            let id = batch.id;
+            let batch = batch.bytes.clone();
             let writes = ForwardedWrites { term, id, batch };
             (leader, PeerBody::Writes(writes))
         });
@@ -222,14 +243,14 @@ impl Proposals {
         applier: &mut Applier,
     ) {
         match self.forwarded.accept(&writes, led_term) {
-            Ok(false) => {}
-            Ok(true) if is_draining => self.refuse_forwarded(writes.id, Error::NoLeader),
-            Ok(true) => {
+            Verdict::Ignore => {}
+            Verdict::Accept if is_draining => self.refuse_forwarded(writes.id, Error::NoLeader),
+            Verdict::Accept => {
                 if let Some(batch) = forwarding::check(writes) {
                     self.queue(InFlightBatch::new(batch), lacks_space, applier);
                 }
             }
-            Err(error) => self.refuse_forwarded(writes.id, error),
+            Verdict::Refuse(error) => self.refuse_forwarded(writes.id, error),
         }
     }
 
@@ -296,34 +317,53 @@ impl Proposals {
         if self.pacing.paused_until(now_ns).is_some() {
             return Ok(());
         }
-        let count = if log_full || applier.is_full() {
-            self.count_freeing(raft, applier)?
-        } else {
-            let count = self.count_fitting_reserve(raft, applier, now_ns)?;
-            if count > 0 {
-                self.space_wait = SpaceWait::Off;
-            }
-            count
-        };
+        let count = self.count_with_space(log_full, raft, applier, now_ns)?;
+        if let Err(error) = self.propose_first(count, raft, now_ns) {
+            self.refuse_queued(client_error(error), applier);
+        }
+        Ok(())
+    }
+
+    /// Returns for how many of the queued batches there is space on the disk.
+    fn count_with_space(
+        &mut self,
+        log_full: bool,
+        raft: &RaftCore,
+        applier: &mut Applier,
+        now_ns: u64,
+    ) -> Result<usize, Fatal> {
+        if log_full || applier.is_full() {
+            return self.count_freeing(raft, applier);
+        }
+        let count = self.count_fitting_reserve(raft, applier, now_ns)?;
+        if count > 0 {
+            self.space_wait = SpaceWait::Off;
+        }
+        Ok(count)
+    }
+
+    /// Proposes the first `count` queued batches to Raft, each as one entry.
+    fn propose_first(
+        &mut self,
+        count: usize,
+        raft: &mut RaftCore,
+        now_ns: u64,
+    ) -> Result<(), ProposeError> {
         let queued = &self.in_flight.queued()[..count];
-        let error = match raft.propose(queued.iter().map(|batch| batch.bytes.clone())) {
-            Ok(()) => {
-                let commands = queued.iter().map(|batch| u64::from(batch.count)).sum();
-                let bytes = queued.iter().map(|batch| batch.bytes.len() as u64).sum();
-                self.pacing.proposed(commands, bytes, now_ns);
-                self.in_flight.proposed(count, raft.term(), now_ns);
-                return Ok(());
-            }
-            Err(error) => client_error(error),
-        };
-        self.refuse_queued(error, applier);
+        raft.propose(queued.iter().map(|batch| batch.bytes.clone()))?;
+        let commands = queued.iter().map(|batch| u64::from(batch.count)).sum();
+        let bytes = queued.iter().map(|batch| batch.bytes.len() as u64).sum();
+        self.pacing.proposed(commands, bytes, now_ns);
+        self.in_flight.proposed(count, raft.term(), now_ns);
         Ok(())
     }
 
     /// Returns until when batches wait so that a voter can catch up; `None` if none does.
     pub fn paced_until(&self, now_ns: u64) -> Option<u64> {
-        let has_queued = !self.in_flight.queued().is_empty();
-        self.pacing.paused_until(now_ns).filter(|_| has_queued)
+        if self.in_flight.queued().is_empty() {
+            return None;
+        }
+        self.pacing.paused_until(now_ns)
     }
 
     /// Refuses the batches that wait to be proposed.
@@ -342,10 +382,12 @@ impl Proposals {
         }
         let later = self.in_flight.take_queued();
         while let Some(lost) = self.in_flight.take_oldest(|proposed| proposed.term < term) {
-            let is_recent = lost.first_proposed_ns >= Some(since_ns);
-            match is_recent && !lost.is_withdrawn && self.front(lost.id).is_some() {
-                true => self.in_flight.put_back(lost),
-                false => drop_batch(self.run, &lost, Error::LeaderChanged, applier),
+            let is_recent = lost.first_proposed_ns.is_some_and(|ns| ns >= since_ns);
+            let is_own = lost.id.run == self.run;
+            if is_own && is_recent && !lost.is_withdrawn {
+                self.in_flight.put_back(lost);
+            } else {
+                drop_batch(self.run, &lost, Error::LeaderChanged, applier);
             }
         }
         for batch in later {
@@ -367,9 +409,9 @@ impl Proposals {
             .proposed(index, |id| self.in_flight.proposed_ns(id));
         let (id, _) = Batch::head(batch)?;
         let run = self.run;
-        let lost = |batch| drop_batch(run, &batch, Error::LeaderChanged, applier);
-        let is_waiting = self.in_flight.applied(id, lost);
-        self.front(id).filter(|_| is_waiting)
+        let drop_overtaken = |batch| drop_batch(run, &batch, Error::LeaderChanged, applier);
+        let is_waiting = self.in_flight.applied(id, drop_overtaken);
+        if is_waiting { self.front(id) } else { None }
     }
 
     /// Refuses the waiting batches that other members forwarded to this member when it led in an
@@ -383,15 +425,15 @@ impl Proposals {
         }
     }
 
-    /// Gives up on the oldest proposed batches as long as `is_over` returns true, and replies to
+    /// Gives up on the oldest proposed batches as long as `should_drop` returns true, and replies to
     /// their clients with an error.
     pub fn drop_proposed(
         &mut self,
-        is_over: impl Fn(&ProposedBatch) -> bool,
+        should_drop: impl Fn(&ProposedBatch) -> bool,
         error: Error,
         applier: &mut Applier,
     ) {
-        while let Some(batch) = self.in_flight.take_oldest(&is_over) {
+        while let Some(batch) = self.in_flight.take_oldest(&should_drop) {
             drop_batch(self.run, &batch, error, applier);
         }
     }

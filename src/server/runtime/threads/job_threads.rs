@@ -49,8 +49,8 @@ impl JobThreads {
     /// Passes a job to its thread. The replica bounds their number.
     pub fn send(&self, job: Job) {
         let queue = match (&job, &self.0[..]) {
-            (Job::Flush(_) | Job::Trim, [_, flush, ..]) => flush,
-            (Job::LookUp(index, _), [_, _, rest @ ..]) => &rest[*index as usize % rest.len()],
+            (Job::Flush { .. } | Job::Trim, [_, flush, ..]) => flush,
+            (Job::LookUp { index, .. }, [_, _, rest @ ..]) => &rest[*index as usize % rest.len()],
             _ => &self.0[0],
         };
         queue.send(job);

@@ -21,7 +21,7 @@
 //! clears it. The client receives the refusal once the alarm is raised. In a cluster, other members
 //! may accept the write: see `no_space_alarm`.
 
-use super::{Proposals, SpaceWait};
+use super::{Proposals, Refusal, SpaceWait};
 use crate::consensus::RaftCore;
 use crate::fatal::Fatal;
 use crate::messages::FrontId;
@@ -60,7 +60,13 @@ impl Proposals {
         if raises_alarm && !is_raised(applier.meta(), AlarmKind::NoSpace) {
             return;
         }
-        for (front, waiter, revision, error) in self.refusals.drain(..) {
+        for refusal in self.refusals.drain(..) {
+            let Refusal {
+                front,
+                waiter,
+                revision,
+                error,
+            } = refusal;
             (applier.responses).refuse(front, waiter, revision, error);
         }
     }
@@ -294,7 +300,12 @@ impl Proposals {
             let kept = retain(number, command);
             number += 1;
             if !kept && let Some(front) = front {
-                (self.refusals).push((front, command.waiter, revision, error));
+                self.refusals.push(Refusal {
+                    front,
+                    waiter: command.waiter,
+                    revision,
+                    error,
+                });
             }
             kept
         });
