@@ -7,7 +7,7 @@
 use super::command::Action;
 use super::envelope::Origin;
 use super::failure::Failure;
-use crate::auth::{AuthState, Need, RightsCache, Subject};
+use crate::auth::{AuthContext, AuthState, Need, RightsCache, Subject};
 use quoin_protocol::api::{AuthError, Request};
 use quoin_storage::mvcc::Meta;
 use quoin_storage::tree::TreeRead;
@@ -22,28 +22,39 @@ pub(super) fn refusal(
     origin: &Origin<'_>,
 ) -> Result<Option<AuthError>, Failure> {
     let state = AuthState::decode(&meta.extra)?;
-    let auth_context = match origin {
-        _ if !state.is_enabled => return Ok(None),
-        Origin::Replica => return Ok(None),
-        Origin::Client(auth_context) if auth_context.is_by_member => return Ok(None),
-        Origin::Client(auth_context) if auth_context.revision != 0 => auth_context,
-        _ if matches!(action.request(), Some(Request::PublishMember(_))) => return Ok(None),
-        Origin::Client(_) | Origin::Anonymous => return Ok(Some(AuthError::UserEmpty)),
-    };
-    let mut leases = Vec::new();
-    if let Some(request) = action.request() {
-        Subject::Store(request).needs(&mut |need| {
-            if let Need::WriteLease(id) = need {
-                leases.push(id);
-            }
-        });
-    }
-    if auth_context.revision == state.revision && leases.is_empty() {
+    if !state.is_enabled {
         return Ok(None);
     }
-    let rights = rights.get((tree, state), auth_context.user)?;
-    if auth_context.revision != state.revision && auth_context.revision < rights.restricted_revision
-    {
+    match origin {
+        Origin::Replica => Ok(None),
+        Origin::Client(context) if context.is_by_member => Ok(None),
+        Origin::Client(context) if context.is_checked() => {
+            recheck(tree, state, rights, action, context)
+        }
+        // The front has checked nothing, and only a member's own announcement needs no user.
+        Origin::Client(_) | Origin::Anonymous => match action.request() {
+            Some(Request::PublishMember(_)) => Ok(None),
+            _ => Ok(Some(AuthError::UserEmpty)),
+        },
+    }
+}
+
+/// Returns why a command that its front has permitted is refused now, if it is.
+#[inline]
+fn recheck(
+    tree: &impl TreeRead,
+    state: AuthState,
+    rights: &mut RightsCache,
+    action: &Action<'_>,
+    context: &AuthContext<'_>,
+) -> Result<Option<AuthError>, Failure> {
+    let mut leases = written_leases(action);
+    let has_auth_changed = context.revision != state.revision;
+    if !has_auth_changed && leases.is_empty() {
+        return Ok(None);
+    }
+    let rights = rights.get((tree, state), context.user)?;
+    if has_auth_changed && context.revision < rights.restricted_revision {
         return Ok(Some(AuthError::OldRevision));
     }
     leases.dedup();
@@ -53,4 +64,18 @@ pub(super) fn refusal(
         }
     }
     Ok(None)
+}
+
+/// Returns the leases to whose keys the user of a command needs write access.
+#[inline]
+fn written_leases(action: &Action<'_>) -> Vec<i64> {
+    let mut leases = Vec::new();
+    if let Some(request) = action.request() {
+        Subject::Store(request).needs(&mut |need| {
+            if let Need::WriteLease(id) = need {
+                leases.push(id);
+            }
+        });
+    }
+    leases
 }

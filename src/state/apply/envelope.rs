@@ -131,9 +131,10 @@ impl<'e> Envelope<'e> {
     /// Returns the user whose permissions the front has checked; empty if it has checked none.
     #[inline]
     pub fn checked_user(&self) -> &'e str {
-        self.auth_context()
-            .filter(|auth_context| auth_context.revision != 0)
-            .map_or("", |auth_context| auth_context.user)
+        match self.auth_context() {
+            Some(context) if context.is_checked() => context.user,
+            _ => "",
+        }
     }
 
     /// Returns the auth context, if there is one.
@@ -148,12 +149,12 @@ impl<'e> Envelope<'e> {
     /// Returns the most bytes that the envelope adds to its command.
     #[inline]
     pub fn command_bytes(&self) -> usize {
-        self.auth_context()
-            .map_or(0, |auth_context| auth_context.command_bytes())
-            + self.tag.map_or(0, |_| envelope_bytes(&[0; TAG_BYTES]))
+        let context_bytes = self.auth_context().map_or(0, |it| it.command_bytes());
+        let tag_bytes = self.tag.map_or(0, |_| envelope_bytes(&[0; TAG_BYTES]));
+        context_bytes + tag_bytes
     }
 
-    /// Appends the bytes that the log stores as the command's envelope; none if the envelope is empty.
+    /// Appends the envelope as the log stores it. An empty envelope has no bytes.
     #[inline]
     pub fn encode(&self, out: &mut Vec<u8>) {
         if let Some(tag) = &self.tag {
@@ -167,19 +168,19 @@ impl<'e> Envelope<'e> {
     /// Decodes the envelope of a command in the batch with this id.
     #[inline]
     pub fn decode(batch: BatchId, command: &Command<'e>) -> Result<Envelope<'e>, Malformed> {
-        let (tag, auth_context) = match command.envelope {
+        let (tag, rest) = match command.envelope {
             [TAG_OF_VERSION_4 | TAG_OF_VERSION_5, ..] => {
-                let (tag, auth_context) =
+                let (tag, rest) =
                     SessionTag::decode(command.envelope).ok_or(Malformed::BadValue("tag"))?;
-                (Some(tag), auth_context)
+                (Some(tag), rest)
             }
-            auth_context => (None, auth_context),
+            untagged => (None, untagged),
         };
-        let origin = match auth_context {
+        let origin = match rest {
             [] if batch.front == INTERNAL_FRONT => Origin::Replica,
             [] => Origin::Anonymous,
-            auth_context => Origin::Client(
-                AuthContext::decode(auth_context).ok_or(Malformed::BadValue("auth context"))?,
+            _ => Origin::Client(
+                AuthContext::decode(rest).ok_or(Malformed::BadValue("auth context"))?,
             ),
         };
         Ok(Envelope { origin, tag })

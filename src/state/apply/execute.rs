@@ -42,24 +42,20 @@ pub fn execute<T: TreeWrite>(
             ..progress
         },
         None => {
-            // Alarms are replicated state, so this check has the same result on every member, even
-            // if one has a full disk.
-            let allowed = validate::replicated(request).and_then(|()| alarm::check(meta, request));
-            if let Err(error) = allowed {
+            if let Err(error) = check_allowed(meta, request) {
                 return Ok(Some(OutcomeKind::Failed(error).at(meta.revision)));
             }
-            let most = match request {
-                Request::Txn(_) => limits::TXN_RESPONSE_BYTES_MAX,
-                _ => limits::RESPONSE_BYTES_MAX,
-            };
-            CommandProgress::new(ResponseLimit::new(allowance(*budget).min(most)))
+            CommandProgress::new(response_limit(request, *budget))
         }
     };
+
     let reads = ReadLimit::replicated(bound);
-    let (revision, compacted) = (meta.revision, meta.compacted);
-    let done = run(tree, meta, request, reads, &mut progress, steps);
-    check_revisions(request, revision, compacted, meta);
-    let kind = match done {
+    let revision_before = meta.revision;
+    let compacted_before = meta.compacted;
+    let status = run(tree, meta, request, reads, &mut progress, steps);
+    assert_revisions(request, revision_before, compacted_before, meta);
+
+    let kind = match status {
         Ok(CommandStatus::Paused) => {
             *unfinished = Some(progress);
             return Ok(None);
@@ -78,23 +74,41 @@ pub fn execute<T: TreeWrite>(
     Ok(Some(kind.at(meta.revision)))
 }
 
+/// Refuses a request that is invalid, or that an alarm forbids. Alarms are replicated state, so the
+/// result is the same on every member, even if one has a full disk.
+#[inline]
+fn check_allowed(meta: &Meta, request: &Request<'_>) -> Result<(), Error> {
+    validate::replicated(request)?;
+    alarm::check(meta, request)
+}
+
+#[inline]
+fn response_limit(request: &Request<'_>, budget: usize) -> ResponseLimit {
+    let bytes_max = match request {
+        Request::Txn(_) => limits::TXN_RESPONSE_BYTES_MAX,
+        _ => limits::RESPONSE_BYTES_MAX,
+    };
+    ResponseLimit::new(allowance(budget).min(bytes_max))
+}
+
 /// Returns how much of a budget one response may take.
 #[inline]
 pub(super) fn allowance(budget: usize) -> usize {
     let large = budget.saturating_sub(limits::RESPONSE_BYTES_KEPT);
-    large.max(budget.min(limits::RESPONSE_BYTES_SMALL))
+    let small = budget.min(limits::RESPONSE_BYTES_SMALL);
+    large.max(small)
 }
 
 /// Checks how a command has moved the store from its earlier revision and compacted revision.
 #[inline]
-fn check_revisions(request: &Request<'_>, revision: i64, compacted: i64, meta: &Meta) {
-    let most = match request {
+fn assert_revisions(request: &Request<'_>, revision: i64, compacted: i64, meta: &Meta) {
+    let new_revisions_max = match request {
         // Each lease ends in a revision of its own.
         Request::LeaseExpire(expire) => expire.leases.len() as i64,
         _ => 1,
     };
     assert!(
-        (0..=most).contains(&(meta.revision - revision)),
+        (0..=new_revisions_max).contains(&(meta.revision - revision)),
         "a {} has moved the revision from {revision} to {}",
         request.name(),
         meta.revision
@@ -108,7 +122,7 @@ fn check_revisions(request: &Request<'_>, revision: i64, compacted: i64, meta: &
 }
 
 /// Runs or continues a command. This is the table of all commands; those that change keys are
-/// wrapped in [`revision`].
+/// wrapped in [`write_revision`].
 #[inline]
 fn run<T: TreeWrite>(
     tree: &mut T,
@@ -119,13 +133,13 @@ fn run<T: TreeWrite>(
     steps: &mut u64,
 ) -> Result<CommandStatus, Failure> {
     match request {
-        Request::Put(put) => revision(tree, meta, progress, |store, progress| {
+        Request::Put(put) => write_revision(tree, meta, progress, |store, progress| {
             put::run(store, put, &mut progress.response_limit, steps)
         }),
-        Request::DeleteRange(delete) => revision(tree, meta, progress, |store, progress| {
+        Request::DeleteRange(delete) => write_revision(tree, meta, progress, |store, progress| {
             delete_range::run(store, delete, progress, steps)
         }),
-        Request::Txn(txn) => revision(tree, meta, progress, |store, progress| {
+        Request::Txn(txn) => write_revision(tree, meta, progress, |store, progress| {
             write_txn(store, txn, reads, progress, steps)
         }),
         Request::Compact(compact) => compaction_hash::compact(tree, meta, compact),
@@ -145,7 +159,7 @@ fn run<T: TreeWrite>(
 
 /// Runs or continues a command that creates one revision.
 #[inline]
-fn revision<T: TreeWrite>(
+fn write_revision<T: TreeWrite>(
     tree: &mut T,
     meta: &mut Meta,
     progress: &mut CommandProgress,

@@ -9,6 +9,20 @@ use quoin_storage::tree::TreeWrite;
 /// Copying this many bytes costs as much as deleting a key, which is one step.
 pub(super) const BYTES_PER_STEP: usize = 4096;
 
+/// Subtracts the cost of copying `bytes` bytes from the steps that are left in this turn.
+#[inline]
+pub(super) fn charge_copy(steps: &mut u64, bytes: usize) {
+    *steps = steps.saturating_sub((bytes / BYTES_PER_STEP) as u64);
+}
+
+/// Whether a list of entries, commands or operations has run to its end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Completion {
+    Complete,
+    /// The rest runs in the next turn.
+    Paused,
+}
+
 /// The progress of a command. Its changes so far are in the open transaction of the tree.
 #[derive(Debug)]
 pub struct CommandProgress {

@@ -2,7 +2,7 @@
 
 use super::failure::Failure;
 use super::lease;
-use super::progress::{BYTES_PER_STEP, CommandStatus};
+use super::progress::{CommandStatus, charge_copy};
 use super::range::api_pair;
 use super::response_limit::ResponseLimit;
 use quoin_protocol::api::{Error, PutRequest, PutResponse, Response};
@@ -19,10 +19,11 @@ pub(super) fn run<T: TreeWrite>(
 ) -> Result<CommandStatus, Failure> {
     lease::check(store.tree(), request.lease)?;
     let response = put(store, request, response_limit, steps)?;
-    Ok(match request.prev_kv {
-        true => CommandStatus::Responded(Response::Put(response)),
-        false => CommandStatus::NoResponse,
-    })
+    if request.prev_kv {
+        Ok(CommandStatus::Responded(Response::Put(response)))
+    } else {
+        Ok(CommandStatus::NoResponse)
+    }
 }
 
 /// Writes a key. The caller has checked that the lease exists, if there is one.
@@ -50,7 +51,7 @@ pub(super) fn put<T: TreeWrite>(
     if request.ignore_value {
         let kept = store.put_keep_value(request.key, lease)?;
         let copied = kept.ok_or(Error::KeyNotFound)?.value_len as usize;
-        *steps = steps.saturating_sub((copied / BYTES_PER_STEP) as u64);
+        charge_copy(steps, copied);
     } else {
         store.put(request.key, request.value, lease)?;
     }

@@ -11,7 +11,7 @@ use super::lease::{LeaseChange, append_changes, append_failures};
 use super::look_ahead::prefetch;
 use super::member::{self, RosterChange};
 use super::outcome::{Outcome, OutcomeKind};
-use super::progress::{BYTES_PER_STEP, CommandProgress, RemainingKeys};
+use super::progress::{CommandProgress, Completion, RemainingKeys, charge_copy};
 use super::purge::{BatchStart, Purge};
 use super::sessions::Sessions;
 use super::space_estimate::{LargeChange, SpaceEstimate};
@@ -24,6 +24,9 @@ use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::{self, Meta};
 use quoin_storage::tree::{FoundKeys, WARM_KEYS};
 use std::collections::BTreeMap;
+
+/// The compacted revision of a store that was never compacted.
+const NO_COMPACTION: i64 = -1;
 
 /// One committed log entry.
 #[derive(Debug, Clone)]
@@ -132,7 +135,7 @@ struct OpenTxn<W> {
     /// Whether all commands are executed, and only the publication is left.
     is_committed: bool,
     /// The number of completed commands of the next entry.
-    commands: usize,
+    completed_commands: usize,
     /// The progress of the next command, if it has begun.
     unfinished: Option<CommandProgress>,
     sessions: Sessions,
@@ -147,7 +150,7 @@ impl<W: Copy> OpenTxn<W> {
         OpenTxn {
             meta,
             is_committed: false,
-            commands: 0,
+            completed_commands: 0,
             unfinished: None,
             sessions: Sessions::default(),
             outcomes: Vec::new(),
@@ -160,38 +163,53 @@ impl<W: Copy> OpenTxn<W> {
     fn command(&self) -> CommandId {
         CommandId {
             index: self.meta.applied_index + 1,
-            at: self.commands,
+            at: self.completed_commands,
         }
     }
 
     /// Completes the next command, which has met damage.
     fn fail(&mut self, command: &Command<'_, W>) {
-        let (revision, error) = (self.meta.revision, Error::Corrupt);
-        (self.outcomes).push((command.waiter, OutcomeKind::Failed(error).at(revision)));
+        let outcome = OutcomeKind::Failed(Error::Corrupt).at(self.meta.revision);
+        self.outcomes.push((command.waiter, outcome));
         if let Some(request) = command.action.request() {
             append_failures(request, &mut self.lease_changes);
         }
-        self.commands += 1;
+        self.completed_commands += 1;
     }
 
     /// Completes the next command, which was executed.
     #[inline]
     fn complete(&mut self, command: &Command<'_, W>, outcome: Outcome) {
-        let mut waits = false;
-        if let Action::Store(request, _) = &command.action {
-            if !matches!(
-                outcome.kind,
-                OutcomeKind::Failed(_) | OutcomeKind::Denied(_)
-            ) {
-                append_changes(request, self.command().index, &mut self.lease_changes);
-            }
-            waits = waits_for_purge(request, &outcome) && self.meta.purge_pending();
+        let request = command.action.request();
+        let is_refused = matches!(
+            outcome.kind,
+            OutcomeKind::Failed(_) | OutcomeKind::Denied(_)
+        );
+        if let Some(request) = request
+            && !is_refused
+        {
+            append_changes(request, self.command().index, &mut self.lease_changes);
         }
-        match waits {
-            true => self.purging.push((command.waiter, outcome)),
-            false => self.outcomes.push((command.waiter, outcome)),
+        if let Some(request) = request
+            && waits_for_purge(request, &outcome)
+            && self.meta.purge_pending()
+        {
+            self.purging.push((command.waiter, outcome));
+        } else {
+            self.outcomes.push((command.waiter, outcome));
         }
-        self.commands += 1;
+        self.completed_commands += 1;
+    }
+
+    /// Moves on to the next entry, after the last command of this one.
+    #[inline]
+    fn complete_entry(&mut self, entry: &Entry<'_, W>) {
+        self.completed_commands = 0;
+        self.meta.applied_index = entry.index;
+        self.meta.applied_term = entry.term;
+        if let Some(conf_state) = &entry.conf_state {
+            self.meta.conf_state.clone_from(conf_state);
+        }
     }
 }
 
@@ -212,7 +230,7 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             found: BTreeMap::new(),
             open: None,
             purging: Vec::new(),
-            awaited_compaction: -1,
+            awaited_compaction: NO_COMPACTION,
             lease_changes: Vec::new(),
             counts: Counts::default(),
             rights: RightsCache::default(),
@@ -265,13 +283,9 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
                 return Ok(false);
             }
             if let Some(open) = self.open.take_if(|open| open.is_committed) {
-                self.published(open, outcomes);
+                self.release_results(open, outcomes);
             }
-            let applied = match &self.open {
-                Some(open) => open.meta.applied_index,
-                None => self.meta.applied_index,
-            };
-            let rest = &entries[entries.partition_point(|entry| entry.index <= applied)..];
+            let rest = self.unapplied(entries);
             if rest.is_empty() {
                 return Ok(true);
             }
@@ -283,11 +297,9 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             let mut open = open.unwrap_or_else(|| OpenTxn::new(self.meta.clone()));
             // After an error, the transaction and its results are dropped.
             match self.try_batch(batch, &mut open, budget, &mut steps) {
-                Ok(is_committed) => {
-                    self.open = Some(OpenTxn {
-                        is_committed,
-                        ..open
-                    })
+                Ok(completion) => {
+                    open.is_committed = completion == Completion::Complete;
+                    self.open = Some(open);
                 }
                 Err(failure) if !may_fail(entries, open.command()) => return Err(failure),
                 Err(failure) => {
@@ -301,6 +313,15 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         }
     }
 
+    /// Returns the entries after the last one that is complete, whether or not it is published.
+    fn unapplied<'a, 'e>(&self, entries: &'a [Entry<'e, W>]) -> &'a [Entry<'e, W>] {
+        let applied = match &self.open {
+            Some(open) => open.meta.applied_index,
+            None => self.meta.applied_index,
+        };
+        &entries[entries.partition_point(|entry| entry.index <= applied)..]
+    }
+
     /// Keeps look-ups for the entry with this index; see [`StoreTxn::offer`].
     pub fn offer(&mut self, index: u64, found: FoundKeys) {
         if index > self.meta.applied_index {
@@ -309,8 +330,11 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
     }
 
     /// Passes on the results of a transaction that is published.
-    fn published(&mut self, mut open: OpenTxn<W>, outcomes: &mut Vec<(W, Outcome)>) {
-        assert_eq!(open.commands, 0, "a part of an entry was published");
+    fn release_results(&mut self, mut open: OpenTxn<W>, outcomes: &mut Vec<(W, Outcome)>) {
+        assert_eq!(
+            open.completed_commands, 0,
+            "a part of an entry was published"
+        );
         assert!(
             open.unfinished.is_none(),
             "a part of a command was published"
@@ -337,92 +361,65 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
 
     /// Returns the keys that a suspended command deletes next.
     pub fn remaining_keys(&self) -> Option<&RemainingKeys> {
-        self.open
-            .as_ref()?
-            .unfinished
-            .as_ref()?
-            .remaining
-            .as_deref()
+        let open = self.open.as_ref()?;
+        open.unfinished.as_ref()?.remaining.as_deref()
     }
 
     /// Returns how many of the entries, at least one, share the next transaction of the tree.
     fn batch_len(&self, entries: &[Entry<'_, W>]) -> usize {
-        let (mut commands, mut bytes) = (0, 0);
-        let full = entries.iter().position(|entry| {
-            let full = commands >= self.limits.commands || bytes >= self.limits.bytes;
+        let mut commands = 0;
+        let mut bytes = 0;
+        for (at, entry) in entries.iter().enumerate() {
             commands += entry.commands.len();
             bytes += entry.bytes;
-            full
-        });
-        full.unwrap_or(entries.len()).max(1)
+            if commands >= self.limits.commands || bytes >= self.limits.bytes {
+                return at + 1;
+            }
+        }
+        entries.len()
     }
 
-    /// Continues a transaction with the next commands of these entries; returns whether all were run
-    /// and committed.
+    /// Continues a transaction with the next commands of these entries, and commits it after the last.
     fn try_batch(
         &mut self,
         entries: &[Entry<'_, W>],
         open: &mut OpenTxn<W>,
         budget: &mut impl ResponseBudget<W>,
         steps: &mut u64,
-    ) -> Result<bool, Failure> {
+    ) -> Result<Completion, Failure> {
         let mut txn = self.store.begin();
         let commands = entries.iter().map(|entry| entry.commands.len());
         open.outcomes.reserve(commands.sum());
+        let mut runner = EntryRunner {
+            found: &mut self.found,
+            counts: &mut self.counts,
+            rights: &mut self.rights,
+            audit: self.audit.as_mut(),
+            damage: &self.damage,
+        };
         for entry in entries {
             assert_eq!(entry.index, open.command().index, "the log has a gap");
-            let term = open.meta.applied_term;
-            assert!(entry.term >= term, "the terms of the log fall");
-            while let Some(found) = self
-                .found
-                .first_entry()
-                .filter(|found| *found.key() <= entry.index)
-            {
-                txn.offer(found.remove());
+            assert!(
+                entry.term >= open.meta.applied_term,
+                "the terms of the log fall"
+            );
+            runner.offer_look_ups(&mut txn, entry.index);
+            if runner.run_commands(&mut txn, open, entry, budget, steps)? == Completion::Paused {
+                txn.suspend();
+                return Ok(Completion::Paused);
             }
-            while let Some(command) = entry.commands.get(open.commands) {
-                if open.commands.is_multiple_of(WARM_KEYS) {
-                    prefetch(&mut txn, &entry.commands[open.commands..]);
-                }
-                if self.damage.has_failed(open.command()) {
-                    open.fail(command);
-                    continue;
-                }
-                let is_new = !self.damage.is_repeated(open.command());
-                let recorder = self.audit.as_mut().filter(|_| is_new);
-                let (rights, budget) = (&mut self.rights, budget.budget_for(command.waiter));
-                let Some(outcome) =
-                    run_command(&mut txn, open, command, rights, recorder, budget, steps)?
-                else {
-                    txn.suspend();
-                    return Ok(false);
-                };
-                if let Some(request) = command.action.request().filter(|_| is_new) {
-                    self.counts.record(request, &outcome);
-                }
-                open.complete(command, outcome);
-            }
-            open.commands = 0;
-            let meta = &mut open.meta;
-            meta.applied_index = entry.index;
-            meta.applied_term = entry.term;
-            if let Some(conf_state) = &entry.conf_state {
-                meta.conf_state.clone_from(conf_state);
-            }
-            if let Some(change) = &entry.roster {
-                if let Some(recorder) = &mut self.audit {
-                    recorder.member(entry.index, change.member, change.record.as_deref());
-                }
-                member::change(&mut txn, change)?;
-            }
+            open.complete_entry(entry);
+            runner.change_roster(&mut txn, entry)?;
         }
+
         open.sessions.store(&mut txn)?;
-        let committed = match self.damage.has_failed_commands() {
-            true => txn.commit_when_durable(&open.meta.encode()),
-            false => txn.commit(&open.meta.encode()),
+        let committed = if self.damage.has_failed_commands() {
+            txn.commit_when_durable(&open.meta.encode())
+        } else {
+            txn.commit(&open.meta.encode())
         };
         committed.map_err(mvcc::Error::from)?;
-        Ok(true)
+        Ok(Completion::Complete)
     }
 
     /// Begins a transaction of the store for another purpose than commands.
@@ -454,8 +451,8 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         }
         let txn = self.begin();
         let mut keys = 0;
-        for (at, of) in leases.iter().enumerate() {
-            keys += or_if_damaged(lease::key_count(&txn, of.id).map_err(Failure::from), 0)?;
+        for (at, granted) in leases.iter().enumerate() {
+            keys += or_if_damaged(lease::key_count(&txn, granted.id).map_err(Failure::from), 0)?;
             if keys > keys_max {
                 return Ok(at.max(1));
             }
@@ -524,11 +521,12 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
     ) -> Result<u64, Failure> {
         let purged = self.write_purge(&mut purge, start).map_err(Failure::from);
         if purged.as_ref().is_err_and(Failure::is_damage) {
-            let (revision, error) = (self.meta.revision, Error::Corrupt);
-            let failed = |(waiter, _)| (waiter, OutcomeKind::Failed(error).at(revision));
+            let revision = self.meta.revision;
+            let failed = |(waiter, _)| (waiter, OutcomeKind::Failed(Error::Corrupt).at(revision));
             outcomes.extend(self.purging.drain(..).map(failed));
         }
-        self.purged_before = (self.purged_before).max(purge.purger.purged_before(&self.meta));
+        let purged_before = purge.purger.purged_before(&self.meta);
+        self.purged_before = self.purged_before.max(purged_before);
         if self.has_purged(self.awaited_compaction) {
             outcomes.append(&mut self.purging);
         }
@@ -541,11 +539,14 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         purge: &mut Purge,
         start: impl FnOnce(&Purge, &Meta) -> BatchStart,
     ) -> Result<u64, mvcc::Error> {
-        let (mut meta, restarted) = (self.meta.clone(), purge.restarted());
+        let mut meta = self.meta.clone();
+        let restarted = purge.restarted();
         let mut txn = self.begin();
         txn.offer(std::mem::take(&mut purge.found));
         let written = purge.write(&mut txn, &mut meta, start).and_then(|removed| {
-            removed.map_or(Ok(()), |_| txn.commit(&meta.encode()))?;
+            if removed.is_some() {
+                txn.commit(&meta.encode())?;
+            }
             Ok(removed.unwrap_or(0))
         });
         // Each member purges at its own pace, so a purge must leave the replicated position alone.
@@ -569,7 +570,8 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
         events: usize,
         outcomes: &mut Vec<(W, Outcome)>,
     ) -> Result<u64, Failure> {
-        let (mut purge, user_data) = (self.take_purge(), self.meta.encode());
+        let mut purge = self.take_purge();
+        let user_data = self.meta.encode();
         purge.read(
             &self.begin(),
             &user_data,
@@ -579,6 +581,83 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
             },
         );
         self.commit_purge(purge, |_, _| BatchStart::Now, outcomes)
+    }
+}
+
+/// The parts of a [`StateMachine`] that entries use while a transaction borrows its store.
+struct EntryRunner<'m> {
+    found: &'m mut BTreeMap<u64, FoundKeys>,
+    counts: &'m mut Counts,
+    rights: &'m mut RightsCache,
+    audit: Option<&'m mut ChangeRecorder>,
+    damage: &'m Damage,
+}
+
+impl EntryRunner<'_> {
+    /// Passes to the transaction what other threads have looked up for the entries up to `index`.
+    #[inline]
+    fn offer_look_ups(&mut self, txn: &mut impl StoreTxn, index: u64) {
+        while let Some(found) = self.found.first_entry()
+            && *found.key() <= index
+        {
+            txn.offer(found.remove());
+        }
+    }
+
+    /// Runs the remaining commands of an entry.
+    #[inline]
+    fn run_commands<W: Copy>(
+        &mut self,
+        txn: &mut impl StoreTxn,
+        open: &mut OpenTxn<W>,
+        entry: &Entry<'_, W>,
+        budget: &mut impl ResponseBudget<W>,
+        steps: &mut u64,
+    ) -> Result<Completion, Failure> {
+        while let Some(command) = entry.commands.get(open.completed_commands) {
+            if open.completed_commands.is_multiple_of(WARM_KEYS) {
+                prefetch(txn, &entry.commands[open.completed_commands..]);
+            }
+            if self.damage.has_failed(open.command()) {
+                open.fail(command);
+                continue;
+            }
+            // After damage, the earlier commands of the transaction run again. Only their first
+            // run is recorded and counted.
+            let is_first_run = !self.damage.is_repeated(open.command());
+            let recorder = if is_first_run {
+                self.audit.as_deref_mut()
+            } else {
+                None
+            };
+            let budget = budget.budget_for(command.waiter);
+            let outcome = run_command(txn, open, command, self.rights, recorder, budget, steps)?;
+            let Some(outcome) = outcome else {
+                return Ok(Completion::Paused);
+            };
+            if is_first_run && let Some(request) = command.action.request() {
+                self.counts.record(request, &outcome);
+            }
+            open.complete(command, outcome);
+        }
+        Ok(Completion::Complete)
+    }
+
+    /// Applies an entry's change of a member, if it has one.
+    #[inline]
+    fn change_roster<W>(
+        &mut self,
+        txn: &mut impl StoreTxn,
+        entry: &Entry<'_, W>,
+    ) -> Result<(), Failure> {
+        let Some(change) = &entry.roster else {
+            return Ok(());
+        };
+        if let Some(recorder) = &mut self.audit {
+            recorder.member(entry.index, change.member, change.record.as_deref());
+        }
+        member::change(txn, change)?;
+        Ok(())
     }
 }
 
@@ -593,41 +672,62 @@ fn run_command<W>(
     budget: &mut usize,
     steps: &mut u64,
 ) -> Result<Option<Outcome>, Failure> {
-    let (meta, unfinished) = (&mut open.meta, &mut open.unfinished);
-    let (action, mut refusal) = (&command.action, None);
+    let action = &command.action;
+    let mut refusal = None;
     // A command that was suspended has been checked.
-    if unfinished.is_none() {
+    if open.unfinished.is_none() {
         if let Some(recorder) = &mut recorder {
-            recorder.begin(tree, meta, action.request())?;
+            recorder.begin(tree, &open.meta, action.request())?;
         }
-        refusal = access::refusal(tree, meta, rights, action, &command.envelope.origin)?;
+        refusal = access::refusal(tree, &open.meta, rights, action, &command.envelope.origin)?;
     }
-    let revision = meta.revision;
-    let (sessions, envelope) = (&mut open.sessions, &command.envelope);
-    let outcome = match (action, refusal) {
-        _ if *steps == 0 => None,
-        (_, Some(error)) => Some(OutcomeKind::Denied(error).at(revision)),
-        (Action::Auth(change), None) => Some(change_users(tree, meta, change)?),
-        (Action::Store(request, bound), None) => {
+    let outcome = if *steps == 0 {
+        None
+    } else if let Some(error) = refusal {
+        Some(OutcomeKind::Denied(error).at(open.meta.revision))
+    } else {
+        run_action(tree, open, command, budget, steps)?
+    };
+    if let Some(recorder) = recorder {
+        audit::record(recorder, tree, &open.meta, command, outcome.as_ref())?;
+    }
+    Ok(outcome)
+}
+
+/// Begins or continues a command that is permitted. Returns `None` if it needs another turn.
+#[inline]
+fn run_action<W>(
+    tree: &mut impl StoreTxn,
+    open: &mut OpenTxn<W>,
+    command: &Command<'_, W>,
+    budget: &mut usize,
+    steps: &mut u64,
+) -> Result<Option<Outcome>, Failure> {
+    let OpenTxn {
+        meta,
+        unfinished,
+        sessions,
+        ..
+    } = open;
+    let envelope = &command.envelope;
+    match &command.action {
+        Action::Auth(change) => Ok(Some(change_users(tree, meta, change)?)),
+        Action::Store(request, bound) => {
             if member::renews_history(request, &envelope.origin) {
                 // Writes that were answered may be lost, so no session can say what has become of one.
                 sessions.clear(tree)?;
             }
             sessions.write(tree, meta, envelope, budget, |tree, meta, budget| {
                 execute(tree, meta, request, *bound, budget, unfinished, steps)
-            })?
+            })
         }
-        (Action::Session(session_command), None) => {
-            let before = *budget;
+        Action::Session(session_command) => {
+            let budget_before = *budget;
             let outcome = sessions.execute(tree, meta, envelope, session_command, budget)?;
-            *steps = steps.saturating_sub(((before - *budget) / BYTES_PER_STEP) as u64);
-            Some(outcome)
+            charge_copy(steps, budget_before - *budget);
+            Ok(Some(outcome))
         }
-    };
-    if let Some(recorder) = recorder {
-        audit::record(recorder, tree, meta, command, outcome.as_ref())?;
     }
-    Ok(outcome)
 }
 
 /// Returns whether the other commands of these entries can be applied without this one.

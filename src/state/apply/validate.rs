@@ -16,6 +16,9 @@ use quoin_protocol::api::{
 };
 use std::collections::BTreeSet;
 
+/// A transaction has three lists: its compares and its two branches.
+const LISTS_PER_TXN: usize = 3;
+
 /// The limits of this member, set by its flags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
@@ -86,11 +89,11 @@ fn check(request: &Request<'_>, txn_ops: usize) -> Result<(), Error> {
 }
 
 fn check_txn(txn: &TxnRequest<'_>, txn_ops: usize) -> Result<(), Error> {
-    let mut total_left = txn_ops.saturating_mul(3).max(TXN_OPS_TOTAL);
+    let mut total_left = txn_ops.saturating_mul(LISTS_PER_TXN).max(TXN_OPS_TOTAL);
     check_shape(txn, txn_ops, &mut total_left, 0)?;
     for branch in [&txn.success, &txn.failure] {
         if may_conflict(branch) {
-            branch_writes(branch)?;
+            check_duplicates(branch)?;
         }
     }
     Ok(())
@@ -127,33 +130,31 @@ fn check_shape(
     total_left: &mut usize,
     depth: usize,
 ) -> Result<(), Error> {
-    let used = txn
-        .compare
-        .len()
-        .max(txn.success.len())
-        .max(txn.failure.len());
-    let left = budget.checked_sub(used).ok_or(Error::TooManyOps)?;
-    if depth >= TXN_DEPTH_MAX {
+    let longest_branch = txn.success.len().max(txn.failure.len());
+    let longest_list = longest_branch.max(txn.compare.len());
+    let count = txn.compare.len() + txn.success.len() + txn.failure.len();
+    if longest_list > budget || depth >= TXN_DEPTH_MAX || count > *total_left {
         return Err(Error::TooManyOps);
     }
-    let count = txn.compare.len() + txn.success.len() + txn.failure.len();
-    *total_left = total_left.checked_sub(count).ok_or(Error::TooManyOps)?;
-    txn.compare
-        .iter()
-        .try_for_each(|compare| check_key(compare.key))?;
-    txn.success
-        .iter()
-        .chain(&txn.failure)
-        .try_for_each(|op| match op {
-            RequestOp::Range(range) => check_key(range.key),
-            RequestOp::Put(put) => check_put(put),
-            RequestOp::DeleteRange(delete) => check_key(delete.key),
-            RequestOp::Txn(txn) => check_shape(txn, left, total_left, depth + 1),
-        })
+    *total_left -= count;
+    let nested_budget = budget - longest_list;
+
+    for compare in &txn.compare {
+        check_key(compare.key)?;
+    }
+    for op in txn.success.iter().chain(&txn.failure) {
+        match op {
+            RequestOp::Range(range) => check_key(range.key)?,
+            RequestOp::Put(put) => check_put(put)?,
+            RequestOp::DeleteRange(delete) => check_key(delete.key)?,
+            RequestOp::Txn(nested) => check_shape(nested, nested_budget, total_left, depth + 1)?,
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether two writes of a branch could conflict. A single write cannot, so most
-/// transactions do not need the sets that [`branch_writes`] builds.
+/// transactions do not need the sets that [`check_duplicates`] builds.
 fn may_conflict(branch: &[RequestOp<'_>]) -> bool {
     let writes = branch
         .iter()
@@ -169,7 +170,8 @@ struct WrittenKeys<'k> {
     deletes: IntervalSet<'k>,
 }
 
-/// Refuses a branch that could put a key twice, or both put and delete it.
+/// Refuses a branch that could put a key twice, or both put and delete it. Returns the keys that
+/// the branch writes.
 ///
 /// The rule follows etcd exactly, because clients rely on it. It compares a put with the deletes of
 /// its own list, of the enclosing lists, and of earlier nested transactions, but not of later ones.
@@ -177,7 +179,7 @@ struct WrittenKeys<'k> {
 /// with nothing. Operations that pass this check run in the given order.
 ///
 /// Smaller sets are merged into larger ones: O(n log^2 n) for n operations of any shape.
-fn branch_writes<'k>(ops: &'k [RequestOp<'k>]) -> Result<WrittenKeys<'k>, Error> {
+fn check_duplicates<'k>(ops: &'k [RequestOp<'k>]) -> Result<WrittenKeys<'k>, Error> {
     let mut all = WrittenKeys::default();
     for op in ops {
         if let RequestOp::DeleteRange(delete) = op {
@@ -186,7 +188,10 @@ fn branch_writes<'k>(ops: &'k [RequestOp<'k>]) -> Result<WrittenKeys<'k>, Error>
     }
     for op in ops {
         if let RequestOp::Txn(txn) = op {
-            let branches = [branch_writes(&txn.success)?, branch_writes(&txn.failure)?];
+            let branches = [
+                check_duplicates(&txn.success)?,
+                check_duplicates(&txn.failure)?,
+            ];
             if branches.iter().any(|branch| conflicts(&all, branch)) {
                 return Err(Error::DuplicateKey);
             }
@@ -197,10 +202,14 @@ fn branch_writes<'k>(ops: &'k [RequestOp<'k>]) -> Result<WrittenKeys<'k>, Error>
         }
     }
     for op in ops {
-        if let RequestOp::Put(put) = op
-            && (all.deletes.contains(put.key) || !all.puts.insert(put.key))
-        {
-            return Err(Error::DuplicateKey);
+        if let RequestOp::Put(put) = op {
+            if all.deletes.contains(put.key) {
+                return Err(Error::DuplicateKey);
+            }
+            let is_first_put = all.puts.insert(put.key);
+            if !is_first_put {
+                return Err(Error::DuplicateKey);
+            }
         }
     }
     Ok(all)
@@ -213,6 +222,7 @@ fn literal_end<'k>(delete: &DeleteRangeRequest<'k>) -> End<'k> {
     }
 }
 
+/// Returns whether a nested branch puts a key that is already put or deleted.
 fn conflicts(earlier: &WrittenKeys<'_>, nested: &WrittenKeys<'_>) -> bool {
     let (few, many) = if earlier.puts.len() < nested.puts.len() {
         (&earlier.puts, &nested.puts)

@@ -1,7 +1,11 @@
-//! The note with which a front sends a write to the log: who asked for it, and when it was checked.
+//! The auth context of a write in the log: who asked for it, and when the front checked it.
 //! docs/reference/formats.md describes the bytes.
 
 use core::net::{IpAddr, SocketAddr};
+
+/// The most bytes beside the user's name: the envelope's length, the flag, the revision, the time,
+/// and an IPv6 address with its family and port.
+const FIXED_BYTES_MAX: usize = 2 + 1 + 8 + 8 + (1 + 16 + 2);
 
 /// The auth context of a command; see the module.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -21,9 +25,15 @@ pub struct AuthContext<'a> {
 }
 
 impl<'a> AuthContext<'a> {
+    /// Returns whether the front has checked the user's permissions.
+    #[inline]
+    pub fn is_checked(&self) -> bool {
+        self.revision != 0
+    }
+
     /// Returns the most bytes that the auth context adds to its command.
     pub fn command_bytes(self) -> usize {
-        38 + self.user.len()
+        FIXED_BYTES_MAX + self.user.len()
     }
 
     /// Appends the auth context.

@@ -2,7 +2,7 @@
 //!
 //! - `state` and `records` are what the store contains, and `change` is how the log changes it.
 //! - `class` says what each request needs, and `rights` whether a user has that.
-//! - `auth_context` is the note of that check, with which a write enters the log.
+//! - `auth_context` records that check in the log, with each write.
 //! - `calls` has the messages of etcd's Auth service.
 //! - `hash_text` is the form in which the hash of a password is stored.
 

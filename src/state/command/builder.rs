@@ -86,7 +86,7 @@ impl BatchBuilder {
         self.push_with_envelope(waiter, &[], kind, body)
     }
 
-    /// Like [`BatchBuilder::push`], for a waiter and the envelope of its command, which may be empty.
+    /// Like [`BatchBuilder::push`], with an encoded envelope, which may be empty.
     #[inline]
     pub fn push_with_envelope(
         &mut self,

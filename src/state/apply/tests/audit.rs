@@ -117,7 +117,7 @@ fn differences(log: &Log) -> Vec<Changed> {
     found
 }
 
-fn stamped(action: Action<'static>, user: &'static str) -> Command<'static, u64> {
+fn command_by(action: Action<'static>, user: &'static str) -> Command<'static, u64> {
     let auth_context = AuthContext {
         user,
         unix_ms: 1,
@@ -208,7 +208,7 @@ fn the_records_alone_say_who_has_made_each_change() {
     for _ in 0..400 {
         let (log, steps, crash) = strategy.new_tree(&mut runner).unwrap().current();
         let command = |(request, user): &(Request<'static>, usize)| {
-            stamped(
+            command_by(
                 Action::Store(request.clone(), TxnBound::ReadsAndDeletes),
                 USERS[*user],
             )
@@ -269,7 +269,7 @@ fn users_alarms_and_refusals_are_recorded_without_secrets() {
         store(Request::Put(PutRequest::new(b"k", b"secret"))),
     ];
     let entries = entries(vec![
-        actions.map(|action| stamped(action, "alice")).to_vec(),
+        actions.map(|action| command_by(action, "alice")).to_vec(),
     ]);
     let lines = record(&entries, ChangeRecorder::default(), 1_000);
     let expected = [

@@ -398,12 +398,10 @@ fn golden_bytes_of_cluster_version_5() {
 fn golden_bytes() {
     let mut server = Server::new();
     server.resume(request(0, 1, 7));
-    let (write, mut auth_context) = (put(7, 2, 1, b""), Vec::new());
-    write.envelope.encode(&mut auth_context);
-    assert_eq!(
-        auth_context,
-        b"\x02\x07\0\0\0\0\0\0\0\x01\x20\0\0\0\0\0\x80"
-    );
+    let write = put(7, 2, 1, b"");
+    let mut encoded = Vec::new();
+    write.envelope.encode(&mut encoded);
+    assert_eq!(encoded, b"\x02\x07\0\0\0\0\0\0\0\x01\x20\0\0\0\0\0\x80");
     server.run_one(by("al", write));
     let record = [
         &b"\x0a\0\0\0\0\0\0\0\x07"[..],

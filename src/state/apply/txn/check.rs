@@ -21,8 +21,7 @@ pub fn check_reads<T: TreeRead>(
 ) -> Result<u64, Failure> {
     let mut reads = ReadLimit::admitting(bound);
     let path = BranchPath::of(view, txn, &mut reads)?;
-    let mut deleted = IntervalSet::default();
-    match check(view, txn, &mut path.walk(), &mut deleted, &mut reads) {
+    match check(view, txn, &path, &mut reads) {
         Err(Failure::Refused(Error::TxnTooCostly)) => Err(Error::TxnTooCostly.into()),
         Err(Failure::Broken(error)) => Err(Failure::Broken(error)),
         Ok(()) | Err(Failure::Refused(_)) => Ok(reads.used()),
@@ -30,17 +29,26 @@ pub fn check_reads<T: TreeRead>(
 }
 
 /// Checks everything that could cause a refusal, against the state before the transaction: after
-/// its first write nothing may fail. `deleted` contains the keys deleted so far. The cost of the
-/// reads is subtracted from `reads`.
-pub(super) fn check<'t, T: TreeRead>(
+/// its first write nothing may fail. The cost of the reads is subtracted from `reads`.
+pub(super) fn check<T: TreeRead>(
+    view: &View<'_, T>,
+    txn: &TxnRequest<'_>,
+    path: &BranchPath,
+    reads: &mut ReadLimit,
+) -> Result<(), Failure> {
+    let mut deleted = IntervalSet::default();
+    check_branch(view, txn, &mut path.walk(), &mut deleted, reads)
+}
+
+/// Checks the operations of the chosen branch. `deleted` contains the keys deleted so far.
+fn check_branch<'t, T: TreeRead>(
     view: &View<'_, T>,
     txn: &'t TxnRequest<'_>,
     walk: &mut BranchWalk<'_>,
     deleted: &mut IntervalSet<'t>,
     reads: &mut ReadLimit,
 ) -> Result<(), Failure> {
-    let (_, ops) = walk.next_branch(txn);
-    for op in ops {
+    for op in walk.next_branch(txn).ops {
         match op {
             RequestOp::Range(range) => {
                 check_range(view, range)?;
@@ -51,7 +59,7 @@ pub(super) fn check<'t, T: TreeRead>(
                 reads.delete(view, delete)?;
                 deleted.insert(delete.key, end(delete));
             }
-            RequestOp::Txn(nested) => check(view, nested, walk, deleted, reads)?,
+            RequestOp::Txn(nested) => check_branch(view, nested, walk, deleted, reads)?,
         }
     }
     Ok(())

@@ -36,8 +36,35 @@ pub struct ReadLimit {
     deleted: u64,
 }
 
-/// Looks at a key; returns its cost, and whether to continue.
-type Visit<'a> = dyn FnMut(&ScanItem<'_>) -> Result<(u64, bool), mvcc::Error> + 'a;
+/// The revision that stands for the newest one in a read.
+const NEWEST: i64 = 0;
+
+/// The keys that a scan visits.
+struct Scan<'k> {
+    interval: Interval<'k>,
+    revision: i64,
+    descending: bool,
+}
+
+impl<'k> Scan<'k> {
+    fn newest(interval: Interval<'k>) -> Scan<'k> {
+        Scan {
+            interval,
+            revision: NEWEST,
+            descending: false,
+        }
+    }
+}
+
+/// The result of visiting one key.
+struct Visited {
+    /// The cost of the key.
+    steps: u64,
+    /// Whether the scan continues with the next key.
+    continues: bool,
+}
+
+type Visit<'a> = dyn FnMut(&ScanItem<'_>) -> Result<Visited, mvcc::Error> + 'a;
 
 impl ReadLimit {
     /// Returns the limit for a command in the log.
@@ -81,8 +108,10 @@ impl ReadLimit {
         view: &View<'_, T>,
         request: &RangeRequest<'_>,
     ) -> Result<(), Failure> {
-        let interval = interval(request.key, request.range_end);
-        let Some(interval) = interval.filter(|_| self.bound != TxnBound::Nothing) else {
+        if self.bound == TxnBound::Nothing {
+            return Ok(());
+        }
+        let Some(interval) = interval(request.key, request.range_end) else {
             return Ok(());
         };
         if request.revision > 0 && self.deleted > TXN_KEYS_MAX {
@@ -92,37 +121,70 @@ impl ReadLimit {
         }
         let revision = view.resolve(request.revision)?;
         let is_old = revision < view.horizon().revision;
+        let has_more = if request.count_only {
+            true
+        } else {
+            self.range_pairs(view, request, interval, revision)?
+        };
+        if is_old && has_more {
+            // Counting the keys at an older revision requires reading the changes since.
+            self.events_after(view, revision)?;
+        }
+        Ok(())
+    }
+
+    /// Subtracts the cost of finding the pairs that a range returns. Returns whether the interval
+    /// has more pairs than the request's limit.
+    fn range_pairs<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        request: &RangeRequest<'_>,
+        interval: Interval<'_>,
+        revision: i64,
+    ) -> Result<bool, Failure> {
+        let is_old = revision < view.horizon().revision;
         let by_key = request.sort_target == SortTarget::Key;
         let by_value = request.sort_target == SortTarget::Value;
         let sorts = !by_key && (request.sort_order != SortOrder::None || request.has_filters());
-        let (given, mut passed, mut more) = (limit(request.limit), 0, request.count_only);
-        if !request.count_only {
-            if !is_old && (sorts || given == usize::MAX) {
-                self.check_count(view, interval)?;
-            }
-            let descending = by_key && request.sort_order == SortOrder::Descend;
-            self.scan(view, interval, revision, descending, &mut |item| {
-                let mut steps = if is_old { HISTORY_STEPS } else { 1 };
-                if passes(request, &item.latest) {
-                    passed += 1;
-                    more = passed > given;
-                    if by_value || !more && !request.keys_only {
-                        steps += value_steps(item.latest.value_len.into());
-                    }
+        let pairs_max = limit(request.limit);
+        let visits_all = sorts || pairs_max == usize::MAX;
+        if visits_all && !is_old {
+            self.check_count(view, interval)?;
+        }
+
+        let scan = Scan {
+            interval,
+            revision,
+            descending: by_key && request.sort_order == SortOrder::Descend,
+        };
+        let mut pairs = 0;
+        self.scan(view, scan, &mut |item| {
+            let mut steps = if is_old { HISTORY_STEPS } else { 1 };
+            if passes(request, &item.latest) {
+                pairs += 1;
+                let returns_value = pairs <= pairs_max && !request.keys_only;
+                if by_value || returns_value {
+                    steps += value_steps(item.latest.value_len.into());
                 }
-                Ok((steps, sorts || !more))
-            })?;
-        }
-        if is_old && more {
-            // Counting the keys at an older revision requires reading the changes since.
-            let (mut events, left) = (0, self.left);
-            view.events(Revision::first(revision + 1), &mut |_| {
-                events += 1;
-                Ok(events <= left)
-            })?;
-            self.take(events)?;
-        }
-        Ok(())
+            }
+            let continues = sorts || pairs <= pairs_max;
+            Ok(Visited { steps, continues })
+        })?;
+        Ok(pairs > pairs_max)
+    }
+
+    /// Subtracts the cost of reading all events after `revision`.
+    fn events_after<T: TreeRead>(
+        &mut self,
+        view: &View<'_, T>,
+        revision: i64,
+    ) -> Result<(), Failure> {
+        let mut events = 0;
+        view.events(Revision::first(revision + 1), &mut |_| {
+            events += 1;
+            Ok(events <= self.left)
+        })?;
+        Ok(self.take(events)?)
     }
 
     /// Subtracts the cost of a delete operation.
@@ -133,12 +195,19 @@ impl ReadLimit {
     ) -> Result<(), Failure> {
         match (interval(request.key, request.range_end), self.bound) {
             (Some(interval), TxnBound::Reads) => {
-                self.deleted = self.deleted.saturating_add(view.count_at(interval, 0)?);
+                self.deleted = self
+                    .deleted
+                    .saturating_add(view.count_at(interval, NEWEST)?);
                 Ok(())
             }
             (Some(interval), TxnBound::ReadsAndDeletes) => {
                 self.check_count(view, interval)?;
-                self.scan(view, interval, 0, false, &mut |_| Ok((1, true)))
+                self.scan(view, Scan::newest(interval), &mut |_| {
+                    Ok(Visited {
+                        steps: 1,
+                        continues: true,
+                    })
+                })
             }
             (None, _) | (_, TxnBound::Nothing) => Ok(()),
         }
@@ -154,14 +223,15 @@ impl ReadLimit {
         let Some(interval) = interval(compare.key, compare.range_end) else {
             return Ok(());
         };
-        self.scan(view, interval, 0, false, &mut |item| {
+        self.scan(view, Scan::newest(interval), &mut |item| {
             let steps = match compare.target {
                 CompareTarget::Value(operand) => {
                     1 + value_steps(operand.len().min(item.latest.value_len as usize) as u64)
                 }
                 _ => 1,
             };
-            Ok((steps, visit(item)?))
+            let continues = visit(item)?;
+            Ok(Visited { steps, continues })
         })
     }
 
@@ -172,34 +242,39 @@ impl ReadLimit {
         view: &View<'_, T>,
         interval: Interval<'_>,
     ) -> Result<(), Failure> {
-        match view.count_at(interval, 0)? > self.left {
-            true => Err(Error::TxnTooCostly.into()),
-            false => Ok(()),
+        if view.count_at(interval, NEWEST)? > self.left {
+            return Err(Error::TxnTooCostly.into());
         }
+        Ok(())
     }
 
-    /// Visits the keys of an interval. `visit` returns the cost, and whether to continue.
+    /// Visits keys, and subtracts the cost that `visit` returns for each.
     fn scan<T: TreeRead>(
         &mut self,
         view: &View<'_, T>,
-        interval: Interval<'_>,
-        revision: i64,
-        descending: bool,
+        scan: Scan<'_>,
         visit: &mut Visit<'_>,
     ) -> Result<(), Failure> {
+        let Scan {
+            interval,
+            revision,
+            descending,
+        } = scan;
         let ReadLimit { left, entries, .. } = self;
-        let (mut is_exceeded, mut continues) = (false, true);
+        let mut is_out_of_steps = false;
+        let mut continues = true;
         let rest = view.scan_part(interval, revision, descending, entries, &mut |item| {
-            let (steps, more) = visit(item)?;
-            is_exceeded = steps > *left;
-            *left = left.saturating_sub(steps);
-            continues = more;
-            Ok(more && !is_exceeded)
+            let visited = visit(item)?;
+            is_out_of_steps = visited.steps > *left;
+            *left = left.saturating_sub(visited.steps);
+            continues = visited.continues;
+            Ok(continues && !is_out_of_steps)
         })?;
-        match is_exceeded || rest.is_some() && continues {
-            true => Err(Error::TxnTooCostly.into()),
-            false => Ok(()),
+        let is_out_of_entries = rest.is_some() && continues;
+        if is_out_of_steps || is_out_of_entries {
+            return Err(Error::TxnTooCostly.into());
         }
+        Ok(())
     }
 }
 

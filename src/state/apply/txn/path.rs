@@ -23,7 +23,15 @@ pub struct BranchWalk<'p> {
     taken: std::slice::Iter<'p, bool>,
 }
 
+/// The branch that one transaction takes.
+pub struct Branch<'t, 'r> {
+    /// Whether all conditions have held.
+    pub succeeded: bool,
+    pub ops: &'t [RequestOp<'r>],
+}
+
 impl BranchPath {
+    /// Evaluates the conditions of a transaction, and of those nested in the chosen branches.
     pub fn of<T: TreeRead>(
         view: &View<'_, T>,
         txn: &TxnRequest<'_>,
@@ -42,12 +50,9 @@ impl BranchPath {
         txn: &TxnRequest<'_>,
         reads: &mut ReadLimit,
     ) -> Result<(), Failure> {
-        let mut holds = true;
-        for compare in &txn.compare {
-            holds = holds && self::holds(view, compare, reads)?;
-        }
-        self.taken.push(holds);
-        for op in branch(txn, holds) {
+        let succeeded = all_hold(view, &txn.compare, reads)?;
+        self.taken.push(succeeded);
+        for op in branch(txn, succeeded).ops {
             if let RequestOp::Txn(nested) = op {
                 self.choose(view, nested, reads)?;
             }
@@ -63,23 +68,38 @@ impl BranchPath {
 }
 
 impl BranchWalk<'_> {
-    /// Returns whether the next transaction's conditions held, and the operations of the branch to
-    /// run. Must be called in the order in which the path was computed.
-    pub fn next_branch<'t, 'r>(&mut self, txn: &'t TxnRequest<'r>) -> (bool, &'t [RequestOp<'r>]) {
+    /// Returns the branch that the next transaction takes. Must be called in the order in which the
+    /// path was computed.
+    pub fn next_branch<'t, 'r>(&mut self, txn: &'t TxnRequest<'r>) -> Branch<'t, 'r> {
         let taken = self
             .taken
             .next()
             .expect("the path was computed from these transactions");
-        (*taken, branch(txn, *taken))
+        branch(txn, *taken)
     }
 }
 
-fn branch<'t, 'r>(txn: &'t TxnRequest<'r>, succeeded: bool) -> &'t [RequestOp<'r>] {
-    if succeeded {
+fn branch<'t, 'r>(txn: &'t TxnRequest<'r>, succeeded: bool) -> Branch<'t, 'r> {
+    let ops = if succeeded {
         &txn.success
     } else {
         &txn.failure
+    };
+    Branch { succeeded, ops }
+}
+
+/// Returns whether all conditions hold. Those after the first that fails are not read.
+fn all_hold<T: TreeRead>(
+    view: &View<'_, T>,
+    compares: &[Compare<'_>],
+    reads: &mut ReadLimit,
+) -> Result<bool, Failure> {
+    for compare in compares {
+        if !holds(view, compare, reads)? {
+            return Ok(false);
+        }
     }
+    Ok(true)
 }
 
 /// Returns whether a condition holds for the key, or for every key of the interval.
@@ -91,9 +111,10 @@ fn holds<T: TreeRead>(
     if compare.range_end.is_empty() {
         return single_holds(view, compare);
     }
-    let (mut any, mut holds) = (false, true);
+    let mut has_keys = false;
+    let mut holds = true;
     reads.compare(view, compare, &mut |item| {
-        any = true;
+        has_keys = true;
         let ordering = match compare.target {
             CompareTarget::Value(operand) => item.value()?.cmp(operand),
             target => number_ordering(target, &item.latest),
@@ -101,7 +122,7 @@ fn holds<T: TreeRead>(
         holds = accepts(compare.result, ordering);
         Ok(holds)
     })?;
-    if any {
+    if has_keys {
         Ok(holds)
     } else {
         Ok(missing_holds(compare))

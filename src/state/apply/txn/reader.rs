@@ -3,10 +3,9 @@
 use super::check::check;
 use super::cost::ReadLimit;
 use super::kinds::is_read_only;
-use super::path::BranchPath;
+use super::path::{Branch, BranchPath};
 use super::run::run_range;
 use crate::apply::failure::Failure;
-use crate::apply::intervals::IntervalSet;
 use crate::apply::range::{RangeReader, StopReason};
 use crate::apply::response_limit::ResponseLimit;
 use crate::command::TxnBound;
@@ -21,11 +20,18 @@ use quoin_storage::tree::TreeRead;
 pub struct TxnReader {
     succeeded: bool,
     revision: i64,
-    /// The incomplete ranges, each with its position in the response; the last one is next.
-    waiting: Vec<(usize, RangeReader<'static>)>,
+    /// The incomplete ranges; the last one is next.
+    waiting: Vec<IncompleteRange>,
     responses: Vec<RangeResponse>,
     response_limit: ResponseLimit,
     entries_read: usize,
+}
+
+#[derive(Debug)]
+struct IncompleteRange {
+    /// The index of its response.
+    position: usize,
+    range: RangeReader<'static>,
 }
 
 impl TxnReader {
@@ -45,12 +51,9 @@ impl TxnReader {
         let path = BranchPath::of(view, txn, &mut reads)?;
         let entries_read = reads.used() as usize;
         // No limit applies to these ranges, because they are read in parts.
-        let (mut deleted, mut reads) = (
-            IntervalSet::default(),
-            ReadLimit::replicated(TxnBound::Nothing),
-        );
-        check(view, txn, &mut path.walk(), &mut deleted, &mut reads)?;
-        let (succeeded, ops) = path.walk().next_branch(txn);
+        let mut unlimited = ReadLimit::replicated(TxnBound::Nothing);
+        check(view, txn, &path, &mut unlimited)?;
+        let Branch { succeeded, ops } = path.walk().next_branch(txn);
         let mut reader = TxnReader {
             succeeded,
             revision: view.horizon().revision,
@@ -67,7 +70,10 @@ impl TxnReader {
                 Some(range) => {
                     reader.revision = reader.revision.min(range.revision());
                     let position = reader.responses.len();
-                    reader.waiting.push((position, range.into_owned()));
+                    reader.waiting.push(IncompleteRange {
+                        position,
+                        range: range.into_owned(),
+                    });
                     RangeResponse::default()
                 }
                 None => run_range(view, request, &mut reader.response_limit)?,
@@ -86,20 +92,21 @@ impl TxnReader {
         view: &View<'_, T>,
         entries_max: usize,
     ) -> Result<bool, Failure> {
-        let (mut left, response_limit) = (entries_max, &mut self.response_limit);
+        let mut left = entries_max;
+        let response_limit = &mut self.response_limit;
         let bytes_max = response_limit.used().saturating_add(limits::CHUNK_BYTES);
-        while let Some((position, range)) = self.waiting.last_mut() {
+        while let Some(IncompleteRange { position, range }) = self.waiting.last_mut() {
             if left == 0 {
                 return Ok(false);
             }
             let response = &mut self.responses[*position];
             let before = range.entries_read();
             let stop = range.read_pairs(view, left, &mut |kv| {
-                let gives = response_limit.used() < bytes_max;
-                if gives {
+                let fits_in_part = response_limit.used() < bytes_max;
+                if fits_in_part {
                     response.kvs.extend(response_limit.take(*kv));
                 }
-                gives && !response_limit.is_exceeded()
+                fits_in_part && !response_limit.is_exceeded()
             })?;
             if response_limit.is_exceeded() {
                 return Err(Failure::Refused(Error::ResponseTooLarge));
@@ -113,7 +120,8 @@ impl TxnReader {
             let Some(summary) = summary else {
                 return Ok(false);
             };
-            (response.more, response.count) = (summary.more, summary.count);
+            response.more = summary.more;
+            response.count = summary.count;
             left = left.saturating_sub(entries_read.max(1));
             self.waiting.pop();
         }
@@ -148,7 +156,7 @@ impl TxnReader {
     /// Returns the bytes of memory used.
     pub fn bytes(&self) -> usize {
         let ranges = self.waiting.iter();
-        let ranges = ranges.map(|(_, range)| range.bytes() + range.bound_bytes());
+        let ranges = ranges.map(|it| it.range.bytes() + it.range.bound_bytes());
         self.response_bytes() + ranges.sum::<usize>()
     }
 }

@@ -2,11 +2,10 @@
 
 use super::check::check;
 use super::cost::ReadLimit;
-use super::path::{BranchPath, BranchWalk};
+use super::path::{Branch, BranchPath, BranchWalk};
 use crate::apply::delete_range::delete_range;
 use crate::apply::failure::Failure;
-use crate::apply::intervals::IntervalSet;
-use crate::apply::progress::{CommandProgress, CommandStatus};
+use crate::apply::progress::{CommandProgress, CommandStatus, Completion};
 use crate::apply::put::put;
 use crate::apply::range::range;
 use crate::apply::response_limit::ResponseLimit;
@@ -32,69 +31,85 @@ pub fn write_txn<T: TreeWrite>(
         None => {
             let view = store.view();
             let path = BranchPath::of(&view, txn, &mut reads)?;
-            check(
-                &view,
-                txn,
-                &mut path.walk(),
-                &mut IntervalSet::default(),
-                &mut reads,
-            )?;
+            check(&view, txn, &path, &mut reads)?;
             *steps = steps.saturating_sub(reads.used() / READS_PER_STEP);
             path
         }
     };
-    if !run(store, txn, &mut path.walk(), &mut 0, progress, steps)? {
+    let mut ops_seen = 0;
+    let completion = run_branch(store, txn, &mut path.walk(), &mut ops_seen, progress, steps)?;
+    if completion == Completion::Paused {
         progress.path = Some(path);
         return Ok(CommandStatus::Paused);
     }
     let mut done = std::mem::take(&mut progress.done).into_iter();
     let response = assemble_response(txn, &mut path.walk(), &mut done);
+    assert_eq!(done.len(), 0, "an operation has run twice");
     Ok(CommandStatus::Responded(Response::Txn(response)))
 }
 
-/// Runs the remaining operations; returns whether all are complete. `at` counts the operations.
-fn run<T: TreeWrite>(
+/// Runs the remaining operations of the chosen branch. Each turn walks the transaction from its
+/// start, and counts the operations in `ops_seen` to skip those that have a response.
+fn run_branch<T: TreeWrite>(
     store: &mut WriteTxn<'_, T>,
     txn: &TxnRequest<'_>,
     walk: &mut BranchWalk<'_>,
-    at: &mut usize,
+    ops_seen: &mut usize,
     progress: &mut CommandProgress,
     steps: &mut u64,
-) -> Result<bool, Failure> {
-    let (_, ops) = walk.next_branch(txn);
-    for op in ops {
+) -> Result<Completion, Failure> {
+    for op in walk.next_branch(txn).ops {
         if let RequestOp::Txn(nested) = op {
-            if !run(store, nested, walk, at, progress, steps)? {
-                return Ok(false);
+            match run_branch(store, nested, walk, ops_seen, progress, steps)? {
+                Completion::Complete => continue,
+                Completion::Paused => return Ok(Completion::Paused),
             }
+        }
+        *ops_seen += 1;
+        if *ops_seen <= progress.done.len() {
             continue;
         }
-        *at += 1;
-        if *at <= progress.done.len() {
-            continue;
+        debug_assert_eq!(
+            *ops_seen,
+            progress.done.len() + 1,
+            "an operation was skipped"
+        );
+        match run_op(store, op, progress, steps)? {
+            Some(response) => progress.done.push(response),
+            None => return Ok(Completion::Paused),
         }
-        if *steps == 0 {
-            return Ok(false);
-        }
-        *steps -= 1;
-        progress.response_limit.take_bytes(size_of::<Response>());
-        let response_limit = &mut progress.response_limit;
-        let response = match op {
-            RequestOp::Range(request) => {
-                Response::Range(run_range(&store.view(), request, response_limit)?)
-            }
-            RequestOp::Put(request) => Response::Put(put(store, request, response_limit, steps)?),
-            RequestOp::DeleteRange(request) => {
-                match delete_range(store, request, progress, steps)? {
-                    Some(response) => Response::DeleteRange(response),
-                    None => return Ok(false),
-                }
-            }
-            RequestOp::Txn(_) => unreachable!("its operations are run one by one"),
-        };
-        progress.done.push(response);
     }
-    Ok(true)
+    Ok(Completion::Complete)
+}
+
+/// Begins or continues a range, a put or a delete. Returns `None` if it needs another turn.
+#[inline]
+fn run_op<T: TreeWrite>(
+    store: &mut WriteTxn<'_, T>,
+    op: &RequestOp<'_>,
+    progress: &mut CommandProgress,
+    steps: &mut u64,
+) -> Result<Option<Response>, Failure> {
+    if *steps == 0 {
+        return Ok(None);
+    }
+    *steps -= 1;
+    progress.response_limit.take_bytes(size_of::<Response>());
+    match op {
+        RequestOp::Range(request) => {
+            let response = run_range(&store.view(), request, &mut progress.response_limit)?;
+            Ok(Some(Response::Range(response)))
+        }
+        RequestOp::Put(request) => {
+            let response = put(store, request, &mut progress.response_limit, steps)?;
+            Ok(Some(Response::Put(response)))
+        }
+        RequestOp::DeleteRange(request) => {
+            let response = delete_range(store, request, progress, steps)?;
+            Ok(response.map(Response::DeleteRange))
+        }
+        RequestOp::Txn(_) => unreachable!("its operations are run one by one"),
+    }
 }
 
 /// Assigns the responses to the operations of the chosen branches.
@@ -103,7 +118,7 @@ fn assemble_response(
     walk: &mut BranchWalk<'_>,
     done: &mut impl Iterator<Item = Response>,
 ) -> TxnResponse {
-    let (succeeded, ops) = walk.next_branch(txn);
+    let Branch { succeeded, ops } = walk.next_branch(txn);
     let responses = ops.iter().map(|op| match op {
         RequestOp::Txn(nested) => Response::Txn(assemble_response(nested, walk, done)),
         _ => done.next().expect("every operation has an answer"),
