@@ -135,7 +135,7 @@ fn is_recorded_when_permitted(operation: &Operation<'_>) -> bool {
     use Operation::*;
     match operation {
         ChangeMembers(_) | MoveLeader(_) | Snapshot { .. } => true,
-        // Changes carry their user in their auth contexts, and logins have records of their own.
+        // The auth context of a change names its user, and logins have records of their own.
         Store(_) | Lock(_) | Auth(_) | UseToken | Session(_) => false,
         ServerInfo(_) | Cancel | Watch(_) | WatchHealth(_) | Hash { .. } => false,
         ListMembers(_) | SearchAudit(_) | Defragment | Member(..) => false,

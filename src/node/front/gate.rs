@@ -1,28 +1,25 @@
-//! The way into a front. Each request of each protocol is decoded, admitted and checked here, before the
-//! router dispatches it.
+//! The checks that each request passes, whatever its protocol, before the router dispatches it.
 //!
 //! A member may be behind the others. So before it refuses a request, and before it does anything that
 //! the log does not check again, the request waits for a read barrier and then comes here once more.
 
 use super::access::check::{Authorization, Moment, Refusal};
-use super::access::identity::{Caller, Credentials, Freshness};
+use super::access::identity::{Caller, Freshness};
 use super::connections::clients::Client;
 use super::requests::admission::needs_no_store;
 use super::requests::operation::Operation;
-use super::requests::pending::{HeldKind, HeldRead, RequestInfo, Waiter};
-use super::requests::sessions;
+use super::requests::pending::RequestInfo;
 use super::router::Router;
 use super::turn::TurnContext;
-use quoin_etcd::Method;
 use quoin_etcd::election::election_denial;
 use quoin_protocol::api::{self, WatchRequest};
-use quoin_protocol::wire::{Frame, Login, Malformed, SessionFrame, Ticket};
-use quoin_state::apply::{Envelope, SessionCommand, SessionTag, TagVersion};
 use quoin_state::auth::calls::{AuthCall, Query};
 use quoin_state::auth::{Change, Class};
 use quoin_storage::mvcc::Meta;
-use std::num::NonZeroU64;
 use std::rc::Rc;
+
+/// What a denied request adds to the cost of a turn: a signature may have been verified in vain.
+const DENIAL_COST: usize = 16;
 
 /// Whether a request has been dealt with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,326 +31,149 @@ pub enum Served {
     AfterBarrier,
 }
 
+/// Why a request does not pass the gate.
+enum Rejection {
+    /// This member's state may be too old to judge it.
+    NeedsBarrier,
+    /// It fails with this error, whoever its user is.
+    Failed(api::Error),
+    /// The check of its user's permissions has failed.
+    Unauthorized(Refusal),
+}
+
 impl Router {
-    /// Serves a request of the native protocol.
-    pub fn serve_frame(
-        &mut self,
-        client: &mut Client<'_>,
-        frame: &Frame<'_>,
-        freshness: Freshness,
-        turn: &mut TurnContext<'_>,
-    ) -> Served {
-        turn.cost += 1 + frame.body.len() / 4096;
-        let caller = client.connection.identity.native_caller();
-        let info = RequestInfo {
-            number: frame.id,
-            bytes: frame.body.len(),
-            timeout_ms: frame.timeout_ms,
-            body: Some(frame.body),
-            caller: caller.as_ref(),
-            envelope: Envelope::default().with_tag(sessions::tag_of(client, frame.id)),
-        };
-        let served = match Operation::from_frame(frame) {
-            Ok(operation) => self.serve(client, info, freshness, &operation, turn),
-            Err(malformed) => {
-                client.refuse_undecodable(frame.id, malformed);
-                Served::Yes
-            }
-        };
-        self.counts.native += u64::from(served == Served::Yes);
-        served
-    }
-
-    /// Serves the frame with which a native client logs in.
-    pub fn serve_login(
-        &mut self,
-        client: &mut Client<'_>,
-        number: u64,
-        login: Login<'_>,
-        freshness: Freshness,
-        turn: &mut TurnContext<'_>,
-    ) -> Served {
-        let (operation, credentials) = match login {
-            Login::Password(user, password) => (
-                Operation::Auth(AuthCall::Login { user, password }),
-                Credentials::None,
-            ),
-            Login::Token(token) => (Operation::UseToken, Credentials::Token(token)),
-            _ => {
-                client.refuse(number, api::Error::Unimplemented);
-                return Served::Yes;
-            }
-        };
-        let caller = (client.shared.access).caller(&mut client.connection.identity, credentials);
-        let info = RequestInfo::new(number, 0, caller.as_ref());
-        self.serve(client, info, freshness, &operation, turn)
-    }
-
-    /// Serves a frame of this id and length with which a native client manages its session.
-    pub fn serve_session_frame(
-        &mut self,
-        client: &mut Client<'_>,
-        frame: SessionFrame,
-        id: u64,
-        bytes: usize,
-        turn: &mut TurnContext<'_>,
-    ) -> Served {
-        let connection = &mut *client.connection;
-        if connection.tag_version == TagVersion::Four {
-            connection.tag_version = self.member.tag_version(turn.reader);
-        }
-        let version = connection.tag_version;
-        let (session, command) = match (frame, version) {
-            (
-                SessionFrame::Request {
-                    session,
-                    own_writes,
-                },
-                _,
-            ) => {
-                let attach = SessionCommand::Attach {
-                    new_id: self.writes.new_session_id(),
-                    own_writes: own_writes.filter(|_| version != TagVersion::Four),
-                };
-                (session, attach)
-            }
-            (SessionFrame::Close, TagVersion::Five { .. }) => {
-                (connection.session.unwrap_or(0), SessionCommand::Close)
-            }
-            (SessionFrame::Nonce, TagVersion::Five { .. }) => {
-                let nonce = NonZeroU64::new(id);
-                connection.tag_version = TagVersion::Five { nonce };
-                return Served::Yes;
-            }
-            // Another member would not understand them.
-            (SessionFrame::Close | SessionFrame::Nonce, TagVersion::Four) => return Served::Yes,
-        };
-        let Some(ticket) = Ticket::from_id(id) else {
-            client.refuse_undecodable(id, Malformed::BadValue("ticket"));
-            return Served::Yes;
-        };
-        let freshness = connection.identity.freshness(bytes);
-        let caller = connection.identity.native_caller();
-        let mut info = RequestInfo::new(id, bytes, caller.as_ref());
-        info.envelope.tag = Some(SessionTag {
-            session,
-            ticket,
-            version,
-        });
-        self.serve(client, info, freshness, &Operation::Session(command), turn)
-    }
-
-    /// Lets the next `bytes` of a native connection's frames wait for a barrier.
-    pub fn hold_frames(&mut self, client: &mut Client<'_>, bytes: usize) {
-        // No frame has the id 0, and without a deadline only the barrier ends the pause.
-        let waiter = Waiter {
-            pauses_input: true,
-            outlives_call: true,
-            ..Waiter::new(client, &RequestInfo::new(0, 0, None))
-        };
-        match self.pending.add(client, waiter, u64::MAX) {
-            Ok(waiter) => {
-                client.connection.identity.is_paused = true;
-                self.pending
-                    .hold_read(HeldRead::new(waiter, HeldKind::Frames(bytes), Vec::new()));
-            }
-            Err(_) => client.connection.identity.covered = (bytes, Freshness::Unconfirmed),
-        }
-    }
-
-    /// Serves a message of a call of etcd's API. The runtime enforces the time limits of calls.
-    pub fn serve_call(
-        &mut self,
-        client: &mut Client<'_>,
-        info: RequestInfo<'_>,
-        method: Method,
-        message: &[u8],
-        freshness: Freshness,
-        turn: &mut TurnContext<'_>,
-    ) {
-        turn.cost += 1 + message.len() / 4096;
-        let operation = match Operation::from_call(method, message) {
-            Ok(Some(operation)) => operation,
-            Ok(None) => return,
-            Err(status) => return client.close_call(info.number, Some(status)),
-        };
-        // The stream's own caller knows how the token was admitted.
-        let stream = (method == Method::Watch).then(|| client.connection.streams.get(&info.number));
-        let admitted = match stream.flatten() {
-            Some(stream) if stream.is_ending => return,
-            stream => stream.and_then(|stream| stream.caller.clone()),
-        };
-        let info = RequestInfo {
-            caller: admitted.as_ref().or(info.caller),
-            ..info
-        };
-        let earlier = client.connection.identity.held_watch;
-        let would_overtake = method == Method::Watch
-            && freshness == Freshness::Unknown
-            && earlier.is_some_and(|earlier| self.pending.is_waiting(earlier));
-        if !would_overtake && self.serve(client, info, freshness, &operation, turn) == Served::Yes {
-            return;
-        }
-        let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
-        match (self.pending).hold(client, &info, HeldKind::Call(method), message, deadline_ns) {
-            Ok(waiter) if method == Method::Watch => {
-                client.connection.identity.held_watch = Some(waiter)
-            }
-            Ok(_) => {}
-            Err(error) => client.refuse(info.number, error),
-        }
-    }
-
     /// Serves a request of any protocol, or refuses it.
     #[inline]
-    fn serve(
+    pub(super) fn serve(
         &mut self,
         client: &mut Client<'_>,
         info: RequestInfo<'_>,
-        mut freshness: Freshness,
+        freshness: Freshness,
         operation: &Operation<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Served {
-        if self.pending.local_reads {
-            freshness = Freshness::Current;
-        }
-        let moment = moment(client, info.number, operation);
-        let (access, now_ns) = (&mut client.shared.access, client.shared.now_ns);
-        let Some(mut admitted) = self.admit(operation, info.caller, freshness, now_ns, turn) else {
-            return Served::AfterBarrier;
-        };
-        let checked = match class_for(operation, info.caller) {
-            _ if admitted.is_err() => Ok(Authorization::default()),
-            // These work even if the store is damaged.
-            Class::Public => Ok(Authorization::default()),
-            class => turn
-                .root()
-                .map_err(Refusal::from)
-                .and_then(|root| access.check(root, info.caller, moment, class)),
-        };
-        let authorization = match checked {
+        let authorization = match self.check_request(client, &info, freshness, operation, turn) {
             Ok(authorization) => authorization,
-            Err(Refusal::Denied(_))
-                if freshness == Freshness::Unknown
-                    && (self.member.has_leader() || operation.needs_leader()) =>
-            {
-                return Served::AfterBarrier;
-            }
-            // Another member may know better, and the request would fail here anyway.
-            Err(Refusal::Denied(_))
-                if freshness == Freshness::Unconfirmed && operation.needs_leader() =>
-            {
-                admitted = Err(api::Error::NoLeader);
-                Authorization::default()
-            }
-            Err(refusal) => {
-                // A signature may have been verified in vain.
-                turn.cost += 16;
-                client.audit_verdict(info.caller, operation, Some(&refusal));
-                self.deny(client, info.number, operation, refusal);
-                return Served::Yes;
-            }
+            Err(rejection) => return self.reject(client, &info, operation, rejection, turn),
         };
-        let address = client.connection.identity.address;
-        let auth_context = access.auth_context(&authorization, info.caller, address, now_ns);
-        // A token that nobody has verified must not count if authentication is enabled later.
-        let caller = (info.caller).filter(|of| authorization.rights.is_some() || !of.has_token());
-        let mut info = RequestInfo { caller, ..info };
-        info.envelope.origin = auth_context.into();
-        observe(client, &info, operation);
-        if admitted.is_ok() {
-            client.audit_verdict(info.caller, operation, None);
-        }
+        let info = with_auth_context(client, info, &authorization);
+        count_by_prefix(client, &info, operation);
+        begin_trace(client, info.number, operation);
+        client.audit_verdict(info.caller, operation, None);
         client.count_answer(info.number, |client| {
-            let served = admitted.and_then(|()| self.dispatch(client, &info, operation, turn));
-            client.finish(info.number, served);
+            let dispatched = self.dispatch(client, &info, operation, turn);
+            client.finish(info.number, dispatched);
         });
         Served::Yes
     }
 
-    /// Refuses a request for its user.
-    #[cold]
-    fn deny(
+    /// Runs all checks of a request: admission, the two that may need a barrier, and authorization.
+    #[inline]
+    fn check_request(
         &mut self,
         client: &mut Client<'_>,
-        number: u64,
+        info: &RequestInfo<'_>,
+        freshness: Freshness,
         operation: &Operation<'_>,
-        refusal: Refusal,
-    ) {
-        match (operation, refusal) {
-            (Operation::Lock(_), Refusal::Denied(error)) => {
-                client.close_call(number, Some(election_denial(error)));
-            }
-            (Operation::Watch(WatchRequest::Create(_)), Refusal::Denied(error)) => {
-                self.watches.deny(client, number, error);
-            }
-            (_, refusal) => client.deny(number, refusal),
-        }
+        turn: &mut TurnContext<'_>,
+    ) -> Result<Authorization, Rejection> {
+        let freshness = self.update_freshness(freshness);
+        self.admission.admit(operation).map_err(Rejection::Failed)?;
+        self.check_cluster_version(operation, freshness, client.shared.now_ns, turn)?;
+        self.check_freshness(operation, info.caller, freshness, turn)?;
+        authorize(client, info, operation, turn)
+            .map_err(|refusal| self.rejection_for(refusal, operation, freshness))
     }
 
-    /// Admits or refuses a request before its permissions are checked; `None` if it needs a barrier first.
+    /// Returns the freshness by which to judge a request, and records if this member has caught up.
     #[inline]
-    fn admit(
+    fn update_freshness(&mut self, of_request: Freshness) -> Freshness {
+        if self.pending.local_reads || of_request == Freshness::Current {
+            self.admission.unapplied_change = None;
+            return Freshness::Current;
+        }
+        of_request
+    }
+
+    /// Rejects a command that another member may not understand.
+    #[inline]
+    fn check_cluster_version(
+        &mut self,
+        operation: &Operation<'_>,
+        freshness: Freshness,
+        now_ns: u64,
+        turn: &TurnContext<'_>,
+    ) -> Result<(), Rejection> {
+        if let Operation::Auth(AuthCall::Change(change, _)) = operation
+            && *change != Change::Disable
+            && self.member.awaits_versions(turn.reader, now_ns)
+        {
+            // The change waits for one barrier after another while the versions are awaited.
+            return match freshness {
+                Freshness::Unknown | Freshness::Current => Err(Rejection::NeedsBarrier),
+                Freshness::Unconfirmed => Err(Rejection::Failed(api::Error::NoLeader)),
+            };
+        }
+        if matches!(operation, Operation::Session(_)) && !self.member.supports_sessions(turn.reader)
+        {
+            // A client that is refused gives up on its session, so this member must not be behind.
+            return match freshness {
+                Freshness::Unknown => Err(Rejection::NeedsBarrier),
+                Freshness::Unconfirmed => Err(Rejection::Failed(api::Error::NoLeader)),
+                Freshness::Current => Err(Rejection::Failed(api::Error::Unimplemented)),
+            };
+        }
+        Ok(())
+    }
+
+    /// Rejects a request for which this member's users and roles may be too old.
+    #[inline]
+    fn check_freshness(
         &mut self,
         operation: &Operation<'_>,
         caller: Option<&Rc<Caller>>,
         freshness: Freshness,
-        now_ns: u64,
         turn: &mut TurnContext<'_>,
-    ) -> Option<Result<(), api::Error>> {
-        let admitted = self.admission.admit(operation);
+    ) -> Result<(), Rejection> {
         if freshness == Freshness::Current {
-            self.admission.unapplied_change = None;
+            return Ok(());
         }
-        if let Operation::Auth(AuthCall::Change(change, _)) = operation
-            && admitted.is_ok()
-            && *change != Change::Disable
-            && self.member.awaits_versions(turn.reader, now_ns)
-        {
-            return (freshness == Freshness::Unconfirmed).then_some(Err(api::Error::NoLeader));
-        }
-        if matches!(operation, Operation::Session(_))
-            && admitted.is_ok()
-            && !self.member.supports_sessions(turn.reader)
-        {
-            // A client that is refused gives up on its session, so this member must not be behind.
-            return match freshness {
-                Freshness::Unknown => None,
-                Freshness::Unconfirmed => Some(Err(api::Error::NoLeader)),
-                Freshness::Current => Some(Err(api::Error::Unimplemented)),
-            };
-        }
-        if admitted.is_err() || freshness == Freshness::Current {
-            return Some(admitted);
-        }
-        let may_be_undone = self.has_unapplied_change(turn)
+        let needs_unapplied_change = self.has_unapplied_change(turn)
             && !needs_no_store(operation)
             && !caller.is_some_and(|caller| caller.is_server());
-        match (freshness, operation) {
-            _ if !may_be_undone && !self.needs_newest(operation) => Some(Ok(())),
-            (Freshness::Unknown, _) => None,
-            // A token permits no more than this member's state does, and a search reveals no more than a
-            // backup. Both are needed when only this member is left.
-            (_, Operation::Auth(AuthCall::Login { .. }) | Operation::SearchAudit(_))
-                if !may_be_undone =>
-            {
-                Some(Ok(()))
-            }
-            _ => Some(Err(api::Error::NoLeader)),
+        if !needs_unapplied_change && !self.needs_newest(operation) {
+            return Ok(());
+        }
+        if freshness == Freshness::Unknown {
+            return Err(Rejection::NeedsBarrier);
+        }
+        // The barrier has failed. A token permits no more than this member's state does, and a search
+        // reveals no more than a backup. Both are needed when only this member is left.
+        let works_alone = matches!(
+            operation,
+            Operation::Auth(AuthCall::Login { .. }) | Operation::SearchAudit(_)
+        );
+        if works_alone && !needs_unapplied_change {
+            Ok(())
+        } else {
+            Err(Rejection::Failed(api::Error::NoLeader))
         }
     }
 
     /// Returns whether a crash may have undone a change of users on this member.
     #[inline]
     fn has_unapplied_change(&mut self, turn: &mut TurnContext<'_>) -> bool {
-        let is_applied = |index: &mut u64| {
-            let meta = turn
-                .root()
-                .and_then(|root| Meta::decode(root.tree.user_data()));
-            meta.is_ok_and(|meta| meta.applied_index >= *index)
+        let Some(index) = self.admission.unapplied_change else {
+            return false;
         };
-        self.admission.unapplied_change.take_if(is_applied);
-        self.admission.unapplied_change.is_some()
+        let meta = turn
+            .root()
+            .and_then(|root| Meta::decode(root.tree.user_data()));
+        let is_applied = meta.is_ok_and(|meta| meta.applied_index >= index);
+        if is_applied {
+            self.admission.unapplied_change = None;
+        }
+        !is_applied
     }
 
     /// Returns whether an operation must not be served by old users and roles: it reads them, or it changes
@@ -375,34 +195,93 @@ impl Router {
             Cancel | UseToken | Auth(AuthCall::Invalid(_)) => false,
         }
     }
+
+    /// Decides whether a refusal is final: this member may not have applied a new right yet.
+    #[cold]
+    fn rejection_for(
+        &self,
+        refusal: Refusal,
+        operation: &Operation<'_>,
+        freshness: Freshness,
+    ) -> Rejection {
+        let needs_leader = operation.needs_leader();
+        match (&refusal, freshness) {
+            (Refusal::Denied(_), Freshness::Unknown)
+                if needs_leader || self.member.has_leader() =>
+            {
+                Rejection::NeedsBarrier
+            }
+            // Another member may permit the request, and it would fail here anyway.
+            (Refusal::Denied(_), Freshness::Unconfirmed) if needs_leader => {
+                Rejection::Failed(api::Error::NoLeader)
+            }
+            _ => Rejection::Unauthorized(refusal),
+        }
+    }
+
+    /// Answers a request that has not passed, unless it needs a barrier.
+    #[cold]
+    fn reject(
+        &mut self,
+        client: &mut Client<'_>,
+        info: &RequestInfo<'_>,
+        operation: &Operation<'_>,
+        rejection: Rejection,
+        turn: &mut TurnContext<'_>,
+    ) -> Served {
+        match rejection {
+            Rejection::NeedsBarrier => return Served::AfterBarrier,
+            Rejection::Failed(error) => {
+                count_by_prefix(client, info, operation);
+                begin_trace(client, info.number, operation);
+                client.count_answer(info.number, |client| client.finish(info.number, Err(error)));
+            }
+            Rejection::Unauthorized(refusal) => {
+                turn.cost += DENIAL_COST;
+                client.audit_verdict(info.caller, operation, Some(&refusal));
+                self.deny(client, info.number, operation, refusal);
+            }
+        }
+        Served::Yes
+    }
+
+    /// Sends a denial in the form that the operation's service uses.
+    #[cold]
+    fn deny(
+        &mut self,
+        client: &mut Client<'_>,
+        number: u64,
+        operation: &Operation<'_>,
+        refusal: Refusal,
+    ) {
+        match (operation, refusal) {
+            (Operation::Lock(_), Refusal::Denied(error)) => {
+                client.close_call(number, Some(election_denial(error)));
+            }
+            (Operation::Watch(WatchRequest::Create(_)), Refusal::Denied(error)) => {
+                self.watches.deny(client, number, error);
+            }
+            (_, refusal) => client.deny(number, refusal),
+        }
+    }
 }
 
-/// Counts a request by its prefix, and samples it if it is native. The runtime samples the others.
+/// Checks the permissions of a request's user.
 #[inline]
-fn observe(client: &mut Client<'_>, info: &RequestInfo<'_>, operation: &Operation<'_>) {
-    let (shared, number) = (&mut *client.shared, info.number);
-    if shared.prefix_counter.is_on() {
-        shared
-            .prefix_counter
-            .begin(client.id, number, operation, info.bytes, shared.now_ns);
+fn authorize(
+    client: &mut Client<'_>,
+    info: &RequestInfo<'_>,
+    operation: &Operation<'_>,
+    turn: &mut TurnContext<'_>,
+) -> Result<Authorization, Refusal> {
+    let class = class_for(operation, info.caller);
+    if matches!(class, Class::Public) {
+        // These need no root, so they work even if the store is damaged.
+        return Ok(Authorization::default());
     }
-    let parent = client
-        .connection
-        .trace
-        .take()
-        .and_then(|(id, parent)| (id == number).then_some(parent));
-    if let Operation::Store(call) = operation
-        && client.connection.calls.is_none()
-        && parent
-            .as_ref()
-            .map_or_else(|| shared.timings.draw(), |it| it.is_sampled)
-        && let Some(timing) =
-            shared
-                .timings
-                .sample((client.id, number), Some(&call.request), shared.now_ns)
-    {
-        timing.parent = parent;
-    }
+    let moment = moment(client, info.number, operation);
+    let root = turn.root()?;
+    client.shared.access.check(root, info.caller, moment, class)
 }
 
 /// Returns the class of a request. As in etcd, `AuthStatus` needs no token, but refuses an invalid one.
@@ -410,7 +289,7 @@ fn observe(client: &mut Client<'_>, info: &RequestInfo<'_>, operation: &Operatio
 fn class_for<'o>(operation: &'o Operation<'_>, caller: Option<&Rc<Caller>>) -> Class<'o> {
     match operation {
         Operation::Auth(AuthCall::Query(Query::Status))
-            if caller.is_some_and(|of| of.has_token()) =>
+            if caller.is_some_and(|caller| caller.has_token()) =>
         {
             Class::User
         }
@@ -421,12 +300,69 @@ fn class_for<'o>(operation: &'o Operation<'_>, caller: Option<&Rc<Caller>>) -> C
 /// Returns the moment of a request that has just arrived.
 #[inline]
 fn moment(client: &Client<'_>, number: u64, operation: &Operation<'_>) -> Moment {
-    let (connection, now_ns) = (&*client.connection, client.shared.now_ns);
-    let is_on_stream = matches!(operation, Operation::Watch(_))
-        && connection.calls.is_some()
-        && (connection.streams.get(&number)).is_some_and(|stream| stream.caller.is_some());
-    match is_on_stream {
-        true => Moment::OnStream(now_ns),
-        false => Moment::Arrival(now_ns),
+    if matches!(operation, Operation::Watch(_))
+        && client.connection.calls.is_some()
+        && let Some(stream) = client.connection.streams.get(&number)
+        && stream.caller.is_some()
+    {
+        Moment::OnStream(client.shared.now_ns)
+    } else {
+        Moment::Arrival(client.shared.now_ns)
+    }
+}
+
+/// Records in a request's envelope how it was authorized.
+#[inline]
+fn with_auth_context<'a>(
+    client: &Client<'_>,
+    mut info: RequestInfo<'a>,
+    authorization: &'a Authorization,
+) -> RequestInfo<'a> {
+    let access = &client.shared.access;
+    let address = client.connection.identity.address;
+    let context = access.auth_context(authorization, info.caller, address, client.shared.now_ns);
+    info.envelope.origin = context.into();
+    // A token that nobody has verified must not count if authentication is enabled later.
+    if authorization.rights.is_none() && info.caller.is_some_and(|caller| caller.has_token()) {
+        info.caller = None;
+    }
+    info
+}
+
+#[inline]
+fn count_by_prefix(client: &mut Client<'_>, info: &RequestInfo<'_>, operation: &Operation<'_>) {
+    let now_ns = client.shared.now_ns;
+    let counter = &mut client.shared.prefix_counter;
+    if counter.is_on() {
+        counter.begin(client.id, info.number, operation, info.bytes, now_ns);
+    }
+}
+
+/// Begins to time a native request to the store, if it is sampled. The runtime samples the requests
+/// of other protocols.
+#[inline]
+fn begin_trace(client: &mut Client<'_>, number: u64, operation: &Operation<'_>) {
+    // A trace frame applies only to the next request, and only if that has the same id.
+    let parent = match client.connection.trace.take() {
+        Some((id, parent)) if id == number => Some(parent),
+        _ => None,
+    };
+    let Operation::Store(call) = operation else {
+        return;
+    };
+    let is_native = client.connection.calls.is_none();
+    if !is_native {
+        return;
+    }
+    let now_ns = client.shared.now_ns;
+    let timings = &mut client.shared.timings;
+    let is_sampled = match &parent {
+        Some(parent) => parent.is_sampled,
+        None => timings.draw(),
+    };
+    if is_sampled
+        && let Some(timing) = timings.sample((client.id, number), Some(&call.request), now_ns)
+    {
+        timing.parent = parent;
     }
 }

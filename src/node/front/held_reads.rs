@@ -1,10 +1,10 @@
 //! Continues the requests whose read barrier has ended. Each is checked again, by the root that it reads.
 
-use super::access::identity::Freshness;
+use super::access::identity::{CoveredFrames, Freshness};
 use super::connections::clients::{Client, Clients};
 use super::deferred_reads::ReadCall;
 use super::locks::workflow::LockEvent;
-use super::requests::pending::{HeldKind, HeldRead, RequestInfo, Waiter};
+use super::requests::pending::{HeldKind, HeldRead, ReleasedRead, RequestInfo, Waiter};
 use super::router::Router;
 use super::timings::Part;
 use super::turn::TurnContext;
@@ -22,7 +22,7 @@ impl Router {
     pub fn serve_held_reads(&mut self, clients: &mut Clients, reader: &Reader) {
         let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
         while turn.cost < limits::TURN_COST
-            && let Some((held, ok)) = self.pending.next_released_read()
+            && let Some(ReleasedRead { held, ok }) = self.pending.next_released_read()
         {
             turn.cost += 1;
             let budgets = &mut clients.shared.budgets;
@@ -61,7 +61,9 @@ impl Router {
                 let info = RequestInfo::new(number, held.body.len(), caller);
                 self.serve_call(client, info, method, &held.body, freshness, turn);
             }
-            HeldKind::Frames(bytes) => client.connection.identity.covered = (bytes, freshness),
+            HeldKind::Frames(bytes) => {
+                client.connection.identity.covered = CoveredFrames { bytes, freshness }
+            }
             HeldKind::Snapshot(format) => {
                 let call = Call("Snapshot", Class::Root);
                 if client.check_or_deny(number, caller, call, turn).is_some() {

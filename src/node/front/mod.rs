@@ -12,8 +12,9 @@
 //! of the front's budgets ([`limits::SharedBudget`]), it waits (`connections::flow`,
 //! `deferred_reads`); a request is refused only if waiting would not help.
 //!
-//! The `gate` decodes and admits each request, and the `router` calls the part that serves it. Each part
-//! has a folder of its own and owns its state; the state of other parts is passed to its functions.
+//! The `entry_points` decode each request, the `gate` checks it, and the `router` calls the part that
+//! serves it. Each part has a folder of its own and owns its state; the state of other parts is passed
+//! to its functions.
 
 mod access;
 mod audit;
@@ -23,6 +24,7 @@ mod config;
 mod connections;
 mod counts;
 mod deferred_reads;
+mod entry_points;
 mod fair_queue;
 mod front_connection;
 mod gate;
@@ -36,6 +38,7 @@ mod read_revisions;
 mod requests;
 mod response_streams;
 mod router;
+mod session_frames;
 mod timings;
 mod turn;
 mod watches;

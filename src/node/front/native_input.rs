@@ -3,6 +3,7 @@
 
 use super::connections::clients::{Client, Notice};
 use super::connections::connection::{HttpVersion, Phase};
+use super::entry_points::NO_REQUEST;
 use super::front_connection::FrontConnection;
 use super::gate::Served;
 use super::turn::TurnContext;
@@ -13,6 +14,19 @@ use quoin_protocol::wire::{
 };
 use quoin_state::limits;
 use quoin_storage::tree::WARM_KEYS;
+
+/// The number of bytes that identify any protocol: the length of the preface of HTTP/2.
+const SNIFFED_BYTES_MAX: usize = 24;
+
+/// What has become of the next frame of a connection.
+enum NextFrame {
+    /// It is answered, or will be.
+    Served { bytes: usize },
+    /// It has to be served again after a barrier.
+    NeedsBarrier,
+    /// It is incomplete or invalid, or waits for memory. No later frame can be served either.
+    Unserved,
+}
 
 impl FrontConnection<'_> {
     /// Processes bytes received from the client.
@@ -30,34 +44,40 @@ impl FrontConnection<'_> {
         // Preambles are short, so only a few bytes are kept. If they include the beginning of a
         // frame, the frame is read from `bytes` below.
         let before = self.client.connection.input.len();
-        let taken = bytes.len().min(wire::CLIENT_PREAMBLE_BYTES.max(24));
+        let taken = bytes
+            .len()
+            .min(wire::CLIENT_PREAMBLE_BYTES.max(SNIFFED_BYTES_MAX));
         self.keep(&bytes[..taken]);
-        let client = &mut self.client;
-        let sniffed = wire::sniff(&client.connection.input);
-        match sniffed {
-            SniffedProtocol::NeedMore => return,
-            SniffedProtocol::Native => {}
-            SniffedProtocol::Http1 | SniffedProtocol::Http2 => {
-                // The HTTP codec needs all bytes of the connection, from the first one on.
-                self.keep(&bytes[taken..]);
-                let version = match sniffed {
-                    SniffedProtocol::Http1 => HttpVersion::One,
-                    _ => HttpVersion::Two,
-                };
-                let memory = &self.client.shared.budgets.limits;
-                self.client.connection.use_http(version, memory);
-                self.client.mark_changed();
-                self.router.member.close_if_behind(&mut self.client);
-                return;
-            }
-            other => {
-                client.send(wire::refusal(other));
-                let notice = Notice::UnsupportedProtocol(client.id, other);
-                client.shared.notice(notice);
-                self.router.end_input(client);
-                return;
-            }
+        match wire::sniff(&self.client.connection.input) {
+            SniffedProtocol::NeedMore => {}
+            SniffedProtocol::Native => self.begin_native(bytes, before),
+            SniffedProtocol::Http1 => self.begin_http(HttpVersion::One, &bytes[taken..]),
+            SniffedProtocol::Http2 => self.begin_http(HttpVersion::Two, &bytes[taken..]),
+            other => self.refuse_protocol(other),
         }
+    }
+
+    fn begin_http(&mut self, version: HttpVersion, rest: &[u8]) {
+        // The HTTP codec needs all bytes of the connection, from the first one on.
+        self.keep(rest);
+        let memory = &self.client.shared.budgets.limits;
+        self.client.connection.use_http(version, memory);
+        self.client.mark_changed();
+        self.router.member.close_if_behind(&mut self.client);
+    }
+
+    fn refuse_protocol(&mut self, protocol: SniffedProtocol) {
+        let client = &mut self.client;
+        client.send(wire::refusal(protocol));
+        let notice = Notice::UnsupportedProtocol(client.id, protocol);
+        client.shared.notice(notice);
+        self.router.end_input(client);
+    }
+
+    /// Answers the client's preamble if it is complete, and serves the frames after it. `before`
+    /// bytes of the preamble have arrived earlier than `bytes`.
+    fn begin_native(&mut self, bytes: &[u8], before: usize) {
+        let client = &mut self.client;
         let status = match wire::read_client_preamble(&client.connection.input) {
             Ok(None) => return,
             Ok(Some(())) if self.router.admission.stopping => HelloStatus::Stopping,
@@ -94,6 +114,21 @@ impl FrontConnection<'_> {
             self.keep_within_budget(bytes);
             return;
         }
+        bytes = self.complete_kept_frame(bytes);
+        if self.client.connection.phase != Phase::Serving {
+            return;
+        }
+        if self.client.connection.input.is_empty() {
+            let used = self.serve_frames(bytes);
+            bytes = &bytes[used..];
+        }
+        if !bytes.is_empty() && self.client.connection.phase == Phase::Serving {
+            self.keep_within_budget(bytes);
+        }
+    }
+
+    /// Completes a partially received frame from `bytes`, and serves it. Returns the rest of `bytes`.
+    fn complete_kept_frame<'b>(&mut self, mut bytes: &'b [u8]) -> &'b [u8] {
         while !self.client.connection.input.is_empty() && !bytes.is_empty() {
             let input = &self.client.connection.input;
             let total = match self.decoder().decode(input) {
@@ -109,16 +144,7 @@ impl FrontConnection<'_> {
                 self.serve_kept();
             }
         }
-        if self.client.connection.phase != Phase::Serving {
-            return;
-        }
-        if self.client.connection.input.is_empty() {
-            let used = self.serve_frames(bytes);
-            bytes = &bytes[used..];
-        }
-        if !bytes.is_empty() && self.client.connection.phase == Phase::Serving {
-            self.keep_within_budget(bytes);
-        }
+        bytes
     }
 
     fn keep(&mut self, bytes: &[u8]) {
@@ -144,7 +170,7 @@ impl FrontConnection<'_> {
         } else if self.client.charge_input(bytes.len()) {
             self.client.connection.input.extend_from_slice(bytes);
         } else {
-            self.client.refuse(0, api::Error::TooManyRequests);
+            self.client.refuse(NO_REQUEST, api::Error::TooManyRequests);
             self.router.end_input(&mut self.client);
         }
     }
@@ -186,64 +212,83 @@ impl FrontConnection<'_> {
     fn serve_frames(&mut self, bytes: &[u8]) -> usize {
         let mut decoder = self.decoder();
         let mut turn = TurnContext::new(self.reader, self.client.shared.now_ns);
-        let (mut used, mut warmed) = (0, 0);
+        let mut used = 0;
+        let mut prefetched = 0;
         while self.client.connection.phase == Phase::Serving && used < bytes.len() {
-            if self.client.close_if_over_budget() {
+            if self.client.close_if_over_budget() || self.hold_at_limit(&turn) {
                 break;
             }
-            if self.client.connection.identity.is_paused {
-                self.client.connection.held = true;
-                break;
+            let rest = &bytes[used..];
+            if used >= prefetched {
+                prefetched = used + self.prefetch_keys(rest, &mut turn);
             }
-            if self.client.connection.is_full() || turn.cost >= limits::TURN_COST {
-                self.client.connection.held = true;
-                // A connection at one of its limits continues when a response has been sent; any
-                // other continues in the next turn.
-                self.client.try_resume(false);
-                break;
+            match self.serve_next(rest, &mut decoder, &mut turn) {
+                NextFrame::Served { bytes } => {
+                    used += bytes;
+                    self.client.connection.identity.covered.consume(bytes);
+                }
+                NextFrame::NeedsBarrier => self.router.hold_frames(&mut self.client, rest.len()),
+                NextFrame::Unserved => break,
             }
-            if used >= warmed {
-                warmed = used + self.prefetch_keys(&bytes[used..], &mut turn);
-            }
-            let (served, consumed) = match decoder.decode(&bytes[used..]) {
-                Ok(Decoded::Frame { frame, .. })
-                    if frame.kind != Kind::LeaseKeepAlive
-                        && !self.has_room_for(frame.body.len()) =>
-                {
-                    self.client.connection.held = true;
-                    break;
-                }
-                Ok(Decoded::Frame { frame, consumed }) => {
-                    let served = match wire::requires_leader(&bytes[used..]) {
-                        true => self.serve_with_leader(&frame, consumed, &mut turn),
-                        false => self.serve_frame(&frame, consumed, &mut turn),
-                    };
-                    (served, consumed)
-                }
-                Ok(Decoded::NeedMore { .. }) => break,
-                Ok(Decoded::Unsupported { id, consumed, what }) => {
-                    turn.cost += 1 + consumed / 4096;
-                    let frame = &bytes[used..][..consumed];
-                    let served = self.serve_unsupported(id, what, frame, &mut turn);
-                    // The frame may have negotiated a flag.
-                    decoder = self.decoder();
-                    (served, consumed)
-                }
-                Err(malformed) => {
-                    self.router.refuse_malformed(&mut self.client, malformed);
-                    break;
-                }
-            };
-            if served == Served::AfterBarrier {
-                self.router
-                    .hold_frames(&mut self.client, bytes.len() - used);
-                continue;
-            }
-            used += consumed;
-            let (covered, _) = &mut self.client.connection.identity.covered;
-            *covered = covered.saturating_sub(consumed);
         }
         used
+    }
+
+    /// Holds the connection's input if it is paused or has reached a limit; returns whether it did.
+    #[inline]
+    fn hold_at_limit(&mut self, turn: &TurnContext<'_>) -> bool {
+        if self.client.connection.identity.is_paused {
+            self.client.connection.held = true;
+            return true;
+        }
+        if self.client.connection.is_full() || turn.cost >= limits::TURN_COST {
+            self.client.connection.held = true;
+            // A connection at one of its limits continues when a response has been sent; any
+            // other continues in the next turn.
+            self.client.try_resume(false);
+            return true;
+        }
+        false
+    }
+
+    /// Decodes and serves the first frame of `bytes`.
+    #[inline]
+    fn serve_next(
+        &mut self,
+        bytes: &[u8],
+        decoder: &mut FrameDecoder,
+        turn: &mut TurnContext<'_>,
+    ) -> NextFrame {
+        let (served, consumed) = match decoder.decode(bytes) {
+            Ok(Decoded::Frame { frame, consumed }) => {
+                if frame.kind != Kind::LeaseKeepAlive && !self.has_room_for(frame.body.len()) {
+                    self.client.connection.held = true;
+                    return NextFrame::Unserved;
+                }
+                let served = if wire::requires_leader(bytes) {
+                    self.serve_with_leader(&frame, consumed, turn)
+                } else {
+                    self.serve_frame(&frame, consumed, turn)
+                };
+                (served, consumed)
+            }
+            Ok(Decoded::Unsupported { id, consumed, what }) => {
+                turn.charge_request(consumed);
+                let served = self.serve_control_frame(id, what, &bytes[..consumed], turn);
+                // The frame may have negotiated a flag.
+                *decoder = self.decoder();
+                (served, consumed)
+            }
+            Ok(Decoded::NeedMore { .. }) => return NextFrame::Unserved,
+            Err(malformed) => {
+                self.router.refuse_malformed(&mut self.client, malformed);
+                return NextFrame::Unserved;
+            }
+        };
+        match served {
+            Served::Yes => NextFrame::Served { bytes: consumed },
+            Served::AfterBarrier => NextFrame::NeedsBarrier,
+        }
     }
 
     /// Serves a frame that has this many bytes.
@@ -259,12 +304,13 @@ impl FrontConnection<'_> {
             connection.features = Features::implied_by(frame);
         }
         if self.router.admission.stopping {
-            turn.cost += 1 + bytes / 4096;
+            turn.charge_request(bytes);
             self.router.hold_late_request(&mut self.client, frame);
             return Served::Yes;
         }
         let freshness = connection.identity.freshness(bytes);
-        (self.router).serve_frame(&mut self.client, frame, freshness, turn)
+        self.router
+            .serve_frame(&mut self.client, frame, freshness, turn)
     }
 
     /// Like [`Self::serve_frame`], for a frame that requires a leader.
@@ -280,7 +326,7 @@ impl FrontConnection<'_> {
             kind => kind != Kind::Cancel && !wire::is_watch(kind),
         };
         if has_new_id && !self.has_leader() {
-            turn.cost += 1 + bytes / 4096;
+            turn.charge_request(bytes);
             self.client.refuse(frame.id, api::Error::NoLeader);
             return Served::Yes;
         }
@@ -294,58 +340,56 @@ impl FrontConnection<'_> {
         served
     }
 
-    /// Answers a frame that the frame decoder refuses because of `what`, which includes the frames that
-    /// have no [`Kind`].
-    fn serve_unsupported(
+    /// Serves a frame that has no [`Kind`]: a trace, a session frame, a negotiation or a login. The
+    /// decoder reports these as unsupported. Any other such frame is refused with `decoder_error`.
+    ///
+    /// This is a hot path, because a nonce frame comes with each batch of writes.
+    fn serve_control_frame(
         &mut self,
         id: u64,
-        what: Malformed,
+        decoder_error: Malformed,
         frame: &[u8],
         turn: &mut TurnContext<'_>,
     ) -> Served {
-        let (client, unknown) = (&mut self.client, |error| {
-            matches!(error, Malformed::UnknownKind(_))
-        });
+        let client = &mut self.client;
         if client.connection.has_feature(Features::TRACES)
             && let Ok(parent) = wire::decode_trace(frame)
         {
             client.connection.trace = parent.map(|parent| (id, Box::new(parent)));
             return Served::Yes;
         }
-        match wire::decode_session_frame(frame, client.connection.features.unwrap_or_default()) {
-            Ok(None) => {}
+
+        let features = client.connection.features.unwrap_or_default();
+        match wire::decode_session_frame(frame, features) {
             Ok(Some(decoded)) => {
-                return (self.router).serve_session_frame(client, decoded, id, frame.len(), turn);
+                return self
+                    .router
+                    .serve_session_frame(client, decoded, id, frame.len(), turn);
             }
-            Err(malformed) => {
-                client.refuse_undecodable(id, malformed);
-                return Served::Yes;
+            Ok(None) => {}
+            Err(malformed) => return refuse_frame(client, id, malformed),
+        }
+
+        match wire::decode_negotiate(frame) {
+            Ok(offered) => return negotiate(client, id, offered),
+            Err(Malformed::UnknownKind(_)) => {}
+            Err(malformed) => return refuse_frame(client, id, malformed),
+        }
+
+        if client.connection.has_feature(Features::LOGIN) {
+            match wire::decode_login(frame) {
+                Ok(login) => {
+                    let freshness = client.connection.identity.freshness(frame.len());
+                    return self.router.serve_login(client, id, login, freshness, turn);
+                }
+                Err(Malformed::UnknownKind(_)) => {}
+                Err(malformed) => {
+                    client.forget_user();
+                    return refuse_frame(client, id, malformed);
+                }
             }
         }
-        let may_log_in = client.connection.has_feature(Features::LOGIN);
-        match (wire::decode_negotiate(frame), wire::decode_login(frame)) {
-            (Ok(offered), _) => {
-                let (agreed, header) = (
-                    offered.intersection(Features::SUPPORTED),
-                    client.shared.header,
-                );
-                client.write(|connection| {
-                    connection.features = Some(agreed);
-                    wire::encode_negotiate_reply(&header, agreed, id, &mut connection.output);
-                });
-            }
-            (_, Ok(login)) if may_log_in => {
-                let freshness = client.connection.identity.freshness(frame.len());
-                return self.router.serve_login(client, id, login, freshness, turn);
-            }
-            (Err(malformed), _) if !unknown(malformed) => client.refuse_undecodable(id, malformed),
-            (_, Err(malformed)) if may_log_in && !unknown(malformed) => {
-                client.forget_user();
-                client.refuse_undecodable(id, malformed)
-            }
-            _ => client.refuse_undecodable(id, what),
-        }
-        Served::Yes
+        refuse_frame(client, id, decoder_error)
     }
 
     /// Looks up the keys of the next few requests together, so that their memory is fetched in
@@ -353,7 +397,8 @@ impl FrontConnection<'_> {
     /// request is read and checked later.
     fn prefetch_keys(&self, bytes: &[u8], turn: &mut TurnContext<'_>) -> usize {
         let mut keys = [&[][..]; WARM_KEYS];
-        let (mut found, mut seen) = (0, 0);
+        let mut found = 0;
+        let mut seen = 0;
         for body in wire::peek_requests(bytes, Kind::Range).take(WARM_KEYS) {
             seen += wire::FRAME_HEADER_BYTES + body.len();
             if let Ok(Request::Range(range)) = wire::decode_request(Kind::Range, body)
@@ -377,11 +422,28 @@ impl FrontConnection<'_> {
 
     fn decoder(&self) -> FrameDecoder {
         let decoder = FrameDecoder::requests(frame_bytes_max(&self.client));
-        match self.client.connection.has_feature(Features::REQUIRE_LEADER) {
-            true => decoder.with_leader_flag(),
-            false => decoder,
+        if self.client.connection.has_feature(Features::REQUIRE_LEADER) {
+            decoder.with_leader_flag()
+        } else {
+            decoder
         }
     }
+}
+
+/// Enables the offered features that this server supports, and replies with them.
+fn negotiate(client: &mut Client<'_>, id: u64, offered: Features) -> Served {
+    let agreed = offered.intersection(Features::SUPPORTED);
+    let header = client.shared.header;
+    client.write(|connection| {
+        connection.features = Some(agreed);
+        wire::encode_negotiate_reply(&header, agreed, id, &mut connection.output);
+    });
+    Served::Yes
+}
+
+fn refuse_frame(client: &mut Client<'_>, id: u64, malformed: Malformed) -> Served {
+    client.refuse_undecodable(id, malformed);
+    Served::Yes
 }
 
 fn frame_bytes_max(client: &Client<'_>) -> usize {

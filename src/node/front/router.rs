@@ -23,7 +23,7 @@ use super::member::leader_transfers::LeaderTransfers;
 use super::requests::admission::Admission;
 use super::requests::leases::LeaseCalls;
 use super::requests::operation::{Operation, StoreCall};
-use super::requests::pending::{HeldKind, HeldRead, Pending, RequestInfo, Waiter};
+use super::requests::pending::{HeldKind, HeldRead, NO_DEADLINE, Pending, RequestInfo, Waiter};
 use super::requests::reads::Reads;
 use super::requests::writes::Writes;
 use super::requests::{response_size, sessions};
@@ -31,7 +31,7 @@ use super::timings::Part;
 use super::turn::TurnContext;
 use super::watches::writer::{self as watch_writer, EventBuffers};
 use super::watches::{FrontWatches, WatchState};
-use crate::messages::{OutcomeKind, ReplicaInput, Replies, Reply};
+use crate::messages::{Outcome, OutcomeKind, ReplicaInput, Replies, Reply};
 use quoin_etcd::Method;
 use quoin_etcd::range_chunks::range_stream_error;
 use quoin_protocol::api::{self, Request};
@@ -204,7 +204,8 @@ impl Router {
         call: &StoreCall<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
-        let (request, number) = (&call.request, info.number);
+        let request = &call.request;
+        let number = info.number;
         let pending = &mut self.pending;
         match request {
             Request::Range(range) => {
@@ -235,7 +236,7 @@ impl Router {
                     body: None,
                     ..*info
                 };
-                (self.writes).propose(client, pending, &info, &request, turn)
+                self.writes.propose(client, pending, &info, &request, turn)
             }
             Request::LeaseKeepAlive(_) | Request::LeaseTimeToLive(_) | Request::Leases => {
                 self.leases.queue(client, pending, info, request)
@@ -249,7 +250,7 @@ impl Router {
             | Request::LeaseCheckpoint(_)
             | Request::Alarm(_)
             | Request::PublishMember(_) => {
-                (self.writes).propose(client, pending, info, request, turn)
+                self.writes.propose(client, pending, info, request, turn)
             }
         }
     }
@@ -263,8 +264,10 @@ impl Router {
         request: &Request<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
-        let (reads, pending) = (&mut self.reads, &mut self.pending);
-        (self.deferred).serve(client, reads, pending, call, request, turn)
+        let reads = &mut self.reads;
+        let pending = &mut self.pending;
+        self.deferred
+            .serve(client, reads, pending, call, request, turn)
     }
 
     /// Lets a read wait for the next barrier.
@@ -293,7 +296,8 @@ impl Router {
         stream: u64,
         turn: &TurnContext<'_>,
     ) {
-        (self.member).answer(client, stream, Method::MemberList, &[], turn.reader);
+        self.member
+            .answer(client, stream, Method::MemberList, &[], turn.reader);
     }
 
     /// Begins a snapshot, now or after a barrier.
@@ -308,7 +312,8 @@ impl Router {
             return self.begin_snapshot(client, info.number, format, true);
         }
         // There is no time limit, because this member may first have to catch up with the others.
-        (self.pending).hold(client, info, HeldKind::Snapshot(format), &[], u64::MAX)?;
+        self.pending
+            .hold(client, info, HeldKind::Snapshot(format), &[], NO_DEADLINE)?;
         Ok(())
     }
 
@@ -344,7 +349,8 @@ impl Router {
         if self.pending.local_reads || !self.member.can_catch_up() {
             return self.begin_defragmentation(client, info);
         }
-        (self.pending).hold(client, info, HeldKind::Defragment, &[], u64::MAX)?;
+        self.pending
+            .hold(client, info, HeldKind::Defragment, &[], NO_DEADLINE)?;
         Ok(())
     }
 
@@ -368,7 +374,8 @@ impl Router {
         reader: &Reader,
     ) {
         let waiters = self.defragmentations.take_until(call);
-        (self.member).answer_defragmentations(waiters, result, clients, &mut self.pending, reader);
+        self.member
+            .answer_defragmentations(waiters, result, clients, &mut self.pending, reader);
     }
 
     /// Responds to bytes in which no further frame can be found, and stops accepting requests of
@@ -399,7 +406,9 @@ impl Router {
         }
         self.watches.close_all(&mut connection);
         for lock_workflow in std::mem::take(&mut connection.lock_workflows).into_values() {
-            (self.locks.workflows).push_event(lock_workflow, LockEvent::Cancelled);
+            self.locks
+                .workflows
+                .push_event(lock_workflow, LockEvent::Cancelled);
         }
         clients.shared.prefix_counter.forget(id);
         clients.shared.timings.forget(id);
@@ -418,67 +427,37 @@ impl Router {
         clients: &mut Clients,
         reader: &Reader,
     ) {
-        let revision = reply.outcome.revision;
-        let header = clients.shared.header_at(revision);
-        let Some(waiter) = (self.pending).take(reply.waiter, &mut clients.shared.budgets) else {
+        // This also advances the front's revision, even if nobody waits for the reply any more.
+        let header = clients.shared.header_at(reply.outcome.revision);
+        let Some(waiter) = self.pending.take(reply.waiter, &mut clients.shared.budgets) else {
             return;
         };
         let mut outcome = reply.outcome;
-        match outcome.kind {
-            OutcomeKind::Denied(error) => clients.shared.access.counts.add_refusal(error),
-            _ if waiter.no_space => outcome.kind = OutcomeKind::Failed(api::Error::NoSpace),
-            _ => {}
+        if let OutcomeKind::Denied(error) = outcome.kind {
+            clients.shared.access.counts.add_refusal(error);
+        } else if waiter.no_space {
+            // The outcome is that of the alarm, which was proposed in place of the write.
+            outcome.kind = OutcomeKind::Failed(api::Error::NoSpace);
         }
+
         if let Some(lock_workflow) = waiter.lock_workflow {
-            let event = match outcome.kind {
-                OutcomeKind::Done(response) => LockEvent::Done(revision, *response),
-                OutcomeKind::Failed(error) => LockEvent::Failed(error),
-                OutcomeKind::Denied(error) => LockEvent::Denied(error),
-                OutcomeKind::NoResponse | OutcomeKind::Session(_) => {
-                    LockEvent::Done(revision, api::Response::Put(Default::default()))
-                }
-            };
-            return self.locks.workflows.push_event(lock_workflow, event);
+            let event = lock_event(outcome);
+            self.locks.workflows.push_event(lock_workflow, event);
+        } else if let Some(mut client) = waiter.finish(clients) {
+            waiter.time_write(&outcome, replies, client.shared);
+            client.count_answer(waiter.request, |client| {
+                send_outcome(client, &waiter, &header, outcome, reader);
+            });
         }
-        let Some(mut client) = waiter.finish(clients) else {
-            return;
-        };
-        let request = waiter.request;
-        waiter.time_write(&outcome, replies, client.shared);
-        client.count_answer(request, |client| match outcome.kind {
-            OutcomeKind::Done(response) if !response_size::fits(client, &response) => {
-                client.refuse(request, api::Error::ResponseTooLarge);
-            }
-            OutcomeKind::NoResponse => {
-                client.write(|connection| respond::put(connection, &header, request));
-            }
-            OutcomeKind::Done(response) => client.write(|connection| {
-                respond::response(connection, &header, &response, request);
-            }),
-            OutcomeKind::Failed(error) => {
-                client.write(|connection| respond::refusal(connection, &header, error, request));
-            }
-            OutcomeKind::Session(reply) => sessions::answer(client, request, revision, &reply),
-            OutcomeKind::Denied(error) => {
-                // If the token has ended meanwhile, say that: more clients log in again after this error.
-                let caller = waiter.caller.as_ref();
-                let (access, now_ns) = (&mut client.shared.access, client.shared.now_ns);
-                let check = |root| access.check(root, caller, Moment::Arrival(now_ns), Class::User);
-                let turn = &mut TurnContext::new(reader, now_ns);
-                let error = match turn.root().map_err(Refusal::from).and_then(check) {
-                    Err(Refusal::Denied(ended)) if error == api::AuthError::OldRevision => ended,
-                    _ => error,
-                };
-                client.write(|connection| respond::denial(connection, &header, error, request));
-            }
-        });
     }
 
     /// Serves the deferred reads that need not wait any longer.
     pub fn serve_deferred_reads(&mut self, clients: &mut Clients, reader: &Reader) {
-        let (reads, pending) = (&mut self.reads, &mut self.pending);
+        let reads = &mut self.reads;
+        let pending = &mut self.pending;
         self.deferred.serve_loaded(clients, reads, pending, reader);
-        (self.deferred).retry(clients, reads, pending, reader, self.admission.stopping);
+        self.deferred
+            .retry(clients, reads, pending, reader, self.admission.stopping);
     }
 
     /// Answers the reads that clients have cancelled while they waited for a barrier.
@@ -496,7 +475,10 @@ impl Router {
     /// Answers the requests whose deadline has passed.
     pub fn expire(&mut self, clients: &mut Clients) {
         let shared = &mut clients.shared;
-        for waiter in (self.pending).take_expired(&mut shared.budgets, shared.now_ns) {
+        for waiter in self
+            .pending
+            .take_expired(&mut shared.budgets, shared.now_ns)
+        {
             let error = waiter.overdue();
             if let Some(lock_workflow) = waiter.lock_workflow {
                 let event = LockEvent::Failed(error);
@@ -527,7 +509,8 @@ impl Router {
     /// Delivers published events to watches, within the limits of a turn.
     pub fn deliver_events(&mut self, clients: &mut Clients, reader: &Reader) {
         if self.watches.has_events() {
-            let (buffers, workflows) = (&mut self.event_buffers, &mut self.locks.workflows);
+            let buffers = &mut self.event_buffers;
+            let workflows = &mut self.locks.workflows;
             self.counts.events +=
                 watch_writer::deliver(&mut self.watches, buffers, clients, workflows, reader);
             self.run_locks(clients, reader);
@@ -536,7 +519,8 @@ impl Router {
 
     /// Runs the timers of the watches.
     pub fn tick_watches(&mut self, clients: &mut Clients) {
-        let (buffers, workflows) = (&mut self.event_buffers, &mut self.locks.workflows);
+        let buffers = &mut self.event_buffers;
+        let workflows = &mut self.locks.workflows;
         watch_writer::tick(&mut self.watches, buffers, clients, workflows);
     }
 
@@ -579,5 +563,67 @@ impl Router {
         }
         let WatchState { on, seen } = self.watches.take_state()?;
         Some(ReplicaInput::WatchState { front, on, seen })
+    }
+}
+
+/// Converts the outcome of a lock workflow's write to the workflow's next event.
+fn lock_event(outcome: Outcome) -> LockEvent {
+    match outcome.kind {
+        OutcomeKind::Done(response) => LockEvent::Done(outcome.revision, *response),
+        OutcomeKind::Failed(error) => LockEvent::Failed(error),
+        OutcomeKind::Denied(error) => LockEvent::Denied(error),
+        OutcomeKind::NoResponse | OutcomeKind::Session(_) => {
+            LockEvent::Done(outcome.revision, api::Response::Put(Default::default()))
+        }
+    }
+}
+
+/// Encodes the outcome of a write as the response to its client.
+#[inline]
+fn send_outcome(
+    client: &mut Client<'_>,
+    waiter: &Waiter,
+    header: &api::Header,
+    outcome: Outcome,
+    reader: &Reader,
+) {
+    let request = waiter.request;
+    match outcome.kind {
+        OutcomeKind::NoResponse => {
+            client.write(|connection| respond::put(connection, header, request));
+        }
+        OutcomeKind::Done(response) if response_size::fits(client, &response) => {
+            client.write(|connection| respond::response(connection, header, &response, request));
+        }
+        OutcomeKind::Done(_) => client.refuse(request, api::Error::ResponseTooLarge),
+        OutcomeKind::Failed(error) => {
+            client.write(|connection| respond::refusal(connection, header, error, request));
+        }
+        OutcomeKind::Denied(error) => {
+            let error = denial_to_report(client, waiter, error, reader);
+            client.write(|connection| respond::denial(connection, header, error, request));
+        }
+        OutcomeKind::Session(reply) => sessions::answer(client, request, outcome.revision, &reply),
+    }
+}
+
+/// Returns the error for a write that the state machine has denied. If the token has ended meanwhile,
+/// its error replaces `OldRevision`, because more clients log in again after that one.
+fn denial_to_report(
+    client: &mut Client<'_>,
+    waiter: &Waiter,
+    error: api::AuthError,
+    reader: &Reader,
+) -> api::AuthError {
+    let now_ns = client.shared.now_ns;
+    let mut turn = TurnContext::new(reader, now_ns);
+    let Ok(root) = turn.root() else {
+        return error;
+    };
+    let access = &mut client.shared.access;
+    let caller = waiter.caller.as_ref();
+    match access.check(root, caller, Moment::Arrival(now_ns), Class::User) {
+        Err(Refusal::Denied(ended)) if error == api::AuthError::OldRevision => ended,
+        _ => error,
     }
 }

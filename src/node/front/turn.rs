@@ -5,6 +5,9 @@ use quoin_state::limits;
 use quoin_storage::mvcc::{self, Horizon, View};
 use quoin_storage::tree::{Reader, Snapshot};
 
+/// This many bytes cost as much as one more request; see [`limits::TURN_COST`].
+const BYTES_PER_COST: usize = 4096;
+
 /// A pinned root, with its summary of the auth store.
 #[derive(Clone, Copy)]
 pub struct PinnedRoot<'t> {
@@ -56,6 +59,19 @@ impl<'r> TurnContext<'r> {
             self.pinned = Some((snapshot, horizon, users));
         }
         Ok(self.pinned.as_ref().expect("pinned above"))
+    }
+
+    /// Adds the cost of a request of this length.
+    #[inline]
+    pub fn charge_request(&mut self, bytes: usize) {
+        self.cost += 1;
+        self.charge_bytes(bytes);
+    }
+
+    /// Adds the cost of reading this many bytes.
+    #[inline]
+    pub fn charge_bytes(&mut self, bytes: usize) {
+        self.cost += bytes / BYTES_PER_COST;
     }
 
     /// Adds the cost of reading this many tree entries. A whole slice costs a quarter of

@@ -1,7 +1,7 @@
 //! The check of permissions. Every verdict of a front comes from [`Access::check`].
 
 use super::AuthConfig;
-use super::identity::{Caller, Credentials, Identity, Known, Proof};
+use super::identity::{Cached, Caller, Credentials, Identity, Known, Proof};
 use crate::front::counts::AccessCounts;
 use crate::front::turn::PinnedRoot;
 use crate::login::tokens::{Claims, Tokens};
@@ -13,9 +13,9 @@ use quoin_state::limits;
 use quoin_storage::mvcc;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-const MS: u64 = 1_000_000;
+const NS_PER_MS: u64 = 1_000_000;
 /// The memory that a known token needs besides its bytes and the user's name.
 const TOKEN_COST: usize = 256;
 
@@ -79,7 +79,8 @@ pub struct Access {
     next_scan_ns: u64,
     /// The time in milliseconds since 1970 at which the front's clock showed 0.
     origin_ms: u64,
-    wants_auth_contexts: bool,
+    /// See [`AuthConfig::always_adds_auth_context`].
+    always_adds_auth_context: bool,
     /// Whether all members understand auth contexts.
     pub supports_auth_context: bool,
     pub counts: AccessCounts,
@@ -94,7 +95,7 @@ impl Access {
             caller_bytes: 0,
             next_scan_ns: 0,
             origin_ms: 0,
-            wants_auth_contexts: config.always_adds_auth_context,
+            always_adds_auth_context: config.always_adds_auth_context,
             supports_auth_context: false,
             counts: AccessCounts::default(),
         }
@@ -102,12 +103,12 @@ impl Access {
 
     /// Records the time of day.
     pub fn set_time(&mut self, unix_ms: u64, now_ns: u64) {
-        self.origin_ms = unix_ms.saturating_sub(now_ns / MS);
+        self.origin_ms = unix_ms.saturating_sub(now_ns / NS_PER_MS);
     }
 
     /// Converts a time of the front's clock to milliseconds since 1970.
     pub fn unix_ms(&self, now_ns: u64) -> u64 {
-        self.origin_ms + now_ns / MS
+        self.origin_ms + now_ns / NS_PER_MS
     }
 
     /// Returns the caller of a request with these credentials. Nothing is verified yet.
@@ -121,6 +122,7 @@ impl Access {
             Credentials::None => return None,
             Credentials::Certificate => return identity.certificate.clone(),
             Credentials::Server => return Some(Caller::new(Proof::Server)),
+            // An overlong token is not kept. The empty one is just as invalid.
             Credentials::Token(token) if token.len() > limits::TOKEN_BYTES_MAX => b"",
             Credentials::Token(token) => token,
         };
@@ -145,7 +147,8 @@ impl Access {
         if !root.auth.is_enabled || matches!(class, Class::Public) {
             return Ok(Authorization::default());
         }
-        // The next tick would find this out, too, but a write of the member may need an auth context before it.
+        // Authentication is enabled, so all members understand auth contexts. The next tick would find
+        // that out, too, but the member's own writes may need one earlier.
         self.supports_auth_context = true;
         let caller = caller.ok_or(AuthError::UserEmpty)?;
         let known = &mut *caller.known.borrow_mut();
@@ -154,45 +157,68 @@ impl Access {
             Proof::Name(name) => self.rights_of(root, name, &mut known.rights)?,
             Proof::Token(token) => {
                 self.verify(root, caller, token, known, moment)?;
-                let (_, claims) = known.claims.as_ref().ok_or(AuthError::InvalidToken)?;
-                let rights = self.rights_of(root, &claims.user, &mut known.rights)?;
-                // Configuration tools set the same password on each run, which interrupts no call.
-                let has_same_password = known.password_digest.is_some()
-                    && known.password_digest == rights.password_digest;
-                if !(moment.is_admitted() && has_same_password) {
-                    check_age(claims, &rights, root.auth, moment, class)?;
-                    // A member that is behind the login may know only an earlier password.
-                    let knows_login = claims.revision <= root.auth.revision;
-                    known.password_digest = rights.password_digest.filter(|_| knows_login);
-                }
-                rights
+                self.rights_of_token(root, known, moment, class)?
             }
         };
-        match rights.refusal(root.tree, class)? {
-            Some(error) => Err(error.into()),
-            None => Ok(Authorization {
-                rights: Some(rights),
-                revision: root.auth.revision,
-            }),
+        if let Some(error) = rights.refusal(root.tree, class)? {
+            return Err(error.into());
         }
+        Ok(Authorization {
+            rights: Some(rights),
+            revision: root.auth.revision,
+        })
     }
 
+    /// Returns the rights of a verified token's user, unless a change since the login has ended the token.
+    #[inline]
+    fn rights_of_token(
+        &mut self,
+        root: PinnedRoot<'_>,
+        known: &mut Known,
+        moment: Moment,
+        class: Class<'_>,
+    ) -> Result<Arc<Rights>, Refusal> {
+        let claims = &known.claims.as_ref().ok_or(AuthError::InvalidToken)?.value;
+        let rights = self.rights_of(root, &claims.user, &mut known.rights)?;
+        // Configuration tools set the same password on each run, which interrupts no call.
+        let has_same_password =
+            known.password_digest.is_some() && known.password_digest == rights.password_digest;
+        if moment.is_admitted() && has_same_password {
+            return Ok(rights);
+        }
+        check_age(claims, &rights, root.auth, moment, class)?;
+        // A member that is behind the login may have only an earlier password.
+        let is_behind_login = root.auth.revision < claims.revision;
+        known.password_digest = if is_behind_login {
+            None
+        } else {
+            rights.password_digest
+        };
+        Ok(rights)
+    }
+
+    /// Returns a user's rights: the `known` ones if they are still current.
     #[inline]
     fn rights_of(
         &mut self,
         root: PinnedRoot<'_>,
         user: &str,
-        known: &mut Option<(AuthState, std::sync::Weak<Rights>)>,
+        known: &mut Option<Cached<Weak<Rights>>>,
     ) -> Result<Arc<Rights>, Refusal> {
-        let current = known.as_ref().filter(|(state, _)| *state == root.auth);
-        if let Some(rights) = current.and_then(|(_, rights)| rights.upgrade()) {
+        if let Some(cached) = known
+            && cached.state == root.auth
+            && let Some(rights) = cached.value.upgrade()
+        {
             return Ok(rights);
         }
         if user.len() > AUTH_NAME_BYTES_MAX {
             return Err(AuthError::NameTooLong.into());
         }
         let rights = self.rights.get((root.tree, root.auth), user)?;
-        *known = Some((root.auth, Arc::downgrade(&rights)));
+        *known = Some(Cached {
+            state: root.auth,
+            value: Arc::downgrade(&rights),
+        });
         Ok(rights)
     }
 
@@ -207,33 +233,38 @@ impl Access {
         moment: Moment,
     ) -> Result<(), Refusal> {
         // The key changes only together with the state.
-        let is_verified = |(at, _): &(AuthState, Claims)| *at == root.auth || moment.is_admitted();
+        let is_verified =
+            |claims: &Cached<Claims>| claims.state == root.auth || moment.is_admitted();
         if !known.claims.as_ref().is_some_and(is_verified) {
             let claims = self.tokens.verify(token, records::token_key(root.tree)?);
             let mut claims = claims.ok_or(AuthError::InvalidToken)?;
-            let extended_ms = known.claims.as_ref().map_or(0, |(_, old)| old.expires_ms);
-            claims.expires_ms = claims.expires_ms.max(extended_ms);
-            known.claims = Some((root.auth, claims));
-            if self.caller_bytes < limits::KNOWN_TOKEN_BYTES && !self.callers.contains_key(token) {
-                self.caller_bytes += token_cost(token);
-                self.callers.insert(Rc::clone(token), Rc::clone(caller));
+            if let Some(earlier) = &known.claims {
+                // Its uses may have extended the token's life.
+                claims.expires_ms = claims.expires_ms.max(earlier.value.expires_ms);
             }
+            known.claims = Some(Cached {
+                state: root.auth,
+                value: claims,
+            });
+            self.remember_caller(token, caller);
         }
         if let Moment::Arrival(now_ns) | Moment::OnStream(now_ns) = moment
-            && let Some((_, claims)) = &mut known.claims
+            && let Some(claims) = &mut known.claims
         {
-            let now_ms = self.unix_ms(now_ns);
-            if !(claims.begins_ms..claims.expires_ms).contains(&now_ms) {
-                return Err(AuthError::InvalidToken.into());
-            }
-            claims.expires_ms = claims
-                .expires_ms
-                .max(now_ms.saturating_add(claims.renewal_ms));
+            renew(&mut claims.value, self.unix_ms(now_ns))?;
         }
         Ok(())
     }
 
-    /// Returns the auth context for a write that has this authorization, if it needs one.
+    /// Shares the caller of a valid token with other connections, if there is memory for it.
+    fn remember_caller(&mut self, token: &Rc<[u8]>, caller: &Rc<Caller>) {
+        if self.caller_bytes < limits::KNOWN_TOKEN_BYTES && !self.callers.contains_key(token) {
+            self.caller_bytes += token_cost(token);
+            self.callers.insert(Rc::clone(token), Rc::clone(caller));
+        }
+    }
+
+    /// Returns the auth context for a client's write; `None` if the write needs none.
     #[inline]
     pub fn auth_context<'p>(
         &self,
@@ -242,18 +273,21 @@ impl Access {
         address: Option<SocketAddr>,
         now_ns: u64,
     ) -> Option<AuthContext<'p>> {
-        let user = match (&authorization.rights, caller.map(|caller| &caller.proof)) {
-            (Some(rights), _) => &rights.user,
-            _ if !(self.wants_auth_contexts && self.supports_auth_context) => return None,
-            (None, Some(Proof::Name(name))) if name.len() <= AUTH_NAME_BYTES_MAX => name,
-            (None, _) => "",
+        let user = if let Some(rights) = &authorization.rights {
+            &*rights.user
+        } else if self.always_adds_auth_context && self.supports_auth_context {
+            match caller.map(|caller| &caller.proof) {
+                Some(Proof::Name(name)) => loggable_name(name),
+                _ => "",
+            }
+        } else {
+            return None;
         };
-        let (revision, unix_ms) = (authorization.revision, self.unix_ms(now_ns));
         Some(AuthContext {
             user,
-            revision,
+            revision: authorization.revision,
             is_by_member: false,
-            unix_ms,
+            unix_ms: self.unix_ms(now_ns),
             address,
         })
     }
@@ -265,17 +299,14 @@ impl Access {
         address: Option<SocketAddr>,
         now_ns: u64,
     ) -> Option<AuthContext<'u>> {
-        let user = if user.len() <= AUTH_NAME_BYTES_MAX {
-            user
-        } else {
-            ""
-        };
-        let unix_ms = self.unix_ms(now_ns);
-        self.supports_auth_context.then_some(AuthContext {
-            user,
+        if !self.supports_auth_context {
+            return None;
+        }
+        Some(AuthContext {
+            user: loggable_name(user),
             revision: 0,
             is_by_member: true,
-            unix_ms,
+            unix_ms: self.unix_ms(now_ns),
             address,
         })
     }
@@ -285,17 +316,40 @@ impl Access {
         if now_ns < self.next_scan_ns {
             return;
         }
-        self.next_scan_ns = now_ns + limits::TOKEN_SCAN_MS * MS;
+        self.next_scan_ns = now_ns + limits::TOKEN_SCAN_MS * NS_PER_MS;
         let now_ms = self.unix_ms(now_ns);
         // Tokens without an end would stay for ever, so a full table keeps only those in use.
         let is_full = self.caller_bytes >= limits::KNOWN_TOKEN_BYTES;
         self.callers.retain(|_, caller| {
             let known = caller.known.borrow();
-            let is_valid = (known.claims.as_ref()).is_some_and(|(_, of)| now_ms < of.expires_ms);
-            is_valid && (!is_full || Rc::strong_count(caller) > 1)
+            let claims = known.claims.as_ref();
+            let is_valid = claims.is_some_and(|claims| now_ms < claims.value.expires_ms);
+            let is_in_use = Rc::strong_count(caller) > 1;
+            is_valid && (!is_full || is_in_use)
         });
         self.caller_bytes = self.callers.keys().map(|token| token_cost(token)).sum();
     }
+}
+
+/// Returns a user's name for an auth context: empty if it is too long for the log.
+#[inline]
+fn loggable_name(name: &str) -> &str {
+    if name.len() <= AUTH_NAME_BYTES_MAX {
+        name
+    } else {
+        ""
+    }
+}
+
+/// Checks that a token is valid at this time, and extends its life.
+#[inline]
+fn renew(claims: &mut Claims, now_ms: u64) -> Result<(), AuthError> {
+    if !(claims.begins_ms..claims.expires_ms).contains(&now_ms) {
+        return Err(AuthError::InvalidToken);
+    }
+    let renewed_ms = now_ms.saturating_add(claims.renewal_ms);
+    claims.expires_ms = claims.expires_ms.max(renewed_ms);
+    Ok(())
 }
 
 /// Returns the memory of a known token. The name in its claims is shorter than the token.
@@ -312,18 +366,30 @@ fn check_age(
     moment: Moment,
     class: Class<'_>,
 ) -> Result<(), AuthError> {
-    use Request::*;
-    let is_old = claims.revision < state.revision;
-    let is_revoked = claims.revision < rights.password_revision || !rights.exists && is_old;
+    let has_new_password = claims.revision < rights.password_revision;
     if !claims.is_tied_to_revision {
-        return match is_revoked || !rights.exists {
-            true => Err(AuthError::InvalidToken),
-            false => Ok(()),
-        };
+        if has_new_password || !rights.exists {
+            return Err(AuthError::InvalidToken);
+        }
+        return Ok(());
     }
-    // Leases are spared, so that no change of another user interrupts their renewal. So are watches:
-    // etcd's clients give one up if a change comes between their login and its creation.
-    let names_keys = match class {
+    let is_old = claims.revision < state.revision;
+    let is_user_deleted = is_old && !rights.exists;
+    let is_too_old = is_old && needs_current_token(class) && !moment.is_admitted();
+    if has_new_password || is_user_deleted || is_too_old {
+        return Err(AuthError::OldRevision);
+    }
+    Ok(())
+}
+
+/// Returns whether a request is refused if its token is tied to an earlier revision of the auth store.
+///
+/// Leases are spared, so that no change of another user interrupts their renewal. So are watches:
+/// etcd's clients give one up if a change comes between their login and its creation.
+#[inline]
+fn needs_current_token(class: Class<'_>) -> bool {
+    use Request::*;
+    match class {
         Class::Keys(Subject::Store(request)) => match request {
             Range(_) | Put(_) | DeleteRange(_) | Txn(_) => true,
             LeaseGrant(_) | LeaseRevoke(_) | LeaseKeepAlive(_) | LeaseTimeToLive(_) | Leases
@@ -335,9 +401,5 @@ fn check_age(
         Class::Keys(_) => true,
         Class::Public | Class::User | Class::Root => false,
         Class::RootOrUser(_) | Class::RootOrRole(_) => false,
-    };
-    match is_revoked || is_old && names_keys && !moment.is_admitted() {
-        true => Err(AuthError::OldRevision),
-        false => Ok(()),
     }
 }

@@ -37,14 +37,21 @@ pub struct Caller {
     pub(super) known: RefCell<Known>,
 }
 
-/// The results of earlier checks, each with the state of the auth store for which it holds.
+/// The result of an earlier check.
+pub(super) struct Cached<T> {
+    /// The state of the auth store for which it holds.
+    pub state: AuthState,
+    pub value: T,
+}
+
+/// The results of a caller's earlier checks.
 #[derive(Default)]
 pub(super) struct Known {
-    pub claims: Option<(AuthState, Claims)>,
+    pub claims: Option<Cached<Claims>>,
     /// The [`Rights::password_digest`] with which the token was last valid.
     pub password_digest: Option<u64>,
     /// The front's cache owns the rights, so that idle callers keep no memory.
-    pub rights: Option<(AuthState, Weak<Rights>)>,
+    pub rights: Option<Cached<Weak<Rights>>>,
 }
 
 impl Caller {
@@ -72,7 +79,7 @@ impl Caller {
     pub fn user(&self) -> Option<String> {
         match &self.proof {
             Proof::Name(name) => Some(name.clone()),
-            Proof::Token(_) => Some(self.known.borrow().claims.as_ref()?.1.user.clone()),
+            Proof::Token(_) => Some(self.known.borrow().claims.as_ref()?.value.user.clone()),
             Proof::Server => None,
         }
     }
@@ -100,10 +107,27 @@ pub enum Freshness {
 impl Freshness {
     /// Returns the freshness after a barrier that has succeeded if `ok`.
     pub fn after_barrier(ok: bool) -> Freshness {
-        match ok {
-            true => Freshness::Current,
-            false => Freshness::Unconfirmed,
+        if ok {
+            Freshness::Current
+        } else {
+            Freshness::Unconfirmed
         }
+    }
+}
+
+/// The unserved frames of a native connection that arrived before its last barrier.
+#[derive(Debug, Default)]
+pub struct CoveredFrames {
+    pub bytes: usize,
+    /// The result of the barrier.
+    pub freshness: Freshness,
+}
+
+impl CoveredFrames {
+    /// Records that a frame of this length has been served.
+    #[inline]
+    pub fn consume(&mut self, frame_bytes: usize) {
+        self.bytes = self.bytes.saturating_sub(frame_bytes);
     }
 }
 
@@ -119,8 +143,7 @@ pub struct Identity {
     /// Whether the frames of a native connection wait, for a login or for a barrier. They keep their
     /// order in this way.
     pub is_paused: bool,
-    /// The number of unserved bytes of frames that arrived before the last such barrier, and its result.
-    pub covered: (usize, Freshness),
+    pub covered: CoveredFrames,
     /// The last message of a watch stream that had to wait for a barrier. While it does, so do later ones.
     pub held_watch: Option<WaiterId>,
 }
@@ -135,9 +158,10 @@ impl Identity {
     /// Returns the freshness for the next native frame.
     #[inline]
     pub fn freshness(&self, frame_bytes: usize) -> Freshness {
-        match self.covered {
-            (bytes, freshness) if frame_bytes <= bytes => freshness,
-            _ => Freshness::Unknown,
+        if frame_bytes <= self.covered.bytes {
+            self.covered.freshness
+        } else {
+            Freshness::Unknown
         }
     }
 }

@@ -14,6 +14,7 @@ use super::requests::admission::Admission;
 use super::requests::operation::{Operation, StoreCall};
 use super::requests::pending::RequestInfo;
 use super::requests::pending::{HeldKind, HeldRead, Pending, Waiter, encode_body};
+use super::requests::quota::QuotaVerdict;
 use super::requests::writes::Writes;
 use super::turn::TurnContext;
 use super::watches::FrontWatches;
@@ -27,7 +28,7 @@ use quoin_protocol::api::{
     self, Header, OwnedKeyValue, RangeResponse, Request, Response, WatchCreate,
 };
 use quoin_protocol::wire::{self, Kind};
-use quoin_state::apply::{self, Envelope, Failure, validate};
+use quoin_state::apply::{self, Envelope, Failure};
 use quoin_state::audit::Call;
 use quoin_state::auth::Class;
 use quoin_state::command::CommandKind;
@@ -392,14 +393,13 @@ fn send_store_op(
     let authorization = check(lock_workflow, &request, context.clients, turn)?;
     let (shared, caller) = (&context.clients.shared, lock_workflow.caller.as_ref());
     let user = caller.and_then(|caller| caller.user()).unwrap_or_default();
-    let auth_context = match lock_workflow.is_deleting_key() {
-        true => (shared.access).own_auth_context(&user, lock_workflow.address, shared.now_ns),
-        false => (shared.access).auth_context(
-            &authorization,
-            caller,
-            lock_workflow.address,
-            shared.now_ns,
-        ),
+    let access = &shared.access;
+    let address = lock_workflow.address;
+    let now_ns = shared.now_ns;
+    let auth_context = if lock_workflow.is_deleting_key() {
+        access.own_auth_context(&user, address, now_ns)
+    } else {
+        access.auth_context(&authorization, caller, address, now_ns)
     };
     let envelope = &Envelope::new(auth_context);
     if body.len() + envelope.command_bytes() > limits::COMMAND_BYTES_MAX {
@@ -410,8 +410,11 @@ fn send_store_op(
         return Ok(Some(body));
     }
     let quota = &mut context.writes.quota;
-    let now_ns = context.clients.shared.now_ns;
-    let fits = !validate::adds_data(&request) || quota.fits(body.len(), context.reader, now_ns)?;
+    let fits = match quota.charge(&request, body.len(), context.reader, now_ns) {
+        QuotaVerdict::Fits => true,
+        QuotaVerdict::RaiseAlarm => false,
+        QuotaVerdict::Refuse => return Err(api::Error::NoSpace.into()),
+    };
     let shared = &mut context.clients.shared;
     let waiter = Waiter {
         timeout_ms: 0,

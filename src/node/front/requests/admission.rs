@@ -51,23 +51,26 @@ impl Admission {
         if self.has_no_store && !needs_no_store(operation) {
             return Err(api::Error::NoLeader);
         }
-        let Operation::Store(StoreCall {
-            request,
-            deferred_error,
-            ..
-        }) = operation
-        else {
-            return Ok(());
+        match operation {
+            Operation::Store(call) => self.validate(call),
+            _ => Ok(()),
+        }
+    }
+
+    /// Validates a request to the store. If decoding has found an error, too, returns the one that
+    /// etcd checks first.
+    #[inline]
+    fn validate(&self, call: &StoreCall<'_>) -> Result<(), api::Error> {
+        let validated = validate::admit(&call.request, &self.limits);
+        let Some(deferred_error) = call.deferred_error else {
+            return validated;
         };
-        let admitted = validate::admit(request, &self.limits);
-        // If a request has several errors, report the one that etcd checks first.
-        match (admitted, deferred_error) {
-            (admitted, None) => admitted,
-            (Err(error @ api::Error::TooManyOps), Some(_))
-            | (Err(error @ api::Error::EmptyKey), Some(api::Error::InvalidSortOption)) => {
-                Err(error)
+        match validated {
+            Err(api::Error::TooManyOps) => validated,
+            Err(api::Error::EmptyKey) if deferred_error == api::Error::InvalidSortOption => {
+                validated
             }
-            (_, Some(deferred_error)) => Err(*deferred_error),
+            _ => Err(deferred_error),
         }
     }
 }

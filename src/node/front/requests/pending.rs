@@ -20,6 +20,11 @@ use quoin_state::limits;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
+/// The deadline of a request that may wait for ever.
+pub const NO_DEADLINE: u64 = u64::MAX;
+
+const NS_PER_MS: u64 = 1_000_000;
+
 /// A request as it arrived.
 #[derive(Clone, Copy)]
 pub struct RequestInfo<'a> {
@@ -72,7 +77,7 @@ impl<'a> RequestInfo<'a> {
         };
         let timeout_ns = match self.timeout_ms {
             0 => u64::MAX,
-            timeout_ms => u64::from(timeout_ms) * 1_000_000,
+            timeout_ms => u64::from(timeout_ms) * NS_PER_MS,
         };
         shared.now_ns.saturating_add(limit_ns.min(timeout_ns))
     }
@@ -137,29 +142,25 @@ impl Waiter {
 
     /// Returns the error for the client if no reply arrives in time.
     pub fn overdue(&self) -> api::Error {
-        match self.no_space {
-            true => api::Error::NoSpace,
-            false => api::Error::Timeout,
+        if self.no_space {
+            api::Error::NoSpace
+        } else {
+            api::Error::Timeout
         }
     }
 
-    /// Records the times of a write that these replies answer, if anyone wants them.
+    /// Records the times of a write that these replies answer, if it is being timed.
     #[inline]
     pub fn time_write(&self, outcome: &Outcome, replies: &Replies, shared: &mut Shared) {
-        let (key, now_ns) = (
-            (self.connection, self.request),
-            shared.now_ns.max(replies.applied_ns),
-        );
+        let key = (self.connection, self.request);
+        let now_ns = shared.now_ns.max(replies.applied_ns);
         let Some(timing) = shared.timings.after_wait(key, self.since_ns, now_ns) else {
             return;
         };
-        let at = replies
-            .batches
-            .partition_point(|batch| batch.sequence < self.batch);
-        if let Some(batch) = replies
-            .batches
-            .get(at)
-            .filter(|batch| batch.sequence <= self.batch + 1)
+        let batches = &replies.batches;
+        let at = batches.partition_point(|batch| batch.sequence < self.batch);
+        if let Some(batch) = batches.get(at)
+            && batch.sequence <= self.batch + 1
         {
             add_write(timing, self.since_ns, batch, replies.applied_ns);
         }
@@ -174,7 +175,9 @@ impl Waiter {
     pub fn finish<'c>(&self, clients: &'c mut Clients) -> Option<Client<'c>> {
         let mut client = clients.get(self.connection)?;
         client.connection.reserved -= self.response_bytes;
-        client.connection.identity.is_paused &= !self.pauses_input;
+        if self.pauses_input {
+            client.connection.identity.is_paused = false;
+        }
         client.finish_request(self.bytes);
         Some(client)
     }
@@ -224,13 +227,34 @@ impl HeldRead {
     }
 }
 
+/// A barrier that the replica has been asked for, and the reads that wait for it.
+struct Barrier {
+    token: u64,
+    reads: Vec<HeldRead>,
+}
+
+/// A read whose barrier has ended.
+pub struct ReleasedRead {
+    pub held: HeldRead,
+    /// Whether the barrier has succeeded.
+    pub ok: bool,
+}
+
+/// The requests for which a client no longer waits.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Cancellation {
+    connection: ConnectionId,
+    /// `None` stands for all requests of a connection that has closed.
+    request: Option<u64>,
+}
+
 /// The requests that wait for the replica; see the module.
 pub struct Pending {
     pub front: FrontId,
     waiters: Waiters<Waiter>,
     batch: BatchBuilder,
-    /// A buffer for the envelope of a command.
-    envelope: Vec<u8>,
+    /// Reused to encode the envelope of each command.
+    envelope_buffer: Vec<u8>,
     /// See [`EncodedBatch::may_change_much`].
     may_change_much: bool,
     full_batches: VecDeque<EncodedBatch>,
@@ -239,17 +263,15 @@ pub struct Pending {
     /// Whether reads need no barrier.
     pub local_reads: bool,
     next_barrier_reads: Vec<HeldRead>,
-    barriers: Vec<(u64, Vec<HeldRead>)>,
-    /// Reads whose barrier has ended. The flag says whether the barrier has succeeded.
-    released_reads: FairQueue<(HeldRead, bool)>,
+    barriers: Vec<Barrier>,
+    released_reads: FairQueue<ReleasedRead>,
     /// Memory of the reads that wait for a barrier or have waited for one.
     held_bytes: usize,
     next_token: u64,
     /// Bytes of write replies received from the replica and not yet reported to it.
     received_bytes: usize,
-    /// The requests that clients have cancelled since the last turn. `None` stands for all requests
-    /// of a connection that has closed.
-    cancelled: BTreeSet<(ConnectionId, Option<u64>)>,
+    /// The requests that clients have cancelled since the last turn.
+    cancelled: BTreeSet<Cancellation>,
     /// The waiters of requests that were cancelled or have expired. The replica refuses their
     /// writes if it has not proposed them yet.
     withdrawn: Vec<WaiterId>,
@@ -273,7 +295,7 @@ impl Pending {
                 limits::BATCH_BYTES_MAX,
                 limits::BATCH_COMMANDS_MAX as u32,
             ),
-            envelope: Vec::new(),
+            envelope_buffer: Vec::new(),
             may_change_much: false,
             full_batches: VecDeque::new(),
             full_bytes: 0,
@@ -328,10 +350,14 @@ impl Pending {
         waiter: Waiter,
         deadline_ns: u64,
     ) -> Result<WaiterId, api::Error> {
-        let (bytes, response_bytes) = (waiter.bytes, waiter.response_bytes);
+        let bytes = waiter.bytes;
+        let response_bytes = waiter.response_bytes;
         // If the client uses the id of an answered request again, an earlier cancellation was meant
         // for that one, and came too late.
-        self.cancelled.remove(&(client.id, Some(waiter.request)));
+        self.cancelled.remove(&Cancellation {
+            connection: client.id,
+            request: Some(waiter.request),
+        });
         let connection = &mut *client.connection;
         if limits::REQUESTS.budget(self.waiters.len(), connection.in_flight) == 0 {
             return Err(api::Error::TooManyRequests);
@@ -351,24 +377,21 @@ impl Pending {
     pub fn insert(
         &mut self,
         budgets: &mut Budgets,
-        waiter: Waiter,
+        mut waiter: Waiter,
         held: usize,
         deadline_ns: u64,
     ) -> Result<WaiterId, api::Error> {
-        let (bytes, response_bytes) = (waiter.bytes, waiter.response_bytes);
+        let bytes = waiter.bytes;
+        let response_bytes = waiter.response_bytes;
         let kept = self.full_bytes + self.batch.len() + self.held_bytes;
         let used = budgets.request_bytes.max(kept);
         if bytes > limits::REQUEST_BYTES.budget(used, held) {
             return Err(api::Error::TooManyRequests);
         }
-        let id = self.waiters.insert(
-            deadline_ns,
-            Waiter {
-                batch: self.batch.sequence(),
-                ..waiter
-            },
-        );
-        let id = id.map_err(|_| api::Error::TooManyRequests)?;
+        waiter.batch = self.batch.sequence();
+        let Ok(id) = self.waiters.insert(deadline_ns, waiter) else {
+            return Err(api::Error::TooManyRequests);
+        };
         budgets.request_bytes += bytes;
         budgets.reserved_bytes += response_bytes;
         Ok(id)
@@ -414,7 +437,10 @@ impl Pending {
     /// Records that a client no longer waits for a request, or for any if `request` is `None`. One
     /// pass over all waiters finds the cancelled requests of a turn, so they need no index.
     pub fn cancel(&mut self, connection: ConnectionId, request: Option<u64>) {
-        self.cancelled.insert((connection, request));
+        self.cancelled.insert(Cancellation {
+            connection,
+            request,
+        });
     }
 
     /// Returns the cancelled reads that wait for a barrier or have waited for one. The replica
@@ -423,28 +449,50 @@ impl Pending {
         if self.cancelled.is_empty() {
             return Vec::new();
         }
+        let mut cancelled = self.take_cancelled_waiters();
+        let mut reads = Vec::new();
+        for held in self.held_reads() {
+            if cancelled.remove(&held.waiter) {
+                reads.push(held.waiter);
+            }
+        }
+        self.withdrawn.extend(cancelled);
+        reads
+    }
+
+    /// Returns the waiters that the cancellations since the last call affect.
+    fn take_cancelled_waiters(&mut self) -> BTreeSet<WaiterId> {
         let cancelled = std::mem::take(&mut self.cancelled);
         let waiters = self.waiters.iter().filter(|(_, waiter)| {
-            let is_cancelled = |request| cancelled.contains(&(waiter.connection, request));
-            !waiter.outlives_call
-                && !waiter.no_space
-                && (is_cancelled(Some(waiter.request)) || is_cancelled(None))
+            let is_cancelled = |request| {
+                cancelled.contains(&Cancellation {
+                    connection: waiter.connection,
+                    request,
+                })
+            };
+            let is_still_needed = waiter.outlives_call || waiter.no_space;
+            !is_still_needed && (is_cancelled(Some(waiter.request)) || is_cancelled(None))
         });
-        let mut found: BTreeSet<WaiterId> = waiters.map(|(id, _)| id).collect();
-        let barriers = self.barriers.iter().flat_map(|(_, held)| held);
-        let released = self.released_reads.iter().map(|(held, _)| held);
-        let held = self.next_barrier_reads.iter();
-        let held = held.chain(barriers).chain(released);
-        let reads = held.map(|held| held.waiter).filter(|id| found.remove(id));
-        let reads = reads.collect();
-        self.withdrawn.extend(found);
-        reads
+        waiters.map(|(id, _)| id).collect()
+    }
+
+    /// Returns the reads that wait for a barrier or have waited for one.
+    fn held_reads(&self) -> impl Iterator<Item = &HeldRead> {
+        let waiting = self.barriers.iter().flat_map(|barrier| &barrier.reads);
+        let released = self.released_reads.iter().map(|read| &read.held);
+        self.next_barrier_reads
+            .iter()
+            .chain(waiting)
+            .chain(released)
     }
 
     /// Returns the waiters of writes that the replica should refuse if it has not proposed them
     /// yet.
     pub fn take_withdrawn(&mut self) -> Option<Vec<WaiterId>> {
-        (!self.withdrawn.is_empty()).then(|| std::mem::take(&mut self.withdrawn))
+        if self.withdrawn.is_empty() {
+            return None;
+        }
+        Some(std::mem::take(&mut self.withdrawn))
     }
 
     // ---- writes
@@ -471,12 +519,14 @@ impl Pending {
         request: &Request<'_>,
         body: Option<&[u8]>,
     ) {
-        let mut encoded = std::mem::take(&mut self.envelope);
+        let mut encoded = std::mem::take(&mut self.envelope_buffer);
         encoded.clear();
         envelope.encode(&mut encoded);
         self.push(|batch| batch.push_request_as(waiter.0, &encoded, kind, request, body));
-        self.envelope = encoded;
-        self.may_change_much |= !large_changes(request).is_empty();
+        self.envelope_buffer = encoded;
+        if !large_changes(request).is_empty() {
+            self.may_change_much = true;
+        }
     }
 
     /// Adds a change of users or roles to the batch of this turn, with its encoded envelope.
@@ -500,6 +550,7 @@ impl Pending {
         });
     }
 
+    /// Lets `push` add a command to the current batch, or to a new one if that is full.
     #[inline]
     fn push(&mut self, push: impl Fn(&mut BatchBuilder) -> Result<(), BatchFull>) {
         if push(&mut self.batch).is_err() {
@@ -507,10 +558,7 @@ impl Pending {
                 self.full_bytes += full.bytes.len();
                 self.full_batches.push_back(full);
             }
-            assert!(
-                push(&mut self.batch).is_ok(),
-                "an empty batch takes any command"
-            );
+            push(&mut self.batch).expect("an empty batch accepts any command");
         }
     }
 
@@ -546,8 +594,10 @@ impl Pending {
     /// Returns the bytes of received replies that have not been reported to the replica; `None`
     /// while there are only a few.
     pub fn take_received_bytes(&mut self) -> Option<usize> {
-        let many = self.received_bytes >= limits::RESPONSE_BYTES_REPORTED;
-        many.then(|| std::mem::take(&mut self.received_bytes))
+        if self.received_bytes < limits::RESPONSE_BYTES_REPORTED {
+            return None;
+        }
+        Some(std::mem::take(&mut self.received_bytes))
     }
 
     // ---- reads that need a barrier
@@ -580,31 +630,32 @@ impl Pending {
         }
         let token = self.next_token;
         self.next_token += 1;
-        self.barriers
-            .push((token, std::mem::take(&mut self.next_barrier_reads)));
+        let reads = std::mem::take(&mut self.next_barrier_reads);
+        self.barriers.push(Barrier { token, reads });
         Some(token)
     }
 
     /// Records that the barrier with this token has ended, and whether it has succeeded.
     pub fn release_reads(&mut self, token: u64, ok: bool) {
-        let Some(at) = self.barriers.iter().position(|(of, _)| *of == token) else {
+        let Some(at) = self.barriers.iter().position(|it| it.token == token) else {
             return;
         };
-        let (_, reads) = self.barriers.swap_remove(at);
-        for held in reads {
+        let barrier = self.barriers.swap_remove(at);
+        for held in barrier.reads {
             match self.waiters.get(held.waiter) {
-                Some(waiter) => (self.released_reads).push(waiter.connection, (held, ok)),
+                Some(waiter) => self
+                    .released_reads
+                    .push(waiter.connection, ReleasedRead { held, ok }),
                 None => self.held_bytes -= held.memory(),
             }
         }
     }
 
-    /// Returns the next read whose barrier has ended, and whether the barrier has succeeded.
-    /// Connections take turns.
-    pub fn next_released_read(&mut self) -> Option<(HeldRead, bool)> {
-        let (held, ok) = self.released_reads.pop()?;
-        self.held_bytes -= held.memory();
-        Some((held, ok))
+    /// Returns the next read whose barrier has ended. Connections take turns.
+    pub fn next_released_read(&mut self) -> Option<ReleasedRead> {
+        let read = self.released_reads.pop()?;
+        self.held_bytes -= read.held.memory();
+        Some(read)
     }
 }
 

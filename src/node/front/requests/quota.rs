@@ -12,11 +12,25 @@
 use super::pending::Pending;
 use crate::front::config::FrontConfig;
 use crate::propose::waiters::WaiterId;
-use quoin_protocol::api::{self, AlarmAction, AlarmKind, AlarmRequest, Request};
-use quoin_state::apply::{Envelope, is_raised};
+use quoin_protocol::api::{AlarmAction, AlarmKind, AlarmRequest, Request};
+use quoin_state::apply::{Envelope, is_raised, validate};
 use quoin_state::limits;
 use quoin_storage::mvcc::{Meta, Purger};
 use quoin_storage::tree::Reader;
+
+const ALARM_PURGE_WAIT_NS: u64 = limits::ALARM_PURGE_WAIT_MS * 1_000_000;
+
+/// What the quota means for a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[must_use]
+pub enum QuotaVerdict {
+    /// The write may be proposed.
+    Fits,
+    /// The alarm is proposed in its place. The write is refused when the alarm has been raised.
+    RaiseAlarm,
+    /// The write is refused at once.
+    Refuse,
+}
 
 /// The quota, and a front's estimate of the size of the store.
 #[derive(Debug)]
@@ -66,11 +80,19 @@ impl Quota {
         self.raised = is_raised(&meta, AlarmKind::NoSpace);
     }
 
-    /// Checks whether a write that adds data fits in the quota, and counts it. `Ok(false)` means
-    /// that it does not fit, and that the alarm must be raised before it is refused.
-    pub fn fits(&mut self, bytes: usize, reader: &Reader, now_ns: u64) -> Result<bool, api::Error> {
+    /// Checks whether a request of this length fits in the quota, and counts it if it adds data.
+    pub fn charge(
+        &mut self,
+        request: &Request<'_>,
+        bytes: usize,
+        reader: &Reader,
+        now_ns: u64,
+    ) -> QuotaVerdict {
+        if !validate::adds_data(request) {
+            return QuotaVerdict::Fits;
+        }
         let Some(limit) = self.limit else {
-            return Ok(true);
+            return QuotaVerdict::Fits;
         };
         let cost = bytes as u64 + limits::QUOTA_COST_PER_WRITE;
         if self.store_bytes + cost > limit {
@@ -80,18 +102,18 @@ impl Quota {
         if self.store_bytes + cost <= limit {
             self.store_bytes += cost;
             self.waits_since_ns = None;
-            return Ok(true);
+            return QuotaVerdict::Fits;
         }
         if self.raised || self.waits_for_purge(reader, now_ns) {
-            return Err(api::Error::NoSpace);
+            return QuotaVerdict::Refuse;
         }
-        Ok(false)
+        QuotaVerdict::RaiseAlarm
     }
 
     /// Returns whether the alarm waits for the purge. A purge that is stuck must not keep it silent.
     fn waits_for_purge(&mut self, reader: &Reader, now_ns: u64) -> bool {
         let since_ns = *self.waits_since_ns.get_or_insert(now_ns);
-        let has_time = now_ns < since_ns + limits::ALARM_PURGE_WAIT_MS * 1_000_000;
+        let has_time = now_ns < since_ns + ALARM_PURGE_WAIT_NS;
         let waits = has_time && is_being_purged(reader);
         if !waits {
             // After the operator has disarmed the alarm, the next purge gets the whole time again.

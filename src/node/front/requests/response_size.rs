@@ -4,13 +4,15 @@
 use crate::front::connections::clients::Client;
 use crate::front::turn::TurnContext;
 use quoin_protocol::api::{
-    self, DeleteRangeRequest, KvSink, OwnedKeyValue, RangeRequest, Request, RequestOp, Response,
-    TxnRequest,
+    self, KvSink, OwnedKeyValue, RangeRequest, Request, RequestOp, Response, TxnRequest,
 };
 use quoin_state::apply::{self, Failure};
 use quoin_state::limits;
 use quoin_storage::mvcc::View;
 use quoin_storage::tree::Snapshot;
+
+/// With a smaller budget than this, even the responses for single keys are measured.
+const AMPLE_BUDGET: usize = limits::RESPONSE_BYTES_MAX / 2;
 
 /// Returns the bytes to reserve for the response to a write: none unless the write returns
 /// key-value pairs. Refuses the write if the response would not fit.
@@ -22,23 +24,27 @@ pub fn reserve(
     request: &Request<'_>,
     turn: &mut TurnContext<'_>,
 ) -> Result<usize, api::Error> {
-    use Request::*;
-    let (points, intervals) = requested_pairs(request);
-    if points + intervals == 0 {
+    let requested = RequestedPairs::of(request);
+    if requested == RequestedPairs::NONE {
         return Ok(0);
     }
     let held = client.connection.unsent_bytes() + client.connection.reserved;
     let budget = client.shared.budgets.write_response_bytes(held);
-    let (estimate, threshold) = match intervals {
-        0 => (
-            points * limits::RESPONSE_BYTES_SMALL,
-            limits::RESPONSE_BYTES_MAX / 2,
-        ),
-        _ => (limits::RESPONSE_BYTES_MAX, limits::RESPONSE_BYTES_MAX),
-    };
-    if budget >= estimate.max(threshold) {
+    let estimate = requested.estimated_bytes();
+    if budget >= estimate.max(AMPLE_BUDGET) {
         return Ok(estimate);
     }
+    measure(client, request, budget, turn)
+}
+
+/// Returns the size that the response to a write would have now, unless that exceeds `budget`.
+fn measure(
+    client: &mut Client<'_>,
+    request: &Request<'_>,
+    budget: usize,
+    turn: &mut TurnContext<'_>,
+) -> Result<usize, api::Error> {
+    use Request::*;
     let view = turn.view();
     let view = view.map_err(|error| client.shared.report_damage(error))?;
     let mut sizer = ResponseSizer {
@@ -53,7 +59,7 @@ pub fn reserve(
         | LeaseTimeToLive(_) | Leases | LeaseExpire(_) | LeaseCheckpoint(_) | Alarm(_)
         | PublishMember(_) => Ok(()),
     };
-    turn.cost += sizer.bytes / 4096;
+    turn.charge_bytes(sizer.bytes);
     match sized {
         Ok(()) => Ok(sizer.bytes),
         Err(Failure::Refused(_)) => Err(api::Error::TooManyRequests),
@@ -67,49 +73,83 @@ pub fn fits(client: &Client<'_>, response: &Response) -> bool {
     bytes == 0 || bytes <= client.response_budget()
 }
 
-/// Returns the number of single keys and the number of intervals whose pairs a write requests.
-fn requested_pairs(request: &Request<'_>) -> (usize, usize) {
-    use Request::*;
-    match request {
-        Put(put) => (usize::from(put.prev_kv), 0),
-        DeleteRange(delete) => pairs_of_delete(delete),
-        Txn(txn) => pairs_of_txn(txn),
-        Range(_) | Compact(_) | LeaseGrant(_) | LeaseRevoke(_) | LeaseKeepAlive(_)
-        | LeaseTimeToLive(_) | Leases | LeaseExpire(_) | LeaseCheckpoint(_) | Alarm(_)
-        | PublishMember(_) => (0, 0),
+/// The numbers of single keys and of intervals whose pairs a write requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct RequestedPairs {
+    keys: usize,
+    intervals: usize,
+}
+
+impl RequestedPairs {
+    const NONE: Self = Self {
+        keys: 0,
+        intervals: 0,
+    };
+    const ONE_KEY: Self = Self {
+        keys: 1,
+        intervals: 0,
+    };
+    const ONE_INTERVAL: Self = Self {
+        keys: 0,
+        intervals: 1,
+    };
+
+    fn of(request: &Request<'_>) -> Self {
+        use Request::*;
+        match request {
+            Put(put) if put.prev_kv => Self::ONE_KEY,
+            DeleteRange(delete) if delete.prev_kv => Self::of_range(delete.range_end),
+            Txn(txn) => Self::of_txn(txn),
+            Put(_) | DeleteRange(_) => Self::NONE,
+            Range(_) | Compact(_) | LeaseGrant(_) | LeaseRevoke(_) | LeaseKeepAlive(_)
+            | LeaseTimeToLive(_) | Leases | LeaseExpire(_) | LeaseCheckpoint(_) | Alarm(_)
+            | PublishMember(_) => Self::NONE,
+        }
     }
-}
 
-fn pairs_of_txn(txn: &TxnRequest<'_>) -> (usize, usize) {
-    let (points, intervals) = pairs_of_branch(&txn.success);
-    let (others, more) = pairs_of_branch(&txn.failure);
-    (points.max(others), intervals.max(more))
-}
-
-fn pairs_of_branch(ops: &[RequestOp<'_>]) -> (usize, usize) {
-    let requested = ops.iter().map(|op| match op {
-        RequestOp::Range(range) if range.count_only => (0, 0),
-        RequestOp::Range(range) => key_or_interval(range.range_end),
-        RequestOp::Put(put) => (usize::from(put.prev_kv), 0),
-        RequestOp::DeleteRange(delete) => pairs_of_delete(delete),
-        RequestOp::Txn(nested) => pairs_of_txn(nested),
-    });
-    requested.fold((0, 0), |sum, requested| {
-        (sum.0 + requested.0, sum.1 + requested.1)
-    })
-}
-
-fn pairs_of_delete(delete: &DeleteRangeRequest<'_>) -> (usize, usize) {
-    match delete.prev_kv {
-        true => key_or_interval(delete.range_end),
-        false => (0, 0),
+    /// Returns enough for either branch.
+    fn of_txn(txn: &TxnRequest<'_>) -> Self {
+        let success = Self::of_branch(&txn.success);
+        let failure = Self::of_branch(&txn.failure);
+        Self {
+            keys: success.keys.max(failure.keys),
+            intervals: success.intervals.max(failure.intervals),
+        }
     }
-}
 
-fn key_or_interval(range_end: &[u8]) -> (usize, usize) {
-    match range_end {
-        [] => (1, 0),
-        _ => (0, 1),
+    fn of_branch(ops: &[RequestOp<'_>]) -> Self {
+        let mut sum = Self::NONE;
+        for op in ops {
+            let requested = match op {
+                RequestOp::Range(range) if !range.count_only => Self::of_range(range.range_end),
+                RequestOp::Put(put) if put.prev_kv => Self::ONE_KEY,
+                RequestOp::DeleteRange(delete) if delete.prev_kv => {
+                    Self::of_range(delete.range_end)
+                }
+                RequestOp::Txn(nested) => Self::of_txn(nested),
+                RequestOp::Range(_) | RequestOp::Put(_) | RequestOp::DeleteRange(_) => Self::NONE,
+            };
+            sum.keys += requested.keys;
+            sum.intervals += requested.intervals;
+        }
+        sum
+    }
+
+    fn of_range(range_end: &[u8]) -> Self {
+        if range_end.is_empty() {
+            Self::ONE_KEY
+        } else {
+            Self::ONE_INTERVAL
+        }
+    }
+
+    /// Returns the bytes to reserve without reading the pairs.
+    fn estimated_bytes(self) -> usize {
+        if self.intervals == 0 {
+            self.keys * limits::RESPONSE_BYTES_SMALL
+        } else {
+            limits::RESPONSE_BYTES_MAX
+        }
     }
 }
 
@@ -136,9 +176,10 @@ impl ResponseSizer {
     fn txn(&mut self, view: &View<'_, Snapshot<'_>>, txn: &TxnRequest<'_>) -> Result<(), Failure> {
         let before = self.bytes;
         self.branch(view, &txn.success)?;
-        let one = std::mem::replace(&mut self.bytes, before);
+        let with_success = self.bytes;
+        self.bytes = before;
         self.branch(view, &txn.failure)?;
-        self.bytes = self.bytes.max(one);
+        self.bytes = self.bytes.max(with_success);
         Ok(())
     }
 
@@ -159,7 +200,8 @@ impl ResponseSizer {
                     };
                     match apply::range(view, &range, self) {
                         Err(Failure::Refused(error)) if error != api::Error::ResponseTooLarge => {}
-                        read => drop(read?),
+                        Err(failure) => return Err(failure),
+                        Ok(_) => {}
                     }
                 }
                 RequestOp::Put(put) if put.prev_kv => self.range(view, put.key, b"")?,
@@ -186,11 +228,11 @@ impl KvSink for ResponseSizer {
 
 /// Returns the size of a response's pairs in memory, which is about their size in the output.
 fn pair_bytes(response: &Response) -> usize {
-    let of = |kv: &OwnedKeyValue| kv.key.len() + kv.value.len() + size_of::<OwnedKeyValue>();
+    let size = |kv: &OwnedKeyValue| kv.key.len() + kv.value.len() + size_of::<OwnedKeyValue>();
     match response {
-        Response::Range(range) => range.kvs.iter().map(of).sum(),
-        Response::Put(put) => put.prev_kv.as_ref().map_or(0, of),
-        Response::DeleteRange(delete) => delete.prev_kvs.iter().map(of).sum(),
+        Response::Range(range) => range.kvs.iter().map(size).sum(),
+        Response::Put(put) => put.prev_kv.as_ref().map_or(0, size),
+        Response::DeleteRange(delete) => delete.prev_kvs.iter().map(size).sum(),
         Response::Txn(txn) => txn.responses.iter().map(pair_bytes).sum(),
         Response::Compact | Response::Alarm(_) | Response::Leases(_) => 0,
         Response::LeaseGrant(_) | Response::LeaseRevoke => 0,

@@ -6,7 +6,7 @@ use crate::front::connections::clients::Client;
 use crate::front::connections::respond;
 use quoin_protocol::api::Error;
 use quoin_protocol::wire::{self, Ticket};
-use quoin_state::apply::{OutcomeKind, SessionCommand, SessionReply, SessionTag};
+use quoin_state::apply::{Outcome, OutcomeKind, SessionCommand, SessionReply, SessionTag};
 
 /// About the length of a reply without pairs.
 const SHORT_REPLY_BYTES: usize = 64;
@@ -45,23 +45,31 @@ pub fn answer(client: &mut Client<'_>, request: u64, revision: i64, reply: &Sess
         return client.refuse(request, Error::TooManyRequests);
     }
     for (ticket, outcome) in &reply.results {
-        let (header, id) = (&client.shared.header_at(outcome.revision), ticket.id());
-        // The client may have this result already, and cannot say so before the session request succeeds.
-        let is_too_long =
-            matches!(&outcome.kind, OutcomeKind::Done(it) if !response_size::fits(client, it));
-        client.write(|connection| match &outcome.kind {
-            _ if is_too_long => respond::refusal(connection, header, Error::ResponseTooLarge, id),
-            OutcomeKind::NoResponse => respond::put(connection, header, id),
-            OutcomeKind::Done(response) => respond::response(connection, header, response, id),
-            OutcomeKind::Failed(error) => respond::refusal(connection, header, *error, id),
-            OutcomeKind::Denied(_) | OutcomeKind::Session(_) => {
-                unreachable!("only executed writes are kept")
-            }
-        });
+        repeat_result(client, ticket.id(), outcome);
     }
     let header = client.shared.header_at(revision);
     client.write(|connection| {
         connection.session = Some(reply.session);
         wire::encode_session_reply(&header, reply.session, request, &mut connection.output);
     });
+}
+
+/// Sends the kept result of the write with this id again.
+fn repeat_result(client: &mut Client<'_>, id: u64, outcome: &Outcome) {
+    let header = &client.shared.header_at(outcome.revision);
+    match &outcome.kind {
+        OutcomeKind::NoResponse => client.write(|to| respond::put(to, header, id)),
+        OutcomeKind::Done(response) if response_size::fits(client, response) => {
+            client.write(|to| respond::response(to, header, response, id));
+        }
+        // Only this result fails, and not the session request: the client may have the result
+        // already, and cannot report that before the session request succeeds.
+        OutcomeKind::Done(_) => {
+            client.write(|to| respond::refusal(to, header, Error::ResponseTooLarge, id));
+        }
+        OutcomeKind::Failed(error) => client.write(|to| respond::refusal(to, header, *error, id)),
+        OutcomeKind::Denied(_) | OutcomeKind::Session(_) => {
+            unreachable!("only executed writes are kept")
+        }
+    }
 }

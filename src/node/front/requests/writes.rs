@@ -1,7 +1,7 @@
 //! Checks writes as far as a member can do so alone, and proposes them.
 
 use super::pending::{Pending, RequestInfo, Waiter};
-use super::quota::Quota;
+use super::quota::{Quota, QuotaVerdict};
 use super::response_size;
 use crate::cluster::roster::Roster;
 use crate::front::config::FrontConfig;
@@ -13,7 +13,7 @@ use aws_lc_rs::hmac;
 use quoin_etcd::Member;
 use quoin_protocol::api::{self, LeaseGrantRequest, Request, TxnRequest};
 use quoin_protocol::wire;
-use quoin_state::apply::{self, Failure, validate};
+use quoin_state::apply::{self, Failure};
 use quoin_state::command::CommandKind;
 use quoin_state::limits;
 use quoin_state::rng::Rng;
@@ -47,12 +47,13 @@ impl Writes {
     /// Returns the command for a grant. The server fills in what the client left open before the
     /// command enters the log, so that all members grant the same lease.
     pub fn complete_grant(&mut self, grant: &LeaseGrantRequest) -> LeaseGrantRequest {
-        let mut settled = *grant;
-        settled.ttl = grant.ttl.max(self.lease_ttl_min);
-        while settled.id == 0 {
-            settled.id = (self.rng.next_u64() >> 1) as i64;
+        let mut completed = *grant;
+        completed.ttl = grant.ttl.max(self.lease_ttl_min);
+        while completed.id == 0 {
+            // The shift clears the sign bit.
+            completed.id = (self.rng.next_u64() >> 1) as i64;
         }
-        settled
+        completed
     }
 
     /// Returns the kind of command for a transaction: one that all members can apply.
@@ -61,10 +62,11 @@ impl Writes {
             return Ok(CommandKind::Txn);
         }
         let roster = Roster::read_newest(reader, self.member_id, &self.members)?;
-        Ok(match roster.version >= LONG_DELETES {
-            true => CommandKind::DeletingTxn,
-            false => CommandKind::Txn,
-        })
+        if roster.version >= LONG_DELETES {
+            Ok(CommandKind::DeletingTxn)
+        } else {
+            Ok(CommandKind::Txn)
+        }
     }
 
     /// Returns an id for a new session, which is not 0. The server chooses it, so that no late or repeated
@@ -84,45 +86,78 @@ impl Writes {
         request: &Request<'_>,
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
-        let mut kind = CommandKind::from_wire(wire::request_kind(request)).expect("a write");
-        if let Request::Txn(txn) = request
-            && apply::has_intervals(txn)
-        {
-            let chosen = self.kind_of(txn, turn.reader);
-            kind = chosen.map_err(|failure| client.shared.report_failure(&failure))?;
-            // The transaction is checked again when it is applied. A refusal here saves the other
-            // members the work.
-            let view = turn.view();
-            let view = view.map_err(|error| client.shared.report_damage(error))?;
-            let checked = apply::check_reads(&view, txn, kind.txn_bound());
-            let entries_read = checked.map_err(|failure| client.shared.report_failure(&failure))?;
-            turn.charge_entries(entries_read as usize);
-        }
+        let kind = match request {
+            Request::Txn(txn) if apply::has_intervals(txn) => {
+                self.check_txn_cost(client, txn, turn)?
+            }
+            _ => CommandKind::from_wire(wire::request_kind(request)).expect("a write"),
+        };
+        let now_ns = client.shared.now_ns;
         let deadline_ns = info.deadline_ns(request, client.shared);
         let mut waiter = Waiter::new(client, info);
-        let now_ns = client.shared.now_ns;
-        if validate::adds_data(request) && !self.quota.fits(info.bytes, turn.reader, now_ns)? {
-            waiter.no_space = true;
-            let waiter = pending.add(client, waiter, deadline_ns)?;
-            self.quota.raise_alarm(pending, waiter, &info.envelope);
-            return Ok(());
+        match self.quota.charge(request, info.bytes, turn.reader, now_ns) {
+            QuotaVerdict::Fits => {
+                waiter.response_bytes = response_size::reserve(client, request, turn)?;
+                check_command_size(info, request)?;
+                let waiter = pending.add(client, waiter, deadline_ns)?;
+                prefetch_pages(client, request, turn);
+                pending.propose_as(waiter, &info.envelope, kind, request, info.body);
+                Ok(())
+            }
+            QuotaVerdict::RaiseAlarm => {
+                waiter.no_space = true;
+                let waiter = pending.add(client, waiter, deadline_ns)?;
+                self.quota.raise_alarm(pending, waiter, &info.envelope);
+                Ok(())
+            }
+            QuotaVerdict::Refuse => Err(api::Error::NoSpace),
         }
-        waiter.response_bytes = response_size::reserve(client, request, turn)?;
-        let body_bytes = match info.body {
-            Some(body) => Ok(body.len()),
-            None => wire::body_bytes(request),
-        };
-        if !body_bytes
-            .is_ok_and(|bytes| bytes + info.envelope.command_bytes() <= limits::COMMAND_BYTES_MAX)
-        {
-            return Err(api::Error::RequestTooLarge);
-        }
-        let waiter = pending.add(client, waiter, deadline_ns)?;
-        // The write does not wait here: its pages are read while its entry is written to the log.
-        let (mut wait, at) = (PageWait::default(), (turn.reader, client.shared.now_ns));
-        (client.shared.loading).must_wait(&mut wait, at, |view| probes::request(view, request));
-        turn.charge_entries(client.shared.loading.visits());
-        pending.propose_as(waiter, &info.envelope, kind, request, info.body);
-        Ok(())
     }
+
+    /// Refuses a transaction that would visit too many keys. Returns its kind of command, which
+    /// decides what counts.
+    ///
+    /// The transaction is checked again when it is applied. A refusal here saves the other members
+    /// the work.
+    fn check_txn_cost(
+        &self,
+        client: &mut Client<'_>,
+        txn: &TxnRequest<'_>,
+        turn: &mut TurnContext<'_>,
+    ) -> Result<CommandKind, api::Error> {
+        let shared = &mut *client.shared;
+        let kind = self
+            .kind_of(txn, turn.reader)
+            .map_err(|failure| shared.report_failure(&failure))?;
+        let view = turn.view().map_err(|error| shared.report_damage(error))?;
+        let entries_read = apply::check_reads(&view, txn, kind.txn_bound())
+            .map_err(|failure| shared.report_failure(&failure))?;
+        turn.charge_entries(entries_read as usize);
+        Ok(kind)
+    }
+}
+
+/// Refuses a write that is too long for a command of the log.
+#[inline]
+fn check_command_size(info: &RequestInfo<'_>, request: &Request<'_>) -> Result<(), api::Error> {
+    let body_bytes = match info.body {
+        Some(body) => body.len(),
+        None => wire::body_bytes(request).map_err(|_| api::Error::RequestTooLarge)?,
+    };
+    if body_bytes + info.envelope.command_bytes() > limits::COMMAND_BYTES_MAX {
+        return Err(api::Error::RequestTooLarge);
+    }
+    Ok(())
+}
+
+/// Begins to load the pages that a write needs. The write does not wait for them here: they are read
+/// while its entry is written to the log.
+#[inline]
+fn prefetch_pages(client: &mut Client<'_>, request: &Request<'_>, turn: &mut TurnContext<'_>) {
+    let now_ns = client.shared.now_ns;
+    let loading = &mut client.shared.loading;
+    loading.must_wait(&mut PageWait::default(), (turn.reader, now_ns), |view| {
+        probes::request(view, request)
+    });
+    turn.charge_entries(loading.visits());
 }

@@ -1,0 +1,170 @@
+//! Where the requests of each protocol enter a front. They are decoded here and passed to the `gate`,
+//! and held if the gate asks for a read barrier.
+
+use super::access::identity::{CoveredFrames, Credentials, Freshness};
+use super::connections::clients::Client;
+use super::gate::Served;
+use super::requests::operation::Operation;
+use super::requests::pending::{HeldKind, HeldRead, NO_DEADLINE, RequestInfo, Waiter};
+use super::requests::sessions;
+use super::router::Router;
+use super::turn::TurnContext;
+use quoin_etcd::Method;
+use quoin_protocol::api;
+use quoin_protocol::wire::{Frame, Login};
+use quoin_state::apply::Envelope;
+use quoin_state::auth::calls::AuthCall;
+
+/// The id that no request has. An error with this id concerns the whole connection.
+pub const NO_REQUEST: u64 = 0;
+
+impl Router {
+    /// Serves a request of the native protocol.
+    pub fn serve_frame(
+        &mut self,
+        client: &mut Client<'_>,
+        frame: &Frame<'_>,
+        freshness: Freshness,
+        turn: &mut TurnContext<'_>,
+    ) -> Served {
+        turn.charge_request(frame.body.len());
+        let caller = client.connection.identity.native_caller();
+        let info = RequestInfo {
+            number: frame.id,
+            bytes: frame.body.len(),
+            timeout_ms: frame.timeout_ms,
+            body: Some(frame.body),
+            caller: caller.as_ref(),
+            envelope: Envelope::default().with_tag(sessions::tag_of(client, frame.id)),
+        };
+        let served = match Operation::from_frame(frame) {
+            Ok(operation) => self.serve(client, info, freshness, &operation, turn),
+            Err(malformed) => {
+                client.refuse_undecodable(frame.id, malformed);
+                Served::Yes
+            }
+        };
+        if served == Served::Yes {
+            self.counts.native += 1;
+        }
+        served
+    }
+
+    /// Serves the frame with which a native client logs in.
+    pub fn serve_login(
+        &mut self,
+        client: &mut Client<'_>,
+        number: u64,
+        login: Login<'_>,
+        freshness: Freshness,
+        turn: &mut TurnContext<'_>,
+    ) -> Served {
+        let (operation, credentials) = match login {
+            Login::Password(user, password) => (
+                Operation::Auth(AuthCall::Login { user, password }),
+                Credentials::None,
+            ),
+            Login::Token(token) => (Operation::UseToken, Credentials::Token(token)),
+            _ => {
+                client.refuse(number, api::Error::Unimplemented);
+                return Served::Yes;
+            }
+        };
+        let identity = &mut client.connection.identity;
+        let caller = client.shared.access.caller(identity, credentials);
+        let info = RequestInfo::new(number, 0, caller.as_ref());
+        self.serve(client, info, freshness, &operation, turn)
+    }
+
+    /// Lets the next `bytes` of a native connection's frames wait for a barrier.
+    pub fn hold_frames(&mut self, client: &mut Client<'_>, bytes: usize) {
+        let waiter = Waiter {
+            pauses_input: true,
+            outlives_call: true,
+            ..Waiter::new(client, &RequestInfo::new(NO_REQUEST, 0, None))
+        };
+        // Only the barrier ends the pause.
+        match self.pending.add(client, waiter, NO_DEADLINE) {
+            Ok(waiter) => {
+                client.connection.identity.is_paused = true;
+                self.pending
+                    .hold_read(HeldRead::new(waiter, HeldKind::Frames(bytes), Vec::new()));
+            }
+            // The frames cannot wait, so they are served as if the barrier had failed.
+            Err(_) => {
+                client.connection.identity.covered = CoveredFrames {
+                    bytes,
+                    freshness: Freshness::Unconfirmed,
+                };
+            }
+        }
+    }
+
+    /// Serves a message of a call of etcd's API. The runtime enforces the time limits of calls.
+    pub fn serve_call(
+        &mut self,
+        client: &mut Client<'_>,
+        info: RequestInfo<'_>,
+        method: Method,
+        message: &[u8],
+        freshness: Freshness,
+        turn: &mut TurnContext<'_>,
+    ) {
+        turn.charge_request(message.len());
+        let operation = match Operation::from_call(method, message) {
+            Ok(Some(operation)) => operation,
+            Ok(None) => return,
+            Err(status) => return client.close_call(info.number, Some(status)),
+        };
+        let is_watch = method == Method::Watch;
+        let mut stream_caller = None;
+        if is_watch && let Some(stream) = client.connection.streams.get(&info.number) {
+            if stream.is_ending {
+                return;
+            }
+            // This caller records how the token was admitted when the stream began.
+            stream_caller = stream.caller.clone();
+        }
+        let info = RequestInfo {
+            caller: stream_caller.as_ref().or(info.caller),
+            ..info
+        };
+
+        // The messages of watch streams keep their order.
+        let would_overtake =
+            is_watch && freshness == Freshness::Unknown && self.holds_watch(client);
+        let served = if would_overtake {
+            Served::AfterBarrier
+        } else {
+            self.serve(client, info, freshness, &operation, turn)
+        };
+        if served == Served::AfterBarrier {
+            self.hold_call(client, &info, method, message);
+        }
+    }
+
+    /// Returns whether a message of one of the client's watch streams waits for a barrier.
+    fn holds_watch(&self, client: &Client<'_>) -> bool {
+        let last_held = client.connection.identity.held_watch;
+        last_held.is_some_and(|waiter| self.pending.is_waiting(waiter))
+    }
+
+    /// Lets a message of a call wait for a barrier.
+    fn hold_call(
+        &mut self,
+        client: &mut Client<'_>,
+        info: &RequestInfo<'_>,
+        method: Method,
+        message: &[u8],
+    ) {
+        let kind = HeldKind::Call(method);
+        let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
+        match self.pending.hold(client, info, kind, message, deadline_ns) {
+            Ok(waiter) if method == Method::Watch => {
+                client.connection.identity.held_watch = Some(waiter);
+            }
+            Ok(_) => {}
+            Err(error) => client.refuse(info.number, error),
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! The frames with which a native client manages its session: session requests, nonces, and the close.
+
+use super::connections::clients::Client;
+use super::gate::Served;
+use super::requests::operation::Operation;
+use super::requests::pending::RequestInfo;
+use super::router::Router;
+use super::turn::TurnContext;
+use quoin_protocol::wire::{Malformed, SessionFrame, Ticket};
+use quoin_state::apply::{SessionCommand, SessionTag, TagVersion};
+use std::num::NonZeroU64;
+
+/// The id that no session has.
+const NO_SESSION: u64 = 0;
+
+impl Router {
+    /// Serves a session frame of this id and length. A nonce stays with the connection, for the tags
+    /// of its next writes. The other frames become commands of the log.
+    pub fn serve_session_frame(
+        &mut self,
+        client: &mut Client<'_>,
+        frame: SessionFrame,
+        id: u64,
+        bytes: usize,
+        turn: &mut TurnContext<'_>,
+    ) -> Served {
+        let connection = &mut *client.connection;
+        if connection.tag_version == TagVersion::Four {
+            // The cluster may have been upgraded since the last frame.
+            connection.tag_version = self.member.tag_version(turn.reader);
+        }
+        let version = connection.tag_version;
+        // Such a member understands neither nonces nor the close.
+        let has_old_member = version == TagVersion::Four;
+
+        let (session, command) = match frame {
+            SessionFrame::Nonce | SessionFrame::Close if has_old_member => return Served::Yes,
+            SessionFrame::Nonce => {
+                let nonce = NonZeroU64::new(id);
+                connection.tag_version = TagVersion::Five { nonce };
+                return Served::Yes;
+            }
+            SessionFrame::Close => {
+                let session = connection.session.unwrap_or(NO_SESSION);
+                (session, SessionCommand::Close)
+            }
+            SessionFrame::Request {
+                session,
+                own_writes,
+            } => {
+                let attach = SessionCommand::Attach {
+                    new_id: self.writes.new_session_id(),
+                    own_writes: if has_old_member { None } else { own_writes },
+                };
+                (session, attach)
+            }
+        };
+
+        let Some(ticket) = Ticket::from_id(id) else {
+            client.refuse_undecodable(id, Malformed::BadValue("ticket"));
+            return Served::Yes;
+        };
+        let freshness = connection.identity.freshness(bytes);
+        let caller = connection.identity.native_caller();
+        let mut info = RequestInfo::new(id, bytes, caller.as_ref());
+        info.envelope.tag = Some(SessionTag {
+            session,
+            ticket,
+            version,
+        });
+        self.serve(client, info, freshness, &Operation::Session(command), turn)
+    }
+}
