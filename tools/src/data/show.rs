@@ -47,11 +47,7 @@ pub fn tree_report(report: &CheckReport, out: &mut dyn Write) -> Result<(), Comm
         )?;
     }
     if report.buffered > 0 {
-        writeln!(
-            out,
-            "     {} changes wait in front of the key tree",
-            report.buffered
-        )?;
+        writeln!(out, "     {} changes in the write buffer", report.buffered)?;
     }
     if !report.both_metas {
         writeln!(

@@ -174,6 +174,10 @@ impl Waiter {
     /// Returns the client, unless it has left, and records that its request is answered.
     pub fn finish<'c>(&self, clients: &'c mut Clients) -> Option<Client<'c>> {
         let mut client = clients.get(self.connection)?;
+        assert!(
+            client.connection.reserved >= self.response_bytes,
+            "a request is answered twice"
+        );
         client.connection.reserved -= self.response_bytes;
         if self.pauses_input {
             client.connection.identity.is_paused = false;
@@ -661,6 +665,14 @@ impl Pending {
 
 /// Returns to the budgets what a waiter was charged for.
 fn release(waiter: &Waiter, budgets: &mut Budgets) {
+    assert!(
+        budgets.request_bytes >= waiter.bytes,
+        "a request was not charged"
+    );
+    assert!(
+        budgets.reserved_bytes >= waiter.response_bytes,
+        "a response was not reserved"
+    );
     budgets.request_bytes -= waiter.bytes;
     budgets.reserved_bytes -= waiter.response_bytes;
 }

@@ -113,6 +113,10 @@ impl EntryQueue {
         front: Option<FrontId>,
         has_voters: bool,
     ) {
+        if let Some(last) = self.entries.last() {
+            assert!(last.entry.index < entry.index, "entries are out of order");
+            assert!(last.entry.term <= entry.term, "the terms of the log fall");
+        }
         let mut queued = QueuedEntry {
             entry,
             conf_state: None,
