@@ -115,13 +115,10 @@ fn report(outcome: &Outcome, options: &Options) -> Result<bool, String> {
     let command = format!("quoin-bench {}", arguments.join(" "));
     write(&options.html, report::html::render(outcome, &command))?;
     if outcome.requests == 0 && outcome.failed() == 0 {
-        let advice = match options.timestamped {
-            true => {
-                "no watched key was written in the measured part; give it more writes, or more --watches"
-            }
-            false => {
-                "no request began and ended in the measured part; give a longer --duration, or a higher --rate"
-            }
+        let advice = if options.timestamped {
+            "no watched key was written in the measured part; give it more writes, or more --watches"
+        } else {
+            "no request began and ended in the measured part; give a longer --duration, or a higher --rate"
         };
         eprintln!("quoin-bench: nothing was measured, because {advice}");
     }

@@ -410,9 +410,10 @@ impl Options {
             key_size: args.key_size,
             value_size: args.value_size,
             range_keys: args.range_keys.unwrap_or(100),
-            leases: match workload.leases() {
-                true => Leases::new(args.leases.unwrap_or(10_000), args.ttl.unwrap_or(600)),
-                false => Leases::default(),
+            leases: if workload.leases() {
+                Leases::new(args.leases.unwrap_or(10_000), args.ttl.unwrap_or(600))
+            } else {
+                Leases::default()
             },
             stop: args.total.map_or(Stop::After(args.duration), Stop::Total),
             warmup: args.warmup,
@@ -438,9 +439,12 @@ impl Options {
                 self.threads, self.connections
             ));
         }
-        let reject_flag = |is_given: bool, flag: &str, workload: &str| match is_given {
-            true => Err(format!("--{flag} belongs to '{workload}'")),
-            false => Ok(()),
+        let reject_flag = |is_given: bool, flag: &str, workload: &str| {
+            if is_given {
+                Err(format!("--{flag} belongs to '{workload}'"))
+            } else {
+                Ok(())
+            }
         };
         if !matches!(self.workload, Workload::Mixed { .. }) {
             reject_flag(args.rw_ratio.is_some(), "rw-ratio", "mixed")?;

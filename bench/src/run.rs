@@ -196,9 +196,10 @@ impl<'a> Progress<'a> {
         self.next = elapsed + Duration::from_millis(every);
         let line = self.line(elapsed, &collector.totals());
         // A closed stderr must not end the run.
-        let _ = match self.terminal {
-            true => write!(std::io::stderr(), "\r\x1b[2K{line}"),
-            false => writeln!(std::io::stderr(), "{line}"),
+        let _ = if self.terminal {
+            write!(std::io::stderr(), "\r\x1b[2K{line}")
+        } else {
+            writeln!(std::io::stderr(), "{line}")
         };
         self.drawn = true;
     }

@@ -101,9 +101,10 @@ fn open(path: &Path, number: u64) -> io::Result<Option<File>> {
     };
     // In this order, a rotation in between cannot make the next file pass for this one.
     let current = existing(path)?;
-    match numbers(path)?.last() == Some(&number) {
-        true => Ok(current),
-        false => existing(&rotated_path(path, number)),
+    if numbers(path)?.last() == Some(&number) {
+        Ok(current)
+    } else {
+        existing(&rotated_path(path, number))
     }
 }
 
@@ -136,9 +137,10 @@ pub fn search(path: &Path, query: &Query) -> io::Result<Page> {
     {
         // The writer may be in the middle of the newest line.
         let is_newest = query.from.is_none() && read == 0 && !block.contains('\0');
-        let whole = match is_newest {
-            true => block.trim_end_matches(|it| it != '\n'),
-            false => &block,
+        let whole = if is_newest {
+            block.trim_end_matches(|it| it != '\n')
+        } else {
+            &block
         };
         read += block.len();
         query.select(whole, &mut lines);

@@ -112,9 +112,10 @@ impl From<LogError> for StartError {
 
 impl From<Failure> for StartError {
     fn from(failure: Failure) -> StartError {
-        match failure.is_damage() {
-            true => StartError::DamagedTree(failure.to_string()),
-            false => StartError::Storage(failure.to_string()),
+        if failure.is_damage() {
+            StartError::DamagedTree(failure.to_string())
+        } else {
+            StartError::Storage(failure.to_string())
         }
     }
 }

@@ -230,13 +230,17 @@ pub fn http_status(code: Code) -> u16 {
 /// with gRPC, however long the text is.
 pub fn message(path: &GatewayCall, text: &[u8], bytes_max: usize) -> Result<Vec<u8>, Status> {
     let (_, method, fields, _) = path;
-    let message = to_protobuf(fields, text).map_err(|what| match method.has_password() {
-        true => Status::new(Code::InvalidArgument, INVALID_WITH_PASSWORD),
-        false => Status::new(Code::InvalidArgument, what),
+    let message = to_protobuf(fields, text).map_err(|what| {
+        if method.has_password() {
+            Status::new(Code::InvalidArgument, INVALID_WITH_PASSWORD)
+        } else {
+            Status::new(Code::InvalidArgument, what)
+        }
     })?;
-    match message.len() <= bytes_max {
-        true => Ok(message),
-        false => Err(too_long(message.len(), bytes_max)),
+    if message.len() <= bytes_max {
+        Ok(message)
+    } else {
+        Err(too_long(message.len(), bytes_max))
     }
 }
 

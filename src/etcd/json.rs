@@ -197,18 +197,20 @@ fn put_number(out: &mut Vec<u8>, field: &Field, number: u64) {
 /// Appends a text or bytes. An empty value is the default, and is omitted unless the field is
 /// repeated.
 fn put_text(out: &mut Vec<u8>, field: &Field, bytes: &[u8]) {
-    match field.repeated {
-        true => put_element(out, field.number, bytes),
-        false => put_bytes(out, field.number, bytes),
+    if field.repeated {
+        put_element(out, field.number, bytes)
+    } else {
+        put_bytes(out, field.number, bytes)
     }
 }
 
 /// Decodes base64 in either alphabet, with padding if the length is a multiple of four, otherwise
 /// without. As in Go, line breaks are ignored, and so are the unused bits of the last character.
 fn decode_base64(text: &str) -> Option<Vec<u8>> {
-    let alphabet: &Alphabet = match text.contains(['-', '_']) {
-        true => &URL_SAFE,
-        false => &PLAIN,
+    let alphabet: &Alphabet = if text.contains(['-', '_']) {
+        &URL_SAFE
+    } else {
+        &PLAIN
     };
     let padding = match text.len() % 4 {
         0 => DecodePaddingMode::RequireCanonical,
@@ -218,9 +220,10 @@ fn decode_base64(text: &str) -> Option<Vec<u8>> {
         .with_decode_padding_mode(padding)
         .with_decode_allow_trailing_bits(true);
     let engine = GeneralPurpose::new(alphabet, config);
-    match text.contains(['\r', '\n']) {
-        true => engine.decode(text.replace(['\r', '\n'], "")).ok(),
-        false => engine.decode(text).ok(),
+    if text.contains(['\r', '\n']) {
+        engine.decode(text.replace(['\r', '\n'], "")).ok()
+    } else {
+        engine.decode(text).ok()
     }
 }
 

@@ -138,9 +138,10 @@ fn check_downgrade_target(version: &[u8]) -> Result<(), Status> {
     let target = parse_version(text).or_else(|| parse_version(&format!("{text}.0")));
     let target = target.ok_or(invalid("etcdserver: wrong downgrade target version format"))?;
     let here = parse_version(CLUSTER_VERSION).unwrap_or_default();
-    match target == (here.0, here.1 - 1) {
-        true => Ok(()),
-        false => Err(invalid("etcdserver: invalid downgrade target version")),
+    if target == (here.0, here.1 - 1) {
+        Ok(())
+    } else {
+        Err(invalid("etcdserver: invalid downgrade target version"))
     }
 }
 

@@ -176,9 +176,10 @@ impl<'a> Fields<'a> {
 
     /// Returns the next packed number; `None` at the end.
     pub fn packed(&mut self) -> Result<Option<u64>, Malformed> {
-        match self.rest.is_empty() {
-            true => Ok(None),
-            false => self.varint().map(Some),
+        if self.rest.is_empty() {
+            Ok(None)
+        } else {
+            self.varint().map(Some)
         }
     }
 

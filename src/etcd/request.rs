@@ -92,9 +92,10 @@ impl DeferredErrors {
 
     fn count(&mut self) -> Result<(), DecodeError> {
         self.ops += 1;
-        match self.ops <= OPS_MAX {
-            true => Ok(()),
-            false => Err(DecodeError::Api(Error::TooManyOps)),
+        if self.ops <= OPS_MAX {
+            Ok(())
+        } else {
+            Err(DecodeError::Api(Error::TooManyOps))
         }
     }
 }

@@ -65,9 +65,10 @@ impl AsyncStream {
     /// the stream needs a flush.
     pub async fn ready(&self, has_output: bool) -> io::Result<Ready> {
         let has_unsent = self.session.as_ref().is_some_and(|it| it.has_unsent());
-        let interest = match has_output || has_unsent {
-            true => Interest::READABLE | Interest::WRITABLE,
-            false => Interest::READABLE,
+        let interest = if has_output || has_unsent {
+            Interest::READABLE | Interest::WRITABLE
+        } else {
+            Interest::READABLE
         };
         self.socket.ready(interest).await
     }

@@ -141,9 +141,10 @@ fn connect(address: &str, limit: Instant) -> io::Result<TcpStream> {
 
 fn remaining(limit: Instant) -> io::Result<Duration> {
     let left = limit.saturating_duration_since(Instant::now());
-    match left.is_zero() {
-        true => Err(ErrorKind::TimedOut.into()),
-        false => Ok(left),
+    if left.is_zero() {
+        Err(ErrorKind::TimedOut.into())
+    } else {
+        Ok(left)
     }
 }
 

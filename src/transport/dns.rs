@@ -123,9 +123,10 @@ fn suffixes(name: &Name, config: &ResolverConfig, ndots: usize) -> Vec<Name> {
         listed => listed.to_vec(),
     };
     suffixes.retain(|suffix| suffix.num_labels() > 0);
-    match usize::from(name.num_labels()) > ndots {
-        true => suffixes.insert(0, Name::root()),
-        false => suffixes.push(Name::root()),
+    if usize::from(name.num_labels()) > ndots {
+        suffixes.insert(0, Name::root())
+    } else {
+        suffixes.push(Name::root())
     }
     suffixes
 }

@@ -285,9 +285,10 @@ impl Responses<'_> {
 }
 
 fn to_io(error: h2::Error) -> io::Error {
-    match error.is_io() {
-        true => error.into_io().expect("it is one"),
-        false => io::Error::other(error),
+    if error.is_io() {
+        error.into_io().expect("it is one")
+    } else {
+        io::Error::other(error)
     }
 }
 

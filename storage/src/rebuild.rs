@@ -45,8 +45,9 @@ pub fn rebuild(disk: &dyn Disk, name: &str, options: TreeOptions) -> Result<u64,
     keys.finish(&txn)?;
     let count = txn.count(TreeId::Key, Interval::ALL)?;
     txn.commit(&user_data);
-    match writer.checkpoint_now()? {
-        true => Ok(count),
-        false => Err(TreeError::NoSpace.into()),
+    if writer.checkpoint_now()? {
+        Ok(count)
+    } else {
+        Err(TreeError::NoSpace.into())
     }
 }

@@ -79,9 +79,12 @@ fn random_call(rng: &mut Rng) -> (String, Vec<u8>) {
         }
         4 => (raw::REVOKE, number(1, random_lease(rng))),
         5..8 => {
-            let operations = (0..=rng.below(4)).flat_map(|_| match rng.one_in(3) {
-                true => field(2, &field(3, &random_interval(rng, 1))),
-                false => field(2, &field(2, &random_put(rng))),
+            let operations = (0..=rng.below(4)).flat_map(|_| {
+                if rng.one_in(3) {
+                    field(2, &field(3, &random_interval(rng, 1)))
+                } else {
+                    field(2, &field(2, &random_put(rng)))
+                }
             });
             (raw::TXN, operations.collect())
         }

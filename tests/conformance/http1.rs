@@ -407,9 +407,10 @@ fn a_long_range_comes_through_the_gateway_in_chunks_and_is_of_one_revision() {
     }
     let all = r#""key":"aw==","range_end":"bA==""#;
     for sorted in [false, true] {
-        let order = match sorted {
-            true => r#","sort_order":2,"sort_target":"VALUE""#,
-            false => "",
+        let order = if sorted {
+            r#","sort_order":2,"sort_target":"VALUE""#
+        } else {
+            ""
         };
         let body = format!("{{{all}{order}}}");
         let mut stream = Stream::open(server.address, "/v3/kv/range", &body);

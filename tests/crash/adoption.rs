@@ -142,9 +142,10 @@ pub fn files(dir: &Path) -> BTreeSet<(String, u64, u64, i64, i64)> {
         let entry = entry.expect("an entry");
         let it = entry.metadata().expect("an entry");
         let name = entry.file_name().into_string().expect("text");
-        match it.is_dir() {
-            true => found.extend(files(&entry.path())),
-            false => drop(found.insert((name, it.ino(), it.len(), it.mtime(), it.mtime_nsec()))),
+        if it.is_dir() {
+            found.extend(files(&entry.path()))
+        } else {
+            found.insert((name, it.ino(), it.len(), it.mtime(), it.mtime_nsec()));
         }
     }
     found

@@ -188,9 +188,10 @@ fn read_changes(cluster: &Cluster, at: usize, newest: i64, changes: &mut Changes
         for event in events {
             let revision = event.kv.mod_revision;
             assert!(revision >= last.0, "member {at} goes back in time");
-            last = match revision == last.0 {
-                true => (revision, last.1 + 1),
-                false => (revision, 0),
+            last = if revision == last.0 {
+                (revision, last.1 + 1)
+            } else {
+                (revision, 0)
             };
             let value = (event.kind == EventKind::Put).then_some(&event.kv.value[..]);
             changes.record(last, change(&event.kv.key, value));

@@ -18,9 +18,10 @@ pub fn files_of(module: &Path) -> Vec<PathBuf> {
     files.retain(|file| file.is_file());
     for entry in fs::read_dir(module).into_iter().flatten() {
         let path = entry.expect("a readable folder").path();
-        match path.is_dir() {
-            true => files.extend(files_of(&path)),
-            false => files.push(path),
+        if path.is_dir() {
+            files.extend(files_of(&path))
+        } else {
+            files.push(path)
         }
     }
     files.retain(|file| file.extension().is_some_and(|extension| extension == "rs"));

@@ -16,6 +16,7 @@ mod rules;
     deprecated,
     irrefutable_let_patterns,
     clippy::all,
+    clippy::match_bool,
     reason = "recorded from the releases, and mostly never run"
 )]
 #[rustfmt::skip]

@@ -86,9 +86,12 @@ pub fn metrics(address: SocketAddr) -> Lines {
         let words: Vec<&str> = [name].into_iter().chain(labels).collect();
         Some(words.join(" "))
     };
-    let lines = body.lines().filter_map(|line| match line.starts_with('#') {
-        true => line.strip_prefix("# TYPE ").map(str::to_owned),
-        false => series(line),
+    let lines = body.lines().filter_map(|line| {
+        if line.starts_with('#') {
+            line.strip_prefix("# TYPE ").map(str::to_owned)
+        } else {
+            series(line)
+        }
     });
     lines.collect()
 }

@@ -19,9 +19,10 @@ fn run(server: SocketAddr, line: &str) -> (Option<i32>, String) {
 
 /// Returns the protocols that quoin-bench supports; it is built with the features of the tests.
 pub fn targets() -> &'static [&'static str] {
-    match cfg!(feature = "etcd-client") {
-        true => &["quoin", "etcd"],
-        false => &["quoin"],
+    if cfg!(feature = "etcd-client") {
+        &["quoin", "etcd"]
+    } else {
+        &["quoin"]
     }
 }
 

@@ -61,9 +61,10 @@ pub fn read_message(mut stream: &TcpStream, preamble_bytes: &mut Option<usize>) 
 
 /// Passes on the messages of one direction, and records each before its receiver can react.
 fn relay(from: TcpStream, mut to: TcpStream, prefix: String, conversation: Conversation) {
-    let mut preamble_bytes = match prefix.ends_with('>') {
-        true => Some(CLIENT_PREAMBLE_BYTES),
-        false => Some(SERVER_PREAMBLE_BYTES),
+    let mut preamble_bytes = if prefix.ends_with('>') {
+        Some(CLIENT_PREAMBLE_BYTES)
+    } else {
+        Some(SERVER_PREAMBLE_BYTES)
     };
     let mut is_preamble = true;
     let add = |text: &str| {

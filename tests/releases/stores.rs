@@ -41,9 +41,10 @@ pub fn quoinctl(dir: &Path) -> Command {
 
 /// Returns the directory with the files of the store, whichever release has written it.
 pub fn store_of(data_dir: &Path) -> PathBuf {
-    match data_dir.join("member/identity").exists() {
-        true => data_dir.join("member"),
-        false => data_dir.to_owned(),
+    if data_dir.join("member/identity").exists() {
+        data_dir.join("member")
+    } else {
+        data_dir.to_owned()
     }
 }
 

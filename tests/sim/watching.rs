@@ -163,9 +163,10 @@ impl WatchSimulation {
         self.fronts.clear();
         self.writers.clear();
         self.node = None;
-        self.disk = match power || self.disk.is_cut() {
-            true => self.disk.crash(),
-            false => self.disk.kill(),
+        self.disk = if power || self.disk.is_cut() {
+            self.disk.crash()
+        } else {
+            self.disk.kill()
         };
     }
 
@@ -428,9 +429,10 @@ impl WatchSimulation {
             if (late && !self.ending) || !watcher.is_connected() {
                 continue;
             }
-            let most = match self.ending {
-                true => usize::MAX,
-                false => 1 + self.rng.below(100_000) as usize,
+            let most = if self.ending {
+                usize::MAX
+            } else {
+                1 + self.rng.below(100_000) as usize
             };
             let front = &mut self.fronts[watcher.front()];
             watcher.receive_responses(front, most, self.now_ns, &self.history);

@@ -37,9 +37,10 @@ fn unreported_skips(code: &str) -> Vec<&str> {
 fn tests_that_cannot_run_report_it() {
     let mut wrong = Vec::new();
     for (name, text) in sources(&["src", "storage", "bench", "tools", "tests"]) {
-        let tests = match name.starts_with("tests/") || is_test_file(&name) {
-            true => &text,
-            false => text.split_once("mod tests {").map_or("", |parts| parts.1),
+        let tests = if name.starts_with("tests/") || is_test_file(&name) {
+            &text
+        } else {
+            text.split_once("mod tests {").map_or("", |parts| parts.1)
         };
         if name != file!() {
             let advice = "call `skip` of tests/kit/src/skip.rs, or fail";

@@ -139,9 +139,10 @@ impl GlobalFlags {
             let status = endpoints.iter().find_map(|at| status(at).ok());
             status.is_some_and(|status| status["enabled"] != true)
         };
-        match !io::stdin().is_terminal() && is_disabled() {
-            true => Ok(None),
-            false => password::ask(prompt).map(Some),
+        if !io::stdin().is_terminal() && is_disabled() {
+            Ok(None)
+        } else {
+            password::ask(prompt).map(Some)
         }
     }
 }

@@ -57,9 +57,10 @@ impl EndpointFlags {
         }
         let endpoints = self.listed();
         endpoints.iter().try_for_each(|endpoint| check(endpoint))?;
-        match endpoints.is_empty() {
-            true => Err(bad_arguments("--endpoints names no server")),
-            false => Ok(endpoints),
+        if endpoints.is_empty() {
+            Err(bad_arguments("--endpoints names no server"))
+        } else {
+            Ok(endpoints)
         }
     }
 

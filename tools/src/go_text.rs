@@ -170,9 +170,12 @@ pub fn words(line: &[u8], is_space: fn(&char) -> bool) -> Result<Vec<OsString>, 
         let (word, end) = match first {
             b'"' => {
                 let text = text_at(rest);
-                let (word, after) = unquote(text).map_err(|why| match text.len() < rest.len() {
-                    true => NOT_UTF8.to_owned(),
-                    false => why,
+                let (word, after) = unquote(text).map_err(|why| {
+                    if text.len() < rest.len() {
+                        NOT_UTF8.to_owned()
+                    } else {
+                        why
+                    }
                 })?;
                 (word, text.len() - after.len())
             }

@@ -22,9 +22,10 @@ impl Log for Logger {
 /// Starts printing warnings, for example about a server that cannot be reached yet; with `debug`,
 /// all messages.
 pub fn start(debug: bool) {
-    log::set_max_level(match debug {
-        true => LevelFilter::Debug,
-        false => LevelFilter::Warn,
+    log::set_max_level(if debug {
+        LevelFilter::Debug
+    } else {
+        LevelFilter::Warn
     });
     // This fails only if the logger is set already.
     let _ = log::set_logger(&Logger);

@@ -66,10 +66,11 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Err(error) => {
-            match error.use_stderr() {
-                true => eprint!("{error}"),
+            if error.use_stderr() {
+                eprint!("{error}")
+            } else {
                 // If standard output is closed, nobody reads the help.
-                false => drop(error.print()),
+                drop(error.print())
             }
             return ExitCode::from(match short_form {
                 Some(_) => short_forms::exit_code(&error),

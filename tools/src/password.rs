@@ -28,12 +28,11 @@ impl fmt::Debug for Secret {
 /// Prints a prompt and reads a password from standard input, without the white space around it. A
 /// terminal does not show it.
 pub fn ask(prompt: &str) -> Result<Secret, CommandError> {
-    let line = match io::stdin().is_terminal() {
-        true => read_hidden(prompt),
-        false => {
-            eprint!("{prompt}");
-            next_line()
-        }
+    let line = if io::stdin().is_terminal() {
+        read_hidden(prompt)
+    } else {
+        eprint!("{prompt}");
+        next_line()
     };
     eprintln!();
     Ok(text(line)?.trim().into())

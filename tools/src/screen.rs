@@ -43,18 +43,20 @@ pub fn print_error(text: fmt::Arguments<'_>) {
 /// Returns standard output, with a buffer.
 pub fn output() -> impl Write {
     let to = io::stdout().lock();
-    io::BufWriter::new(match *IS_TERMINAL {
-        true => Box::new(Escaping::new(to)) as Box<dyn Write>,
-        false => Box::new(to),
+    io::BufWriter::new(if *IS_TERMINAL {
+        Box::new(Escaping::new(to)) as Box<dyn Write>
+    } else {
+        Box::new(to)
     })
 }
 
 /// Returns a key or a name for standard output. On a terminal it cannot pass for several, because
 /// its line breaks and tabs are escaped, too.
 pub fn one_line(bytes: &[u8]) -> Cow<'_, [u8]> {
-    match *IS_TERMINAL {
-        true => escape(bytes, &[]).into_bytes().into(),
-        false => bytes.into(),
+    if *IS_TERMINAL {
+        escape(bytes, &[]).into_bytes().into()
+    } else {
+        bytes.into()
     }
 }
 

@@ -287,9 +287,10 @@ impl Completer for Words {
         let start = line.len() - word.len();
         let before: Vec<&str> = line[..start].split_whitespace().collect();
         let takes_key = before.first().is_some_and(|name| TAKE_KEYS.contains(name));
-        let found = match takes_key && !word.starts_with('-') {
-            true => self.keys(word),
-            false => self.names(&before, word),
+        let found = if takes_key && !word.starts_with('-') {
+            self.keys(word)
+        } else {
+            self.names(&before, word)
         };
         Ok((start, found.into_iter().collect()))
     }

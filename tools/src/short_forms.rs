@@ -47,9 +47,10 @@ fn checks_load(arguments: &[OsString]) -> bool {
 /// be reported as damaged, not answered with a load of writes.
 fn names_directory(word: &OsStr) -> bool {
     let path = Path::new(word);
-    match LOAD_CHECKS.iter().any(|name| word == *name) {
-        true => path.join(IDENTITY).exists() || layout::has_store(path),
-        false => path.is_dir(),
+    if LOAD_CHECKS.iter().any(|name| word == *name) {
+        path.join(IDENTITY).exists() || layout::has_store(path)
+    } else {
+        path.is_dir()
     }
 }
 

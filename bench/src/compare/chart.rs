@@ -88,9 +88,10 @@ pub fn main(args: &ChartArgs) -> Result<(), String> {
         read.map_err(|why| format!("{}: {why}", file.display()))?;
     }
     let chosen = select(&bars, args.rows.as_deref())?;
-    match args.over_time {
-        true => print!("{}", render_over_time(&chosen)?),
-        false => print!("{}", render(&chosen)),
+    if args.over_time {
+        print!("{}", render_over_time(&chosen)?)
+    } else {
+        print!("{}", render(&chosen))
     }
     Ok(())
 }
@@ -152,9 +153,10 @@ fn select<'a>(bars: &'a [Bar], names: Option<&str>) -> Result<Vec<&'a Bar>, Stri
         let peers = [Side::Etcd, Side::EtcdByH2load, Side::Redis].map(Side::name);
         chosen.extend(bars.iter().filter(|bar| peers.contains(&bar.peer.as_str())));
     }
-    match chosen.is_empty() {
-        true => Err("there is no row to draw; choose some with --rows".into()),
-        false => Ok(chosen),
+    if chosen.is_empty() {
+        Err("there is no row to draw; choose some with --rows".into())
+    } else {
+        Ok(chosen)
     }
 }
 

@@ -125,9 +125,10 @@ impl Engine<'_> {
 
     /// Warms up, then measures between two readings of the disk counters.
     fn run_tool(&self, server: &Server, load: Load, tool: &LoadTool) -> Result<Sample, String> {
-        let server_of_load = match load.on_follower {
-            true => server.followers.first().ok_or("there is no follower")?,
-            false => server,
+        let server_of_load = if load.on_follower {
+            server.followers.first().ok_or("there is no follower")?
+        } else {
+            server
         };
         let time = load.seconds.map_or(self.setup.span, Duration::from_secs);
         let length = tool.warm_up(server_of_load.address(), time)?;

@@ -163,9 +163,10 @@ impl Sample {
     /// Returns the faster of two samples, which two load tools have measured on the same server.
     pub fn best(self, other: Sample) -> Sample {
         let rate = |sample: &Sample| sample.figures.get(&Figure::Rate).copied();
-        match rate(&self) >= rate(&other) {
-            true => self,
-            false => other,
+        if rate(&self) >= rate(&other) {
+            self
+        } else {
+            other
         }
     }
 

@@ -222,9 +222,10 @@ impl Load {
             ..
         } = self.data;
         if members > 1 {
-            let member = match self.on_follower {
-                true => "a follower",
-                false => "the leader",
+            let member = if self.on_follower {
+                "a follower"
+            } else {
+                "the leader"
             };
             name += &format!(" on {member} of {members} members");
         }

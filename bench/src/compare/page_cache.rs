@@ -25,9 +25,10 @@ impl MappedFiles {
         paths.retain(|path| path.starts_with(&folder) && path.is_file());
         paths.sort();
         paths.dedup();
-        match paths.is_empty() {
-            true => Err(format!("the server maps no file in {}", folder.display())),
-            false => Ok(MappedFiles { paths }),
+        if paths.is_empty() {
+            Err(format!("the server maps no file in {}", folder.display()))
+        } else {
+            Ok(MappedFiles { paths })
         }
     }
 
@@ -35,12 +36,13 @@ impl MappedFiles {
     pub fn load(&self) -> Result<(), String> {
         let length = self.sum(|mut file| io::copy(&mut file, &mut io::sink()))?;
         let cached = self.sum(os::cached_bytes)?;
-        match cached >= length / 100 * 95 {
-            true => Ok(()),
-            false => Err(format!(
+        if cached >= length / 100 * 95 {
+            Ok(())
+        } else {
+            Err(format!(
                 "only {cached} of the store's {length} bytes stay in memory, so it cannot be \
                  measured warm; use fewer keys"
-            )),
+            ))
         }
     }
 

@@ -99,14 +99,13 @@ impl ResultRow {
     ///
     /// Where less is better, the ratio is inverted, so that a larger ratio is always better.
     pub fn ratio(&self) -> Option<Spread> {
-        spread(
-            self.rounds
-                .iter()
-                .map(|(ours, theirs)| match self.figure.less_is_better() {
-                    true => theirs / ours,
-                    false => ours / theirs,
-                }),
-        )
+        spread(self.rounds.iter().map(|(ours, theirs)| {
+            if self.figure.less_is_better() {
+                theirs / ours
+            } else {
+                ours / theirs
+            }
+        }))
         .filter(|ratio| ratio.median.is_finite())
     }
 
@@ -202,9 +201,10 @@ fn memory_excess(bytes: u64, bytes_max: u64) -> Option<String> {
 
 /// Formats a ratio. One that two decimal places cannot show becomes a fraction.
 fn ratio_text(ratio: f64) -> String {
-    match ratio > 0.0 && ratio < 0.1 {
-        true => format!("1/{:.0}", 1.0 / ratio),
-        false => digits(ratio),
+    if ratio > 0.0 && ratio < 0.1 {
+        format!("1/{:.0}", 1.0 / ratio)
+    } else {
+        digits(ratio)
     }
 }
 

@@ -45,9 +45,10 @@ impl Threads {
             Some((id, Thread::read(&task.path())?))
         });
         let threads: BTreeMap<u32, Thread> = threads.collect();
-        match threads.is_empty() {
-            true => Err(format!("{folder}: no thread has a file schedstat")),
-            false => Ok(Threads(threads)),
+        if threads.is_empty() {
+            Err(format!("{folder}: no thread has a file schedstat"))
+        } else {
+            Ok(Threads(threads))
         }
     }
 

@@ -350,9 +350,12 @@ enum Call {
 
 impl Call {
     fn new(op: Op<'_>) -> Call {
-        let read = |serializable| match serializable {
-            true => GetOptions::new().with_serializable(),
-            false => GetOptions::new(),
+        let read = |serializable| {
+            if serializable {
+                GetOptions::new().with_serializable()
+            } else {
+                GetOptions::new()
+            }
         };
         match op {
             Op::Put { key, value, lease } => Call::Put(key.to_vec(), value.to_vec(), lease),
@@ -373,9 +376,10 @@ impl Call {
                 if keys_only {
                     options = options.with_keys_only();
                 }
-                match may_be_empty {
-                    true => Call::List(key.to_vec(), options),
-                    false => Call::Get(key.to_vec(), options),
+                if may_be_empty {
+                    Call::List(key.to_vec(), options)
+                } else {
+                    Call::Get(key.to_vec(), options)
                 }
             }
             Op::Txn { key, value } => Call::Txn(

@@ -31,13 +31,14 @@ pub struct Response {
 impl Response {
     /// Returns the messages if the call has ended with this status.
     pub fn with_status(self, status: &str) -> Result<Vec<u8>> {
-        match self.status == status {
-            true => Ok(self.bytes),
-            false => Err(format!(
+        if self.status == status {
+            Ok(self.bytes)
+        } else {
+            Err(format!(
                 "a call ended with status {} instead of {status}: {}",
                 self.status, self.message
             )
-            .into()),
+            .into())
         }
     }
 

@@ -134,9 +134,12 @@ impl Pace<'_> {
     pub fn begin(self, length: Duration) -> impl Fn() -> bool {
         let (began, puts) = (Instant::now(), move || self.puts.load(Ordering::Relaxed));
         let enough = puts().saturating_add(length.div_duration_f32(TIME_PER_PUT) as usize);
-        move || match self.is_timed {
-            true => began.elapsed() < length,
-            false => puts() < enough,
+        move || {
+            if self.is_timed {
+                began.elapsed() < length
+            } else {
+                puts() < enough
+            }
         }
     }
 

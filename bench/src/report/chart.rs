@@ -48,9 +48,10 @@ impl Chart {
 
     fn y(&self, y: f64) -> f64 {
         let (low, high) = self.y_range;
-        let (y, low, high) = match self.y_log {
-            true => (y.max(low).ln(), low.ln(), high.ln()),
-            false => (y, low, high),
+        let (y, low, high) = if self.y_log {
+            (y.max(low).ln(), low.ln(), high.ln())
+        } else {
+            (y, low, high)
         };
         HEIGHT - BOTTOM - share(y, low, high) * (HEIGHT - TOP - BOTTOM)
     }
@@ -150,9 +151,10 @@ impl Chart {
 
 /// Returns the part of an axis that lies before a value, from 0 to 1.
 fn share(value: f64, low: f64, high: f64) -> f64 {
-    match high > low {
-        true => ((value - low) / (high - low)).clamp(0.0, 1.0),
-        false => 0.5,
+    if high > low {
+        ((value - low) / (high - low)).clamp(0.0, 1.0)
+    } else {
+        0.5
     }
 }
 

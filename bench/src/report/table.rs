@@ -45,33 +45,30 @@ pub fn render(outcome: &Outcome) -> String {
 /// Appends what was run.
 fn settings(outcome: &Outcome, text: &mut String) {
     let setting = |name| outcome.setting(name);
-    match outcome.kinds.is_empty() {
-        true => {
-            let _ = writeln!(
-                text,
-                "{} on {} at {}: {} connections, each {} in flight, {} loop",
-                setting("workload"),
-                setting("target"),
-                setting("endpoints"),
-                setting("connections"),
-                setting("in flight"),
-                setting("loop"),
-            );
-            let _ = writeln!(
-                text,
-                "{} keys of {} bytes ({}), values of {} bytes\n",
-                setting("keys"),
-                setting("key size"),
-                setting("distribution"),
-                setting("value size"),
-            );
+    if outcome.kinds.is_empty() {
+        let _ = writeln!(
+            text,
+            "{} on {} at {}: {} connections, each {} in flight, {} loop",
+            setting("workload"),
+            setting("target"),
+            setting("endpoints"),
+            setting("connections"),
+            setting("in flight"),
+            setting("loop"),
+        );
+        let _ = writeln!(
+            text,
+            "{} keys of {} bytes ({}), values of {} bytes\n",
+            setting("keys"),
+            setting("key size"),
+            setting("distribution"),
+            setting("value size"),
+        );
+    } else {
+        for (name, value) in &outcome.settings {
+            let _ = writeln!(text, "{name}: {value}");
         }
-        false => {
-            for (name, value) in &outcome.settings {
-                let _ = writeln!(text, "{name}: {value}");
-            }
-            text.push('\n');
-        }
+        text.push('\n');
     }
 }
 

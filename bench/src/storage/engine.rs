@@ -131,9 +131,10 @@ impl Engine {
         // a running checkpoint once there are twice as many.
         let due_bytes = self.writer.checkpoint_bytes(self.checkpoint_bytes);
         let wait = self.writer.dirty_bytes() >= 2 * due_bytes;
-        let done = match wait && self.writer.is_checkpointing() {
-            true => (self.thread.done.recv()).map_err(|_| TryRecvError::Disconnected),
-            false => self.thread.done.try_recv(),
+        let done = if wait && self.writer.is_checkpointing() {
+            (self.thread.done.recv()).map_err(|_| TryRecvError::Disconnected)
+        } else {
+            self.thread.done.try_recv()
         };
         match done {
             Ok(done) => {

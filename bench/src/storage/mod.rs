@@ -39,9 +39,10 @@ pub fn compare(args: &StorageArgs, bar_of: BarOf) -> Result<bool, BoxError> {
     let [(_, ours), (_, theirs)] = &stores[..] else {
         return Ok(true);
     };
-    let (put, get) = match options.keys >= 5_000_000 {
-        true => ("storage-large-put", "storage-large-get"),
-        false => ("storage-put", "storage-get"),
+    let (put, get) = if options.keys >= 5_000_000 {
+        ("storage-large-put", "storage-large-get")
+    } else {
+        ("storage-put", "storage-get")
     };
     let puts = meets_bar(put, ours, theirs, |found| found.puts, bar_of(put));
     let gets = meets_bar(get, ours, theirs, |found| found.gets, bar_of(get));

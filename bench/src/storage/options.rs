@@ -65,10 +65,7 @@ pub struct Options {
 /// Enough puts for at least three checkpoints within the measurement; with few keys, several puts
 /// share a page, so more puts are needed.
 fn default_puts(keys: u64) -> u64 {
-    match keys < 1_000_000 {
-        true => 800_000,
-        false => 500_000,
-    }
+    if keys < 1_000_000 { 800_000 } else { 500_000 }
 }
 
 impl Default for Options {

@@ -128,12 +128,13 @@ fn read_keys(watch: &WatchPlan) -> Result<(Generator, Vec<KeyVersion>), String> 
             !store::connect(writes)?.page(&last, &end)?.0.is_empty()
         }
     };
-    match is_filled {
-        true => Ok((generator, versions)),
-        false => Err(format!(
+    if is_filled {
+        Ok((generator, versions))
+    } else {
+        Err(format!(
             "the store lacks some of the {} keys; add --fill",
             writes.keys
-        )),
+        ))
     }
 }
 

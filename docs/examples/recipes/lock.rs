@@ -29,9 +29,10 @@ pub async fn run(client: &Client) -> Result<(), Box<dyn Error>> {
             failure: Vec::new(),
         })
         .await?;
-    match written.body.succeeded {
-        true => println!("written at revision {}", written.header.revision),
-        false => println!("not written: the lock was lost"),
+    if written.body.succeeded {
+        println!("written at revision {}", written.header.revision)
+    } else {
+        println!("not written: the lock was lost")
     }
 
     // To protect another store, send guard.fence() with each write; the store must refuse smaller

@@ -179,9 +179,10 @@ async fn follow(
             }
             Err(error) => {
                 // A permanent error may be fixed by an operator, so retry after the longest pause.
-                failures = match is_temporary(&error) {
-                    true => failures + 1,
-                    false => u32::MAX / 2,
+                failures = if is_temporary(&error) {
+                    failures + 1
+                } else {
+                    u32::MAX / 2
                 };
                 shared.set_update_error(Some(error));
                 tokio::time::sleep(backoff(failures)).await;

@@ -249,9 +249,10 @@ impl Transactor {
         let settled = session.retry(resolve_outcome).await.ok().flatten();
         let (last, committed) = settled.ok_or(RecipeError::Client(error))?;
         self.last = last;
-        Ok(match committed {
-            true => CommitOutcome::Committed(last),
-            false => CommitOutcome::NotApplied,
+        Ok(if committed {
+            CommitOutcome::Committed(last)
+        } else {
+            CommitOutcome::NotApplied
         })
     }
 }

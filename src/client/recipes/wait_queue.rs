@@ -140,12 +140,13 @@ impl QueuePosition {
                 let written = put_or_get(unchanged, &self.key, value, lease);
                 let response = self.session.client().txn(written).await?;
                 let revision = response.header.revision;
-                match response.body.succeeded {
-                    true => Ok((Some(revision), None)),
-                    false => Ok((
+                if response.body.succeeded {
+                    Ok((Some(revision), None))
+                } else {
+                    Ok((
                         None,
                         pairs(response.body.responses.into_iter().next())?.pop(),
-                    )),
+                    ))
                 }
             };
             let (written, found) = self.session.retry(set_value).await?;

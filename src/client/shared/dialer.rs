@@ -70,9 +70,10 @@ impl Dialer {
     /// lease, although the others work.
     pub fn connect_timeout(&self, options: &ClientOptions) -> Duration {
         let servers = u32::try_from(self.addresses.len()).unwrap_or(u32::MAX);
-        match self.attempts < servers {
-            true => options.connect_timeout / servers,
-            false => options.connect_timeout,
+        if self.attempts < servers {
+            options.connect_timeout / servers
+        } else {
+            options.connect_timeout
         }
     }
 
@@ -128,13 +129,12 @@ impl Dialer {
         if self.addresses.get(self.next).map(|next| &**next) == error.address() {
             self.next = (self.next + 1) % self.addresses.len();
         }
-        match served {
-            false => self.record_failure(error, now, options),
-            true => {
-                self.attempts = 0;
-                self.failing_since = None;
-                self.errors.clear();
-            }
+        if served {
+            self.attempts = 0;
+            self.failing_since = None;
+            self.errors.clear();
+        } else {
+            self.record_failure(error, now, options)
         }
     }
 
@@ -145,9 +145,10 @@ impl Dialer {
         self.pause = Some(time_after(now, options.backoff(self.attempts)));
         self.errors
             .retain(|before| before.address() != error.address());
-        let at = match error.is_lasting() {
-            true => 0,
-            false => self.errors.len(),
+        let at = if error.is_lasting() {
+            0
+        } else {
+            self.errors.len()
         };
         self.errors.insert(at, error.clone());
         match self.attempts {

@@ -37,10 +37,7 @@ impl LeaderCheck {
 
     /// Returns the time from the last check to the next one.
     pub fn interval(&self, usual: Duration) -> Duration {
-        match self.lacks_leader {
-            true => usual / 3,
-            false => usual,
-        }
+        if self.lacks_leader { usual / 3 } else { usual }
     }
 
     /// Sends a check, unless one is still unanswered.
@@ -72,9 +69,10 @@ impl LeaderCheck {
                 let error = ClientError::from(refusal);
                 self.asks_for_leader |= error.auth_error().is_some();
                 // A server that is merely busy still delivers events.
-                match error.needs_another_connection() {
-                    true => Err(error),
-                    false => Ok(()),
+                if error.needs_another_connection() {
+                    Err(error)
+                } else {
+                    Ok(())
                 }
             }
             _ => Ok(()),

@@ -74,9 +74,10 @@ macro_rules! client_methods {
         }
 
         fn call_for<'a>(&self, request: &'a api::Request<'a>) -> Call<'a> {
-            match self.requires_leader {
-                true => Call::RequiringLeader(request),
-                false => Call::Request(request),
+            if self.requires_leader {
+                Call::RequiringLeader(request)
+            } else {
+                Call::Request(request)
             }
         }
 

@@ -122,9 +122,10 @@ fn request_id(generation: u32, slot: u32) -> u64 {
 /// Returns the timeout for a frame's header. 0 stands for no timeout, and is also sent if the time is too
 /// long for the field.
 fn timeout_field(features: Features, time: Duration) -> u16 {
-    match features.contains(Features::TIMEOUTS) {
-        true => u16::try_from(time.as_millis() + 1).unwrap_or(0),
-        false => 0,
+    if features.contains(Features::TIMEOUTS) {
+        u16::try_from(time.as_millis() + 1).unwrap_or(0)
+    } else {
+        0
     }
 }
 

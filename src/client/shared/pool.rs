@@ -176,9 +176,10 @@ impl<C: PooledConnection> Slot<C> {
                     && now < resume_at
                     && write
                 {
-                    return match now < deadline {
-                        true => Ok(Step::WaitUntil(resume_at.min(deadline))),
-                        false => Err(ClientError::Deadline.at(&requests.address).not_sent()),
+                    return if now < deadline {
+                        Ok(Step::WaitUntil(resume_at.min(deadline)))
+                    } else {
+                        Err(ClientError::Deadline.at(&requests.address).not_sent())
                     };
                 }
                 let (connection, term) = (Arc::clone(connection), requests.term());

@@ -169,9 +169,10 @@ impl<S> WatchConnection<S> {
     /// server's bytes in the socket.
     pub fn check_silence(&self, now: Instant, options: &ClientOptions) -> Result<(), ClientError> {
         let silent_for = now.saturating_duration_since(self.last_received);
-        match self.is_silent && silent_for >= options.deadline {
-            true => Err(ClientError::io(io::ErrorKind::TimedOut)),
-            false => Ok(()),
+        if self.is_silent && silent_for >= options.deadline {
+            Err(ClientError::io(io::ErrorKind::TimedOut))
+        } else {
+            Ok(())
         }
     }
 
@@ -224,9 +225,10 @@ mod tests {
                 now += 2 * options.deadline;
                 let exchanged = connection.exchange(&mut session.watches, now, &options);
                 exchanged.expect("bytes may wait in the socket");
-                let read = match has_arrived {
-                    true => Ok(connection.buffers.space().len()),
-                    false => Err(io::ErrorKind::WouldBlock.into()),
+                let read = if has_arrived {
+                    Ok(connection.buffers.space().len())
+                } else {
+                    Err(io::ErrorKind::WouldBlock.into())
                 };
                 connection.record_read(read, now, &options)
             };

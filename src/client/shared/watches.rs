@@ -315,9 +315,10 @@ impl Watches {
                 fragment_bytes_max,
             ),
             Reply::WatchProgress { watch_ids } => {
-                let ids: Vec<i64> = match watch_ids.is_empty() {
-                    true => self.active().collect(),
-                    false => watch_ids.iter().collect(),
+                let ids: Vec<i64> = if watch_ids.is_empty() {
+                    self.active().collect()
+                } else {
+                    watch_ids.iter().collect()
                 };
                 self.progress(ids, reply.header.revision, watch_ids.is_empty());
                 Ok(())

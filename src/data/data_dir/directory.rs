@@ -489,9 +489,10 @@ mod tests {
         ] {
             let dir = tempfile::tempdir().unwrap();
             fs::write(dir.path().join(name), "x").unwrap();
-            let refused = match for_log {
-                true => DataDir::open_for_log(dir.path()),
-                false => DataDir::open(dir.path()),
+            let refused = if for_log {
+                DataDir::open_for_log(dir.path())
+            } else {
+                DataDir::open(dir.path())
             };
             assert!(
                 matches!(

@@ -65,9 +65,10 @@ impl MemberFolder {
             folder.has_restored |=
                 entry.file_name() == RESTORED && RESTORED_FILES.iter().any(holds);
             if entry.file_name() == SNAP {
-                folder.snap = match entry.file_type().map_err(failed)?.is_file() {
-                    true => Snap::Guard(read_guard(&entry.path())),
-                    false => Snap::Folder,
+                folder.snap = if entry.file_type().map_err(failed)?.is_file() {
+                    Snap::Guard(read_guard(&entry.path()))
+                } else {
+                    Snap::Folder
                 };
             }
         }
@@ -118,22 +119,24 @@ pub fn check_owner(dir: &Path) -> Result<(), StartError> {
     if layout::has_store_inside(dir) {
         return Ok(());
     }
-    let identity = match layout::is_marked(dir) {
-        true => None,
-        false => read_identity(dir)?,
+    let identity = if layout::is_marked(dir) {
+        None
+    } else {
+        read_identity(dir)?
     };
     let is_foreign = match (MemberFolder::of(dir)?.snap, identity) {
         (Snap::Guard(Some(log_id)), Some(identity)) => log_id != identity.log_id,
         (Snap::Guard(_), None) => true,
         _ => false,
     };
-    match is_foreign {
-        false => Ok(()),
-        true => Err(refusal(
+    if is_foreign {
+        Err(refusal(
             dir,
             "belongs to another store of quoin, and holds none of its data; to move a store, copy its \
              whole data directory, or restore a backup; to start without that store, delete this folder",
-        )),
+        ))
+    } else {
+        Ok(())
     }
 }
 

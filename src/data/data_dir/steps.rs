@@ -25,9 +25,10 @@ impl Steps<'_> {
         path: &Path,
         step: impl FnOnce() -> io::Result<T>,
     ) -> Result<T, StartError> {
-        let result = match (self.0)() {
-            true => step(),
-            false => Err(ErrorKind::Interrupted.into()),
+        let result = if (self.0)() {
+            step()
+        } else {
+            Err(ErrorKind::Interrupted.into())
         };
         result.map_err(|error| data_dir_error(path, error))
     }

@@ -163,9 +163,10 @@ impl NewTree {
         assert!(!self.has_failed, "a tree is used after an error");
         self.writer.begin().commit(&self.meta.encode());
         // On a full disk a checkpoint returns no error, but the store is not durable.
-        match self.writer.checkpoint_now()? {
-            true => Ok(()),
-            false => Err(TreeError::NoSpace),
+        if self.writer.checkpoint_now()? {
+            Ok(())
+        } else {
+            Err(TreeError::NoSpace)
         }
     }
 }

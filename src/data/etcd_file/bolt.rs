@@ -143,9 +143,10 @@ impl Bolt {
             let what = "the meta pages have different page sizes";
             return Err(FileError::damaged(second.at, what));
         }
-        let meta = match second.transaction > first.transaction {
-            true => second,
-            false => first,
+        let meta = if second.transaction > first.transaction {
+            second
+        } else {
+            first
         };
         let (size, whole) = (source.size()?, meta.pages.saturating_mul(meta.page_bytes));
         if size < whole {
@@ -250,12 +251,13 @@ impl Bolt {
         }
         let mut stored = [0; SHA256_BYTES];
         self.source.read(end, &mut stored)?;
-        match sum.finalize()[..] == stored {
-            true => Ok(true),
-            false => Err(FileError::damaged(
+        if sum.finalize()[..] == stored {
+            Ok(true)
+        } else {
+            Err(FileError::damaged(
                 end,
                 "the SHA-256 there does not match the bytes before it",
-            )),
+            ))
         }
     }
 }
@@ -391,9 +393,10 @@ impl<'a, E: From<FileError>> Walk<'a, E> {
             })?;
             next += key.len() + value.len();
         }
-        match is_inline && next < page.len() {
-            true => Err(damaged(next, "a bucket continues after its last value")),
-            false => Ok(()),
+        if is_inline && next < page.len() {
+            Err(damaged(next, "a bucket continues after its last value"))
+        } else {
+            Ok(())
         }
     }
 }

@@ -111,14 +111,16 @@ pub fn decode_event<'a>(key: &[u8], value: &'a [u8]) -> Result<Event<'a>, &'stat
     });
     read.ok_or("a change is no valid message")?;
     let (created, version) = (event.create_revision, event.version);
-    let fits = match tombstone {
-        true => (created, version, event.lease, event.value.len()) == (0, 0, 0, 0),
-        false => modified == revision.main && version >= 1 && (1..=modified).contains(&created),
+    let fits = if tombstone {
+        (created, version, event.lease, event.value.len()) == (0, 0, 0, 0)
+    } else {
+        modified == revision.main && version >= 1 && (1..=modified).contains(&created)
     };
     // The empty store is at revision 1, so the first change is at revision 2.
-    match fits && !event.key.is_empty() && revision.main >= 2 {
-        true => Ok(event),
-        false => Err("a change has fields that no store could contain"),
+    if fits && !event.key.is_empty() && revision.main >= 2 {
+        Ok(event)
+    } else {
+        Err("a change has fields that no store could contain")
     }
 }
 

@@ -148,12 +148,13 @@ impl SupplementedFile {
             self.bolt.read(at, part)?;
             crc.update(part);
         }
-        match crc.finalize() == self.supplement.pages_crc {
-            true => Ok(()),
-            false => Err(FileError::damaged(
+        if crc.finalize() == self.supplement.pages_crc {
+            Ok(())
+        } else {
+            Err(FileError::damaged(
                 first,
                 "the checksum of the pages from there to the end does not match",
-            )),
+            ))
         }
     }
 }

@@ -338,11 +338,12 @@ impl<'a> Reader<'a> {
         self.at += 1;
         let text =
             std::str::from_utf8(inner).map_err(|_| self.syntax_error("invalid UTF-8 in string"))?;
-        match escaped {
-            false => Ok(Cow::Borrowed(text)),
-            true => unescape(text)
+        if escaped {
+            unescape(text)
                 .map(Cow::Owned)
-                .ok_or_else(|| self.syntax_error("invalid escape code in string")),
+                .ok_or_else(|| self.syntax_error("invalid escape code in string"))
+        } else {
+            Ok(Cow::Borrowed(text))
         }
     }
 

@@ -35,15 +35,14 @@ impl JsonStreamWriter {
             let Some(field) = self.fields.iter().find(|field| field.number == number) else {
                 continue;
             };
-            match self.list == Some(number) {
-                true => text.push(','),
-                false => {
-                    self.close_list(text);
-                    put_name(text, field, &mut self.first);
-                    if field.repeated {
-                        text.push('[');
-                        self.list = Some(number);
-                    }
+            if self.list == Some(number) {
+                text.push(',')
+            } else {
+                self.close_list(text);
+                put_name(text, field, &mut self.first);
+                if field.repeated {
+                    text.push('[');
+                    self.list = Some(number);
                 }
             }
             put_json_value(text, field, value)?;

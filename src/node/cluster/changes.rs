@@ -164,9 +164,10 @@ impl LeaderView<'_> {
     }
 
     fn role(&self, id: u64) -> MemberChange {
-        match self.roster.voters.contains(&id) {
-            true => MemberChange::Voter,
-            false => MemberChange::Learner,
+        if self.roster.voters.contains(&id) {
+            MemberChange::Voter
+        } else {
+            MemberChange::Learner
         }
     }
 
@@ -177,9 +178,10 @@ impl LeaderView<'_> {
             .iter()
             .filter(|other| other.id != member.id);
         let mut used = others.flat_map(|other| &other.peer_urls);
-        match used.any(|url| member.peer_urls.contains(url)) {
-            true => Err(MemberRefusal::UrlExists),
-            false => Ok(()),
+        if used.any(|url| member.peer_urls.contains(url)) {
+            Err(MemberRefusal::UrlExists)
+        } else {
+            Ok(())
         }
     }
 

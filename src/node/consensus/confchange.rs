@@ -113,9 +113,10 @@ impl Membership {
 
     /// Encodes the membership for storage; `docs/reference/formats.md` describes the bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let version = match self.removed.is_empty() {
-            true => VERSION,
-            false => VERSION_REMOVED,
+        let version = if self.removed.is_empty() {
+            VERSION
+        } else {
+            VERSION_REMOVED
         };
         let mut bytes = vec![version, u8::from(self.roles.auto_leave)];
         let removed = (version == VERSION_REMOVED).then_some(&self.removed);

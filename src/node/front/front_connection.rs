@@ -68,9 +68,10 @@ impl FrontConnection<'_> {
     /// `needed`, the result is 0, and the connection is reported as changed when it may continue.
     pub fn input_room(&mut self, needed: usize) -> usize {
         let is_discarded = self.client.connection.phase == Phase::Closing;
-        match is_discarded || self.router.admission.stopping {
-            true => usize::MAX,
-            false => self.client.input_room(needed),
+        if is_discarded || self.router.admission.stopping {
+            usize::MAX
+        } else {
+            self.client.input_room(needed)
         }
     }
 

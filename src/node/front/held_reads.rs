@@ -30,9 +30,10 @@ impl Router {
                 continue;
             };
             if let Some(lock_workflow) = waiter.lock_workflow {
-                let event = match ok {
-                    true => (self.locks).read(lock_workflow, &held.body, clients, reader),
-                    false => Some(LockEvent::Failed(api::Error::NoLeader)),
+                let event = if ok {
+                    (self.locks).read(lock_workflow, &held.body, clients, reader)
+                } else {
+                    Some(LockEvent::Failed(api::Error::NoLeader))
                 };
                 if let Some(event) = event {
                     self.locks.workflows.push_event(lock_workflow, event);

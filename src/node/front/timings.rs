@@ -151,13 +151,14 @@ impl Timings {
     }
 
     fn open_below(&mut self, most: usize, key: Key, since_ns: u64) -> Option<&mut Timing> {
-        match self.open.len() + self.ended.len() < most {
-            true => Some(
+        if self.open.len() + self.ended.len() < most {
+            Some(
                 self.open
                     .entry(key)
                     .or_insert_with(|| Timing::since(since_ns)),
-            ),
-            false => self.open.get_mut(&key),
+            )
+        } else {
+            self.open.get_mut(&key)
         }
     }
 

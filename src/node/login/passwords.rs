@@ -58,10 +58,13 @@ impl PasswordJob {
                 hash,
                 login,
                 tokens,
-            } => match matches(&password, &hash) {
-                true => tokens.issue(&login),
-                false => Err(AuthError::LoginFailed),
-            },
+            } => {
+                if matches(&password, &hash) {
+                    tokens.issue(&login)
+                } else {
+                    Err(AuthError::LoginFailed)
+                }
+            }
         })
     }
 }

@@ -76,10 +76,11 @@ impl Drain {
         now_ns: u64,
     ) -> bool {
         let out_of_time = self.is_out_of_time(now_ns);
-        self.has_ended = match raft.is_sole_voter() {
-            true => is_all_applied && raft.is_durable() && applier.is_durable(out_of_time),
+        self.has_ended = if raft.is_sole_voter() {
+            is_all_applied && raft.is_durable() && applier.is_durable(out_of_time)
+        } else {
             // The other members continue, and this member's log keeps what no checkpoint contains.
-            false => (out_of_time || !raft.retire()) && applier.is_durable(true),
+            (out_of_time || !raft.retire()) && applier.is_durable(true)
         };
         self.has_ended
     }

@@ -228,14 +228,13 @@ fn kind(interest: &Interest) -> Option<usize> {
 }
 
 fn hash(seed: u64, interest: &Interest) -> u64 {
-    match interest.is_interval() {
-        true => {
-            let mut hasher = DefaultHasher::new();
-            hasher.write_u64(!seed);
-            interest.hash(&mut hasher);
-            hasher.finish()
-        }
-        false => hash_key(seed, interest.start()),
+    if interest.is_interval() {
+        let mut hasher = DefaultHasher::new();
+        hasher.write_u64(!seed);
+        interest.hash(&mut hasher);
+        hasher.finish()
+    } else {
+        hash_key(seed, interest.start())
     }
 }
 

@@ -89,9 +89,10 @@ pub(super) fn api_event<'v, T: TreeRead>(
     event: &mvcc::Event<'v>,
     prev_kv: bool,
 ) -> Result<Event<'v>, Error> {
-    let prev_kv = match prev_kv && !event.creates() {
-        true => prev(view, event)?,
-        false => None,
+    let prev_kv = if prev_kv && !event.creates() {
+        prev(view, event)?
+    } else {
+        None
     };
     if event.tombstone {
         let kv = KeyValue {

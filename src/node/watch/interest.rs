@@ -86,9 +86,10 @@ impl Interest {
 
     /// Returns whether the interest includes the key.
     pub fn matches_key(&self, key: &[u8]) -> bool {
-        match self.is_interval() {
-            true => self.start() <= key && self.ends_after(key),
-            false => self.start() == key,
+        if self.is_interval() {
+            self.start() <= key && self.ends_after(key)
+        } else {
+            self.start() == key
         }
     }
 

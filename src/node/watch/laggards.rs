@@ -109,9 +109,10 @@ impl<O: Copy> Watches<O> {
         {
             return Ok(self.wait_for_pages(stream, waits + 1));
         }
-        let read = match self.searchable_revision() == Some(from) {
-            true => Ok(ReadResult::LargeRevision(from)),
-            false => history::read(view, from, read_limits),
+        let read = if self.searchable_revision() == Some(from) {
+            Ok(ReadResult::LargeRevision(from))
+        } else {
+            history::read(view, from, read_limits)
         };
         match read {
             Ok(ReadResult::HistoryRange(history)) => {
@@ -179,9 +180,10 @@ impl<O: Copy> Watches<O> {
             let Some(watch) = at else { break };
             at = self.after(watch);
             let entry = self.watch(watch);
-            let oldest = match entry.was_live {
-                true => horizon.kept,
-                false => horizon.compacted,
+            let oldest = if entry.was_live {
+                horizon.kept
+            } else {
+                horizon.compacted
             };
             if entry.next < oldest {
                 sink.send_compacted(owner, entry.id, horizon.compacted);

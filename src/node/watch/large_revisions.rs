@@ -64,9 +64,10 @@ impl<O: Copy> Watches<O> {
             return Ok(false);
         };
         let mut laggards = self.waiting_laggards(first, view.horizon(), sink);
-        let prepared = match laggards.is_empty() {
-            true => Ok(true),
-            false => self.prepare_large_revision(first, view, sink, left),
+        let prepared = if laggards.is_empty() {
+            Ok(true)
+        } else {
+            self.prepare_large_revision(first, view, sink, left)
         };
         if let Ok(false) = prepared {
             return Ok(false);

@@ -87,9 +87,10 @@ impl<O: Copy> Watches<O> {
             && let Some(&stream) = self.reporting.front()
         {
             let entry = self.streams.get(stream as usize);
-            match entry.is_some_and(|entry| entry.unreported > 0 && !entry.closed) {
-                true => left = left.saturating_sub(self.report_idle(stream, sink)),
-                false => drop(self.reporting.pop_front()),
+            if entry.is_some_and(|entry| entry.unreported > 0 && !entry.closed) {
+                left = left.saturating_sub(self.report_idle(stream, sink));
+            } else {
+                self.reporting.pop_front();
             }
         }
     }

@@ -532,9 +532,10 @@ impl<O: Copy> Watches<O> {
     /// interval requires a search in a tree by key.
     pub(super) fn steps(&self, watch: u32) -> usize {
         let interest = self.groups.interest(self.watch(watch).group);
-        match interest.is_interval() {
-            true => 64 + interest.bytes() / 64,
-            false => 4 + interest.bytes() / 1024,
+        if interest.is_interval() {
+            64 + interest.bytes() / 64
+        } else {
+            4 + interest.bytes() / 1024
         }
     }
 

@@ -189,9 +189,10 @@ impl SortedRuns {
             }
             while low < high {
                 let middle = low + (high - low) / 2;
-                match before(middle)? {
-                    true => low = middle + 1,
-                    false => high = middle,
+                if before(middle)? {
+                    low = middle + 1;
+                } else {
+                    high = middle;
                 }
             }
             if let Some((sub, key)) = self.change_from(view, low, run.end)?

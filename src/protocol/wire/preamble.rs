@@ -222,9 +222,10 @@ pub fn read_server_preamble(bytes: &[u8]) -> Result<Option<ServerHello>, Malform
 
 /// Refuses a wrong magic at the first wrong byte.
 fn check_magic(bytes: &[u8]) -> Result<(), Malformed> {
-    match bytes.iter().zip(&MAGIC).all(|(byte, magic)| byte == magic) {
-        true => Ok(()),
-        false => Err(Malformed::BadMagic),
+    if bytes.iter().zip(&MAGIC).all(|(byte, magic)| byte == magic) {
+        Ok(())
+    } else {
+        Err(Malformed::BadMagic)
     }
 }
 

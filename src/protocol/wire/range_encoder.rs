@@ -139,9 +139,10 @@ impl RangeDraft {
         out: &mut Vec<u8>,
     ) -> Result<(), Unencodable> {
         self.resume().finish(header, summary)?;
-        match out.is_empty() {
-            true => *out = self.out,
-            false => out.append(&mut self.out),
+        if out.is_empty() {
+            *out = self.out;
+        } else {
+            out.append(&mut self.out)
         }
         Ok(())
     }

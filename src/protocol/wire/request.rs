@@ -124,9 +124,10 @@ pub fn body_bytes(request: &Request<'_>) -> Result<usize, Unencodable> {
         Request::PublishMember(request) => member::request_bytes(request),
         other => lease::request_bytes(other),
     };
-    match bytes <= BODY_BYTES_MAX {
-        true => Ok(bytes),
-        false => Err(Unencodable::TooLong),
+    if bytes <= BODY_BYTES_MAX {
+        Ok(bytes)
+    } else {
+        Err(Unencodable::TooLong)
     }
 }
 

@@ -270,11 +270,12 @@ fn with_login(mut service: DiscoveryService) -> Result<DiscoveryService, FlagErr
     {
         (service.user, service.password.0) = (user.to_owned(), password.to_owned());
     }
-    match service.user.is_empty() == service.password.0.is_empty() {
-        true => Ok(service),
-        false => Err(FlagError(
+    if service.user.is_empty() == service.password.0.is_empty() {
+        Ok(service)
+    } else {
+        Err(FlagError(
             "--discovery-user and --discovery-password need each other".to_owned(),
-        )),
+        ))
     }
 }
 

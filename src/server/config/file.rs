@@ -222,12 +222,11 @@ impl Reader<'_> {
             }
         }
         let has_commas = items.iter().any(|item| item.contains(','));
-        Ok(Some(
-            match has_commas && LISTS_OF_NAMES.contains(&flag.name) {
-                true => items.join(ITEM_END) + ITEM_END,
-                false => items.join(","),
-            },
-        ))
+        Ok(Some(if has_commas && LISTS_OF_NAMES.contains(&flag.name) {
+            items.join(ITEM_END) + ITEM_END
+        } else {
+            items.join(",")
+        }))
     }
 }
 

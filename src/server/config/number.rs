@@ -20,10 +20,7 @@ pub fn parse(value: &str) -> Option<i128> {
     // An underscore must stand between two digits, or after the prefix of the base.
     let bare = digits.strip_prefix('_').filter(|_| has_prefix);
     let parts = bare.unwrap_or(digits).split('_');
-    let digits = parts.map(|part| match part.is_empty() {
-        true => None,
-        false => Some(part),
-    });
+    let digits = parts.map(|part| if part.is_empty() { None } else { Some(part) });
     let digits: String = digits.collect::<Option<String>>()?;
     // `from_str_radix` would accept a second sign.
     let is_number = digits.chars().all(|c| c.is_digit(radix));

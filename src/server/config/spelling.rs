@@ -24,9 +24,10 @@ fn edit_distance(a: &str, b: &str) -> usize {
                 let replaced = distances[i - 1][j - 1] + usize::from(a[i - 1] != b[j - 1]);
                 let moved = distances[i - 1][j].min(distances[i][j - 1]) + 1;
                 let exchanged = i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1];
-                match exchanged {
-                    true => replaced.min(moved).min(distances[i - 2][j - 2] + 1),
-                    false => replaced.min(moved),
+                if exchanged {
+                    replaced.min(moved).min(distances[i - 2][j - 2] + 1)
+                } else {
+                    replaced.min(moved)
                 }
             };
         }

@@ -207,9 +207,12 @@ fn a_static_pod_of_kubeadm_starts_with_and_without_tls() {
         "--peer-trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt",
         "--trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt",
     ];
-    let secure = plain.map(|flag| match flag.contains("metrics") {
-        true => flag.to_owned(),
-        false => flag.replace("http://", "https://"),
+    let secure = plain.map(|flag| {
+        if flag.contains("metrics") {
+            flag.to_owned()
+        } else {
+            flag.replace("http://", "https://")
+        }
     });
     let secure: Vec<&str> = secure.iter().map(String::as_str).collect();
     let with_tls = self::config(&[&secure[..], &protected].concat());

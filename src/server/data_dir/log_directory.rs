@@ -40,9 +40,10 @@ impl Directories {
     pub fn check_before_founding(&self) -> Result<(), StartError> {
         let is_unused =
             !layout::has_store(self.data.path()) && !layout::is_marked(self.data.path());
-        match is_unused && !segments(self.log_dir())?.is_empty() {
-            true => Err(log_of_other_data()),
-            false => Ok(()),
+        if is_unused && !segments(self.log_dir())?.is_empty() {
+            Err(log_of_other_data())
+        } else {
+            Ok(())
         }
     }
 

@@ -126,9 +126,10 @@ fn list_or_change<T: TreeWrite>(
     if meta.extra.is_empty() {
         meta.extra.push(0);
     }
-    meta.extra[0] = match others {
-        true => meta.extra[0] | code(kind),
-        false => meta.extra[0] & !code(kind),
+    meta.extra[0] = if others {
+        meta.extra[0] | code(kind)
+    } else {
+        meta.extra[0] & !code(kind)
     };
     Ok(alarms)
 }

@@ -103,9 +103,10 @@ impl SpaceEstimate {
                         start: from.as_deref().unwrap_or(start),
                         end: interval_end(range_end),
                     };
-                    match is_empty(interval) {
-                        true => (0, None),
-                        false => interval_delete_bytes(tree, interval, steps)?,
+                    if is_empty(interval) {
+                        (0, None)
+                    } else {
+                        interval_delete_bytes(tree, interval, steps)?
                     }
                 }
             };

@@ -21,9 +21,12 @@ pub(super) fn check_record(
     key: &[u8],
     value: &[u8],
 ) -> Result<(), Error> {
-    let require = |holds: bool, what| match holds {
-        true => Ok(()),
-        false => Err(Error::corrupt(TreeId::State, key, what)),
+    let require = |holds: bool, what| {
+        if holds {
+            Ok(())
+        } else {
+            Err(Error::corrupt(TreeId::State, key, what))
+        }
     };
     let name = key.get(1..).and_then(|name| str::from_utf8(name).ok());
     let is_name = name.is_some_and(|name| (1..=AUTH_NAME_BYTES_MAX).contains(&name.len()));

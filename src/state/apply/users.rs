@@ -57,9 +57,10 @@ impl From<mvcc::Error> for Stop {
 }
 
 fn refuse_if(is_refused: bool, error: AuthError) -> Result<(), Stop> {
-    match is_refused {
-        true => Err(error.into()),
-        false => Ok(()),
+    if is_refused {
+        Err(error.into())
+    } else {
+        Ok(())
     }
 }
 

@@ -89,9 +89,10 @@ impl Search<'_> {
                     continue;
                 }
                 self.path.push(issuer);
-                let is_found = match are_trusted {
-                    true => self.is_valid(),
-                    false => self.extend(),
+                let is_found = if are_trusted {
+                    self.is_valid()
+                } else {
+                    self.extend()
                 };
                 self.path.pop();
                 if is_found {
@@ -191,9 +192,10 @@ fn check_dates(
     let validity = authority.validity();
     // An open connection is checked for the time of its handshake, and must survive the renewal of
     // its authority.
-    let latest = match is_trusted {
-        true => time.max(UnixTime::now()),
-        false => time,
+    let latest = if is_trusted {
+        time.max(UnixTime::now())
+    } else {
+        time
     };
     if seconds(latest) < validity.not_before.timestamp() {
         let why = "is not valid yet; check the clocks of both machines";

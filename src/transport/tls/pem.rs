@@ -142,9 +142,10 @@ impl Source {
                     Err(_) => self.unsupported(block).map_or(Ok(()), Err)?,
                 }
             }
-            match found.is_empty() {
-                true => Err(self.lacks_certificates(blocks)),
-                false => Ok(found),
+            if found.is_empty() {
+                Err(self.lacks_certificates(blocks))
+            } else {
+                Ok(found)
             }
         })
     }
@@ -192,9 +193,10 @@ impl Source {
         }
         let revoked = lists.iter().flat_map(|it| it.iter_revoked_certificates());
         let serials = revoked.map(|it| it.serial().to_bytes_be()).collect();
-        match lists.is_empty() {
-            true => Err(unusable()),
-            false => Ok(serials),
+        if lists.is_empty() {
+            Err(unusable())
+        } else {
+            Ok(serials)
         }
     }
 }

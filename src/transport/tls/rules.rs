@@ -72,9 +72,10 @@ pub fn check_form(certificate: &X509Certificate<'_>) -> Result<(), Error> {
         return refuse("has an alternative name that is malformed, or not ASCII");
     }
     let is_curve = certificate.public_key().algorithm.algorithm == oid::OID_KEY_TYPE_EC_PUBLIC_KEY;
-    match is_curve || rsa_bits(certificate).is_some_and(|bits| bits > 8192) {
-        true => check_key(certificate),
-        false => Ok(()),
+    if is_curve || rsa_bits(certificate).is_some_and(|bits| bits > 8192) {
+        check_key(certificate)
+    } else {
+        Ok(())
     }
 }
 
@@ -196,9 +197,12 @@ fn is_usual_pss(parameters: &RsaSsaPssParams<'_>) -> bool {
 /// Returns whether the extended usages, if there are any, allow that of a server or of a client.
 pub fn has_usage(certificate: &X509Certificate<'_>, of_server: bool) -> bool {
     certificate.extended_key_usage().is_ok_and(|usages| {
-        usages.is_none_or(|it| match of_server {
-            true => it.value.any || it.value.server_auth,
-            false => it.value.any || it.value.client_auth,
+        usages.is_none_or(|it| {
+            if of_server {
+                it.value.any || it.value.server_auth
+            } else {
+                it.value.any || it.value.client_auth
+            }
         })
     })
 }

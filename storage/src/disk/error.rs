@@ -111,9 +111,10 @@ pub(super) fn check_poisoned(
     call: &'static str,
     poisoned: bool,
 ) -> Result<(), DiskError> {
-    match poisoned {
-        true => Err(DiskError::new(name, call, None, DiskErrorKind::Poisoned)),
-        false => Ok(()),
+    if poisoned {
+        Err(DiskError::new(name, call, None, DiskErrorKind::Poisoned))
+    } else {
+        Ok(())
     }
 }
 

@@ -39,9 +39,10 @@ pub fn check(tree: &impl TreeRead, meta: &Meta) -> Result<(), Error> {
             "the sizes of the events do not add up to the recorded size",
         ));
     }
-    let first = match Purger::open(tree)?.is_pending(meta) {
-        true => Revision::first(meta.compacted + 1),
-        false => Revision::NONE,
+    let first = if Purger::open(tree)?.is_pending(meta) {
+        Revision::first(meta.compacted + 1)
+    } else {
+        Revision::NONE
     };
     let (mut events, mut live, mut on_leases) = (0, 0, 0);
     let check_entry = |key: &[u8], value| {
@@ -124,9 +125,10 @@ fn check_key(
         count += u64::from(at >= first);
         recent += u64::from(at.main > compacted);
         let prev = event.fields.prev;
-        let before = match prev.is_none() {
-            true => None,
-            false => find(tree, key, prev)?,
+        let before = if prev.is_none() {
+            None
+        } else {
+            find(tree, key, prev)?
         };
         if before.is_some_and(|before| before.value.len() != event.fields.prev_value_len as usize) {
             return Err(wrong(at, "it records a wrong size of the previous value"));
@@ -145,9 +147,10 @@ fn check_key(
         return Err(wrong(at, "the changes before it are missing"));
     }
     // Reads rely on the key's entry to cover every change after the compacted revision.
-    match recent > next_root {
-        true => Err(wrong(at, "its key's entry leads to too few changes")),
-        false => Ok(count),
+    if recent > next_root {
+        Err(wrong(at, "its key's entry leads to too few changes"))
+    } else {
+        Ok(count)
     }
 }
 
@@ -181,8 +184,9 @@ fn find<'a>(
         return Ok(None);
     };
     let event = EventView::decode(at, event)?;
-    match event.key == key {
-        true => Ok(Some(event)),
-        false => Err(wrong(at, "a change of another key")),
+    if event.key == key {
+        Ok(Some(event))
+    } else {
+        Err(wrong(at, "a change of another key"))
     }
 }

@@ -231,9 +231,10 @@ impl Purger {
 
     /// Returns whether [`Purger::gather`] has anything to do.
     pub fn can_gather(&self, meta: &Meta) -> bool {
-        match self.gathered.is_none() && self.removing.is_none() {
-            true => self.is_pending(meta),
-            false => self.next_gathered(meta).main <= meta.compacted && self.can_grow(),
+        if self.gathered.is_none() && self.removing.is_none() {
+            self.is_pending(meta)
+        } else {
+            self.next_gathered(meta).main <= meta.compacted && self.can_grow()
         }
     }
 

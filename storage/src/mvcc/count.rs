@@ -83,9 +83,10 @@ impl KeyCounter {
             end: None,
         };
         let events = tree.count(TreeId::Revision, since)?;
-        match walk.current_count < events {
-            true => walk.count_by_keys(interval, events),
-            false => walk.count_by_events(),
+        if walk.current_count < events {
+            walk.count_by_keys(interval, events)
+        } else {
+            walk.count_by_events()
         }
         Ok(walk)
     }

@@ -301,9 +301,10 @@ impl MetaPage {
             self.user_data.len()
         );
         let has_journal = self.roots[JOURNAL].page.is_some() || !self.journal.tail.is_empty();
-        let version = match has_journal {
-            true => self.journal.version(),
-            false => VERSION_WITHOUT_JOURNAL,
+        let version = if has_journal {
+            self.journal.version()
+        } else {
+            VERSION_WITHOUT_JOURNAL
         };
         let mut bytes = Vec::with_capacity(PAGE_SIZE);
         bytes.extend_from_slice(&MAGIC);

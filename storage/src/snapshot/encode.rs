@@ -100,9 +100,10 @@ impl SnapshotEncoder {
         if self.written == 0 {
             out.extend_from_slice(&self.header.encode());
         }
-        let used = match is_last {
-            true => self.pending.len(),
-            false => self.pending.len() / BLOCK_BYTES * BLOCK_BYTES,
+        let used = if is_last {
+            self.pending.len()
+        } else {
+            self.pending.len() / BLOCK_BYTES * BLOCK_BYTES
         };
         for payload in self.pending[..used].chunks(BLOCK_BYTES) {
             out.reserve(BLOCK_HEADER + payload.len());

@@ -226,9 +226,10 @@ impl<R: Read> SnapshotReader<R> {
         let place = format!("event {}.{}", revision.main, revision.sub);
         // The changes of a transaction are numbered from 0. A compaction can remove some of them,
         // but only at or below the compacted revision.
-        let next = match revision.main == self.last.main {
-            true => self.last.sub.saturating_add(1),
-            false => 0,
+        let next = if revision.main == self.last.main {
+            self.last.sub.saturating_add(1)
+        } else {
+            0
         };
         let missing = revision.main > self.header.compacted && revision.sub != next;
         // The empty store is at revision 1, so the first change is at revision 2.

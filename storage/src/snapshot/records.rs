@@ -121,9 +121,10 @@ impl SnapshotRecords {
             let rest = &self.moment.users[*piece][*at..];
             let count = rest.len().min(length - taken.len());
             taken.extend_from_slice(&rest[..count]);
-            (*piece, *at) = match count == rest.len() {
-                true => (*piece + 1, 0),
-                false => (*piece, *at + count),
+            (*piece, *at) = if count == rest.len() {
+                (*piece + 1, 0)
+            } else {
+                (*piece, *at + count)
             };
         }
         taken

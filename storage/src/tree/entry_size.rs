@@ -15,9 +15,12 @@ pub fn leaf_bytes(key_len: usize, value_len: usize) -> u64 {
 /// Returns an upper bound for the bytes of pages that a new entry takes, including the pages of a
 /// long key and of a long value.
 pub fn entry_bytes(key_len: usize, value_len: usize) -> u64 {
-    let run_bytes = |len: usize, inline_max: usize| match len > inline_max {
-        true => Run::pages_for(u32::try_from(len).unwrap_or(u32::MAX)) * PAGE_SIZE as u64,
-        false => 0,
+    let run_bytes = |len: usize, inline_max: usize| {
+        if len > inline_max {
+            Run::pages_for(u32::try_from(len).unwrap_or(u32::MAX)) * PAGE_SIZE as u64
+        } else {
+            0
+        }
     };
     leaf_bytes(key_len, value_len)
         + run_bytes(key_len, KEY_INLINE_MAX)

@@ -64,9 +64,10 @@ impl TreeRead for ModelTree {
         visit: &mut dyn FnMut(&'v [u8], &'v [u8]) -> bool,
     ) -> Result<(), TreeError> {
         let entries = self.range(tree, interval);
-        let entries: Box<dyn Iterator<Item = _>> = match mode.reverse {
-            true => Box::new(entries.rev()),
-            false => Box::new(entries),
+        let entries: Box<dyn Iterator<Item = _>> = if mode.reverse {
+            Box::new(entries.rev())
+        } else {
+            Box::new(entries)
         };
         for (key, entry) in entries {
             if !visit(key, &entry.value) {

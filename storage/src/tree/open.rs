@@ -89,9 +89,10 @@ fn exists(disk: &dyn Disk, name: &str) -> Result<bool, TreeError> {
 
 /// Fails if there is no file `name`.
 pub(super) fn require_file(disk: &dyn Disk, name: &str) -> Result<(), TreeError> {
-    match exists(disk, name)? {
-        true => Ok(()),
-        false => Err(TreeError::corrupt(PageId::META[0], "there is no such file")),
+    if exists(disk, name)? {
+        Ok(())
+    } else {
+        Err(TreeError::corrupt(PageId::META[0], "there is no such file"))
     }
 }
 
@@ -163,9 +164,10 @@ fn return_free_space(
         }
     }
     reserve_file.refill()?;
-    match file.can_punch() || reserve_file.is_complete() {
-        true => Ok(PageSet::new()),
-        false => allocate_free_pages(file, &free, 2 * reserve_file.bytes() / PAGE_SIZE as u64),
+    if file.can_punch() || reserve_file.is_complete() {
+        Ok(PageSet::new())
+    } else {
+        allocate_free_pages(file, &free, 2 * reserve_file.bytes() / PAGE_SIZE as u64)
     }
 }
 

@@ -111,9 +111,10 @@ pub(super) fn plan_edits(
                 .extend(rewrite(tree, &std::mem::take(&mut neighbours), changes)),
         }
         neighbours.push(leaf);
-        cost += match neighbours.len() < REWRITTEN_LEAVES_MIN {
-            true => CHANGED_LEAF_COST,
-            false => 1,
+        cost += if neighbours.len() < REWRITTEN_LEAVES_MIN {
+            CHANGED_LEAF_COST
+        } else {
+            1
         };
     }
     plan.rewrites.extend(rewrite(tree, &neighbours, changes));

@@ -241,9 +241,10 @@ impl TreeRead for Probe<'_> {
     ) -> Result<(), TreeError> {
         let mut rest = interval;
         let scanned = self.tree(tree).scan(interval, mode, &mut |key, value| {
-            match mode.reverse {
-                true => rest.end = Some(key),
-                false => rest.start = key,
+            if mode.reverse {
+                rest.end = Some(key);
+            } else {
+                rest.start = key;
             }
             visit(key, value)
         });

@@ -202,9 +202,10 @@ impl Writer {
     /// written more often.
     pub fn checkpoint_bytes(&self, bytes_max: u64) -> u64 {
         let live = self.editor.allocator.live_pages() * PAGE_SIZE as u64;
-        match live <= bytes_max {
-            true => bytes_max,
-            false => (live / 20 * 9).clamp(bytes_max / 2, bytes_max),
+        if live <= bytes_max {
+            bytes_max
+        } else {
+            (live / 20 * 9).clamp(bytes_max / 2, bytes_max)
         }
     }
 
@@ -243,9 +244,10 @@ impl Writer {
     /// allocator leaves for deletes may be less than the reserve promises.
     fn addresses_left(&self) -> u64 {
         let limit = self.editor.owner.frames().table().end().offset();
-        match limit + PAGE_SIZE as u64 <= self.options.address_space_bytes {
-            true => self.editor.allocator.available() * PAGE_SIZE as u64,
-            false => u64::MAX,
+        if limit + PAGE_SIZE as u64 <= self.options.address_space_bytes {
+            self.editor.allocator.available() * PAGE_SIZE as u64
+        } else {
+            u64::MAX
         }
     }
 
@@ -320,9 +322,10 @@ impl Writer {
     /// Returns the number of free pages that keep their blocks for the expected growth: none while
     /// the spare file needs space.
     fn growth_pages(&self) -> u64 {
-        match self.reserve_file.is_complete() {
-            true => self.expected_growth / PAGE_SIZE as u64,
-            false => 0,
+        if self.reserve_file.is_complete() {
+            self.expected_growth / PAGE_SIZE as u64
+        } else {
+            0
         }
     }
 
@@ -527,9 +530,10 @@ impl Writer {
         // would use any space that is returned. The number of free pages varies, so twice the
         // reserve is kept. But if the spare file is too small for the pages to write and for the
         // overhead, free pages are returned to make space for both.
-        let reserve = match self.reserve_file.is_complete() {
-            true => 0,
-            false => 2 * self.reserve_file.bytes() / PAGE_SIZE as u64,
+        let reserve = if self.reserve_file.is_complete() {
+            0
+        } else {
+            2 * self.reserve_file.bytes() / PAGE_SIZE as u64
         };
         let kept = kept.max(reserve);
         let needed = more * PAGE_SIZE as u64 + self.reserve_file.overhead_bytes();

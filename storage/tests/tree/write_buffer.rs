@@ -37,13 +37,14 @@ fn key(prefix: usize, number: u64) -> Vec<u8> {
 /// Returns a few keys anywhere, or many neighbours.
 fn some_keys(prefix: usize, rng: &mut Rng) -> Vec<Vec<u8>> {
     let first = rng.below(KEYS);
-    match rng.happens(30) {
-        true => (first..first + rng.below(900))
+    if rng.happens(30) {
+        (first..first + rng.below(900))
             .map(|n| key(prefix, n))
-            .collect(),
-        false => (0..rng.below(300))
+            .collect()
+    } else {
+        (0..rng.below(300))
             .map(|_| key(prefix, rng.below(KEYS)))
-            .collect(),
+            .collect()
     }
 }
 

@@ -30,12 +30,11 @@ fn copy(pairs: &[Arc<OwnedKeyValue>]) -> Pairs {
 
 async fn write(client: &Client, rng: &mut quoin_state::rng::Rng) -> i64 {
     let key = format!("k/{}", rng.below(30));
-    let done = match rng.one_in(3) {
-        true => client.delete(&key).await.map(|done| done.header),
-        false => {
-            let value = rng.below(1000).to_string();
-            client.put(&key, value).await.map(|done| done.header)
-        }
+    let done = if rng.one_in(3) {
+        client.delete(&key).await.map(|done| done.header)
+    } else {
+        let value = rng.below(1000).to_string();
+        client.put(&key, value).await.map(|done| done.header)
     };
     done.expect("a server").revision
 }

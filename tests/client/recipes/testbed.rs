@@ -200,10 +200,7 @@ impl Proxy {
             let longest = 60 * (1 + cuts.load(Ordering::Relaxed) / 20);
             thread::sleep(Duration::from_millis(10 + rng.below(longest)));
             self.hold_responses.store(rng.one_in(2), Ordering::Relaxed);
-            let request_delay_ms = match rng.one_in(2) {
-                true => 10 + rng.below(60),
-                false => 0,
-            };
+            let request_delay_ms = if rng.one_in(2) { 10 + rng.below(60) } else { 0 };
             self.request_delay_ms
                 .store(request_delay_ms, Ordering::Relaxed);
             thread::sleep(Duration::from_millis(rng.below(15)));

@@ -114,9 +114,10 @@ fn assert_every_method_is_checked(deployment: &Deployment, root: &Caller, alarm:
         }
         anonymous.assert_outcome(method, &body, Some(NO_USER));
         forger.assert_outcome(method, &body, Some(INVALID_TOKEN));
-        let refusal = match FOR_EVERY_USER.contains(&method) {
-            true => alarm.filter(|_| method == Method::LeaseGrant),
-            false => Some(DENIED),
+        let refusal = if FOR_EVERY_USER.contains(&method) {
+            alarm.filter(|_| method == Method::LeaseGrant)
+        } else {
+            Some(DENIED)
         };
         idle.assert_outcome(method, &body, refusal);
     }

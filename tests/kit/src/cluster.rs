@@ -246,9 +246,10 @@ impl Cluster {
     pub fn command(&self, at: usize) -> Command {
         let (program, dir, own) = (&self.programs[at], self.data_dir(at), self.addresses[at]);
         // Old releases may not run in the sandbox.
-        let mut command = match *program == quoin() {
-            true => server::command(&dir),
-            false => server::unconfined_command_of(program, &dir),
+        let mut command = if *program == quoin() {
+            server::command(&dir)
+        } else {
+            server::unconfined_command_of(program, &dir)
         };
         command.args([
             format!("--name=m{at}"),

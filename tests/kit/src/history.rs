@@ -118,9 +118,10 @@ impl Changes {
 
     /// Returns the number of changes in a range of revisions.
     pub fn count(&self, first: i64, last: i64) -> usize {
-        match first <= last {
-            true => self.all.range((first, 0)..=(last, u32::MAX)).count(),
-            false => 0,
+        if first <= last {
+            self.all.range((first, 0)..=(last, u32::MAX)).count()
+        } else {
+            0
         }
     }
 
@@ -204,11 +205,12 @@ fn check_deletions(operations: &[Operation], changes: &Changes) -> Result<(), St
             _ => {}
         }
     }
-    match unexplained.len() <= unknown {
-        true => Ok(()),
-        false => Err(format!(
+    if unexplained.len() <= unknown {
+        Ok(())
+    } else {
+        Err(format!(
             "nobody has asked for all deletions at {unexplained:?}"
-        )),
+        ))
     }
 }
 

@@ -232,9 +232,10 @@ impl<'a> Checks<'a> {
                 let code = format!("const C: () = assert!(quoin::{path} as i128 == {number});");
                 self.add(&format!("{path} number"), code);
             }
-            arms.push(match fields.public.is_empty() {
-                true => format!("{pattern} => {{}}"),
-                false => format!("quoin::{path} {{ .. }} => {{}}"),
+            arms.push(if fields.public.is_empty() {
+                format!("{pattern} => {{}}")
+            } else {
+                format!("quoin::{path} {{ .. }} => {{}}")
             });
         }
         if is_exhaustive(item) && definition["has_stripped_variants"] == false {

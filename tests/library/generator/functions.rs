@@ -38,9 +38,10 @@ impl Signature {
         }
         Signature {
             generics,
-            turbofish: match own.types.is_empty() {
-                true => String::new(),
-                false => format!("::{}", in_angle_brackets(&own.types)),
+            turbofish: if own.types.is_empty() {
+                String::new()
+            } else {
+                format!("::{}", in_angle_brackets(&own.types))
             },
             inputs,
             output,
@@ -68,9 +69,10 @@ impl Signature {
         let future = |bound| format!("Exactly<impl Future<Output = {output}>{bound}>");
         let sendable = self.for_threads();
         let spawned = (" Send", sendable.function(&future(" + Send"), &call));
-        match sendable.inputs == self.inputs && sendable.generics == self.generics {
-            true => vec![("", spawned.1)],
-            false => vec![("", self.function(&future(""), &call)), spawned],
+        if sendable.inputs == self.inputs && sendable.generics == self.generics {
+            vec![("", spawned.1)]
+        } else {
+            vec![("", self.function(&future(""), &call)), spawned]
         }
     }
 

@@ -34,9 +34,10 @@ impl Generics {
 
     /// Returns the `where` clause; nothing if there are no bounds.
     pub fn clause(&self) -> String {
-        match self.predicates.is_empty() {
-            true => String::new(),
-            false => format!(" where {}", self.predicates.join(", ")),
+        if self.predicates.is_empty() {
+            String::new()
+        } else {
+            format!(" where {}", self.predicates.join(", "))
         }
     }
 
@@ -52,9 +53,10 @@ impl Generics {
 
 /// Returns `<a, b>`; nothing for an empty list.
 pub fn in_angle_brackets(parts: &[String]) -> String {
-    match parts.is_empty() {
-        true => String::new(),
-        false => format!("<{}>", parts.join(", ")),
+    if parts.is_empty() {
+        String::new()
+    } else {
+        format!("<{}>", parts.join(", "))
     }
 }
 

@@ -171,9 +171,10 @@ impl Clients {
     }
 
     fn patience_ns(&self, number: usize) -> u64 {
-        match self.some_are_hasty && number.is_multiple_of(4) {
-            true => SHORT_PATIENCE,
-            false => PATIENCE,
+        if self.some_are_hasty && number.is_multiple_of(4) {
+            SHORT_PATIENCE
+        } else {
+            PATIENCE
         }
     }
 
@@ -220,9 +221,10 @@ impl Clients {
             0 | 1 => Request::LeaseRevoke(LeaseRevokeRequest { id }),
             2 | 3 => Request::LeaseGrant(LeaseGrantRequest { ttl: 2, id }),
             4 => Request::Alarm(AlarmRequest {
-                action: match rng.one_in(8) {
-                    true => AlarmAction::Activate,
-                    false => AlarmAction::Deactivate,
+                action: if rng.one_in(8) {
+                    AlarmAction::Activate
+                } else {
+                    AlarmAction::Deactivate
                 },
                 member_id: ALARMED,
                 alarm: Some(AlarmKind::NoSpace),
@@ -324,9 +326,10 @@ impl Clients {
                         member.send(ReplicaInput::LocalReadsEnded { front: FrontId(0) });
                     }
                     self.terms.insert(front, status.term);
-                    match status.is_behind {
-                        true => self.behind.insert(front),
-                        false => self.behind.remove(&front),
+                    if status.is_behind {
+                        self.behind.insert(front)
+                    } else {
+                        self.behind.remove(&front)
                     };
                 }
                 FrontInput::Leases(responses) => {

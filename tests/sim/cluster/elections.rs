@@ -16,9 +16,10 @@ fn depose(cluster: &mut Cluster, leader: usize, is_planned: bool) {
     let next = (leader + 1) % cluster.members.len();
     let to = cluster.members[next].id;
     let until_ns = cluster.now_ns + SECOND;
-    match is_planned {
-        true => cluster.members[leader].send(ReplicaInput::TransferLeader { to }),
-        false => cluster.members[leader].end_process(false, until_ns),
+    if is_planned {
+        cluster.members[leader].send(ReplicaInput::TransferLeader { to })
+    } else {
+        cluster.members[leader].end_process(false, until_ns)
     }
 }
 
@@ -94,9 +95,10 @@ fn a_write_is_not_repeated_after_its_client_has_given_up() {
         // The leader refuses the next two puts because it stops, or never receives them.
         let stops = seed % 2 == 0;
         let until_ns = cluster.now_ns + 5 * SECOND;
-        match stops {
-            true => cluster.members[leader].stop(until_ns),
-            false => isolate(&mut cluster, leader),
+        if stops {
+            cluster.members[leader].stop(until_ns)
+        } else {
+            isolate(&mut cluster, leader)
         }
         let follower = (leader + 1) % cluster.members.len();
         cluster.members[follower].put(KEY, 1);

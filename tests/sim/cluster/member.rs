@@ -342,9 +342,10 @@ impl Member {
         self.stops_until_ns = None;
         // The disk for the next process has no planned faults.
         self.failing_operation = u64::MAX;
-        self.disk = match power_fails || self.disk.is_cut() {
-            true => self.disk.crash(),
-            false => self.disk.kill(),
+        self.disk = if power_fails || self.disk.is_cut() {
+            self.disk.crash()
+        } else {
+            self.disk.kill()
         };
         self.idle_until_ns = until_ns;
     }
@@ -365,9 +366,10 @@ impl Member {
                 self.disk_works_at_ns = until_ns;
             }
             _ if self.is_up() => {
-                match self.may_have_full_disk() {
-                    true => (self.has_full_disk, self.had_full_disk) = (true, true),
-                    false => self.damage_log(rng),
+                if self.may_have_full_disk() {
+                    (self.has_full_disk, self.had_full_disk) = (true, true)
+                } else {
+                    self.damage_log(rng)
                 }
                 self.disk_works_at_ns = until_ns;
             }

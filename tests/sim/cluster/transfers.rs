@@ -67,12 +67,13 @@ impl Transfers {
                 }
                 _ => {}
             }
-            let end = match transfer
+            let end = if transfer
                 .source
                 .is_some_and(|source| source.remaining() == 0)
             {
-                true => TransferStage::Sent,
-                false => TransferStage::Failed,
+                TransferStage::Sent
+            } else {
+                TransferStage::Failed
             };
             members[from].send(ReplicaInput::SendingSnapshot(end));
         }

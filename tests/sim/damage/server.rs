@@ -99,9 +99,10 @@ impl Server {
                 self.disk.flip_bit(TREE, at as u64, bit);
             }
         }
-        let disk = match power_fails {
-            true => self.disk.crash(),
-            false => self.disk.kill(),
+        let disk = if power_fails {
+            self.disk.crash()
+        } else {
+            self.disk.kill()
         };
         *self = Server::start(disk, self.boot + 1, self.now_ns).expect("it starts");
     }
@@ -246,9 +247,10 @@ impl Server {
         let (tree, mut pairs) = (reader.pin(), Pairs::new());
         let view = View::new(&tree, Horizon::decode(tree.user_data()).expect("a horizon"));
         let read = view.unpurged_events(Revision::NONE, &mut |event| {
-            match event.tombstone {
-                true => pairs.remove(event.key),
-                false => pairs.insert(event.key.to_vec(), event.value.to_vec()),
+            if event.tombstone {
+                pairs.remove(event.key)
+            } else {
+                pairs.insert(event.key.to_vec(), event.value.to_vec())
             };
             Ok(true)
         });

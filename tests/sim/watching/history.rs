@@ -75,12 +75,11 @@ impl History {
         let from = Revision::first((self.revision + 1).max(horizon.compacted));
         let read = View::new(tree, horizon).events(from, &mut |event| {
             let kv = to_owned(event.key_value());
-            let (kind, before) = match event.tombstone {
-                true => (EventKind::Delete, self.state.remove(event.key)),
-                false => {
-                    let before = self.state.insert(kv.key.clone(), kv.clone());
-                    (EventKind::Put, before)
-                }
+            let (kind, before) = if event.tombstone {
+                (EventKind::Delete, self.state.remove(event.key))
+            } else {
+                let before = self.state.insert(kv.key.clone(), kv.clone());
+                (EventKind::Put, before)
             };
             let changes = self.changes.entry(event.revision.main).or_default();
             changes.push(Change { kind, kv, before });

@@ -110,9 +110,10 @@ impl Maker {
             openssl(&self.dir, &request);
             line += " -in masked";
         }
-        line += &match plan.id == issuer.id {
-            true => format!(" -key {key}"),
-            false => format!(" -CA {}.crt -CAkey {signing}", issuer.id),
+        line += &if plan.id == issuer.id {
+            format!(" -key {key}")
+        } else {
+            format!(" -CA {}.crt -CAkey {signing}", issuer.id)
         };
         if !plan.extensions.is_empty() {
             self.write("extensions", &plan.extensions.replace('|', "\n"));

@@ -107,9 +107,10 @@ impl Catalog {
             catalog.unfinished = (state.is_empty() && revision > 0).then(|| {
                 format!("{name} has reached revision {revision}, but has no snapshot yet")
             });
-            match state.is_empty() {
-                true => catalog.empty.push(state.chain),
-                false => states.push(state),
+            if state.is_empty() {
+                catalog.empty.push(state.chain)
+            } else {
+                states.push(state)
             }
         }
         if reach != Reach::Whole && needs_beginnings(&states) {

@@ -90,9 +90,10 @@ pub struct SegmentFile {
 impl SegmentFile {
     /// Returns the name of the file.
     pub fn name(&self) -> String {
-        match self.first == self.last {
-            true => file_name(self.first, SEGMENT),
-            false => format!("{:012}-{:012}.pack", self.first, self.last),
+        if self.first == self.last {
+            file_name(self.first, SEGMENT)
+        } else {
+            format!("{:012}-{:012}.pack", self.first, self.last)
         }
     }
 

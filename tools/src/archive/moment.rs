@@ -134,9 +134,10 @@ impl Target {
                 self.wanted()
             )));
         }
-        let moments = match is_chosen {
-            true => found.pop().map(|(_, moments)| moments),
-            false => histories.only(&self.wanted(), found)?,
+        let moments = if is_chosen {
+            found.pop().map(|(_, moments)| moments)
+        } else {
+            histories.only(&self.wanted(), found)?
         };
         self.pick(catalog, moments.unwrap_or_default()).map(Some)
     }

@@ -54,12 +54,13 @@ impl Replay {
                 })?;
                 Ok(reached < self.revision)
             })?;
-        match reached < self.revision {
-            true => Err(damaged(
+        if reached < self.revision {
+            Err(damaged(
                 &self.chain.dir,
                 format_args!("its changes end at revision {reached}"),
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 

@@ -80,16 +80,17 @@ pub fn restore(arguments: &RestoreArgs, out: &mut dyn Write) -> Result<(), Comma
     let (when, dir) = (when(&moment), arguments.data_dir.display());
     writeln!(out, "replayed {} changes", restored.events)?;
     writeln!(out, "restored revision {revision} {when} to {dir}")?;
-    match arguments.keep_history {
-        true => writeln!(
+    if arguments.keep_history {
+        writeln!(
             out,
             "later revisions will be used again, so keep clients of the old store away"
-        )?,
-        false => writeln!(
+        )?
+    } else {
+        writeln!(
             out,
             "the store begins at revision {}, which is marked compacted",
             restored.revision
-        )?,
+        )?
     }
     report_history(&catalog, &replay.chain.name, out)?;
     report_auth(users.summary, options.disable_auth, out)?;

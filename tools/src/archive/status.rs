@@ -44,9 +44,10 @@ pub fn status(
         let nothing = Default::default();
         let (catalog, failing) = found.as_ref().unwrap_or(&nothing);
         let text = metrics(&arguments.dir, catalog, failing);
-        match prints_metrics {
-            true => out.write_all(text.as_bytes())?,
-            false => publish(path, &text).map_err(|error| file_error(path, error))?,
+        if prints_metrics {
+            out.write_all(text.as_bytes())?
+        } else {
+            publish(path, &text).map_err(|error| file_error(path, error))?
         }
     }
     let (catalog, failing) = found?;

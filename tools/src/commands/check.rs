@@ -166,15 +166,14 @@ fn check_is_empty(client: &BlockingClient, interval: &Interval) -> Result<(), Co
         keys_only: true,
         ..RangeRequest::default()
     })?;
-    match found.body.kvs.is_empty() {
-        true => Ok(()),
-        false => {
-            let prefix = String::from_utf8_lossy(&interval.key);
-            let message = format!(
-                "prefix {prefix:?} has keys. Delete with 'quoinctl del --prefix {prefix}' first"
-            );
-            Err(exit(exit_code::INVALID_INPUT, message))
-        }
+    if found.body.kvs.is_empty() {
+        Ok(())
+    } else {
+        let prefix = String::from_utf8_lossy(&interval.key);
+        let message = format!(
+            "prefix {prefix:?} has keys. Delete with 'quoinctl del --prefix {prefix}' first"
+        );
+        Err(exit(exit_code::INVALID_INPUT, message))
     }
 }
 
@@ -218,9 +217,10 @@ pub fn check(context: &mut Context<'_>, command: &CheckCommand) -> Result<(), Co
         CheckCommand::Perf(_) => check_rate(context, arguments, &interval)?,
         CheckCommand::Datascale(_) => check_memory(context, arguments, &interval)?,
     };
-    match passed {
-        true => Ok(()),
-        false => Err(exit(exit_code::ERROR, "")),
+    if passed {
+        Ok(())
+    } else {
+        Err(exit(exit_code::ERROR, ""))
     }
 }
 

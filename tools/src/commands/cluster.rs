@@ -131,9 +131,10 @@ fn ask_each<T>(
 
 /// Returns the error of a command that has printed this failure of one endpoint.
 fn reported(failure: &CommandError) -> CommandError {
-    match failure.is_failed_login() {
-        true => exit(failure.exit_code(), ""),
-        false => exit(exit_code::ERROR, ""),
+    if failure.is_failed_login() {
+        exit(failure.exit_code(), "")
+    } else {
+        exit(exit_code::ERROR, "")
     }
 }
 
@@ -242,9 +243,10 @@ fn health(context: &mut Context<'_>, endpoints: Vec<String>) -> Result<(), Comma
         .map(|endpoint| endpoint_health(context, endpoint))
         .collect::<Result<_, CommandError>>()?;
     context.output.print(&health)?;
-    match health.iter().all(|health| health.error.is_empty()) {
-        true => Ok(()),
-        false => Err(exit(exit_code::ERROR, "unhealthy cluster")),
+    if health.iter().all(|health| health.error.is_empty()) {
+        Ok(())
+    } else {
+        Err(exit(exit_code::ERROR, "unhealthy cluster"))
     }
 }
 

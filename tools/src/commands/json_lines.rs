@@ -49,9 +49,10 @@ impl Objects {
                 None => stdin_line(),
             };
             let Some(line) = line.map_err(|error| error.to_string())? else {
-                return match text.is_empty() {
-                    true => Ok(None),
-                    false => Err("the input ends within an object".to_owned()),
+                return if text.is_empty() {
+                    Ok(None)
+                } else {
+                    Err("the input ends within an object".to_owned())
                 };
             };
             self.lines += 1;

@@ -108,9 +108,10 @@ pub fn add(
     let request = json!({"peerURLs": peer_urls, "isLearner": is_learner});
     let response = remote.call("/cluster/member/add", &request)?;
     Ok(MemberChange {
-        what: match is_learner {
-            true => "added as learner to",
-            false => "added to",
+        what: if is_learner {
+            "added as learner to"
+        } else {
+            "added to"
         },
         id: number(&response["member"]["ID"]),
         after: read_members(&response),
@@ -131,9 +132,10 @@ pub fn add_command(endpoint: &str, member: &Member) -> String {
 /// Quotes a text if a shell would not read it as one word: operators paste the commands.
 pub fn shell_word(text: &str) -> String {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.,:/=".contains(it);
-    match !text.is_empty() && text.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', "'\\''")),
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', "'\\''"))
     }
 }
 

@@ -38,16 +38,18 @@ pub fn replace(context: &mut Context<'_>, arguments: &ReplaceArgs) -> Result<(),
     let new = successor(old, &list.members, arguments)?;
     let is_asked = list.header.member_id == old.id;
     if !arguments.force {
-        let urls = match is_asked {
-            true => std::slice::from_ref(&asked.endpoint),
-            false => &old.client_urls,
+        let urls = if is_asked {
+            std::slice::from_ref(&asked.endpoint)
+        } else {
+            &old.client_urls
         };
         check_silent(context, old, urls)?;
     }
     // The old member stops when it is removed, so it cannot add the new one.
-    let remote = match is_asked {
-        true => other_voter(context, &list, old)?,
-        false => asked,
+    let remote = if is_asked {
+        other_voter(context, &list, old)?
+    } else {
+        asked
     };
     let removal = remote.call("/cluster/member/remove", &json!({"ID": old.id.to_string()}));
     removal.map_err(with_next_step)?;

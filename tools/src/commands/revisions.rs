@@ -84,9 +84,12 @@ pub fn list(
     } else if count == 0 {
         eprintln!("No such change of a key with this prefix was found.");
     }
-    found.iter().try_for_each(|summary| match is_json {
-        true => context.line(summary.json()),
-        false => context.line(summary.text()),
+    found.iter().try_for_each(|summary| {
+        if is_json {
+            context.line(summary.json())
+        } else {
+            context.line(summary.text())
+        }
     })
 }
 
@@ -119,9 +122,10 @@ fn add_authors(remote: &Remote, found: &mut VecDeque<Summary>) {
 
 impl Summary {
     fn add(&mut self, is_delete: bool, key: &[u8]) {
-        let (count, action) = match is_delete {
-            true => (&mut self.deleted, "deleted"),
-            false => (&mut self.written, "written"),
+        let (count, action) = if is_delete {
+            (&mut self.deleted, "deleted")
+        } else {
+            (&mut self.written, "written")
         };
         *count += 1;
         if self.shown.len() < SHOWN_KEYS {

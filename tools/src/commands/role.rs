@@ -121,9 +121,10 @@ pub fn role(context: &mut Context<'_>, command: &RoleCommand) -> Result<(), Comm
         RoleCommand::RevokePermission { name, keys } => {
             let Interval { key, end } = keys.interval()?;
             let typed = keys.key.as_bytes();
-            let mut done = match end.is_empty() {
-                true => [b"Permission of key ", typed].concat(),
-                false => [b"Permission of range ", &permitted_range(typed, &end)[..]].concat(),
+            let mut done = if end.is_empty() {
+                [b"Permission of key ", typed].concat()
+            } else {
+                [b"Permission of range ", &permitted_range(typed, &end)[..]].concat()
             };
             done.extend(format!(" is revoked from role {name}").bytes());
             let [key, end] = [key, end].map(|bytes| STANDARD.encode(bytes));

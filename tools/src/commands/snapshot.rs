@@ -94,14 +94,16 @@ fn has_etcd_name() -> bool {
 }
 
 fn save(context: &mut Context<'_>, file: &Path) -> Result<(), CommandError> {
-    let version = match has_etcd_name() {
-        true => export(context, file)?,
-        false => save_as_sent(context, file)?,
+    let version = if has_etcd_name() {
+        export(context, file)?
+    } else {
+        save_as_sent(context, file)?
     };
     context.line(format_args!("Snapshot saved at {}", file.display()))?;
-    match version.is_empty() {
-        true => Ok(()),
-        false => context.line(format_args!("Server version {version}")),
+    if version.is_empty() {
+        Ok(())
+    } else {
+        context.line(format_args!("Server version {version}"))
     }
 }
 
@@ -134,9 +136,10 @@ fn export(context: &Context<'_>, path: &Path) -> Result<String, CommandError> {
         drop(pipe);
         let converted = converter.join().expect("the conversion does not panic");
         // If one side fails, the other fails because of that. The first error is the cause.
-        match converter_has_ended {
-            true => converted.and(downloaded),
-            false => downloaded.and_then(|version| converted.map(|()| version)),
+        if converter_has_ended {
+            converted.and(downloaded)
+        } else {
+            downloaded.and_then(|version| converted.map(|()| version))
         }
     })?;
     part.complete().map_err(unwritable)?;

@@ -94,9 +94,10 @@ impl Calls {
     /// Returns the calls per second since `before`.
     fn rate(&self, before: &Calls, seconds: f64) -> Calls {
         // A server that has restarted counts from 0 again.
-        let before = match self.calls < before.calls {
-            true => Calls::default(),
-            false => *before,
+        let before = if self.calls < before.calls {
+            Calls::default()
+        } else {
+            *before
         };
         Calls {
             calls: (self.calls - before.calls) / seconds,
@@ -107,9 +108,10 @@ impl Calls {
 
     /// Returns the mean latency in milliseconds, as text.
     fn latency(&self) -> String {
-        match self.calls > 0.0 {
-            true => format!("{:.1}", self.latency_ns / self.calls / 1e6),
-            false => "-".to_owned(),
+        if self.calls > 0.0 {
+            format!("{:.1}", self.latency_ns / self.calls / 1e6)
+        } else {
+            "-".to_owned()
         }
     }
 }

@@ -184,9 +184,12 @@ fn read_section<T>(
 }
 
 pub fn txn(context: &mut Context<'_>, arguments: &TxnArgs) -> Result<(), CommandError> {
-    let mut prompt = |what: &str| match arguments.interactive {
-        true => context.line_now(what),
-        false => Ok(()),
+    let mut prompt = |what: &str| {
+        if arguments.interactive {
+            context.line_now(what)
+        } else {
+            Ok(())
+        }
     };
     // The length and the number of the longest line.
     let mut longest = (0, 0);
@@ -214,9 +217,10 @@ pub fn txn(context: &mut Context<'_>, arguments: &TxnArgs) -> Result<(), Command
                 | ClientError::Unencodable(Unencodable::TooLong)
         );
         let error = context.refusal_of(&Request::Txn(request), error);
-        match is_too_long {
-            true => error.with_note(format_args!("line {} is the longest", longest.1)),
-            false => error,
+        if is_too_long {
+            error.with_note(format_args!("line {} is the longest", longest.1))
+        } else {
+            error
         }
     })?;
     context.output.print(&response)

@@ -92,11 +92,12 @@ impl PasswordInput {
             return Err(bad_arguments("empty password"));
         }
         let second = password::ask(&format!("Type password of {user} again for confirmation: "))?;
-        match first.0 == second.0 {
-            true => Ok(first),
-            false => Err(bad_arguments(
+        if first.0 == second.0 {
+            Ok(first)
+        } else {
+            Err(bad_arguments(
                 "given passwords are different\ntype it twice, or once with --interactive=false",
-            )),
+            ))
         }
     }
 }

@@ -172,9 +172,10 @@ impl Watches {
         self.examined_at = Some(Instant::now());
         let remotes = context.endpoints.iter().map(|at| context.remote(at));
         let findings = examine_all(&remotes.collect::<Result<Vec<_>, _>>()?);
-        match (findings.iter()).all(|it| it.as_ref().is_some_and(Finding::is_lasting)) {
-            true => Err(failure.into()),
-            false => Ok(()),
+        if (findings.iter()).all(|it| it.as_ref().is_some_and(Finding::is_lasting)) {
+            Err(failure.into())
+        } else {
+            Ok(())
         }
     }
 

@@ -69,12 +69,11 @@ pub fn check(node: &Node, out: &mut dyn Write) -> Result<(), CommandError> {
             }
         }
     }
-    match damage.is_empty() {
-        true => Ok(()),
-        false => {
-            out.flush()?;
-            Err(CommandError::Damaged(damage.join("; ")))
-        }
+    if damage.is_empty() {
+        Ok(())
+    } else {
+        out.flush()?;
+        Err(CommandError::Damaged(damage.join("; ")))
     }
 }
 

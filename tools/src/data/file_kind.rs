@@ -79,15 +79,14 @@ fn describe_file(head: &[u8]) -> Option<String> {
     }
     let text = String::from_utf8_lossy(&head[..head.len().min(40)]);
     let is_text = !text.contains(|c: char| c == '\u{fffd}' || c.is_control() && !c.is_whitespace());
-    Some(match is_text {
-        true => format!(
+    Some(if is_text {
+        format!(
             "it is text, perhaps the error page of a download; it begins with '{}'",
             text.escape_debug()
-        ),
-        false => {
-            "its first bytes match no known format; take a snapshot with 'etcdctl snapshot save'"
-                .to_owned()
-        }
+        )
+    } else {
+        "its first bytes match no known format; take a snapshot with 'etcdctl snapshot save'"
+            .to_owned()
     })
 }
 

@@ -87,9 +87,10 @@ pub fn run(command: &DataCommand, out: &mut dyn Write) -> Result<(), CommandErro
         DataCommand::Meta { dir } => {
             let node = Node::open(dir)?;
             show::identity(&node.identity, out)?;
-            match node.has_tree()? {
-                true => show::metas(node.disk(), out),
-                false => Ok(writeln!(out, "there is no tree file yet")?),
+            if node.has_tree()? {
+                show::metas(node.disk(), out)
+            } else {
+                Ok(writeln!(out, "there is no tree file yet")?)
             }
         }
         DataCommand::Page { dir, number } => show::page(Node::open(dir)?.disk(), *number, out),

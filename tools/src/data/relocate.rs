@@ -55,14 +55,13 @@ fn record_log(node: &Node, dir: &str) -> Result<(), CommandError> {
     if !node.identity.initialized || node.stop_record()?.is_some() {
         return Ok(());
     }
-    let is_complete = match node.has_log_dir() {
-        true => stop_record::record(node.disk(), node.log_disk(), &node.identity),
-        false => {
-            // The second argument is a seed that only new segments use.
-            let options = LogOptions::new(node.identity.segment_id(), 0);
-            let checked = log::check(node.disk(), &options);
-            checked.map(|report| !report.fresh).map_err(Into::into)
-        }
+    let is_complete = if node.has_log_dir() {
+        stop_record::record(node.disk(), node.log_disk(), &node.identity)
+    } else {
+        // The second argument is a seed that only new segments use.
+        let options = LogOptions::new(node.identity.segment_id(), 0);
+        let checked = log::check(node.disk(), &options);
+        checked.map(|report| !report.fresh).map_err(Into::into)
     };
     if !is_complete.map_err(read_error)? {
         eprintln!(

@@ -72,11 +72,12 @@ fn check_log_is_applied(node: &Node, applied_index: u64) -> Result<(), CommandEr
     if !has_log && node.identity.initialized {
         return Err(CommandError::Damaged(node.missing_log_error()));
     }
-    match is_ahead {
-        false => Ok(()),
-        true => Err(failed(
+    if is_ahead {
+        Err(failed(
             "the log has writes that the tree file lacks, so the backup would lack them, too; start \
              the server, keep its clients away, and stop it with SIGTERM",
-        )),
+        ))
+    } else {
+        Ok(())
     }
 }

@@ -224,9 +224,10 @@ fn file(found: &LogItem<'_>, out: &mut dyn Write) -> Result<(), CommandError> {
             )?;
         }
         LogItem::NoSegment { file, bytes, zeros } => {
-            let what = match zeros {
-                true => "spare, never used",
-                false => "no readable header",
+            let what = if *zeros {
+                "spare, never used"
+            } else {
+                "no readable header"
             };
             writeln!(out, "{file}: {bytes} bytes, {what}")?;
         }

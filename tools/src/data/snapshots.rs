@@ -65,9 +65,10 @@ pub fn status(path: &Path) -> Result<SnapshotStatus, CommandError> {
     while let Some(record) = reader.next_record().map_err(snapshot_error)? {
         if let SnapshotRecord::Event(event) = record {
             let key = Sha256::digest(event.key).first_chunk::<16>().copied();
-            match event.tombstone {
-                true => keys.remove(&key),
-                false => keys.insert(key),
+            if event.tombstone {
+                keys.remove(&key)
+            } else {
+                keys.insert(key)
             };
         }
     }
@@ -106,9 +107,10 @@ pub fn check(path: &Path, out: &mut dyn Write) -> Result<(), CommandError> {
             snapshot.check_sum()?
         }
     };
-    let summed = match has_sum {
-        true => "sound, and its SHA-256 matches",
-        false => "sound; it has no SHA-256",
+    let summed = if has_sum {
+        "sound, and its SHA-256 matches"
+    } else {
+        "sound; it has no SHA-256"
     };
     Ok(writeln!(out, "{summed}")?)
 }
@@ -177,12 +179,13 @@ impl LogDirectory {
 fn check_log_directory(dir: &Path) -> Result<(), CommandError> {
     let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
     // The root of a file system contains the directory lost+found.
-    match entries.any(|entry| !entry.path().is_dir()) {
-        false => Ok(()),
-        true => Err(failed(format_args!(
+    if entries.any(|entry| !entry.path().is_dir()) {
+        Err(failed(format_args!(
             "--wal-dir {} contains files; move them away, or name another directory",
             dir.display()
-        ))),
+        )))
+    } else {
+        Ok(())
     }
 }
 

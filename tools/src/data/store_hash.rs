@@ -26,9 +26,10 @@ pub fn hash_history(
     // Of the compacted changes, etcd hashes those that are still current. If no key exists, it
     // hashes all that the compaction has left.
     let has_keys = store.read(|view| has_keys(view, revision));
-    let current_at = match has_keys.map_err(failed)? || newest.is_some() {
-        true => revision,
-        false => compacted,
+    let current_at = if has_keys.map_err(failed)? || newest.is_some() {
+        revision
+    } else {
+        compacted
     };
     let mut bumps = bumps.into_iter().peekable();
     let (mut hasher, mut bar) = (Hasher::default(), Bar::new("hash"));

@@ -23,13 +23,12 @@ impl Printable for Vec<EndpointHealth> {
             error,
         } in self
         {
-            match error.is_empty() {
-                true => to.line(format_args!(
+            if error.is_empty() {
+                to.line(format_args!(
                     "{endpoint} is healthy: successfully committed proposal: took = {took}"
-                ))?,
-                false => {
-                    eprintln!("{endpoint} is unhealthy: failed to commit proposal: {error}");
-                }
+                ))?
+            } else {
+                eprintln!("{endpoint} is unhealthy: failed to commit proposal: {error}");
             }
         }
         Ok(())
@@ -331,9 +330,10 @@ pub fn format_bytes(bytes: u64) -> String {
     let scaled = bytes as f64 / 1000f64.powi(power as i32);
     let rounded = (scaled * 10.0 + 0.5).floor() / 10.0;
     let unit = UNITS[power as usize];
-    match rounded < 10.0 {
-        true => format!("{rounded:.1} {unit}"),
-        false => format!("{rounded:.0} {unit}"),
+    if rounded < 10.0 {
+        format!("{rounded:.1} {unit}")
+    } else {
+        format!("{rounded:.0} {unit}")
     }
 }
 

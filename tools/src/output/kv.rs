@@ -125,9 +125,10 @@ fn operation(response: &Response) -> Option<(u32, &'static str, &dyn Operation)>
 
 impl Printable for ClientResponse<TxnResponse> {
     fn simple(&self, to: &mut Printer<'_>) -> io::Result<()> {
-        to.line(match self.body.succeeded {
-            true => "SUCCESS",
-            false => "FAILURE",
+        to.line(if self.body.succeeded {
+            "SUCCESS"
+        } else {
+            "FAILURE"
         })?;
         let operations = self.body.responses.iter().filter_map(operation);
         for (_, _, operation) in operations {

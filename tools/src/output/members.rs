@@ -39,16 +39,18 @@ pub struct MemberChange {
 impl Member {
     /// Returns how messages name the member. It has no name until it has started.
     pub fn label(&self) -> String {
-        match self.name.is_empty() {
-            true => format!("{:x}", self.id),
-            false => format!("'{}' ({:x})", self.name, self.id),
+        if self.name.is_empty() {
+            format!("{:x}", self.id)
+        } else {
+            format!("'{}' ({:x})", self.name, self.id)
         }
     }
 
     fn row(&self) -> Vec<String> {
-        let status = match self.name.is_empty() {
-            true => "unstarted",
-            false => "started",
+        let status = if self.name.is_empty() {
+            "unstarted"
+        } else {
+            "started"
         };
         vec![
             format!("{:x}", self.id),
@@ -61,9 +63,10 @@ impl Member {
     }
 
     fn message(&self, hex: bool) -> Message {
-        let message = match hex {
-            true => Message::default().json_field("ID", Value::Text(format!("{:x}", self.id))),
-            false => Message::default().field(1, "ID", Value::Uint(self.id)),
+        let message = if hex {
+            Message::default().json_field("ID", Value::Text(format!("{:x}", self.id)))
+        } else {
+            Message::default().field(1, "ID", Value::Uint(self.id))
         };
         message
             .field(2, "name", Value::Text(self.name.clone()))
@@ -86,8 +89,8 @@ impl Members {
     }
 
     fn message(&self, hex: bool) -> Message {
-        let header = match hex {
-            true => Message::default()
+        let header = if hex {
+            Message::default()
                 .json_field(
                     "cluster_id",
                     Value::Text(format!("{:x}", self.header.cluster_id)),
@@ -97,8 +100,9 @@ impl Members {
                     Value::Text(format!("{:x}", self.header.member_id)),
                 )
                 .field(3, "revision", Value::Int(self.header.revision))
-                .field(4, "raft_term", Value::Uint(self.header.raft_term)),
-            false => header_message(&self.header),
+                .field(4, "raft_term", Value::Uint(self.header.raft_term))
+        } else {
+            header_message(&self.header)
         };
         let members = self.members.iter().map(|member| {
             let mut message = member.message(hex);

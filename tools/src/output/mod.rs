@@ -134,16 +134,18 @@ impl Printer<'_> {
 
     /// Writes the id of a member or of the cluster.
     fn id_field(&mut self, name: &str, id: u64) -> io::Result<()> {
-        match self.hex {
-            true => self.field(name, format_args!("{id:x}")),
-            false => self.field(name, id),
+        if self.hex {
+            self.field(name, format_args!("{id:x}"))
+        } else {
+            self.field(name, id)
         }
     }
 
     fn lease_field(&mut self, name: &str, id: i64) -> io::Result<()> {
-        match self.hex {
-            true => self.field(name, lease_id(id)),
-            false => self.field(name, id),
+        if self.hex {
+            self.field(name, lease_id(id))
+        } else {
+            self.field(name, id)
         }
     }
 
@@ -169,20 +171,22 @@ impl Printer<'_> {
     /// Writes the key on one line and the value on the next.
     fn pair(&mut self, kv: &OwnedKeyValue) -> io::Result<()> {
         if !self.value_only {
-            match self.hex {
-                true => self.bytes(&kv.key)?,
-                false => self.bytes(&screen::one_line(&kv.key))?,
+            if self.hex {
+                self.bytes(&kv.key)?
+            } else {
+                self.bytes(&screen::one_line(&kv.key))?
             }
         }
         self.bytes(&kv.value)
     }
 
     fn bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
-        match self.hex {
-            true => bytes
+        if self.hex {
+            bytes
                 .iter()
-                .try_for_each(|byte| write!(self.to, "\\x{byte:02x}"))?,
-            false => self.to.write_all(bytes)?,
+                .try_for_each(|byte| write!(self.to, "\\x{byte:02x}"))?
+        } else {
+            self.to.write_all(bytes)?
         }
         self.to.write_all(b"\n")
     }

@@ -92,9 +92,10 @@ impl Verdict {
 }
 
 fn id(id: u64, hex: bool) -> Value {
-    match hex {
-        true => Value::Text(format!("{id:x}")),
-        false => Value::Uint(id),
+    if hex {
+        Value::Text(format!("{id:x}"))
+    } else {
+        Value::Uint(id)
     }
 }
 

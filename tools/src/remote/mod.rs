@@ -80,12 +80,15 @@ impl Remote {
                 receive(message)
             });
             // Another attempt would pass on the first messages again.
-            ended.map_err(|error| match has_begun && error.auth_error().is_some() {
-                true => exit(
-                    exit_code::INTERRUPTED,
-                    format_args!("{}: {error}", self.endpoint),
-                ),
-                false => error,
+            ended.map_err(|error| {
+                if has_begun && error.auth_error().is_some() {
+                    exit(
+                        exit_code::INTERRUPTED,
+                        format_args!("{}: {error}", self.endpoint),
+                    )
+                } else {
+                    error
+                }
             })
         })
     }

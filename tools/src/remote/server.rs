@@ -31,9 +31,10 @@ impl Remote {
     }
 
     pub(super) fn unreachable(&self, error: &io::Error) -> CommandError {
-        match TlsRefusal::caused(error) {
-            true => self.unanswered(error, None),
-            false => self.failed(error),
+        if TlsRefusal::caused(error) {
+            self.unanswered(error, None)
+        } else {
+            self.failed(error)
         }
     }
 

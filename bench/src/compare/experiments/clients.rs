@@ -98,9 +98,10 @@ fn prepare<'a>(
         }
         is_native_first = !is_native_first;
         let (native, grpc);
-        match is_native_first {
-            true => (native, grpc) = (rate("native")?, rate("grpc")?),
-            false => (grpc, native) = (rate("grpc")?, rate("native")?),
+        if is_native_first {
+            (native, grpc) = (rate("native")?, rate("grpc")?)
+        } else {
+            (grpc, native) = (rate("grpc")?, rate("native")?)
         }
         Ok(sample.compared(Figure::Rate, native, grpc))
     }))

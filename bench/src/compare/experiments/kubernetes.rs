@@ -78,9 +78,10 @@ fn rate(setup: &Setup) -> Result<f64, String> {
             "does not sustain"
         };
         eprintln!("etcd {verdict} {rate:.0} changes/s");
-        match holds {
-            true => sustained = rate,
-            false => too_high = rate,
+        if holds {
+            sustained = rate;
+        } else {
+            too_high = rate;
         }
     }
     Ok(*setup.kubernetes_rate.get_or_init(|| 0.7 * sustained))
@@ -115,9 +116,10 @@ fn run_long(setup: &Setup) -> Result<Sample, String> {
 fn largest_sizes(server: &Server, ended: &AtomicBool) -> Result<(Figures, Figures), String> {
     let (begin, mut first, mut later) = (Instant::now(), Figures::new(), Figures::new());
     while !ended.load(Ordering::Relaxed) {
-        let part = match begin.elapsed() < FIRST {
-            true => &mut first,
-            false => &mut later,
+        let part = if begin.elapsed() < FIRST {
+            &mut first
+        } else {
+            &mut later
         };
         let memory = (Figure::Memory, server.anonymous_bytes()?);
         for (figure, bytes) in [memory, (Figure::DiskSpace, disk_space(server.folder()))] {

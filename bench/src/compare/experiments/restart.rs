@@ -46,8 +46,9 @@ fn kill_under_load(server: &mut Server, data: DataSet) -> Result<Duration, Strin
     let took = server.kill_and_resume()?;
     // The kill has closed the connections of the load, so some of its requests must have failed.
     let outcome = under_load.join().map_err(|_| "the load panicked")?;
-    match outcome.is_ok_and(|outcome| outcome.failed() == 0) {
-        true => Err("no request failed although the server was killed".into()),
-        false => Ok(took),
+    if outcome.is_ok_and(|outcome| outcome.failed() == 0) {
+        Err("no request failed although the server was killed".into())
+    } else {
+        Ok(took)
     }
 }

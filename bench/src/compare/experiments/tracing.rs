@@ -50,9 +50,10 @@ fn compare_with_untraced(setup: &Setup) -> Result<Sample, String> {
         .metric("quoin_spans_exported_total")?
         .unwrap_or(0.0);
     // Each sampled put has six.
-    match spans >= 4.0 * puts as f64 / 1000.0 {
-        true => Ok(sample),
-        false => Err(format!("only {spans} spans were exported for {puts} puts")),
+    if spans >= 4.0 * puts as f64 / 1000.0 {
+        Ok(sample)
+    } else {
+        Err(format!("only {spans} spans were exported for {puts} puts"))
     }
 }
 

@@ -118,10 +118,11 @@ fn common_hash(members: &[Server]) -> Result<String, String> {
         let response = gateway::call(member.address(), "maintenance/hashkv", &request, TIMEOUT)?;
         hashes.push(response["hash"].as_u64().ok_or("HashKV returned no hash")?);
     }
-    match hashes.iter().all(|hash| *hash == hashes[0]) {
-        true => Ok(format!("the hash {} at revision {revision}", hashes[0])),
-        false => Err(format!(
+    if hashes.iter().all(|hash| *hash == hashes[0]) {
+        Ok(format!("the hash {} at revision {revision}", hashes[0]))
+    } else {
+        Err(format!(
             "the hashes at revision {revision} differ: {hashes:?}"
-        )),
+        ))
     }
 }

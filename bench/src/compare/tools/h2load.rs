@@ -82,12 +82,13 @@ fn least_response(call: Call, data: DataSet) -> u64 {
 }
 
 fn check_size(found: &ToolResult, bytes: u64, each: u64) -> Result<(), String> {
-    match bytes >= each * found.requests {
-        true => Ok(()),
-        false => Err(format!(
+    if bytes >= each * found.requests {
+        Ok(())
+    } else {
+        Err(format!(
             "{} responses had only {bytes} bytes: the server refused some calls",
             found.requests
-        )),
+        ))
     }
 }
 
@@ -140,9 +141,10 @@ mod tests {
         // A real response to a put has 33 bytes.
         let put = |refused: u64| {
             let send = |flags: &[&str]| {
-                let (requests, refused) = match flags.contains(&"-n") {
-                    true => (1, 0),
-                    false => (1000, refused),
+                let (requests, refused) = if flags.contains(&"-n") {
+                    (1, 0)
+                } else {
+                    (1000, refused)
                 };
                 let result = ToolResult::new(1.0, None, requests);
                 Ok((result, (requests - refused) * 33))

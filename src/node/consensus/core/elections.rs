@@ -130,9 +130,10 @@ impl RaftCore {
         }
         let voters = &self.membership.roles.voters;
         let is_earlier = |id: &&u64| **id != member && **id < self.config.member;
-        let ticks_left = match self.disk_full {
-            true => 1 + voters.len(),
-            false => 1 + voters.iter().filter(is_earlier).count(),
+        let ticks_left = if self.disk_full {
+            1 + voters.len()
+        } else {
+            1 + voters.iter().filter(is_earlier).count()
         };
         // As long as a member follows a leader, it refuses its vote to others.
         self.step_down();

@@ -69,9 +69,10 @@ impl RaftCore {
         // durable, it would use the same term again for other entries, which its learners could not
         // tell from the first ones.
         let mut messages = ready.take_persisted_messages();
-        match self.vote_append <= self.durable_append {
-            true => self.send(ready.take_messages(), &mut out.messages),
-            false => messages.append(&mut ready.take_messages()),
+        if self.vote_append <= self.durable_append {
+            self.send(ready.take_messages(), &mut out.messages)
+        } else {
+            messages.append(&mut ready.take_messages())
         }
         self.pending.push_back(PendingReady {
             ready: ready.number(),

@@ -118,9 +118,10 @@ impl Passwords {
 
     /// Returns the call for which the thread can work now.
     pub fn take_next(&mut self) -> Option<PasswordCall> {
-        match self.is_running {
-            true => None,
-            false => self.current.take().or_else(|| self.waiting.pop()),
+        if self.is_running {
+            None
+        } else {
+            self.current.take().or_else(|| self.waiting.pop())
         }
     }
 

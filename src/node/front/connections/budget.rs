@@ -99,8 +99,9 @@ impl Budgets {
 /// Returns the error for a response that does not fit in `budget` bytes. If responses of its kind
 /// may have more, up to `bytes_max` bytes, it may fit later, when more memory is free.
 pub fn too_long(budget: usize, bytes_max: usize) -> api::Error {
-    match budget < bytes_max {
-        true => api::Error::TooManyRequests,
-        false => api::Error::ResponseTooLarge,
+    if budget < bytes_max {
+        api::Error::TooManyRequests
+    } else {
+        api::Error::ResponseTooLarge
     }
 }

@@ -492,9 +492,10 @@ impl LockWorkflow {
     /// may know that from another call with the same lease: an earlier one, or a repetition of this
     /// one. So the key stays, as in etcd, until the client or the end of the lease deletes it.
     fn give_up(&mut self, has_older: bool) -> Action {
-        match has_older || self.waited || self.owns_lease {
-            true => self.delete_key(),
-            false => self.end(),
+        if has_older || self.waited || self.owns_lease {
+            self.delete_key()
+        } else {
+            self.end()
         }
     }
 

@@ -73,10 +73,11 @@ impl MemberState {
                 // The change has taken effect, so the client must not repeat it elsewhere.
                 failure.to_api()
             })?;
-            let added = match waiter.body == ADDITION {
+            let added = if waiter.body == ADDITION {
                 // Another call may have removed the member again.
-                true => Some(roster.member(id).ok_or(MemberRefusal::NotFound)?),
-                false => None,
+                Some(roster.member(id).ok_or(MemberRefusal::NotFound)?)
+            } else {
+                None
             };
             client.write(|connection| {
                 encode_members(&header, added, &roster.members, &mut connection.output);

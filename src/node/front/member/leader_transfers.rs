@@ -68,9 +68,10 @@ impl LeaderTransfers {
             let has_moved = call.target == leader;
             let is_over = has_moved || now_ns >= call.deadline_ns;
             if is_over && let Some(mut client) = clients.get(call.connection) {
-                match has_moved {
-                    true => finish(&mut client, call.stream),
-                    false => client.close_call(call.stream, Some(overdue())),
+                if has_moved {
+                    finish(&mut client, call.stream)
+                } else {
+                    client.close_call(call.stream, Some(overdue()))
                 }
             }
             !is_over

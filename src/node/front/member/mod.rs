@@ -175,21 +175,23 @@ impl MemberState {
         if !self.is_leader() {
             return refused("etcdserver: not leader");
         }
-        match self
+        if self
             .roster(reader)
             .is_ok_and(|roster| roster.voters.contains(&target))
         {
-            true => Ok(()),
-            false => refused("etcdserver: bad leader transferee"),
+            Ok(())
+        } else {
+            refused("etcdserver: bad leader transferee")
         }
     }
 
     /// Returns the format of a backup. gRPC libraries send a user agent, and their users expect etcd's
     /// format. No release of quoinctl sends one.
     pub fn snapshot_format(&self, has_user_agent: bool) -> SnapshotFormat {
-        self.config.snapshot_format.unwrap_or(match has_user_agent {
-            true => SnapshotFormat::Etcd,
-            false => SnapshotFormat::Quoin,
+        self.config.snapshot_format.unwrap_or(if has_user_agent {
+            SnapshotFormat::Etcd
+        } else {
+            SnapshotFormat::Quoin
         })
     }
 

@@ -129,9 +129,10 @@ impl<'a> Operation<'a> {
             return wire::decode_watch(kind, frame.body).map(Operation::Watch);
         }
         let request = wire::decode_request(kind, frame.body)?;
-        match kind.is_internal() {
-            true => Err(Malformed::UnknownKind(kind.number())),
-            false => Ok(Operation::Store(request.into())),
+        if kind.is_internal() {
+            Err(Malformed::UnknownKind(kind.number()))
+        } else {
+            Ok(Operation::Store(request.into()))
         }
     }
 

@@ -182,9 +182,10 @@ impl PrefixCounter {
             return;
         };
         let prefix = &mut self.counts[open.at];
-        let counts = match open.is_read {
-            true => &mut prefix.reads,
-            false => &mut prefix.writes,
+        let counts = if open.is_read {
+            &mut prefix.reads
+        } else {
+            &mut prefix.writes
         };
         counts.calls += 1;
         counts.bytes += open.bytes;

@@ -370,9 +370,10 @@ fn step(
 fn must_wait(client: &Client<'_>, work: &StreamTask) -> bool {
     let (connection, unsent_bytes) = (&*client.connection, client.connection.unsent_bytes());
     // A list of leases is refused instead of waiting, so its limit is not lowered with the memory.
-    let unsent_bytes_max = match work.uses_lease_list() {
-        true => limits::STREAMED_BYTES_PER_CONNECTION,
-        false => connection.unsent_bytes_max(),
+    let unsent_bytes_max = if work.uses_lease_list() {
+        limits::STREAMED_BYTES_PER_CONNECTION
+    } else {
+        connection.unsent_bytes_max()
     };
     connection.calls.is_some()
         && (unsent_bytes > 0 || work.buffered() == 0)

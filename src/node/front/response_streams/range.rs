@@ -108,9 +108,10 @@ impl StreamedRange {
             return self.write_chunk(view, held, out);
         }
         let before = out.len();
-        match self.begin(view, out)? {
-            true => self.write(view, before, out),
-            false => Ok(SliceResult::Working),
+        if self.begin(view, out)? {
+            self.write(view, before, out)
+        } else {
+            Ok(SliceResult::Working)
         }
     }
 
@@ -275,9 +276,10 @@ fn size<T: TreeRead>(
 ) -> Result<StopReason, Failure> {
     let keys_only = probe.is_keys_only();
     probe.step(view, limits::SLICE_ENTRIES, &mut |item| {
-        let value = match keys_only {
-            true => 0,
-            false => item.latest.value_len as usize,
+        let value = if keys_only {
+            0
+        } else {
+            item.latest.value_len as usize
         };
         *bytes += range_chunks::pair_bytes(&apply::key_only(item.key, &item.latest), value);
         *pairs += 1;

@@ -169,9 +169,10 @@ impl ConnectionStreams {
 
     /// Adds a response that can continue. A response for which other clients wait comes first.
     pub fn push_working(&mut self, response_stream: ResponseStream) {
-        match response_stream.work.uses_lease_list() {
-            true => self.working.push_front(response_stream),
-            false => self.working.push_back(response_stream),
+        if response_stream.work.uses_lease_list() {
+            self.working.push_front(response_stream)
+        } else {
+            self.working.push_back(response_stream)
         }
     }
 

@@ -29,9 +29,10 @@ impl Bench {
             key: key.to_vec(),
             range_end: Vec::new(),
         };
-        self.change_users(match is_granted {
-            true => Change::Grant { role, permission },
-            false => Change::Revoke { role, permission },
+        self.change_users(if is_granted {
+            Change::Grant { role, permission }
+        } else {
+            Change::Revoke { role, permission }
         });
     }
 
@@ -395,9 +396,10 @@ fn a_login_that_a_change_of_its_password_overtakes_is_judged_by_the_new_one() {
             let token = field(&response, 2).unwrap().bytes().unwrap();
             bench.get_with(id, token)
         });
-        match is_valid {
-            true => assert_eq!(outcome, Ok(Ok(()))),
-            false => assert_eq!(outcome, Err(AuthError::LoginFailed.into())),
+        if is_valid {
+            assert_eq!(outcome, Ok(Ok(())))
+        } else {
+            assert_eq!(outcome, Err(AuthError::LoginFailed.into()))
         }
     }
 }

@@ -44,9 +44,10 @@ fn key_created(
     if cancelled {
         assert!(matches!(workflow.step(LockEvent::Cancelled), Action::Wait));
     }
-    let response = match is_new {
-        true => Response::Put(PutResponse::default()),
-        false => found(true),
+    let response = if is_new {
+        Response::Put(PutResponse::default())
+    } else {
+        found(true)
     };
     let txn = Response::Txn(TxnResponse {
         succeeded: is_new,

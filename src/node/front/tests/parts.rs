@@ -150,17 +150,21 @@ pub(super) fn one_of<T: Copy>(rng: &mut Rng, of: &[T]) -> T {
 }
 
 fn any_range(rng: &mut Rng, newest: i64) -> RangeRequest<'static> {
-    let filter = |rng: &mut Rng| match rng.one_in(5) {
-        true => 1 + rng.below(newest as u64) as i64,
-        false => 0,
+    let filter = |rng: &mut Rng| {
+        if rng.one_in(5) {
+            1 + rng.below(newest as u64) as i64
+        } else {
+            0
+        }
     };
     RangeRequest {
         key: one_of(rng, &[&b"a"[..], b"k", b"k000500", b"k002900"]),
         range_end: one_of(rng, &[&b"\0"[..], b"l", b"k002000", b"k000400"]),
         limit: one_of(rng, &[0, 0, 1, 3, 700, 1024, 1500, 2999, 5000]),
-        revision: match rng.one_in(2) {
-            true => 0,
-            false => 2 + rng.below(newest as u64 - 1) as i64,
+        revision: if rng.one_in(2) {
+            0
+        } else {
+            2 + rng.below(newest as u64 - 1) as i64
         },
         sort_order: one_of(
             rng,
@@ -438,13 +442,12 @@ fn the_purge_waits_for_what_is_read_in_slices() {
                 0 => bench.newest(),
                 revision => revision,
             };
-            match native {
-                true => {
-                    let request = Request::Range(range.clone());
-                    client.raw.request(&request, 1).unwrap();
-                    client.send(&mut bench);
-                }
-                false => drop(bench.front.call(id, 1, Method::Range, &message(&range), 0)),
+            if native {
+                let request = Request::Range(range.clone());
+                client.raw.request(&request, 1).unwrap();
+                client.send(&mut bench);
+            } else {
+                bench.front.call(id, 1, Method::Range, &message(&range), 0);
             }
             assert_eq!(bench.front.take_oldest_read(), Some(Some(revision)));
             for _ in 0..2 {
@@ -454,33 +457,36 @@ fn the_purge_waits_for_what_is_read_in_slices() {
             let newest = bench.newest();
             bench.compact_at(newest);
             bench.purge_up_to(if purges { i64::MAX } else { revision });
-            let response = match native {
-                true => loop {
+            let response = if native {
+                loop {
                     bench.front.begin_turn(bench.now_ns);
                     let responses = client.take(&mut bench);
                     if let [(1, response)] = &responses[..] {
                         break response.clone();
                     }
-                },
-                false => match bench.take_long(id, |_| {}) {
+                }
+            } else {
+                match bench.take_long(id, |_| {}) {
                     (bytes, None) => {
                         assert!(bytes == encoded, "{range:?}");
                         "whole".to_owned()
                     }
                     (_, Some(status)) => status.message.into_owned(),
-                },
+                }
             };
-            let compacted = match native {
-                true => format!("{:?}", Some(Error::Compacted)),
-                false => "etcdserver: mvcc: required revision has been compacted".to_owned(),
+            let compacted = if native {
+                format!("{:?}", Some(Error::Compacted))
+            } else {
+                "etcdserver: mvcc: required revision has been compacted".to_owned()
             };
             let values = expected
                 .kvs
                 .iter()
                 .map(|kv| String::from_utf8_lossy(&kv.value));
-            let whole = match native {
-                true => format!("range [{}]", values.collect::<Vec<_>>().join(",")),
-                false => "whole".to_owned(),
+            let whole = if native {
+                format!("range [{}]", values.collect::<Vec<_>>().join(","))
+            } else {
+                "whole".to_owned()
             };
             let what = if purges { compacted } else { whole };
             assert!(

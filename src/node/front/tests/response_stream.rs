@@ -392,9 +392,10 @@ fn long_answers_wait_for_a_client_that_takes_nothing() {
         for (response, bytes) in bench.pieces(id) {
             assert_eq!(response.refused, None);
             left[response.stream as usize] += bytes.len();
-            match response.more {
-                true => drop(bench.front.continue_response(id, response.stream, 0)),
-                false => ended += 1,
+            if response.more {
+                bench.front.continue_response(id, response.stream, 0);
+            } else {
+                ended += 1;
             }
         }
         bench.front.begin_turn(0);

@@ -76,21 +76,23 @@ fn any_streamed(rng: &mut Rng, newest: i64) -> RangeRequest<'static> {
         SortTarget::Mod,
         SortTarget::Value,
     ];
-    let (sort_order, sort_target) = match rng.one_in(3) {
-        true => (SortOrder::None, one_of(rng, &targets)),
-        false => (
+    let (sort_order, sort_target) = if rng.one_in(3) {
+        (SortOrder::None, one_of(rng, &targets))
+    } else {
+        (
             one_of(rng, &[SortOrder::None, SortOrder::Ascend]),
             SortTarget::Key,
-        ),
+        )
     };
     RangeRequest {
         key: one_of(rng, &[&b"a"[..], b"k", b"k000500", b"k000976", b"k002900"]),
         // The keys from `k000976` to `k002000` are exactly as many as one slice reads.
         range_end: one_of(rng, &[&b"\0"[..], b"l", b"k002000", b"k000400", b""]),
         limit: one_of(rng, &[0, 0, 1, 3, 437, 700, 1024, 1500, 2999, 5000]),
-        revision: match rng.one_in(2) {
-            true => 0,
-            false => 1 + rng.below(newest as u64) as i64,
+        revision: if rng.one_in(2) {
+            0
+        } else {
+            1 + rng.below(newest as u64) as i64
         },
         sort_order,
         sort_target,

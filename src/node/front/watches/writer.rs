@@ -180,9 +180,10 @@ impl<'f> WatchWriter<'f> {
             return Encoding::LockWorkflow(owner, lock_workflow);
         }
         let client = self.clients.get(owner.connection);
-        match client.is_some_and(|client| client.connection.calls.is_some()) {
-            true => Encoding::Etcd,
-            false => Encoding::Native,
+        if client.is_some_and(|client| client.connection.calls.is_some()) {
+            Encoding::Etcd
+        } else {
+            Encoding::Native
         }
     }
 
@@ -286,9 +287,10 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         connection.watch_blocked |= budget == 0 || waits;
         let stream = connection.streams.get(&owner.stream);
         let stalled = stream.is_some_and(|stream| stream.stalled);
-        match connection.phase == Phase::Closing || starved || waits || stalled {
-            true => 0,
-            false => budget,
+        if connection.phase == Phase::Closing || starved || waits || stalled {
+            0
+        } else {
+            budget
         }
     }
 
@@ -356,9 +358,10 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         for event in events {
             large_revision.add(event, limit);
         }
-        match large_revision.bytes > limits::RESPONSE_BYTES_MAX {
-            true => Err(TooLarge),
-            false => Ok(()),
+        if large_revision.bytes > limits::RESPONSE_BYTES_MAX {
+            Err(TooLarge)
+        } else {
+            Ok(())
         }
     }
 

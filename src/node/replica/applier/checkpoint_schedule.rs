@@ -80,9 +80,10 @@ impl CheckpointSchedule {
     /// Returns when a checkpoint will be due if nothing else happens; `full` says whether the disk
     /// is full.
     pub fn due_at(&self, full: bool) -> u64 {
-        let after_ns = match full {
-            true => self.config.retry_ns.min(self.config.interval_ns),
-            false => self.config.interval_ns,
+        let after_ns = if full {
+            self.config.retry_ns.min(self.config.interval_ns)
+        } else {
+            self.config.interval_ns
         };
         (self.began_ns.saturating_add(after_ns)).max(self.not_before_ns)
     }

@@ -47,9 +47,10 @@ impl ExpectedGrowth {
     /// Returns the bytes of free pages that will probably be needed until the next purge has ended.
     /// These are twice the bytes of the entries, because a purge copies pages before it frees them.
     pub fn bytes(&self, now_ns: u64) -> u64 {
-        match now_ns < self.ends_ns() {
-            true => (2 * self.bytes_before).min(FREED_SPACE_BYTES_MAX),
-            false => 0,
+        if now_ns < self.ends_ns() {
+            (2 * self.bytes_before).min(FREED_SPACE_BYTES_MAX)
+        } else {
+            0
         }
     }
 

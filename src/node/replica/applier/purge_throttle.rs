@@ -204,11 +204,12 @@ impl PurgeThrottle {
         } else {
             limits::SLICE_PAUSE_US
         };
-        let due_ns = match self.is_budget_used() {
-            true => u64::MAX,
-            false => context
+        let due_ns = if self.is_budget_used() {
+            u64::MAX
+        } else {
+            context
                 .activity
-                .next_slice_ns(self.slices.began_ns, pause_us),
+                .next_slice_ns(self.slices.began_ns, pause_us)
         };
         self.slices
             .next_ns(self.debt(), due_ns)
@@ -326,9 +327,10 @@ impl PurgeThrottle {
     /// Records that the checkpoint has ended. If it is durable, moves the replies that waited for
     /// it to `outcomes`; otherwise they wait for the next one.
     pub fn checkpoint_ends(&mut self, durable: bool, outcomes: &mut Vec<(ReplyTarget, Outcome)>) {
-        match durable {
-            true => outcomes.append(&mut self.awaiting_checkpoint),
-            false => self.complete.append(&mut self.awaiting_checkpoint),
+        if durable {
+            outcomes.append(&mut self.awaiting_checkpoint)
+        } else {
+            self.complete.append(&mut self.awaiting_checkpoint)
         }
     }
 }

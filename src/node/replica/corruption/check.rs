@@ -98,9 +98,10 @@ impl CorruptionCheck {
             interval_ns,
             events: config.hashed_per_turn,
             at_start,
-            pass_ns: match at_start {
-                true => now_ns,
-                false => now_ns.saturating_add(interval_ns),
+            pass_ns: if at_start {
+                now_ns
+            } else {
+                now_ns.saturating_add(interval_ns)
             },
             pass: None,
             next_ns: now_ns,
@@ -126,9 +127,10 @@ impl CorruptionCheck {
     /// `applied` is the index of the last applied entry.
     pub fn next_ns(&self, applied: u64) -> u64 {
         let asks = self.pass.as_ref().is_some_and(|pass| pass.part.is_none());
-        match asks || self.next_request(applied).is_some() {
-            true => self.next_ns,
-            false => u64::MAX,
+        if asks || self.next_request(applied).is_some() {
+            self.next_ns
+        } else {
+            u64::MAX
         }
     }
 
@@ -392,9 +394,10 @@ impl CorruptionCheck {
         }
         if is_last || pass.others.is_empty() || !is_right {
             self.pass = None;
-            self.pass_ns = now_ns.saturating_add(match self.at_start {
-                true => limits::HISTORY_RETRY_MS * MS,
-                false => self.interval_ns,
+            self.pass_ns = now_ns.saturating_add(if self.at_start {
+                limits::HISTORY_RETRY_MS * MS
+            } else {
+                self.interval_ns
             });
         }
         differing

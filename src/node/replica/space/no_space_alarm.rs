@@ -37,9 +37,10 @@ impl NoSpaceAlarm {
     /// Returns the error for the refused writes. After [`Error::NoLeader`], clients go on to
     /// another member.
     pub fn error(&self) -> Error {
-        match self.others_have_space {
-            true => Error::NoLeader,
-            false => Error::NoSpace,
+        if self.others_have_space {
+            Error::NoLeader
+        } else {
+            Error::NoSpace
         }
     }
 

@@ -270,9 +270,10 @@ impl World {
                 SentMessage::Compacted(id, compacted) => {
                     assert_eq!(compacted, self.store.meta.compacted);
                     let seen = self.seen[at].remove(&id).expect("a watch that exists");
-                    let oldest = match seen.was_live {
-                        true => self.store.meta.horizon().kept,
-                        false => compacted,
+                    let oldest = if seen.was_live {
+                        self.store.meta.horizon().kept
+                    } else {
+                        compacted
                     };
                     assert!(seen.next < oldest, "{seen:?} was not overtaken");
                 }

@@ -237,9 +237,10 @@ impl RecordingSink {
 
 impl WatchSink<u32> for RecordingSink {
     fn budget(&mut self, owner: u32) -> usize {
-        match self.stalled.contains(&owner) || self.patience == Some(0) {
-            true => 0,
-            false => self.budget.unwrap_or(usize::MAX),
+        if self.stalled.contains(&owner) || self.patience == Some(0) {
+            0
+        } else {
+            self.budget.unwrap_or(usize::MAX)
         }
     }
 

@@ -22,9 +22,10 @@ fn frames() -> Vec<(FrameDecoder, Vec<u8>)> {
     let mut add = |replies: bool, write: &dyn Fn(&mut Vec<u8>)| {
         let mut frame = Vec::new();
         write(&mut frame);
-        let decoder = match replies {
-            true => FrameDecoder::replies(1 << 20),
-            false => FrameDecoder::requests(1 << 20),
+        let decoder = if replies {
+            FrameDecoder::replies(1 << 20)
+        } else {
+            FrameDecoder::requests(1 << 20)
         };
         frames.push((decoder, frame));
     };

@@ -128,11 +128,12 @@ impl Document {
         let (node, line) = &self.nodes[id.0];
         let bytes = node.scalar().map_or(0, |scalar| scalar.text.len());
         self.expanded_bytes.update(|sum| sum + bytes + 1);
-        match self.expanded_bytes.get() <= EXPANDED_BYTES_MAX {
-            true => Ok(node),
-            false => Err(format!(
+        if self.expanded_bytes.get() <= EXPANDED_BYTES_MAX {
+            Ok(node)
+        } else {
+            Err(format!(
                 "its aliases expand to more than 4 MiB (at line {line})"
-            )),
+            ))
         }
     }
 

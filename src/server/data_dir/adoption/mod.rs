@@ -132,9 +132,10 @@ fn check_newer_inside(dir: &Path, snap: Snap) -> Result<(), StartError> {
         return Err(refusal(dir, INCOMPLETE));
     }
     // A damaged identity must not keep a backup from replacing the data.
-    match inside.map(|it| it.log_id) == beside.unwrap_or(None).map(|it| it.log_id) {
-        true => Err(refusal(dir, TWO_STORES)),
-        false => Ok(()),
+    if inside.map(|it| it.log_id) == beside.unwrap_or(None).map(|it| it.log_id) {
+        Err(refusal(dir, TWO_STORES))
+    } else {
+        Ok(())
     }
 }
 
@@ -169,9 +170,10 @@ const INCOMPLETE: &str = "holds only a part of a restored store, or other files 
     and copy the restored folder again";
 
 fn check_replaced(dir: &Path) -> Result<(), StartError> {
-    match dir.join(GUARDED).exists() || layout::has_store_inside(dir) {
-        true => Ok(()),
-        false => Err(refusal(dir, NOT_REPLACED)),
+    if dir.join(GUARDED).exists() || layout::has_store_inside(dir) {
+        Ok(())
+    } else {
+        Err(refusal(dir, NOT_REPLACED))
     }
 }
 
@@ -202,9 +204,10 @@ fn adopt_restored(
     if has_data {
         check_replaced(dir)?;
         if snap != Snap::Guard(Some(restored.log_id)) || !member_folder::is_offered(dir) {
-            return Err(match is_own_guard {
-                true => refusal(dir, LEFT_OVER),
-                false => refusal_of_files(dir, INCOMPLETE),
+            return Err(if is_own_guard {
+                refusal(dir, LEFT_OVER)
+            } else {
+                refusal_of_files(dir, INCOMPLETE)
             });
         }
     }

@@ -48,9 +48,10 @@ impl<'a> Staging<'a> {
 
     /// Completes an interrupted replacement if it counts already, and otherwise undoes it.
     pub fn recover(&self) -> Result<(), StartError> {
-        match self.is_committed()? {
-            true => self.complete(),
-            false => self.discard(),
+        if self.is_committed()? {
+            self.complete()
+        } else {
+            self.discard()
         }
     }
 

@@ -45,11 +45,12 @@ fn list_members(config: &Config, mut targets: Vec<SrvTarget>) -> Result<String, 
         seen.push(address);
     }
     let members = members.join(",");
-    match is_listed {
-        true => Ok(members),
-        false => Err(format!(
+    if is_listed {
+        Ok(members)
+    } else {
+        Err(format!(
             "no SRV record leads to an address of --initial-advertise-peer-urls; there are {members}"
-        )),
+        ))
     }
 }
 

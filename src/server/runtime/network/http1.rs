@@ -64,18 +64,22 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec
             }
             Poll::Ready(Ok(())) | Poll::Pending => {}
         }
-        match conn.handle.is_closed() {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        if conn.handle.is_closed() {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
         }
     })
     .await;
     if sent_all && !shutting_down {
         let mut linger = pin!(io.linger());
         // The front closes the connection if another one needs its place.
-        poll_fn(|cx| match conn.handle.is_closed() {
-            true => Poll::Ready(()),
-            false => linger.as_mut().poll(cx),
+        poll_fn(|cx| {
+            if conn.handle.is_closed() {
+                Poll::Ready(())
+            } else {
+                linger.as_mut().poll(cx)
+            }
         })
         .await;
     }

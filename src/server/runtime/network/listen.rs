@@ -90,9 +90,10 @@ pub fn open(
     config: &Config,
     acceptor: Option<&Arc<TlsAcceptor>>,
 ) -> Result<Vec<Listener>, StartError> {
-    let (clients, http) = match config.listen_http.is_empty() {
-        true => (ListenerKind::AllProtocols, &[][..]),
-        false => (ListenerKind::GrpcAndNative, &config.listen_http[..]),
+    let (clients, http) = if config.listen_http.is_empty() {
+        (ListenerKind::AllProtocols, &[][..])
+    } else {
+        (ListenerKind::GrpcAndNative, &config.listen_http[..])
     };
     let (metrics, peers) = (&config.listen_metrics, &config.listen_peer);
     let all = [&config.listen_client, http, metrics, peers].concat();
@@ -188,9 +189,10 @@ fn open_listener(
         let (listener, shown) = match &url.address {
             Address::Tcp { host, port } => {
                 let mut address = addresses(host, *port)?[0];
-                let listener = match address.ip().is_unspecified() {
-                    true => bind_wildcard(address, all, reuse_port)?,
-                    false => bind(address, false, reuse_port)?,
+                let listener = if address.ip().is_unspecified() {
+                    bind_wildcard(address, all, reuse_port)?
+                } else {
+                    bind(address, false, reuse_port)?
                 };
                 // Accepted sockets inherit this setting. A watch may be silent forever; only
                 // keepalive distinguishes a vanished client from one that has nothing to receive.
@@ -263,9 +265,10 @@ fn bind_wildcard(wildcard: SocketAddr, all: &[Url], reuse_port: bool) -> io::Res
     }
     // The machine has no IPv6, or another program has the port there.
     let ipv4 = (Ipv4Addr::UNSPECIFIED, port).into();
-    let listener = match is_in_use {
-        true => try_bind(ipv4, false, reuse_port)?,
-        false => bind(ipv4, false, reuse_port)?,
+    let listener = if is_in_use {
+        try_bind(ipv4, false, reuse_port)?
+    } else {
+        bind(ipv4, false, reuse_port)?
     };
     if is_in_use || wildcard.is_ipv6() {
         crate::log_warn!("{wildcard} serves only IPv4, because IPv6 is not available: {error}");

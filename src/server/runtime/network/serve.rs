@@ -76,9 +76,10 @@ async fn read_preamble(
         let mut bytes = [0; PREAMBLE_READ_BYTES];
         let read = poll_fn(|cx| {
             handle.register_task(cx);
-            match handle.is_closed() {
-                true => Poll::Ready(Ok(0)),
-                false => transport.poll_read(cx, &mut bytes),
+            if handle.is_closed() {
+                Poll::Ready(Ok(0))
+            } else {
+                transport.poll_read(cx, &mut bytes)
             }
         });
         let count = read.await.ok().filter(|count| *count > 0)?;

@@ -17,9 +17,10 @@ pub type Sample = Option<Box<Parent>>;
 pub fn sample(context: &FrontContext, headers: &HeaderMap) -> Sample {
     let is_enabled = context.metrics.settings.traces.settings.is_enabled;
     let parent = is_enabled.then(|| read_parent(headers))?;
-    let is_sampled = match parent.is_valid() {
-        true => parent.is_sampled(),
-        false => context.front.borrow_mut().timings().draw(),
+    let is_sampled = if parent.is_valid() {
+        parent.is_sampled()
+    } else {
+        context.front.borrow_mut().timings().draw()
     };
     is_sampled.then(|| Box::new(parent))
 }

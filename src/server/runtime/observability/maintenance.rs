@@ -194,9 +194,10 @@ impl Drop for RunningTransfer<'_> {
         // The entry of a running transfer is never removed.
         let counts = all.entry(self.member).or_default();
         counts.running -= 1;
-        match self.is_complete {
-            true => counts.durations.record(self.began.elapsed().as_secs_f64()),
-            false => counts.failures += 1,
+        if self.is_complete {
+            counts.durations.record(self.began.elapsed().as_secs_f64())
+        } else {
+            counts.failures += 1;
         }
     }
 }

@@ -48,12 +48,11 @@ pub fn buckets(
     let mut below = 0;
     for (bucket, count) in counts.iter().enumerate() {
         below += count;
-        let _ = match bucket + 1 == counts.len() {
-            true => writeln!(text, "{name}_bucket{{{labels}le=\"+Inf\"}} {below}"),
-            false => {
-                let end = bound(bucket);
-                writeln!(text, "{name}_bucket{{{labels}le=\"{end}\"}} {below}")
-            }
+        let _ = if bucket + 1 == counts.len() {
+            writeln!(text, "{name}_bucket{{{labels}le=\"+Inf\"}} {below}")
+        } else {
+            let end = bound(bucket);
+            writeln!(text, "{name}_bucket{{{labels}le=\"{end}\"}} {below}")
         };
     }
     let labels = match labels.trim_end_matches(',') {

@@ -157,9 +157,10 @@ pub fn connect(urls: &[Url], local: &LocalMember, to: u64) -> Result<Introduced,
         };
         // Ids follow from URLs, so a server with other data can have the ids of a member.
         if ![0, found.directory].contains(&local.directory_of(to)) {
-            return Err(match found.is_removed {
-                true => PeerFailure::Forced(to),
-                false => PeerFailure::LostData(to),
+            return Err(if found.is_removed {
+                PeerFailure::Forced(to)
+            } else {
+                PeerFailure::LostData(to)
             });
         }
         if found.is_removed {

@@ -146,9 +146,10 @@ impl IncomingPeers {
             || is_current && roster.voters != [local.id];
         let is_for_this = (hello.cluster, hello.to) == (answer.cluster, answer.from);
         let is_admitted = is_for_this && may_be_member && hello.from != local.id;
-        answer.directory = match is_admitted {
-            true => local.admit_directory(hello.from, hello.directory),
-            false => 0,
+        answer.directory = if is_admitted {
+            local.admit_directory(hello.from, hello.directory)
+        } else {
+            0
         };
         // Send this member's identity even if the two do not belong to the same cluster, so that
         // the other member can log the difference.
@@ -171,17 +172,19 @@ impl IncomingPeers {
         if answer.directory != hello.directory && answer.directory != 0 && hello.directory != 0 {
             return Err(PeerFailure::LostData(hello.from));
         }
-        match is_removed {
-            true => Err(PeerFailure::Removed(hello.from)),
-            false => Ok(answer),
+        if is_removed {
+            Err(PeerFailure::Removed(hello.from))
+        } else {
+            Ok(answer)
         }
     }
 
     fn serve(&self, stream: PeerStream, hello: Hello) -> Result<(), PeerFailure> {
         let answer = self.answer(&stream, &hello)?;
-        let opening = match hello.supported_version >= MEMBER_CHANGES {
-            true => read_opening(&stream, Instant::now() + HELLO_TIMEOUT),
-            false => Ok(Opening::Purpose(Purpose::Send(Lane::Urgent), Vec::new())),
+        let opening = if hello.supported_version >= MEMBER_CHANGES {
+            read_opening(&stream, Instant::now() + HELLO_TIMEOUT)
+        } else {
+            Ok(Opening::Purpose(Purpose::Send(Lane::Urgent), Vec::new()))
         };
         let (purpose, urls) = match opening {
             Ok(Opening::Purpose(purpose, urls)) => (purpose, urls),

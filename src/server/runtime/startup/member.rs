@@ -319,12 +319,11 @@ fn log_differing_flags(config: &Config, identity: &Identity, cluster_file: &Clus
         || BTreeSet::from_iter(listed) != BTreeSet::from_iter(stored);
     if differs && !config.cluster.is_empty() {
         let describe = |member: &Member| format!("{}={}", member.name, member.peer_urls.join(","));
-        let advice = match config.is_existing_cluster {
-            true => {
-                "; if this server was just added to a cluster, stop it and empty its data directory \
+        let advice = if config.is_existing_cluster {
+            "; if this server was just added to a cluster, stop it and empty its data directory \
                  (quoin explain 'A member has an old data directory')"
-            }
-            false => "",
+        } else {
+            ""
         };
         crate::log_warn!(
             "--initial-cluster, --initial-advertise-peer-urls or --initial-cluster-token differ from \

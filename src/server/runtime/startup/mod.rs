@@ -144,9 +144,12 @@ fn guard(dir: &DataDir, log_id: u64) {
             path.display()
         );
     }
-    let guarded = member_folder::guard(path, log_id).and_then(|()| match dir.is_inside() {
-        true => dir.mark(),
-        false => member_folder::record_guard(path),
+    let guarded = member_folder::guard(path, log_id).and_then(|()| {
+        if dir.is_inside() {
+            dir.mark()
+        } else {
+            member_folder::record_guard(path)
+        }
     });
     if let Err(error) = guarded {
         crate::log_warn!(
@@ -244,9 +247,10 @@ fn choose_placement(
 /// than there is memory for.
 fn within_memory(config: &Config, place: impl Fn(Option<u16>) -> Placement) -> Placement {
     let (placement, fronts_max) = (place(config.fronts), memory::fronts_max());
-    match config.fronts.is_none() && placement.fronts() > usize::from(fronts_max) {
-        true => place(Some(fronts_max)),
-        false => placement,
+    if config.fronts.is_none() && placement.fronts() > usize::from(fronts_max) {
+        place(Some(fronts_max))
+    } else {
+        placement
     }
 }
 

@@ -80,19 +80,21 @@ fn open_io_uring(executors: &[ExecutorSettings]) -> Result<Io, StartError> {
         "the limit of locked memory cannot be read",
     ))?;
     let needed = executors.len() as u64 * LOCKED_BYTES_PER_EXECUTOR;
-    let counted = match os::may_lock_any_memory() {
+    let counted = if os::may_lock_any_memory() {
         // The kernel counts nothing, but glommio still demands a limit that is enough for one executor.
-        true => 1,
-        false => executors.len() as u64,
+        1
+    } else {
+        executors.len() as u64
     };
     if limit < counted * LOCKED_BYTES_PER_EXECUTOR_MIN {
         return Err(StartError::LockedMemory { limit, needed });
     }
     create_executors(IoBackend::IoUring, executors, Some(ring)).map_err(|error| {
         let call = "creating the executor of a worker";
-        match error.kind() == io::ErrorKind::OutOfMemory && limit < needed {
-            true => StartError::LockedMemory { limit, needed },
-            false => StartError::NoIoUring { call, error },
+        if error.kind() == io::ErrorKind::OutOfMemory && limit < needed {
+            StartError::LockedMemory { limit, needed }
+        } else {
+            StartError::NoIoUring { call, error }
         }
     })
 }

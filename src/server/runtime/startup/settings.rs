@@ -139,9 +139,10 @@ pub fn peers(
     let is_missing =
         |id: &u64| is_new && *id != identity.member_id && !known.confirmed_by.contains(id);
     let missing = known.founders.iter().copied().filter(is_missing).collect();
-    let missing_max = match config.founds_with_majority {
-        true => known.founders.len().saturating_sub(1) / 2,
-        false => 0,
+    let missing_max = if config.founds_with_majority {
+        known.founders.len().saturating_sub(1) / 2
+    } else {
+        0
     };
     let directories = Directories::open(Arc::clone(disk), identity.log_id, missing, missing_max)?;
     if store.missing.is_some() || known.members.len() == 1 {

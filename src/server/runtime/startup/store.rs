@@ -82,14 +82,15 @@ impl Store {
         let must_force = member.cluster_file.has_had_others()
             && (cluster_file.is_forcing || config.forces_new_cluster && !cluster_file.was_forced);
         let may_repair = identity.initialized && cluster_file.members.len() > 1 && !must_force;
-        let opened = match cluster_file.is_damaged && may_repair && !is_installed {
-            true => Err((
+        let opened = if cluster_file.is_damaged && may_repair && !is_installed {
+            Err((
                 StartError::DamagedTree("the tree file is damaged".into()),
                 true,
-            )),
-            false => Store::recover(dir, disks, member)
+            ))
+        } else {
+            Store::recover(dir, disks, member)
                 .and_then(|mut store| store.check_members(dir, member).map(|()| store))
-                .map_err(|error| (error, false)),
+                .map_err(|error| (error, false))
         };
         let mut store = match opened {
             Ok(store) => store,

@@ -127,11 +127,12 @@ fn start_exporter(
     clock: Clock,
 ) -> Result<(), StartError> {
     let queue = Arc::clone(&metrics.settings.traces);
-    match queue.settings.is_enabled {
-        true => start_thread("quoin-traces", &placement.background_cores, move || {
+    if queue.settings.is_enabled {
+        start_thread("quoin-traces", &placement.background_cores, move || {
             exporter::run(&queue, clock)
-        }),
-        false => Ok(()),
+        })
+    } else {
+        Ok(())
     }
 }
 

@@ -46,9 +46,10 @@ fn open_jwt(settings: &JwtSettings) -> Result<Jwt, String> {
                 && private_key
                     .iter()
                     .all(|path| path.is_relative() && !path.exists());
-            match may_be_secret {
-                true => format!("priv-key must name a file that contains the secret: {error}"),
-                false => format!("{private_file} cannot be read: {error}"),
+            if may_be_secret {
+                format!("priv-key must name a file that contains the secret: {error}")
+            } else {
+                format!("{private_file} cannot be read: {error}")
             }
         })?;
     let public = public_key.as_deref().map(read).transpose();
@@ -74,8 +75,9 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
     File::open(path)?
         .take(FILE_BYTES_MAX + 1)
         .read_to_end(&mut bytes)?;
-    match bytes.len() as u64 > FILE_BYTES_MAX {
-        true => Err(io::Error::other("it is longer than 1 MiB")),
-        false => Ok(bytes),
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        Err(io::Error::other("it is longer than 1 MiB"))
+    } else {
+        Ok(bytes)
     }
 }

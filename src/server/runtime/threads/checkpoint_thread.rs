@@ -39,9 +39,10 @@ impl CheckpointThread {
         let mut last: Option<Instant> = None;
         loop {
             let was_short = self.tree.prepare_memory();
-            let wait = match self.metrics.replica().dirty_bytes < IDLE_BYTES && !was_short {
-                true => IDLE_PAUSE,
-                false => Duration::from_millis(limits::TICK_MS),
+            let wait = if self.metrics.replica().dirty_bytes < IDLE_BYTES && !was_short {
+                IDLE_PAUSE
+            } else {
+                Duration::from_millis(limits::TICK_MS)
             };
             self.jobs.wait_take(&mut jobs, Some(wait));
             for job in jobs.drain(..) {

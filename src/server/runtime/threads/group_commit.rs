@@ -52,9 +52,10 @@ impl GroupCommit {
     /// Returns how long to wait for more requests if this many have arrived; 0 means that the write
     /// should begin.
     pub fn wait_ns(&self, requests: u64, now_ns: u64) -> u64 {
-        match requests < self.wanted {
-            true => (self.began_ns + INTERVAL_NS).saturating_sub(now_ns),
-            false => 0,
+        if requests < self.wanted {
+            (self.began_ns + INTERVAL_NS).saturating_sub(now_ns)
+        } else {
+            0
         }
     }
 

@@ -39,9 +39,10 @@ impl ScrubThread {
     pub fn run(self) {
         os::lower_priority();
         // The number of steps is known only after a whole pass.
-        let mut steps = match self.warm_up(&mut Scrub::warming()) {
-            true => self.pages() / STEP_PAGES,
-            false => 0,
+        let mut steps = if self.warm_up(&mut Scrub::warming()) {
+            self.pages() / STEP_PAGES
+        } else {
+            0
         };
         let (mut scrub, mut so_far, mut took) = (Scrub::default(), 0, Duration::ZERO);
         let mut reads = 0;

@@ -416,9 +416,10 @@ impl Worker {
             *empty = outputs;
         }
         self.replica_due_ns = next.at_ns;
-        let wait_ns = match next.now {
-            true => Some(0),
-            false => next.timer_ns.map(|at_ns| at_ns.saturating_sub(now_ns)),
+        let wait_ns = if next.now {
+            Some(0)
+        } else {
+            next.timer_ns.map(|at_ns| at_ns.saturating_sub(now_ns))
         };
         wait_ns.map(Duration::from_nanos)
     }

@@ -57,11 +57,12 @@ impl Admission {
 
     /// Fails if the connection has to end.
     pub fn check_open(&self) -> std::io::Result<()> {
-        match self.closer.is_closed() {
-            true => Err(std::io::Error::other(
+        if self.closer.is_closed() {
+            Err(std::io::Error::other(
                 "its certificate was revoked, or its authority removed",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 

@@ -51,8 +51,9 @@ pub fn limit(requested: i64) -> usize {
 
 /// Returns the pair of an item, without its value if only keys are requested.
 pub fn pair<'i>(keys_only: bool, item: &ScanItem<'i>) -> Result<api::KeyValue<'i>, mvcc::Error> {
-    Ok(match keys_only {
-        true => key_only(item.key, &item.latest),
-        false => api_pair(item.key_value()?),
+    Ok(if keys_only {
+        key_only(item.key, &item.latest)
+    } else {
+        api_pair(item.key_value()?)
     })
 }

@@ -32,9 +32,10 @@ impl Field {
     }
 
     fn value(value: &[u8], descending: bool) -> Field {
-        match descending {
-            true => Field::DescendingValue(Reverse(value.into())),
-            false => Field::Value(value.into()),
+        if descending {
+            Field::DescendingValue(Reverse(value.into()))
+        } else {
+            Field::Value(value.into())
         }
     }
 
@@ -101,9 +102,10 @@ impl<'q> SortedWalk<'q> {
         // With no sort order (which then means ascending) and no filters, only the first keys in
         // key order are considered, one more than the limit: etcd reads no more before it sorts.
         let unordered = request.sort_order == SortOrder::None && !request.has_filters();
-        walk.set_limit(match unordered {
-            true => limit.saturating_add(1),
-            false => usize::MAX,
+        walk.set_limit(if unordered {
+            limit.saturating_add(1)
+        } else {
+            usize::MAX
         });
         Ok(SortedWalk {
             walk,
@@ -265,9 +267,10 @@ impl<'q> SortedWalk<'q> {
             }
             self.sorted.pop();
         }
-        Ok(match self.sorted.is_empty() {
-            true => StopReason::End,
-            false => StopReason::Pause,
+        Ok(if self.sorted.is_empty() {
+            StopReason::End
+        } else {
+            StopReason::Pause
         })
     }
 

@@ -207,9 +207,10 @@ impl<'q> RangeWalk<'q> {
         steps_max: u64,
     ) -> Result<Option<RangeSummary>, Failure> {
         let more = self.more;
-        let count = match more {
-            true => self.count(view, steps_max)?,
-            false => Some(self.live),
+        let count = if more {
+            self.count(view, steps_max)?
+        } else {
+            Some(self.live)
         };
         Ok(count.map(|count| RangeSummary { more, count }))
     }

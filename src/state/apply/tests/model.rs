@@ -97,9 +97,10 @@ impl Model {
     }
 
     fn lease_exists(&self, id: i64) -> Result<(), Error> {
-        match id == 0 || self.leases.contains_key(&id) {
-            true => Ok(()),
-            false => Err(Error::LeaseNotFound),
+        if id == 0 || self.leases.contains_key(&id) {
+            Ok(())
+        } else {
+            Err(Error::LeaseNotFound)
         }
     }
 

@@ -40,9 +40,10 @@ fn within_limit(limit: Option<u64>, len: u64) -> u64 {
         return u64::MAX;
     };
     let third = whole_mib(limit / 3).max(BYTES_MIN);
-    match len <= third / 32 * 31 {
-        true => third,
-        false => third.max(whole_mib(limit / 3 * 2)),
+    if len <= third / 32 * 31 {
+        third
+    } else {
+        third.max(whole_mib(limit / 3 * 2))
     }
 }
 

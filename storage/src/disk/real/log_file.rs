@@ -96,9 +96,10 @@ impl RealLogFile {
     fn write_and_sync(&self, offset: u64, bytes: &[u8]) -> io::Result<Option<Written>> {
         let (file, file_system) = (self.direct.file(), self.direct.file_system());
         if let Some(ring) = &self.access.ring {
-            let method = match file_system.has(Feature::DurableWrite) {
-                true => SyncMethod::Flag,
-                false => SyncMethod::LinkedSync,
+            let method = if file_system.has(Feature::DurableWrite) {
+                SyncMethod::Flag
+            } else {
+                SyncMethod::LinkedSync
             };
             let mut ring = ring.lock().unwrap_or_else(PoisonError::into_inner);
             match ring.write_durable(file, offset, bytes, method) {
@@ -150,9 +151,10 @@ impl RealLogFile {
         let zeros = AlignedBuf::new(ZERO_BLOCKS);
         let mut offset = 0;
         while offset < len {
-            let blocks = match pace(offset) {
-                true => ZERO_BLOCKS,
-                false => SMALL_ZERO_BLOCKS,
+            let blocks = if pace(offset) {
+                ZERO_BLOCKS
+            } else {
+                SMALL_ZERO_BLOCKS
             };
             let count = ((blocks * BLOCK_SIZE) as u64).min(len - offset) as usize;
             self.write(offset, &zeros[..count], false)?;

@@ -38,9 +38,10 @@ impl MemoryLock {
         let mut bytes = self.bytes.load(Ordering::Relaxed);
         while bytes < end && !self.is_exhausted.load(Ordering::Relaxed) {
             let step = STEP_BYTES.min(mapping.map().address_space() as u64 - bytes);
-            let locked = match bytes + step <= self.bytes_max {
-                true => mapping.set_locked(bytes, step, true).map_err(Some),
-                false => Err(None),
+            let locked = if bytes + step <= self.bytes_max {
+                mapping.set_locked(bytes, step, true).map_err(Some)
+            } else {
+                Err(None)
             };
             if let Err(refusal) = locked {
                 self.is_exhausted.store(true, Ordering::Relaxed);

@@ -70,10 +70,11 @@ impl RealPageFile {
         if self.file.metadata()?.len() < offset + len {
             self.file.set_len(offset + len)?;
         }
-        match self.file_system().has(Feature::Overwrite) {
-            true => self.fill_holes(offset, offset + len),
+        if self.file_system().has(Feature::Overwrite) {
+            self.fill_holes(offset, offset + len)
+        } else {
             // The next write would need new blocks again.
-            false => Ok(()),
+            Ok(())
         }
     }
 

@@ -34,9 +34,10 @@ pub(super) fn write_fully(
 
 /// Allocates blocks, growing the file, or frees them if `punch` is set.
 pub(super) fn allocate(file: &File, offset: u64, len: u64, punch: bool) -> io::Result<()> {
-    let mode = match punch {
-        true => FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
-        false => FallocateFlags::empty(),
+    let mode = if punch {
+        FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE
+    } else {
+        FallocateFlags::empty()
     };
     Ok(retry_on_intr(|| fallocate(file, mode, offset, len))?)
 }

@@ -304,12 +304,13 @@ impl State {
             files.insert(*id, file.crash(&mut self.rng));
         }
         let crashed = self.successor(names, files);
-        match crashed.used_bytes() <= self.capacity {
-            true => crashed,
+        if crashed.used_bytes() <= self.capacity {
+            crashed
+        } else {
             // With more blocks in use than the disk has, some would belong to two files. Real file
             // systems prevent this: they reuse a block only after they have durably recorded that
             // it is free.
-            false => self.crash_without_loss(crashed),
+            self.crash_without_loss(crashed)
         }
     }
 

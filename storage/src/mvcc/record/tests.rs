@@ -37,9 +37,10 @@ fn event_fields() -> impl Strategy<Value = (Revision, EventFields)> {
     let told = (numbers(), numbers(), numbers(), 0..400u32);
     (places(), told, any::<bool>()).prop_map(|([at, prev, jump], told, tombstone)| {
         let (create, version, lease, len) = told;
-        let (create, version, lease) = match tombstone {
-            true => (0, 0, 0),
-            false => (create, version, lease),
+        let (create, version, lease) = if tombstone {
+            (0, 0, 0)
+        } else {
+            (create, version, lease)
         };
         let fields = EventFields {
             create,
@@ -111,9 +112,10 @@ proptest! {
         let trees = history(roots, ranks);
         let digits = digits_of(&trees);
         let latest = trees[0].root;
-        let (create, version, lease, value_len) = match tombstone {
-            true => (0, 0, 0, 0),
-            false => (create, version, lease, value_len),
+        let (create, version, lease, value_len) = if tombstone {
+            (0, 0, 0, 0)
+        } else {
+            (create, version, lease, value_len)
         };
         let fields = LatestFields { latest, create, version, lease, value_len, tombstone };
         let entry = fields.entry(&digits);

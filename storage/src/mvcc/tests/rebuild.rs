@@ -51,9 +51,10 @@ fn write_randomly(writer: &mut Writer, rng: &mut Rng, changes: u64) {
     for _ in 0..changes {
         let (mut write, key) = (WriteTxn::begin(&mut txn, &mut meta), key(rng.below(KEYS)));
         let value = vec![rng.next_u64() as u8; if rng.happens(1) { 5000 } else { 8 }];
-        match rng.happens(20) {
-            true => write.delete(&key).unwrap(),
-            false => write.put(&key, &value, rng.below(2) as i64).unwrap(),
+        if rng.happens(20) {
+            write.delete(&key).unwrap()
+        } else {
+            write.put(&key, &value, rng.below(2) as i64).unwrap()
         };
         write.finish();
     }

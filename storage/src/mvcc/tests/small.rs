@@ -122,9 +122,10 @@ fn a_costly_purge_takes_several_calls() {
     for deletes in [false, true] {
         for n in 0..100_u8 {
             let mut txn = WriteTxn::begin(&mut tree, &mut meta);
-            match deletes {
-                false => txn.put(&[n], b"v", 0).unwrap(),
-                true => txn.delete(&[n]).unwrap(),
+            if deletes {
+                txn.delete(&[n]).unwrap()
+            } else {
+                txn.put(&[n], b"v", 0).unwrap()
             };
             txn.finish();
         }
@@ -294,9 +295,10 @@ fn a_count_in_parts_is_of_its_revision() {
     let (mut tree, mut meta) = (ModelTree::new(), Meta::default());
     let write = |meta: &mut Meta, tree: &mut ModelTree, n: u8, lives: bool| {
         let mut txn = WriteTxn::begin(tree, meta);
-        match lives {
-            true => drop(txn.put(&[n], b"v", 0).unwrap()),
-            false => drop(txn.delete(&[n]).unwrap()),
+        if lives {
+            txn.put(&[n], b"v", 0).unwrap();
+        } else {
+            txn.delete(&[n]).unwrap();
         }
         txn.finish();
     };
@@ -307,9 +309,10 @@ fn a_count_in_parts_is_of_its_revision() {
     let begin = KeyCounter::new(&View::new(&tree, meta.horizon()), ALL, revision).unwrap();
     for by_keys in [true, false] {
         let mut walk = begin.clone();
-        match by_keys {
-            true => walk.count_by_keys(ALL, u64::MAX),
-            false => walk.count_by_events(),
+        if by_keys {
+            walk.count_by_keys(ALL, u64::MAX)
+        } else {
+            walk.count_by_events()
         }
         let mut parts = 1;
         let count = loop {

@@ -153,9 +153,10 @@ impl TreeEditor {
         path.steps[0].page = top;
         for depth in 1..steps {
             let (parent, page) = (path.steps[depth - 1], &mut path.steps[depth].page);
-            match page.is_uncommitted() {
-                true => self.owner.unspill(page.id)?,
-                false => *page = self.make_child_writable(parent.page.id, parent.slot, usage)?,
+            if page.is_uncommitted() {
+                self.owner.unspill(page.id)?
+            } else {
+                *page = self.make_child_writable(parent.page.id, parent.slot, usage)?;
             }
         }
         Ok(())

@@ -46,9 +46,10 @@ impl TreeEditor {
         self.make_writable(tree, &mut lookup.path)?;
         let (Ok(index) | Err(index)) = position;
         let len: usize = value.iter().map(|part| part.len()).sum();
-        let value = match len > VALUE_INLINE_MAX {
-            true => StoredValue::Run(self.write_value(&lookup.path, index, value)?),
-            false => StoredValue::Inline(value),
+        let value = if len > VALUE_INLINE_MAX {
+            StoredValue::Run(self.write_value(&lookup.path, index, value)?)
+        } else {
+            StoredValue::Inline(value)
         };
         match position {
             Ok(index) => {

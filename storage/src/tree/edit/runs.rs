@@ -169,9 +169,12 @@ impl TreeEditor {
     /// Returns the leaf next to the path's leaf: the one after it, or the one before it.
     fn leaf_beside(&self, path: &Path, after: bool) -> Result<Option<&Page>, TreeError> {
         let leaf = path.steps.len() - 1;
-        let turns = |step: &Step| match after {
-            true => step.slot + 1 < step.count,
-            false => step.slot > 0,
+        let turns = |step: &Step| {
+            if after {
+                step.slot + 1 < step.count
+            } else {
+                step.slot > 0
+            }
         };
         let Some(depth) = path.steps[..leaf].iter().rposition(turns) else {
             return Ok(None);

@@ -108,12 +108,13 @@ impl Frames {
         let stored = Stored::page(pointer)?;
         into.copy_from_slice(self.usable(stored.run)?);
         (stored.check(into, true)).map_err(|what| self.mark_damaged(stored.run, what))?;
-        match page::page_ref(into).has_header(pointer.id, 0) {
-            true => Ok(()),
-            false => Err(TreeError::corrupt(
+        if page::page_ref(into).has_header(pointer.id, 0) {
+            Ok(())
+        } else {
+            Err(TreeError::corrupt(
                 pointer.id,
                 "it is not the leaf that its parent names",
-            )),
+            ))
         }
     }
 
@@ -128,9 +129,10 @@ impl Frames {
 
     /// Like [`Frames::mapped_run`], but fails if the run has ever failed a check.
     fn usable(&self, run: Run) -> Result<&[u8], TreeError> {
-        match self.state(run.id)?.is_damaged(run.offset) {
-            true => Err(TreeError::corrupt(run.id, "it has failed an earlier check")),
-            false => self.mapped_run(run),
+        if self.state(run.id)?.is_damaged(run.offset) {
+            Err(TreeError::corrupt(run.id, "it has failed an earlier check"))
+        } else {
+            self.mapped_run(run)
         }
     }
 

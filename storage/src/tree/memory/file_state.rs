@@ -73,9 +73,10 @@ impl FileState {
 
     /// Returns the state after a check that began at `now_ms` or later.
     pub fn checked(self, now_ms: u64) -> FileState {
-        match self.is_damaged(0) || self.is_spilled() {
-            true => self,
-            false => FileState(self.0 & FLAGS | ((now_ms + TRUST_MS) as usize) << TIME_SHIFT),
+        if self.is_damaged(0) || self.is_spilled() {
+            self
+        } else {
+            FileState(self.0 & FLAGS | ((now_ms + TRUST_MS) as usize) << TIME_SHIFT)
         }
     }
 

@@ -555,9 +555,10 @@ impl PageSource for FrameOwner {
             Some(bytes) => page::page_ref(bytes),
             None => as_page(self.copies.get(&self.frames, self.stored(pointer)?)?),
         };
-        match page.level() == level {
-            true => Ok(page),
-            false => Err(wrong_level(pointer.id)),
+        if page.level() == level {
+            Ok(page)
+        } else {
+            Err(wrong_level(pointer.id))
         }
     }
 

@@ -41,9 +41,10 @@ impl<'r> PinnedPages<'r> {
     #[cold]
     fn check(&self, stored: Stored, state: FileState) -> Result<&[u8], TreeError> {
         // A spilled page may point to frames, which a page that is read in place must not (rule 4).
-        match self.now_ms == NEVER || state.is_spilled() {
-            true => self.copies.get(self.frames, stored),
-            false => self.frames.check_in_place(stored, self.now_ms),
+        if self.now_ms == NEVER || state.is_spilled() {
+            self.copies.get(self.frames, stored)
+        } else {
+            self.frames.check_in_place(stored, self.now_ms)
         }
     }
 }
@@ -73,9 +74,10 @@ impl PageSource for PinnedPages<'_> {
             }
             as_page(self.check(Stored::page(link.pointer)?, state)?)
         };
-        match page.level() == level {
-            true => Ok(page),
-            false => Err(wrong_level(id)),
+        if page.level() == level {
+            Ok(page)
+        } else {
+            Err(wrong_level(id))
         }
     }
 
@@ -87,9 +89,10 @@ impl PageSource for PinnedPages<'_> {
             return Ok(bytes);
         }
         let state = self.frames.state(run.id)?;
-        match run.offset == 0 && state.is_trusted(self.now_ms) {
-            true => self.frames.mapped_run(run),
-            false => self.check(Stored::run(run), state),
+        if run.offset == 0 && state.is_trusted(self.now_ms) {
+            self.frames.mapped_run(run)
+        } else {
+            self.check(Stored::run(run), state)
         }
     }
 

@@ -27,9 +27,10 @@ pub enum PageUse {
 
 impl PageUse {
     pub fn of(append: bool) -> PageUse {
-        match append {
-            true => PageUse::Append,
-            false => PageUse::Change,
+        if append {
+            PageUse::Append
+        } else {
+            PageUse::Change
         }
     }
 

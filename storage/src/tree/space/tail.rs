@@ -24,9 +24,10 @@ impl Tail {
     /// `used` are those that are not free.
     pub fn new(used: &PageSet, end: PageId, limit: PageId) -> Tail {
         let start = PageId::new(limit.number() - limit.number() / TAIL_PART);
-        let free = match end > start {
-            true => used.complement(end).difference(&used.complement(start)),
-            false => PageSet::new(),
+        let free = if end > start {
+            used.complement(end).difference(&used.complement(start))
+        } else {
+            PageSet::new()
         };
         Tail {
             pages: PageRange::between(start, limit),

@@ -182,9 +182,10 @@ impl PageAllocator {
     fn grow_append_extent(&mut self, pages: u64) -> bool {
         let extent = self.pools[PageUse::Append as usize].extent;
         // The extent at the end of the file grows in place.
-        let had = match extent.end == self.end {
-            true => extent.len(),
-            false => 0,
+        let had = if extent.end == self.end {
+            extent.len()
+        } else {
+            0
         };
         let Some(more) = self.grow(pages - had) else {
             return false;

@@ -138,9 +138,10 @@ impl Place {
 
     /// Returns the error for a failed call. Unlike a disk's, a bucket's failure says nothing about the file.
     pub fn error(&self, error: io::Error) -> CommandError {
-        match self.bucket.is_some() && error.kind() != ErrorKind::NotFound {
-            true => refusal(format_args!("{self}: {error}")),
-            false => failed(format_args!("{self}: {error}")),
+        if self.bucket.is_some() && error.kind() != ErrorKind::NotFound {
+            refusal(format_args!("{self}: {error}"))
+        } else {
+            failed(format_args!("{self}: {error}"))
         }
     }
 
@@ -183,13 +184,16 @@ impl Place {
 
     /// Creates this folder, unless it exists.
     pub fn create_dir(&self, with_parents: bool) -> Result<(), CommandError> {
-        let create = |path: &Path| match path.is_dir() {
-            true => Ok(()),
-            false => DirBuilder::new()
-                .recursive(with_parents)
-                .mode(0o700)
-                .create(path)
-                .and_then(|()| sync_name(path)),
+        let create = |path: &Path| {
+            if path.is_dir() {
+                Ok(())
+            } else {
+                DirBuilder::new()
+                    .recursive(with_parents)
+                    .mode(0o700)
+                    .create(path)
+                    .and_then(|()| sync_name(path))
+            }
         };
         self.call(create, |_, _| Ok(()))
     }

@@ -68,9 +68,10 @@ impl Observer {
             .ended
             .wait(PAUSE_MAX.min(shared.archiver.arguments.interval / 2))
         {
-            let limit = match shared.is_downloading.load(Ordering::Relaxed) {
-                true => shared.server.remote.timeout * 6,
-                false => shared.patience,
+            let limit = if shared.is_downloading.load(Ordering::Relaxed) {
+                shared.server.remote.timeout * 6
+            } else {
+                shared.patience
             };
             if shared.recorder().waiting.len() < WAITING_MAX {
                 let mark = self.next(&shared.server, limit)?;

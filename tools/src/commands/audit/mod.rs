@@ -196,9 +196,10 @@ impl Coverage {
             .begins
             .as_ref()
             .map_or(String::new(), |time| format!(", which begins at {time},"));
-        let end = match is_complete {
-            true => "",
-            false => " in the parts that were searched; see the warnings",
+        let end = if is_complete {
+            ""
+        } else {
+            " in the parts that were searched; see the warnings"
         };
         format!("The audit log{since} has no change of this key{end}.")
     }

@@ -158,9 +158,10 @@ impl Cluster {
         }
         while readable - gone > 1 {
             let middle = gone + (readable - gone) / 2;
-            match self.is_readable(middle)? {
-                true => readable = middle,
-                false => gone = middle,
+            if self.is_readable(middle)? {
+                readable = middle;
+            } else {
+                gone = middle;
             }
         }
         Ok(readable)

@@ -66,9 +66,10 @@ impl<'c, 'o> Console<'c, 'o> {
 
     /// Fails if a signal has arrived.
     pub fn check(&self) -> Result<(), CommandError> {
-        match self.is_interrupted.load(Ordering::Relaxed) {
-            true => Err(exit(exit_code::INTERRUPTED, "the move was interrupted")),
-            false => Ok(()),
+        if self.is_interrupted.load(Ordering::Relaxed) {
+            Err(exit(exit_code::INTERRUPTED, "the move was interrupted"))
+        } else {
+            Ok(())
         }
     }
 

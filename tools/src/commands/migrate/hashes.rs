@@ -58,12 +58,13 @@ fn newest_hash(console: &Console<'_, '_>, cluster: &Cluster) -> Result<EtcdHash,
     }
     let revision = cluster.revision()?;
     let named = ask_hash(console, cluster, revision)?;
-    match cluster.is_readable(revision - 1)? {
-        true => Ok(EtcdHash { revision, ..named }),
-        false => Err(refusal(format_args!(
+    if cluster.is_readable(revision - 1)? {
+        Ok(EtcdHash { revision, ..named })
+    } else {
+        Err(refusal(format_args!(
             "etcd was compacted at revision 0 and at {revision}, its newest, so it computes no hash of \
              its data; etcd is unchanged. Write any key, and run this command again"
-        ))),
+        )))
     }
 }
 
@@ -172,12 +173,13 @@ impl Remainder {
     ) -> Result<(), CommandError> {
         let theirs = self.advance_both(console, copy)?;
         let summary = |it: &RunningHash| (it.through, it.hasher.hash());
-        match summary(&self.ours) == summary(&theirs) {
-            true => Ok(()),
-            false => Err(refusal(
+        if summary(&self.ours) == summary(&theirs) {
+            Ok(())
+        } else {
+            Err(refusal(
                 "the newest changes in the copy differ from etcd's. Compare etcd's members with \
                  'etcdctl endpoint hashkv --cluster', and run this command again",
-            )),
+            ))
         }
     }
 }

@@ -85,12 +85,13 @@ pub fn commands(context: &Context<'_>, cluster: &Cluster, dir: &Path) -> String 
             if flags.as_deref().is_some_and(are_kubeadms) {
                 script += &kubeadm_note(&dir);
             }
-            script += &comment(&match member.is_local {
-                true => format!("{name}, on this machine:"),
-                false => format!(
+            script += &comment(&if member.is_local {
+                format!("{name}, on this machine:")
+            } else {
+                format!(
                     "{name}. Its address is not one of this machine: copy {dir} there, or change the \
                      URLs here and in the later commands."
-                ),
+                )
             });
         } else {
             if earlier.iter().any(|other| shares_host(member, other)) {

@@ -74,9 +74,10 @@ impl<T: Send + 'static> Watch<T> {
                     let _ = report.send(Ok(()));
                 }
                 whole.extend_from_slice(response);
-                match fragment != 0 {
-                    true => Ok(()),
-                    false => sink(&mut lock(&state), &std::mem::take(&mut whole)),
+                if fragment != 0 {
+                    Ok(())
+                } else {
+                    sink(&mut lock(&state), &std::mem::take(&mut whole))
                 }
             });
             let _ = report.send(ended.and(Err(broken("etcd has ended it"))));

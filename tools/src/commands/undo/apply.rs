@@ -67,9 +67,10 @@ pub fn apply(
                     eprintln!("{} of {total} keys are undone", writer.undone);
                 }
             }
-            match plan.deletes.forbid(&step) {
-                true => writer.skip(&step, LaterDeletes::REASON)?,
-                false => batch.push(step),
+            if plan.deletes.forbid(&step) {
+                writer.skip(&step, LaterDeletes::REASON)?
+            } else {
+                batch.push(step)
             }
         }
     }

@@ -84,15 +84,15 @@ fn undo_with(report: &mut Report<'_, '_>, arguments: &UndoArgs) -> Result<(), Co
     let is_prefix = arguments.prefix || key.is_none();
     let keys = Interval::from_arguments(key.unwrap_or(OsStr::new("")), None, is_prefix, false)?;
     let history = History::open(report.context, &keys)?;
-    let newest =
-        history.newest().map_err(
-            |error| match key.is_none() && error.auth_error().is_some() {
-                true => error.with_step(
-                    "with KEY, or PREFIX --prefix, an undo needs only the rights for those keys",
-                ),
-                false => error,
-            },
-        )?;
+    let newest = history.newest().map_err(|error| {
+        if key.is_none() && error.auth_error().is_some() {
+            error.with_step(
+                "with KEY, or PREFIX --prefix, an undo needs only the rights for those keys",
+            )
+        } else {
+            error
+        }
+    })?;
     let past = find_past(arguments, &history, newest)?;
     let (first, last) = past.revisions.clone().into_inner();
     report.fields["first_revision"] = first.into();
@@ -112,9 +112,10 @@ fn undo_with(report: &mut Report<'_, '_>, arguments: &UndoArgs) -> Result<(), Co
     if plan.steps() == 0 {
         return report.line("There is nothing to write.");
     }
-    report.line(match plan.is_atomic {
-        true => "This is one transaction.",
-        false => "This is not atomic: it takes several transactions, and clients see the states between them.",
+    report.line(if plan.is_atomic {
+        "This is one transaction."
+    } else {
+        "This is not atomic: it takes several transactions, and clients see the states between them."
     })?;
     if arguments.dry_run {
         return Ok(());

@@ -158,11 +158,12 @@ impl Past {
         }
         Ok(Past {
             before: ends.min(first - 1),
-            after: match ends >= last {
-                true => last,
-                false => history
+            after: if ends >= last {
+                last
+            } else {
+                history
                     .read(last..=last, true, &mut |_| false)?
-                    .min(history.newest()?),
+                    .min(history.newest()?)
             },
             few: None,
             copy: Some(copy),

@@ -71,9 +71,12 @@ impl Part<'_> {
 
     /// Visits the changes of some keys in order.
     pub fn changes(&self, keys: &Interval, visit: &mut Visit<'_>) -> Result<(), CommandError> {
-        let visit: &mut Visit<'_> = &mut |event| match keys.contains(event.key) {
-            true => visit(event),
-            false => Ok(()),
+        let visit: &mut Visit<'_> = &mut |event| {
+            if keys.contains(event.key) {
+                visit(event)
+            } else {
+                Ok(())
+            }
         };
         match self {
             Part::Backup(path) => backup_file::read_changes(path, visit),

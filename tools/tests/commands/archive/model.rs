@@ -110,12 +110,11 @@ impl Test {
         let (kind, flag) = [("user", "--no-password"), ("role", "")][self.rng.below(2) as usize];
         let name = format!("{kind}{}", self.rng.below(3));
         let users = &mut self.current().users;
-        let command = match users.remove(&name) {
-            true => format!("quoinctl {kind} delete {name} 2>&1 | grep -E 'deleted|not found'"),
-            false => {
-                users.insert(name.clone());
-                format!("quoinctl {kind} add {name} {flag} 2>&1 | grep -E 'created|exists'")
-            }
+        let command = if users.remove(&name) {
+            format!("quoinctl {kind} delete {name} 2>&1 | grep -E 'deleted|not found'")
+        } else {
+            users.insert(name.clone());
+            format!("quoinctl {kind} add {name} {flag} 2>&1 | grep -E 'created|exists'")
         };
         self.store.wait_for(&command, "");
     }

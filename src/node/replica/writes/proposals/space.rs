@@ -44,9 +44,10 @@ impl Proposals {
         let commands = || decoded.iter().flat_map(Batch::commands);
         let any_is_large = commands().any(|command| has_large_changes(&command));
         for command in commands() {
-            let error = match any_is_large && !has_large_changes(&command) {
-                true => Error::LeaderChanged,
-                false => Error::NoSpace,
+            let error = if any_is_large && !has_large_changes(&command) {
+                Error::LeaderChanged
+            } else {
+                Error::NoSpace
             };
             (applier.responses).refuse(front, command.waiter, revision, error);
             self.refused += 1;
@@ -88,9 +89,10 @@ impl Proposals {
 
     /// Returns whether there are batches that wait for space and can be checked now.
     pub fn can_be_checked(&self, log_full: bool, raft: &RaftCore, applier: &Applier) -> bool {
-        let can_continue = match log_full || applier.is_full() {
-            true => !applier.lags(raft),
-            false => self.space_estimator.is_unfinished(),
+        let can_continue = if log_full || applier.is_full() {
+            !applier.lags(raft)
+        } else {
+            self.space_estimator.is_unfinished()
         };
         !self.in_flight.queued().is_empty()
             && raft.accepts_proposals()
@@ -119,9 +121,10 @@ impl Proposals {
     /// Returns the bytes of the reserve that writes of clients may use.
     fn usable_reserve(&self, applier: &Applier) -> u64 {
         let store = applier.machine.store();
-        let for_expiry = match store.extra_reserve() > 0 && !self.owns_extra_reserve {
-            true => store.extra_reserve_held(),
-            false => 0,
+        let for_expiry = if store.extra_reserve() > 0 && !self.owns_extra_reserve {
+            store.extra_reserve_held()
+        } else {
+            0
         };
         applier.usable_reserve().saturating_sub(for_expiry)
     }
@@ -188,9 +191,10 @@ impl Proposals {
         let extra = applier.machine.store().extra_reserve();
         if self.space_wait != SpaceWait::Done || extra < bytes {
             // The expiry of a lease may be in the log, and rely on the present extra space.
-            let for_expiry = match !self.owns_extra_reserve && applier.lags(raft) {
-                true => extra,
-                false => 0,
+            let for_expiry = if !self.owns_extra_reserve && applier.lags(raft) {
+                extra
+            } else {
+                0
             };
             applier.extend_reserve(bytes + for_expiry);
             self.owns_extra_reserve = true;

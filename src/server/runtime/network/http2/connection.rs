@@ -257,9 +257,10 @@ impl Http2Connection {
 
     /// Ends the task if the front has closed the connection.
     fn poll_closed(&self) -> Poll<()> {
-        match self.handle.is_closed() {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        if self.handle.is_closed() {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
         }
     }
 

@@ -467,14 +467,16 @@ impl Http2Connection {
             }
             if receives {
                 // A complete message waits until the front accepts it, as a new stream does.
-                let accepts = match streams {
-                    true => self.handle.can_accept_message(),
-                    false => self.handle.can_accept_call(),
+                let accepts = if streams {
+                    self.handle.can_accept_message()
+                } else {
+                    self.handle.can_accept_call()
                 };
                 let accepts = accepts && !self.decompressions.is_full();
-                match *cost >= limits::TURN_COST || !accepts {
-                    true => self.put_off(key),
-                    false => self.receive(key, cost),
+                if *cost >= limits::TURN_COST || !accepts {
+                    self.put_off(key)
+                } else {
+                    self.receive(key, cost)
                 }
             }
             if listens {

@@ -262,9 +262,10 @@ impl Request {
         if let Some(length) = body.exact_length() {
             head.headers.insert(CONTENT_LENGTH, length.into());
         }
-        self.stage = match self.is_head {
-            true => Stage::Complete,
-            false => Stage::Body(body),
+        self.stage = if self.is_head {
+            Stage::Complete
+        } else {
+            Stage::Body(body)
         };
         let outgoing = Outgoing::with_head(&mut self.respond, Response::from_parts(head, ()));
         self.outgoing = Some(outgoing.ok_or(Reset)?);

@@ -23,9 +23,10 @@ const SMALL_IN_A_ROW_MAX: usize = 8;
 impl SendQueue {
     /// Adds a call; `small` if it has little to send.
     pub fn push(&mut self, key: usize, small: bool) {
-        match small {
-            true => self.small.push_back(key),
-            false => self.large.push_back(key),
+        if small {
+            self.small.push_back(key)
+        } else {
+            self.large.push_back(key)
         }
     }
 
@@ -35,9 +36,10 @@ impl SendQueue {
         let admits_large = buffered < self.large_max() && !self.large.is_empty();
         let admits_small = buffered < limits::SOCKET_OUTPUT_BYTES && !self.small.is_empty();
         let large = admits_large && (self.passed > 0 || !admits_small);
-        match large {
-            true => self.passed = 0,
-            false => self.passed += usize::from(admits_small),
+        if large {
+            self.passed = 0;
+        } else {
+            self.passed += usize::from(admits_small);
         }
         match (large, admits_small) {
             (true, _) => self.large.pop_front(),
@@ -55,9 +57,10 @@ impl SendQueue {
     /// Returns how many bytes may wait for the socket when a large response is added. The limit
     /// rises after many small responses, which could otherwise delay the large ones for ever.
     pub fn large_max(&self) -> usize {
-        match self.passed >= SMALL_IN_A_ROW_MAX {
-            true => limits::SOCKET_OUTPUT_BYTES,
-            false => limits::SOCKET_LARGE_BYTES,
+        if self.passed >= SMALL_IN_A_ROW_MAX {
+            limits::SOCKET_OUTPUT_BYTES
+        } else {
+            limits::SOCKET_LARGE_BYTES
         }
     }
 }

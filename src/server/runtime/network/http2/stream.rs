@@ -329,15 +329,17 @@ impl Incoming {
                     compressed,
                     ..
                 }) => {
-                    let mut whole = match kept {
-                        true => Bytes::from(std::mem::take(&mut self.buffer)),
-                        false => chunk,
+                    let mut whole = if kept {
+                        Bytes::from(std::mem::take(&mut self.buffer))
+                    } else {
+                        chunk
                     };
                     self.rest = whole.split_off(consumed);
                     whole.advance(message::PREFIX_BYTES);
-                    return match compressed {
-                        false => NextMessage::Complete(whole),
-                        true => NextMessage::Compressed(whole),
+                    return if compressed {
+                        NextMessage::Compressed(whole)
+                    } else {
+                        NextMessage::Complete(whole)
                     };
                 }
                 Ok(Parsed::NeedMore { total }) => {

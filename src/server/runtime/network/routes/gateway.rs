@@ -77,11 +77,10 @@ async fn call(
     metadata.check_leader(&exchange.handle)?;
     // While the message waits, the text counts in its place. The front wakes the task.
     poll_fn(|_| {
-        match exchange.is_past_deadline(deadline_ns)
-            || exchange.has_room_for(*method, message.len())
-        {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        if exchange.is_past_deadline(deadline_ns) || exchange.has_room_for(*method, message.len()) {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
         }
     })
     .await;

@@ -11,9 +11,10 @@ pub async fn convert_text<R: Send + 'static>(
     bytes: usize,
     convert: impl FnOnce() -> R + Send + 'static,
 ) -> R {
-    match bytes <= limits::JSON_BYTES_INLINE {
-        true => convert(),
-        false => run_blocking(convert).await,
+    if bytes <= limits::JSON_BYTES_INLINE {
+        convert()
+    } else {
+        run_blocking(convert).await
     }
 }
 

@@ -39,9 +39,10 @@ impl Metadata {
 
     /// Returns the error for a new call that requires a leader while there is none.
     pub fn check_leader(&self, handle: &ConnectionHandle) -> Result<(), Status> {
-        match self.requires_leader && !handle.has_leader() {
-            true => Err(api::Error::NoLeader.into()),
-            false => Ok(()),
+        if self.requires_leader && !handle.has_leader() {
+            Err(api::Error::NoLeader.into())
+        } else {
+            Ok(())
         }
     }
 }

@@ -45,9 +45,10 @@ impl Origin<'_> {
                 (is_https || !is_encrypted) && host.is_some_and(is_host)
             }
         };
-        match is_own {
-            true => Origin::Own,
-            false => Origin::Foreign(Some(origin)),
+        if is_own {
+            Origin::Own
+        } else {
+            Origin::Foreign(Some(origin))
         }
     }
 }
