@@ -174,7 +174,7 @@ impl<W> Session<W> {
         let oldest = self.oldest_number();
         let current = self.nonces.iter().filter(|it| it.last_number >= oldest);
         let nonces = current.map(|it| it.nonce).collect();
-        OwnWrites { oldest, nonces }
+        OwnWrites::new(oldest, nonces)
     }
 
     /// Returns the ticket with which to close the session, if it is attached.

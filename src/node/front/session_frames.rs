@@ -6,6 +6,7 @@ use super::requests::operation::Operation;
 use super::requests::pending::RequestInfo;
 use super::router::Router;
 use super::turn::TurnContext;
+use quoin_protocol::api::Error;
 use quoin_protocol::wire::{Malformed, SessionFrame, Ticket};
 use quoin_state::apply::{SessionCommand, SessionTag, TagVersion};
 use std::num::NonZeroU64;
@@ -53,6 +54,10 @@ impl Router {
                     own_writes: if has_old_member { None } else { own_writes },
                 };
                 (session, attach)
+            }
+            _ => {
+                client.refuse(id, Error::Unimplemented);
+                return Served::Yes;
             }
         };
 

@@ -63,6 +63,7 @@ impl Ticket {
 
 /// What a client has sent in its session. Any other write from `oldest` on is that of a copy of the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct OwnWrites {
     /// The number of the oldest write without a result, or else that of the session request.
     pub oldest: u64,
@@ -73,6 +74,11 @@ pub struct OwnWrites {
 impl OwnWrites {
     /// Each open write may have a nonce of its own.
     const NONCES_MAX: usize = Ticket::OPEN_MAX as usize + 1;
+
+    /// Creates it from its fields.
+    pub fn new(oldest: u64, nonces: Vec<u64>) -> OwnWrites {
+        OwnWrites { oldest, nonces }
+    }
 
     /// Appends the fields.
     pub fn encode(&self, out: &mut Vec<u8>) {
@@ -97,6 +103,7 @@ impl OwnWrites {
 
 /// A frame with which a client manages its session.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum SessionFrame {
     /// It continues or opens a session.
     Request {

@@ -91,7 +91,7 @@ impl Client {
         let nonces = (nonce_of(oldest)..=nonce_of(self.number)).collect();
         let attach = SessionCommand::Attach {
             new_id: rng.next_u64(),
-            own_writes: supports(member, NONCES).then_some(OwnWrites { oldest, nonces }),
+            own_writes: supports(member, NONCES).then_some(OwnWrites::new(oldest, nonces)),
         };
         self.send(member, self.number, CommandKind::Session, &attach.encode());
     }

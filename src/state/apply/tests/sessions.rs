@@ -37,10 +37,7 @@ fn request(session: u64, number: u64, fresh: u64) -> Command<'static, u64> {
 }
 
 fn long_request(number: u64, oldest: u64, nonces: &[u64]) -> Command<'static, u64> {
-    let own_writes = Some(OwnWrites {
-        oldest,
-        nonces: nonces.to_vec(),
-    });
+    let own_writes = Some(OwnWrites::new(oldest, nonces.to_vec()));
     let attach = SessionCommand::Attach {
         new_id: 8,
         own_writes,

@@ -104,7 +104,10 @@ class AsyncioStates(Asyncio, States):
 
         async def work(client):
             await client.put("a", "")
-            with mock.patch("os.urandom", lambda size: len(begun).to_bytes(size, "little")):
+            with (
+                mock.patch("os.urandom", lambda size: len(begun).to_bytes(size, "little")),
+                mock.patch("quoin._session.time_ns", lambda: 0),
+            ):
                 await asyncio.gather(*(put(client) for _ in range(3)))
 
         server = self.server({})
