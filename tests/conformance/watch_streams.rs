@@ -131,7 +131,8 @@ fn a_watch_stream_that_stood_still_too_long_is_told_of_the_compaction() {
         for _ in 0..50 {
             expect_ok(&call(&client, PUT, put(b"k", &value)).await);
         }
-        let compact = framed(&[8, 40]);
+        // It is physical, because a watch that has been live reads on until its events are purged.
+        let compact = framed(&[8, 40, 16, 1]);
         expect_ok(&call(&client, COMPACT, compact).await);
         let mut revisions = Vec::new();
         let compacted = loop {

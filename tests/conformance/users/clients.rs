@@ -18,6 +18,7 @@ use crate::programs::program;
 use crate::server::ports::free_address;
 use quoin_etcd::Method;
 use quoin_testkit::Etcd;
+use quoin_testkit::limits::within_fixed_limit;
 use serde_json::json;
 use std::ffi::OsStr;
 use std::net::SocketAddr;
@@ -151,6 +152,13 @@ fn with_passwords(login: &str, size: usize, flags: impl Fn(&Files) -> String) {
     }
 }
 
+/// etcd's clients do not renew the token of a stream, so their first steps must fit into its TTL.
+fn with_expiring_tokens(flags: impl Fn(&Files) -> String) {
+    // The expiry of a JSON web token is rounded down to a second.
+    let limit = Duration::from_secs(TTL_SECONDS - 1);
+    within_fixed_limit(limit, || with_passwords("expiring", 3, &flags));
+}
+
 #[test]
 fn passwords_work_on_one_member() {
     with_passwords("password", 1, |_| String::new());
@@ -158,12 +166,12 @@ fn passwords_work_on_one_member() {
 
 #[test]
 fn simple_tokens_expire_on_three_members() {
-    with_passwords("expiring", 3, |_| format!("--auth-token-ttl={TTL_SECONDS}"));
+    with_expiring_tokens(|_| format!("--auth-token-ttl={TTL_SECONDS}"));
 }
 
 #[test]
 fn json_web_tokens_expire_on_three_members() {
-    with_passwords("expiring", 3, |files| {
+    with_expiring_tokens(|files| {
         let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         files.write("private", pair.serialize_pem());
         files.write("public", pair.public_key_pem());
