@@ -172,7 +172,9 @@ fn what_a_power_cut_tears_off_is_replayed_or_becomes_a_gap() {
     };
     // The stop makes a checkpoint, so this transaction is not applied again.
     let server = place.start(&[]);
-    put_group(&server.client(), 0);
+    // A client that ended before the server would close its session, with one more entry.
+    let client = server.client();
+    put_group(&client, 0);
     stop(server);
     let index = number(events(&read(&place.log), "put")[0], "index");
     tear("0000/40");
