@@ -5,7 +5,7 @@
 begin_results() {
     # Tests append to this file, too (tests/kit/src/skip.rs). Each line is "WHAT: REASON".
     export QUOIN_SKIPS=${results:?}/skips
-    touch "$QUOIN_SKIPS" "$results/failures" "$results/seconds"
+    touch "$QUOIN_SKIPS" "$results/failures" "$results/causes" "$results/seconds"
 }
 
 # skip WHAT REASON: records that something cannot run on this machine.
@@ -19,7 +19,12 @@ check() {
     local begun=$EPOCHSECONDS log
     log=$(mktemp -p "$results" running.XXXXXX)
     say "$1" >"$log"
-    "${@:2}" </dev/null >>"$log" 2>&1 || echo "$1" >>"$results/failures"
+    if ! "${@:2}" </dev/null >>"$log" 2>&1; then
+        echo "$1" >>"$results/failures"
+        # The report repeats the cause, which is thousands of lines above it by then.
+        { grep --text --max-count=5 --after-context=5 'panicked at' "$log" || tail -n 20 "$log"; } |
+            cut --bytes=-500 >>"$results/causes"
+    fi
     printf '%6d  %s\n' $((EPOCHSECONDS - begun)) "$1" >>"$results/seconds"
     flock "$results" cat "$log"
     rm "$log"
@@ -96,6 +101,7 @@ report_results() {
         echo "nothing may be skipped in CI: install what is missing" >>"$results/failures"
     fi
     if [ -s "$results/failures" ]; then
+        cat "$results/causes" >&2
         sed 's/^/failed: /' "$results/failures" >&2
         return 1
     fi
