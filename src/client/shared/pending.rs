@@ -142,10 +142,11 @@ fn log_in(
 
 /// Returns a number other than 0 that no copy of this process draws.
 fn new_nonce() -> u64 {
-    let random = getrandom::u64().expect("the system has random numbers");
+    let mut random = [0; 8];
+    getrandom::getrandom(&mut random).expect("the system has random numbers");
     // The clock helps if the system's generator was copied, too.
     let clock = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as u64;
-    (random ^ clock).max(1)
+    (u64::from_ne_bytes(random) ^ clock).max(1)
 }
 
 /// Makes sure that the write with this ticket, which comes next, follows the frame for a nonce.
