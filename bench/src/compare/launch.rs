@@ -189,13 +189,8 @@ impl Launch {
                 if self.peer_ports.len() > 1 || self.mode == Mode::Growing {
                     command.args(self.cluster_flags());
                     command.args(["--advertise-client-urls", &client]);
-                } else {
-                    // By default, two servers that are compared with each other would begin with
-                    // different cores.
-                    let cores = crate::os::cores();
-                    let cores: Vec<String> = cores.iter().map(ToString::to_string).collect();
-                    command.args(["--cores", &cores.join(",")]);
                 }
+                command.args(["--cores", &self.cores()]);
             }
             Target::Etcd => {
                 command.args(["--data-dir", "data", "--log-level", "error"]);
@@ -212,6 +207,17 @@ impl Launch {
                 command.args(["--save", ""]);
             }
         }
+    }
+
+    /// Returns the cores in the order in which quoin uses them. By default, the order would depend on
+    /// the other servers that run, and differ between the sides of a comparison. If members have to
+    /// share their first core, those are the last ones.
+    fn cores(&self) -> String {
+        let mut cores = crate::os::cores();
+        let first = self.member.min(cores.len() - 1);
+        cores[..=first].rotate_right(1);
+        let cores: Vec<String> = cores.iter().map(ToString::to_string).collect();
+        cores.join(",")
     }
 
     fn peer_url(&self, member: usize) -> String {

@@ -32,9 +32,14 @@ impl MappedFiles {
         }
     }
 
+    /// Reads the files into the page cache; returns their length.
+    pub fn read(&self) -> Result<u64, String> {
+        self.sum(|mut file| io::copy(&mut file, &mut io::sink()))
+    }
+
     /// Reads the files into the page cache; fails if they do not stay there.
     pub fn load(&self) -> Result<(), String> {
-        let length = self.sum(|mut file| io::copy(&mut file, &mut io::sink()))?;
+        let length = self.read()?;
         let cached = self.sum(os::cached_bytes)?;
         if cached >= length / 100 * 95 {
             Ok(())

@@ -100,7 +100,9 @@ impl ResultRow {
     /// Where less is better, the ratio is inverted, so that a larger ratio is always better.
     pub fn ratio(&self) -> Option<Spread> {
         spread(self.rounds.iter().map(|(ours, theirs)| {
-            if self.figure.less_is_better() {
+            if *ours == 0.0 && *theirs == 0.0 && self.figure == Figure::Failures {
+                1.0
+            } else if self.figure.less_is_better() {
                 theirs / ours
             } else {
                 ours / theirs
@@ -313,6 +315,12 @@ mod tests {
             ..p99.clone()
         };
         assert!(with(Some(100.0)).meets_bar() && !with(Some(99.0)).meets_bar());
+    }
+
+    #[test]
+    fn two_sides_without_failures_are_equal() {
+        assert!(row(Figure::Failures, Some(0.9), &[(0.0, 0.0)]).meets_bar());
+        assert!(!row(Figure::Failures, Some(0.9), &[(1.0, 0.0)]).meets_bar());
     }
 
     #[test]

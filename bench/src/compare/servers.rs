@@ -45,10 +45,25 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts the members of a cluster, and waits until each one serves.
+    /// Starts the members of a cluster, and waits until each one serves. The first one leads: on a small
+    /// machine, the figures depend on whether the leader shares its core with a follower.
     pub fn start(members: Vec<Launch>) -> Result<Server, String> {
         let members: Result<Vec<Server>, String> = members.into_iter().map(Server::spawn).collect();
-        Server::join(members?)
+        let members = members?;
+        let first = members[0].address();
+        Server::join(members)?.hand_over(first)
+    }
+
+    /// Moves the leadership to the member at this address, unless it leads; returns the leader.
+    fn hand_over(mut self, address: SocketAddr) -> Result<Server, String> {
+        let Some(next) = self.followers.iter().find(|it| it.address() == address) else {
+            return Ok(self);
+        };
+        let request = json!({"targetID": next.status()?["header"]["member_id"]});
+        self.call("maintenance/transfer-leadership", &request)?;
+        let mut members = std::mem::take(&mut self.followers);
+        members.push(self);
+        Server::join(members)
     }
 
     /// Waits until all members serve; returns the leader with the others as its followers.

@@ -43,6 +43,10 @@ fn prepare(setup: &Setup, side: Side, rate: Option<u32>) -> Result<Round<'_>, St
     output(command(program, &cluster)?.arg("--fill"))?;
     Ok(Box::new(move || {
         cluster.settle()?;
+        // Some kernels evict the pages of a store while the other sides have their turns.
+        for member in cluster.members() {
+            member.mapped_files()?.read()?;
+        }
         let mut load = command(program, &cluster)?;
         load.arg(format!("--rate={}", rate.unwrap_or(0)));
         load.arg(format!("--seconds={}", setup.span.max(SPAN_MIN).as_secs()));
