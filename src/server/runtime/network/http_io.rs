@@ -14,7 +14,7 @@ use std::future::{Future as _, poll_fn};
 use std::io;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -25,6 +25,21 @@ const HELD_READ_BYTES: usize = 4 * limits::KIB;
 const LINGER: Duration = Duration::from_millis(limits::CLOSE_DEADLINE_MS);
 /// The size of a read whose data is discarded.
 const LINGER_READ_BYTES: usize = 16 * limits::KIB;
+
+thread_local! {
+    /// The buffer for reads of a socket. That of the codec would have to be filled with zeros before
+    /// each read, although most reads bring a few hundred bytes or none.
+    static RECEIVED: RefCell<Vec<u8>> = RefCell::new(vec![0; limits::READ_BYTES_PER_TURN]);
+}
+
+/// What has become of a read of the socket.
+#[derive(PartialEq, Eq)]
+enum Input {
+    /// The codec has received bytes, or the end of the stream.
+    Passed,
+    /// All bytes are withheld from the codec.
+    Held,
+}
 
 struct State {
     transport: Transport,
@@ -291,31 +306,38 @@ impl State {
                     other => return other,
                 }
             }
-            let unfilled = buf.initialize_unfilled();
-            let room = unfilled.len().min(self.bytes_left);
-            let unfilled = &mut unfilled[..room];
-            match self.transport.poll_read(cx, unfilled) {
-                Poll::Pending => {
-                    self.would_block = true;
-                    return Poll::Pending;
-                }
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-                Poll::Ready(Ok(count)) => {
-                    self.bytes_left -= count;
-                    let Some(frames) = &mut self.frames else {
-                        self.since_ns.get_or_insert(self.now_ns);
-                        buf.advance(count);
-                        return Poll::Ready(Ok(()));
-                    };
-                    let received = &mut unfilled[..count];
-                    let passed = frames.inspect(received, &mut self.frames_left);
-                    self.held.extend_from_slice(&received[passed..]);
-                    buf.advance(passed);
-                    if passed > 0 || count == 0 {
-                        return Poll::Ready(Ok(()));
-                    }
-                }
+            let read = RECEIVED.with_borrow_mut(|received| self.read_socket(cx, received, buf));
+            if ready!(read)? == Input::Passed {
+                return Poll::Ready(Ok(()));
             }
+        }
+    }
+
+    /// Reads the socket once, into `received`, and passes to the codec what it may see.
+    fn read_socket(
+        &mut self,
+        cx: &mut Context<'_>,
+        received: &mut [u8],
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<Input>> {
+        let room = received.len().min(buf.remaining()).min(self.bytes_left);
+        let polled = self.transport.poll_read(cx, &mut received[..room]);
+        self.would_block = polled.is_pending();
+        let count = ready!(polled)?;
+        self.bytes_left -= count;
+        let received = &mut received[..count];
+        let passed = if let Some(frames) = &mut self.frames {
+            frames.inspect(received, &mut self.frames_left)
+        } else {
+            self.since_ns.get_or_insert(self.now_ns);
+            count
+        };
+        buf.put_slice(&received[..passed]);
+        self.held.extend_from_slice(&received[passed..]);
+        if passed == 0 && count > 0 {
+            Poll::Ready(Ok(Input::Held))
+        } else {
+            Poll::Ready(Ok(Input::Passed))
         }
     }
 }
