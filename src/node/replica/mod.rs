@@ -6,8 +6,8 @@
 //!
 //! Each part owns its state:
 //!
-//! - [`Replica`]: Raft, and the order of a turn. Its inputs are in `inputs`, and the read barriers in
-//!   `reads::barriers`.
+//! - [`Replica`]: Raft, and the order of a turn. Its longer steps are in `inputs`, `leader_changes`,
+//!   `committed`, `reads::barriers` and `next_turn`.
 //! - `Leadership`: which member leads, and whether this one can follow it.
 //! - `Proposals`: the fronts' writes until they are applied.
 //! - `LeaderTasks`: what only the leader does, such as expiring leases.
@@ -24,16 +24,19 @@
 mod applier;
 mod auto_compact;
 mod commit_notice;
+mod committed;
 mod config;
 mod corruption;
 mod counts;
 mod drain;
 mod inputs;
 mod internal_commands;
+mod leader_changes;
 mod leader_tasks;
 mod leadership;
 mod leases;
 mod members;
+mod next_turn;
 mod reads;
 mod space;
 mod ticker;
@@ -58,13 +61,10 @@ use self::space::disks::Disks;
 use self::ticker::Ticker;
 use self::writes::proposals::Proposals;
 use super::fatal::Fatal;
-use super::messages::{LeaseRequests, PeerBody, RaftStatus, ReplicaOutput};
+use super::messages::{PeerBody, ReplicaOutput};
 use crate::consensus::confchange::Membership;
-use crate::consensus::{
-    Committed, CommittedData, EntryId, InitialState, RaftCore, RaftOutput, RecoveredLog, StartError,
-};
+use crate::consensus::{EntryId, InitialState, RaftCore, RaftOutput, RecoveredLog, StartError};
 use crate::propose::reads::ReadBarriers;
-use quoin_protocol::api::Error;
 use quoin_state::audit::{Batch, ChangeRecorder};
 use quoin_state::limits;
 
@@ -336,75 +336,6 @@ impl Replica {
         self.proposals.messages.extend(messages);
     }
 
-    /// Handles a change of the leader. Reads and lease requests are sent to the next one. Proposed
-    /// writes continue to wait: the log of the next leader decides whether they are repeated.
-    fn check_leadership(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        if !self.leadership.check(&self.raft, now_ns) {
-            return;
-        }
-        self.proposals.leader_changed(&mut self.applier);
-        self.reads.leader_changed();
-        self.local_reads.leader_changed();
-        self.members.leader_changed(self.raft.term());
-        // This member may have led for a moment since the last check, and held lease requests.
-        self.leader_tasks.leases.clear();
-        let unanswered = self.leader_tasks.leases.unanswered.all();
-        self.repeat_lease_requests(unanswered, now_ns, out);
-    }
-
-    fn repeat_lease_requests(
-        &mut self,
-        all: Vec<LeaseRequests>,
-        now_ns: u64,
-        out: &mut Vec<ReplicaOutput>,
-    ) {
-        let leases = &mut self.leader_tasks.leases;
-        let revision = self.applier.meta().revision;
-        for requests in all {
-            leases.send_to_leader(requests, &self.config, &self.raft, revision, now_ns, out);
-        }
-    }
-
-    /// Refuses the requests that need the leader if this member cannot catch up with it, or if
-    /// there has been none for too long, so that clients go on to another member. A member that is
-    /// about to stop does not wait for a leader.
-    fn refuse_if_cut_off(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        let limit = limits::LEADERLESS_ELECTION_TIMEOUTS;
-        let may_wait = !self.drain.has_begun() && !self.leadership.has_lasted(limit, now_ns);
-        let is_leaderless = self.raft.leader() == 0 && !may_wait;
-        if !is_leaderless && !self.leadership.cannot_follow(&self.raft, &self.disks) {
-            return;
-        }
-        self.refuse_queued_writes(now_ns);
-        self.members.own_calls.refuse_unsent();
-        // The fronts must know the leader before their read barriers fail: without a leader, they
-        // accept that a backup contains old data.
-        self.send_status(now_ns, out);
-        self.fail_reads(out);
-        // If only the disk of this member hangs, the leader can still renew leases for its clients.
-        // A full disk stays full until an operator acts, so clients have to use another member.
-        let needs_snapshot = self.leadership.needs_snapshot(&self.raft);
-        if is_leaderless || needs_snapshot || self.disks.is_full(&self.applier) {
-            self.refuse_lease_requests();
-        }
-    }
-
-    fn refuse_queued_writes(&mut self, now_ns: u64) {
-        let refused_before = self.proposals.refused();
-        self.proposals
-            .refuse_queued(Error::NoLeader, &mut self.applier);
-        if self.proposals.refused() > refused_before {
-            self.leadership.writes_refused(now_ns);
-        }
-    }
-
-    fn refuse_lease_requests(&mut self) {
-        let leases = &mut self.leader_tasks.leases;
-        for requests in leases.unanswered.all() {
-            leases.refuse(requests);
-        }
-    }
-
     fn propose(&mut self, now_ns: u64) -> Result<(), Fatal> {
         let log_full = self.disks.is_log_full();
         self.proposals
@@ -434,76 +365,6 @@ impl Replica {
         for read in output.reads.drain(..) {
             self.reads.confirmed(read.context, read.index);
         }
-    }
-
-    /// Passes committed entries to the applier, as many as it applies in one turn.
-    fn queue_committed(&mut self, now_ns: u64) {
-        let repeated_since_ns = if self.drain.has_begun() {
-            // A member that is about to stop does not repeat lost writes.
-            u64::MAX
-        } else {
-            now_ns.saturating_sub(self.config.election_ns())
-        };
-        for _ in 0..self.entries_this_turn() {
-            let committed = &mut self.raft_output.committed;
-            let entry = committed.pop_front().expect("they were counted");
-            self.proposals
-                .reached_term(entry.term, repeated_since_ns, &mut self.applier);
-            self.queue_entry(entry);
-        }
-    }
-
-    /// Returns how many of the committed entries this turn applies.
-    fn entries_this_turn(&self) -> usize {
-        let committed = &self.raft_output.committed;
-        let applied = self.applier.meta().applied_index;
-        // Under a steady load, a backlog that is applied in parts never ends. But the extra part of
-        // the reserve is returned only when the whole log is applied, and states can be compared
-        // only when the leader has applied all that is committed.
-        let in_parts = self.applier.machine.store().extra_reserve() == 0
-            && !self.corruption_check.compares_state();
-        self.applier
-            .accepts(committed, in_parts)
-            .min(self.corruption_check.accepts(committed, applied))
-            .min(self.applicable())
-    }
-
-    fn queue_entry(&mut self, entry: Committed) {
-        let mut front = None;
-        let mut change = None;
-        match &entry.data {
-            CommittedData::Empty => {}
-            CommittedData::Batch(batch) => {
-                front = self
-                    .proposals
-                    .committed(entry.index, batch, &mut self.applier);
-            }
-            CommittedData::Change(data) => {
-                let local_reads = &mut self.local_reads;
-                change = Some(
-                    self.members
-                        .commit(entry.index, data, &mut self.raft, local_reads),
-                );
-            }
-        }
-        if front.is_none() {
-            // A client of another member may wait for this entry.
-            self.commit_notice.expect();
-        }
-        self.applier.queue(entry, change, front);
-    }
-
-    /// Returns how many of the committed entries come before a change that has to wait for the log.
-    fn applicable(&self) -> usize {
-        let committed = &self.raft_output.committed;
-        if self.raft.may_apply_changes() {
-            return committed.len();
-        }
-        let is_change = |entry: &Committed| matches!(entry.data, CommittedData::Change(_));
-        committed
-            .iter()
-            .position(is_change)
-            .unwrap_or(committed.len())
     }
 
     /// Returns the term in which this member leads; `None` if it does not lead.
@@ -600,32 +461,6 @@ impl Replica {
         Ok(())
     }
 
-    /// Sends the status of Raft to the fronts if it has changed.
-    fn send_status(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
-        let raft = &self.raft;
-        let leadership = &self.leadership;
-        // After the leader has been found, a member that starts has a little time to catch up.
-        let is_starting = !self.start_barrier.has_passed()
-            && leadership.has_lasted(SETTLING_ELECTION_TIMEOUTS, now_ns);
-        let status = RaftStatus {
-            term: raft.term(),
-            leader: raft.leader(),
-            local_reads: self.can_serve_local_reads(),
-            needs_snapshot: leadership.needs_snapshot(raft),
-            is_behind: (is_starting && raft.other_leader().is_some())
-                || leadership.cannot_follow(raft, &self.disks)
-                || leadership.seems_cut_off(raft, now_ns),
-        };
-        self.local_reads.send_status(status, out);
-    }
-
-    /// Returns whether the published root contains every acknowledged write, and will continue to
-    /// do so until all fronts have confirmed that they no longer read locally.
-    fn can_serve_local_reads(&self) -> bool {
-        let applied = self.applier.meta().applied_index;
-        self.raft.is_alone() && self.leads() && !self.local_reads.are_suspended(applied)
-    }
-
     /// Ends the drain when everything accepted is applied, or when its time is up.
     fn drain(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         let drain = &mut self.drain;
@@ -646,50 +481,6 @@ impl Replica {
     /// Returns whether the next checkpoint is the last one before a sole voter stops.
     fn is_last_checkpoint(&self) -> bool {
         self.drain.has_begun() && self.proposals.is_empty() && self.raft.is_sole_voter()
-    }
-
-    fn next_turn(&self, now_ns: u64) -> NextTurn {
-        let log_full = self.disks.is_log_full();
-        let background_ns = self.applier.next_background_ns(log_full, now_ns);
-        let paced_ns = self.proposals.paced_until(now_ns);
-        let has_work = self.has_entries_to_apply()
-            || background_ns <= now_ns
-            || self.can_check_space(paced_ns.is_some(), now_ns);
-        let can_work = has_work && !self.applier.must_wait() && !self.applier.waits_for_pages();
-        let timers = [paced_ns, self.commit_notice.due_ns()];
-        NextTurn {
-            now: can_work || self.local_reads.can_propose(&self.raft),
-            at_ns: self.next_periodic_ns().min(background_ns).max(now_ns),
-            timer_ns: timers.into_iter().flatten().min(),
-        }
-    }
-
-    fn has_entries_to_apply(&self) -> bool {
-        let can_queue = self.applicable() > 0 && !self.applier.is_behind();
-        can_queue || !self.applier.entries.is_empty()
-    }
-
-    /// Returns whether the check of the space for an expiry, or for queued writes, can continue.
-    fn can_check_space(&self, are_writes_paced: bool, now_ns: u64) -> bool {
-        let log_full = self.disks.is_log_full();
-        let for_expiry = self.leader_tasks.expiry_check.is_counting(now_ns);
-        let is_needed = for_expiry
-            || (!are_writes_paced
-                && self
-                    .proposals
-                    .can_be_checked(log_full, &self.raft, &self.applier));
-        is_needed && !self.applier.estimate_waits()
-    }
-
-    /// Returns when the next tick, checkpoint, task of the leader or check for corruption is due.
-    fn next_periodic_ns(&self) -> u64 {
-        let checkpoint_ns = self.applier.next_checkpoint_ns(self.is_last_checkpoint());
-        let mut at_ns = self.ticker.next_ns().min(checkpoint_ns);
-        if self.may_propose() && !self.applier.needs_last_space(&self.raft) {
-            at_ns = at_ns.min(self.leader_tasks.next_ns());
-        }
-        let applied = self.applier.meta().applied_index;
-        at_ns.min(self.corruption_check.next_ns(applied))
     }
 
     /// Makes entries wait for pages that are not in memory. The caller then has to carry out

@@ -16,6 +16,8 @@ mod compaction_hash;
 mod counts;
 mod damage;
 mod delete_range;
+mod entry;
+mod entry_runner;
 mod envelope;
 pub mod execute;
 mod failure;
@@ -25,6 +27,7 @@ mod lease;
 mod lease_reader;
 mod look_ahead;
 mod member;
+mod open_txn;
 mod outcome;
 mod progress;
 mod purge;
@@ -50,6 +53,7 @@ pub use command::{Action, Command};
 pub use compaction_hash::CompactionHash;
 pub use counts::Counts;
 pub use damage::Damage;
+pub use entry::{Entry, ResponseBudget};
 pub use envelope::{Envelope, Origin, SessionTag, TagVersion};
 pub use execute::execute;
 pub use failure::Failure;
@@ -71,7 +75,7 @@ pub use restore::{
 };
 pub use sessions::{SessionCommand, Sessions};
 pub use space_estimate::{LargeChange, SpaceEstimate, large_changes};
-pub use state_machine::{BatchLimits, Entry, ResponseBudget, StateMachine};
+pub use state_machine::{BatchLimits, StateMachine};
 pub use store::{Store, StoreTxn};
 pub use txn::{
     TxnReader, check_reads, deletes_intervals, has_intervals, is_read_only, is_serializable,

@@ -1,49 +1,28 @@
 //! Applies committed log entries to the store, each exactly once, and returns the outcomes.
 
-use super::access;
-use super::audit;
 use super::command::{Action, Command};
 use super::counts::Counts;
 use super::damage::{CommandId, Damage, or_if_damaged};
-use super::execute::execute;
+use super::entry::{Entry, ResponseBudget};
+use super::entry_runner::EntryRunner;
 use super::failure::Failure;
-use super::lease::{LeaseChange, append_changes, append_failures};
-use super::look_ahead::prefetch;
-use super::member::{self, RosterChange};
+use super::lease::LeaseChange;
+use super::open_txn::OpenTxn;
 use super::outcome::{Outcome, OutcomeKind};
-use super::progress::{CommandProgress, Completion, RemainingKeys, charge_copy};
+use super::progress::{Completion, RemainingKeys};
 use super::purge::{BatchStart, Purge};
-use super::sessions::Sessions;
 use super::space_estimate::{LargeChange, SpaceEstimate};
 use super::store::{Store, StoreTxn};
-use super::users::change_users;
 use crate::audit::ChangeRecorder;
 use crate::auth::RightsCache;
 use quoin_protocol::api::{Error, GrantedLease, Request};
 use quoin_storage::mvcc::lease::{self, LeaseRecord};
 use quoin_storage::mvcc::{self, Meta};
-use quoin_storage::tree::{FoundKeys, WARM_KEYS};
+use quoin_storage::tree::FoundKeys;
 use std::collections::BTreeMap;
 
 /// The compacted revision of a store that was never compacted.
 const NO_COMPACTION: i64 = -1;
-
-/// One committed log entry.
-#[derive(Debug, Clone)]
-pub struct Entry<'e, W> {
-    /// The index of the entry in the log.
-    pub index: u64,
-    /// The term of the leader that wrote it.
-    pub term: u64,
-    /// The length of the entry's data.
-    pub bytes: usize,
-    /// The voters after this entry, if it changes them, in the encoding of consensus.
-    pub conf_state: Option<Vec<u8>>,
-    /// The record of the member that this entry changes.
-    pub roster: Option<RosterChange>,
-    /// The commands, in order.
-    pub commands: Vec<Command<'e, W>>,
-}
 
 /// Limits on a transaction of the tree, and on a turn. The limits on commands and bytes are checked
 /// between entries, so one entry may exceed them.
@@ -53,7 +32,8 @@ pub struct BatchLimits {
     pub commands: usize,
     /// Bytes of entries in one transaction.
     pub bytes: usize,
-    /// Steps that a call of [`StateMachine::apply`] takes before it pauses; see [`execute`].
+    /// Steps that a call of [`StateMachine::apply`] takes before it pauses; see
+    /// [`execute`](super::execute()).
     pub steps: u64,
 }
 
@@ -64,23 +44,6 @@ impl Default for BatchLimits {
             bytes: crate::limits::APPLY_BYTES_MAX,
             steps: crate::limits::APPLY_STEPS_PER_TURN,
         }
-    }
-}
-
-/// The memory budgets for the pairs in responses to commands.
-///
-/// They are local to a member and not replicated: a response that does not fit is replaced by
-/// `ResponseTooLarge`, but its write is applied all the same.
-pub trait ResponseBudget<W> {
-    /// Returns the remaining budget that this waiter shares with others; each response is
-    /// subtracted from it.
-    fn budget_for(&mut self, waiter: W) -> &mut usize;
-}
-
-/// A single budget for all waiters.
-impl<W> ResponseBudget<W> for usize {
-    fn budget_for(&mut self, _: W) -> &mut usize {
-        self
     }
 }
 
@@ -124,93 +87,6 @@ pub struct StateMachine<S, W> {
     pub audit: Option<ChangeRecorder>,
     /// Says whether commands that meet damage may fail.
     pub damage: Damage,
-}
-
-/// A transaction of the tree that is not published yet. It spans several turns if one of its
-/// commands takes long, or has met damage.
-#[derive(Debug)]
-struct OpenTxn<W> {
-    /// The state to commit, up to the last completed entry.
-    meta: Meta,
-    /// Whether all commands are executed, and only the publication is left.
-    is_committed: bool,
-    /// The number of completed commands of the next entry.
-    completed_commands: usize,
-    /// The progress of the next command, if it has begun.
-    unfinished: Option<CommandProgress>,
-    sessions: Sessions,
-    /// The results of the completed commands; see the fields of [`StateMachine`].
-    outcomes: Vec<(W, Outcome)>,
-    purging: Vec<(W, Outcome)>,
-    lease_changes: Vec<LeaseChange>,
-}
-
-impl<W: Copy> OpenTxn<W> {
-    fn new(meta: Meta) -> OpenTxn<W> {
-        OpenTxn {
-            meta,
-            is_committed: false,
-            completed_commands: 0,
-            unfinished: None,
-            sessions: Sessions::default(),
-            outcomes: Vec::new(),
-            purging: Vec::new(),
-            lease_changes: Vec::new(),
-        }
-    }
-
-    /// Returns the command that is being executed, or is next.
-    fn command(&self) -> CommandId {
-        CommandId {
-            index: self.meta.applied_index + 1,
-            at: self.completed_commands,
-        }
-    }
-
-    /// Completes the next command, which has met damage.
-    fn fail(&mut self, command: &Command<'_, W>) {
-        let outcome = OutcomeKind::Failed(Error::Corrupt).at(self.meta.revision);
-        self.outcomes.push((command.waiter, outcome));
-        if let Some(request) = command.action.request() {
-            append_failures(request, &mut self.lease_changes);
-        }
-        self.completed_commands += 1;
-    }
-
-    /// Completes the next command, which was executed.
-    #[inline]
-    fn complete(&mut self, command: &Command<'_, W>, outcome: Outcome) {
-        let request = command.action.request();
-        let is_refused = matches!(
-            outcome.kind,
-            OutcomeKind::Failed(_) | OutcomeKind::Denied(_)
-        );
-        if let Some(request) = request
-            && !is_refused
-        {
-            append_changes(request, self.command().index, &mut self.lease_changes);
-        }
-        if let Some(request) = request
-            && waits_for_purge(request, &outcome)
-            && self.meta.purge_pending()
-        {
-            self.purging.push((command.waiter, outcome));
-        } else {
-            self.outcomes.push((command.waiter, outcome));
-        }
-        self.completed_commands += 1;
-    }
-
-    /// Moves on to the next entry, after the last command of this one.
-    #[inline]
-    fn complete_entry(&mut self, entry: &Entry<'_, W>) {
-        self.completed_commands = 0;
-        self.meta.applied_index = entry.index;
-        self.meta.applied_term = entry.term;
-        if let Some(conf_state) = &entry.conf_state {
-            self.meta.conf_state.clone_from(conf_state);
-        }
-    }
 }
 
 impl<S: Store, W: Copy> StateMachine<S, W> {
@@ -584,152 +460,6 @@ impl<S: Store, W: Copy> StateMachine<S, W> {
     }
 }
 
-/// The parts of a [`StateMachine`] that entries use while a transaction borrows its store.
-struct EntryRunner<'m> {
-    found: &'m mut BTreeMap<u64, FoundKeys>,
-    counts: &'m mut Counts,
-    rights: &'m mut RightsCache,
-    audit: Option<&'m mut ChangeRecorder>,
-    damage: &'m Damage,
-}
-
-impl EntryRunner<'_> {
-    /// Passes to the transaction what other threads have looked up for the entries up to `index`.
-    #[inline]
-    fn offer_look_ups(&mut self, txn: &mut impl StoreTxn, index: u64) {
-        while let Some(found) = self.found.first_entry()
-            && *found.key() <= index
-        {
-            txn.offer(found.remove());
-        }
-    }
-
-    /// Runs the remaining commands of an entry.
-    #[inline]
-    fn run_commands<W: Copy>(
-        &mut self,
-        txn: &mut impl StoreTxn,
-        open: &mut OpenTxn<W>,
-        entry: &Entry<'_, W>,
-        budget: &mut impl ResponseBudget<W>,
-        steps: &mut u64,
-    ) -> Result<Completion, Failure> {
-        while let Some(command) = entry.commands.get(open.completed_commands) {
-            if open.completed_commands.is_multiple_of(WARM_KEYS) {
-                prefetch(txn, &entry.commands[open.completed_commands..]);
-            }
-            if self.damage.has_failed(open.command()) {
-                open.fail(command);
-                continue;
-            }
-            // After damage, the earlier commands of the transaction run again. Only their first
-            // run is recorded and counted.
-            let is_first_run = !self.damage.is_repeated(open.command());
-            let recorder = if is_first_run {
-                self.audit.as_deref_mut()
-            } else {
-                None
-            };
-            let budget = budget.budget_for(command.waiter);
-            let outcome = run_command(txn, open, command, self.rights, recorder, budget, steps)?;
-            let Some(outcome) = outcome else {
-                return Ok(Completion::Paused);
-            };
-            if is_first_run && let Some(request) = command.action.request() {
-                self.counts.record(request, &outcome);
-            }
-            open.complete(command, outcome);
-        }
-        Ok(Completion::Complete)
-    }
-
-    /// Applies an entry's change of a member, if it has one.
-    #[inline]
-    fn change_roster<W>(
-        &mut self,
-        txn: &mut impl StoreTxn,
-        entry: &Entry<'_, W>,
-    ) -> Result<(), Failure> {
-        let Some(change) = &entry.roster else {
-            return Ok(());
-        };
-        if let Some(recorder) = &mut self.audit {
-            recorder.member(entry.index, change.member, change.record.as_deref());
-        }
-        member::change(txn, change)?;
-        Ok(())
-    }
-}
-
-/// Checks a command, begins or continues it as [`execute`] does, and records it for the audit log.
-#[inline]
-fn run_command<W>(
-    tree: &mut impl StoreTxn,
-    open: &mut OpenTxn<W>,
-    command: &Command<'_, W>,
-    rights: &mut RightsCache,
-    mut recorder: Option<&mut ChangeRecorder>,
-    budget: &mut usize,
-    steps: &mut u64,
-) -> Result<Option<Outcome>, Failure> {
-    let action = &command.action;
-    let mut refusal = None;
-    // A command that was suspended has been checked.
-    if open.unfinished.is_none() {
-        if let Some(recorder) = &mut recorder {
-            recorder.begin(tree, &open.meta, action.request())?;
-        }
-        refusal = access::refusal(tree, &open.meta, rights, action, &command.envelope.origin)?;
-    }
-    let outcome = if *steps == 0 {
-        None
-    } else if let Some(error) = refusal {
-        Some(OutcomeKind::Denied(error).at(open.meta.revision))
-    } else {
-        run_action(tree, open, command, budget, steps)?
-    };
-    if let Some(recorder) = recorder {
-        audit::record(recorder, tree, &open.meta, command, outcome.as_ref())?;
-    }
-    Ok(outcome)
-}
-
-/// Begins or continues a command that is permitted. Returns `None` if it needs another turn.
-#[inline]
-fn run_action<W>(
-    tree: &mut impl StoreTxn,
-    open: &mut OpenTxn<W>,
-    command: &Command<'_, W>,
-    budget: &mut usize,
-    steps: &mut u64,
-) -> Result<Option<Outcome>, Failure> {
-    let OpenTxn {
-        meta,
-        unfinished,
-        sessions,
-        ..
-    } = open;
-    let envelope = &command.envelope;
-    match &command.action {
-        Action::Auth(change) => Ok(Some(change_users(tree, meta, change)?)),
-        Action::Store(request, bound) => {
-            if member::renews_history(request, &envelope.origin) {
-                // Writes that were answered may be lost, so no session can say what has become of one.
-                sessions.clear(tree)?;
-            }
-            sessions.write(tree, meta, envelope, budget, |tree, meta, budget| {
-                execute(tree, meta, request, *bound, budget, unfinished, steps)
-            })
-        }
-        Action::Session(session_command) => {
-            let budget_before = *budget;
-            let outcome = sessions.execute(tree, meta, envelope, session_command, budget)?;
-            charge_copy(steps, budget_before - *budget);
-            Ok(Some(outcome))
-        }
-    }
-}
-
 /// Returns whether the other commands of these entries can be applied without this one.
 fn may_fail<W>(entries: &[Entry<'_, W>], id: CommandId) -> bool {
     let entry = entries.iter().find(|entry| entry.index == id.index);
@@ -756,9 +486,4 @@ fn may_fail<W>(entries: &[Entry<'_, W>], id: CommandId) -> bool {
     };
     // If the members change, another one may apply the command, too.
     command.is_some_and(is_dispensable) && entries.iter().all(|entry| entry.conf_state.is_none())
-}
-
-fn waits_for_purge(request: &Request<'_>, outcome: &Outcome) -> bool {
-    let physical = matches!(request, Request::Compact(compact) if compact.physical);
-    physical && matches!(outcome.kind, OutcomeKind::Done(_))
 }

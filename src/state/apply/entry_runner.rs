@@ -1,0 +1,167 @@
+//! Runs the commands of an entry: checks their rights and sessions, executes them, and records them.
+
+use super::access;
+use super::audit;
+use super::command::{Action, Command};
+use super::counts::Counts;
+use super::damage::Damage;
+use super::entry::{Entry, ResponseBudget};
+use super::execute::execute;
+use super::failure::Failure;
+use super::look_ahead::prefetch;
+use super::member;
+use super::open_txn::OpenTxn;
+use super::outcome::{Outcome, OutcomeKind};
+use super::progress::{Completion, charge_copy};
+use super::store::StoreTxn;
+use super::users::change_users;
+use crate::audit::ChangeRecorder;
+use crate::auth::RightsCache;
+use quoin_storage::tree::{FoundKeys, WARM_KEYS};
+use std::collections::BTreeMap;
+
+/// The parts of a `StateMachine` that entries use while a transaction borrows its store.
+pub struct EntryRunner<'m> {
+    pub found: &'m mut BTreeMap<u64, FoundKeys>,
+    pub counts: &'m mut Counts,
+    pub rights: &'m mut RightsCache,
+    pub audit: Option<&'m mut ChangeRecorder>,
+    pub damage: &'m Damage,
+}
+
+impl EntryRunner<'_> {
+    /// Passes to the transaction what other threads have looked up for the entries up to `index`.
+    #[inline]
+    pub fn offer_look_ups(&mut self, txn: &mut impl StoreTxn, index: u64) {
+        while let Some(found) = self.found.first_entry()
+            && *found.key() <= index
+        {
+            txn.offer(found.remove());
+        }
+    }
+
+    /// Runs the remaining commands of an entry.
+    #[inline]
+    pub fn run_commands<W: Copy>(
+        &mut self,
+        txn: &mut impl StoreTxn,
+        open: &mut OpenTxn<W>,
+        entry: &Entry<'_, W>,
+        budget: &mut impl ResponseBudget<W>,
+        steps: &mut u64,
+    ) -> Result<Completion, Failure> {
+        while let Some(command) = entry.commands.get(open.completed_commands) {
+            if open.completed_commands.is_multiple_of(WARM_KEYS) {
+                prefetch(txn, &entry.commands[open.completed_commands..]);
+            }
+            if self.damage.has_failed(open.command()) {
+                open.fail(command);
+                continue;
+            }
+            // After damage, the earlier commands of the transaction run again. Only their first
+            // run is recorded and counted.
+            let is_first_run = !self.damage.is_repeated(open.command());
+            let recorder = if is_first_run {
+                self.audit.as_deref_mut()
+            } else {
+                None
+            };
+            let budget = budget.budget_for(command.waiter);
+            let outcome = run_command(txn, open, command, self.rights, recorder, budget, steps)?;
+            let Some(outcome) = outcome else {
+                return Ok(Completion::Paused);
+            };
+            if is_first_run && let Some(request) = command.action.request() {
+                self.counts.record(request, &outcome);
+            }
+            open.complete(command, outcome);
+        }
+        Ok(Completion::Complete)
+    }
+
+    /// Applies an entry's change of a member, if it has one.
+    #[inline]
+    pub fn change_roster<W>(
+        &mut self,
+        txn: &mut impl StoreTxn,
+        entry: &Entry<'_, W>,
+    ) -> Result<(), Failure> {
+        let Some(change) = &entry.roster else {
+            return Ok(());
+        };
+        if let Some(recorder) = &mut self.audit {
+            recorder.member(entry.index, change.member, change.record.as_deref());
+        }
+        member::change(txn, change)?;
+        Ok(())
+    }
+}
+
+/// Checks a command, begins or continues it as [`execute`] does, and records it for the audit log.
+#[inline]
+fn run_command<W>(
+    tree: &mut impl StoreTxn,
+    open: &mut OpenTxn<W>,
+    command: &Command<'_, W>,
+    rights: &mut RightsCache,
+    mut recorder: Option<&mut ChangeRecorder>,
+    budget: &mut usize,
+    steps: &mut u64,
+) -> Result<Option<Outcome>, Failure> {
+    let action = &command.action;
+    let mut refusal = None;
+    // A command that was suspended has been checked.
+    if open.unfinished.is_none() {
+        if let Some(recorder) = &mut recorder {
+            recorder.begin(tree, &open.meta, action.request())?;
+        }
+        refusal = access::refusal(tree, &open.meta, rights, action, &command.envelope.origin)?;
+    }
+    let outcome = if *steps == 0 {
+        None
+    } else if let Some(error) = refusal {
+        Some(OutcomeKind::Denied(error).at(open.meta.revision))
+    } else {
+        run_action(tree, open, command, budget, steps)?
+    };
+    if let Some(recorder) = recorder {
+        audit::record(recorder, tree, &open.meta, command, outcome.as_ref())?;
+    }
+    Ok(outcome)
+}
+
+/// Begins or continues a command that is permitted. Returns `None` if it needs another turn.
+#[inline]
+fn run_action<W>(
+    tree: &mut impl StoreTxn,
+    open: &mut OpenTxn<W>,
+    command: &Command<'_, W>,
+    budget: &mut usize,
+    steps: &mut u64,
+) -> Result<Option<Outcome>, Failure> {
+    let OpenTxn {
+        meta,
+        unfinished,
+        sessions,
+        ..
+    } = open;
+    let envelope = &command.envelope;
+    match &command.action {
+        Action::Auth(change) => Ok(Some(change_users(tree, meta, change)?)),
+        Action::Store(request, bound) => {
+            if member::renews_history(request, &envelope.origin) {
+                // Writes that were answered may be lost, so no session can say what has become of one.
+                sessions.clear(tree)?;
+            }
+            sessions.write(tree, meta, envelope, budget, |tree, meta, budget| {
+                execute(tree, meta, request, *bound, budget, unfinished, steps)
+            })
+        }
+        Action::Session(session_command) => {
+            let budget_before = *budget;
+            let outcome = sessions.execute(tree, meta, envelope, session_command, budget)?;
+            charge_copy(steps, budget_before - *budget);
+            Ok(Some(outcome))
+        }
+    }
+}
