@@ -33,7 +33,7 @@ pub struct Launch {
     /// The ports that the members of its cluster use among themselves.
     pub peer_ports: Vec<u16>,
     /// Its position in `peer_ports`.
-    member: usize,
+    pub member: usize,
 }
 
 /// A variant of a server.

@@ -71,13 +71,14 @@ impl Server {
         for member in &mut members {
             member.wait_until_ready()?;
         }
+        members.sort_by_key(|member| member.launch.member);
         let mut leader = 0;
         if members.len() > 1 {
             let statuses: Result<Vec<Value>, String> = members.iter().map(Server::status).collect();
             let leads = |status: &Value| status["leader"] == status["header"]["member_id"];
             leader = statuses?.iter().position(leads).ok_or("no member leads")?;
         }
-        let mut server = members.swap_remove(leader);
+        let mut server = members.remove(leader);
         server.followers = members;
         Ok(server)
     }
