@@ -4,12 +4,14 @@
 //! crate. [`elections`] decides when this member starts an election or gives up its leadership.
 //! [`ready`] collects the crate's outputs, some of which have to wait until the log is durable.
 //! [`commits`] informs the followers of the commit index, and [`followers`] judges whether they keep
-//! up. [`priority`] moves the leadership to the member that the operator prefers.
+//! up. [`priority`] moves the leadership to the member that the operator prefers. [`reads`] lets a
+//! majority confirm reads.
 
 mod commits;
 mod elections;
 mod followers;
 mod priority;
+mod reads;
 mod ready;
 
 use super::confchange::{self, MemberChange, Membership};
@@ -17,9 +19,9 @@ use super::config::{InitialState, RaftCoreConfig, StartError};
 use super::entry::{EntryId, LogEntry};
 use super::message_check::{self, PeerError, RaftMessage};
 use super::outcome::{Committed, CommittedData, ProposeError, RaftOutput};
+use super::read_quorum::ReadQuorum;
 use super::recovered_log::FIRST_ENTRY;
 use super::tail::LogTail;
-use crate::propose::reads::ReadContext;
 use bytes::Bytes;
 use quoin_state::rng::Rng;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -129,6 +131,7 @@ pub struct RaftCore {
     disk_reports: BTreeMap<u64, (u64, bool)>,
     activity: Activity,
     priorities: Priorities,
+    read_quorum: ReadQuorum,
 }
 
 impl std::fmt::Debug for RaftCore {
@@ -200,6 +203,7 @@ impl RaftCore {
             disk_reports: BTreeMap::new(),
             activity: Activity::default(),
             priorities: Priorities::default(),
+            read_quorum: ReadQuorum::default(),
         };
         core.update_election_timeout();
         if core.is_sole_voter() {
@@ -243,13 +247,21 @@ impl RaftCore {
         }
         if is_heartbeat_response {
             self.receive_applied_index(&message);
+            self.note_read_majority(&message);
         }
         self.receive_priority(&message);
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         let is_empty_append =
             message.get_msg_type() == MessageType::MsgAppend && message.entries.is_empty();
+        // A reader that lacks entries needs its heartbeat: the response makes the crate repeat lost appends.
+        let may_spare_members = message.get_msg_type() == MessageType::MsgReadIndex
+            && self.has_committed_entries(message.from);
+        let earlier_messages = self.node.raft.msgs.len();
         // The crate refuses responses from members that were just removed; they can be ignored.
         let _ = self.node.step(message);
+        if may_spare_members {
+            self.drop_spare_heartbeats(earlier_messages);
+        }
         if is_empty_append && self.commit_index() > index {
             self.drop_response_to_notice();
         }
@@ -365,13 +377,6 @@ impl RaftCore {
             }
         }
         (self.membership.encode(), context)
-    }
-
-    /// Asks the quorum for the index that this member must apply before reads are linearizable. The
-    /// response, if there is one, arrives in [`RaftOutput::reads`]. `context` must not have been
-    /// used before.
-    pub fn read_index(&mut self, context: ReadContext) {
-        self.node.read_index(context.encode().to_vec());
     }
 
     /// Records that the state machine has applied everything up to `index`.

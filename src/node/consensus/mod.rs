@@ -11,6 +11,7 @@ mod entry;
 mod message_codec;
 mod older;
 mod outcome;
+mod read_quorum;
 mod recovered_log;
 
 pub mod confchange;

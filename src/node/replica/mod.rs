@@ -80,7 +80,8 @@ pub struct NextTurn {
     /// often enough.
     pub at_ns: u64,
     /// Run again at this time, for which the next clock tick would be too late: to inform the
-    /// followers of the commit index, or to propose writes that were slowed.
+    /// followers of the commit index, to ask further members to confirm a read, or to propose writes
+    /// that were slowed.
     pub timer_ns: Option<u64>,
 }
 
@@ -283,6 +284,7 @@ impl Replica {
     /// Sends the commit index if it is due, and the Raft messages that applying and reading have caused.
     fn notify_peers(&mut self, now_ns: u64, out: &mut Vec<ReplicaOutput>) {
         self.commit_notice.send(&mut self.raft, now_ns);
+        self.raft.repeat_late_reads(now_ns);
         self.collect_raft_output(out);
     }
 

@@ -11,7 +11,11 @@ impl Replica {
             || background_ns <= now_ns
             || self.can_check_space(paced_ns.is_some(), now_ns);
         let can_work = has_work && !self.applier.must_wait() && !self.applier.waits_for_pages();
-        let timers = [paced_ns, self.commit_notice.due_ns()];
+        let timers = [
+            paced_ns,
+            self.commit_notice.due_ns(),
+            self.raft.reads_due_ns(),
+        ];
         NextTurn {
             now: can_work || self.local_reads.can_propose(&self.raft),
             at_ns: self.next_periodic_ns().min(background_ns).max(now_ns),

@@ -2,6 +2,7 @@
 //! its own leadership.
 
 use super::{DiskLag, RaftCore};
+use crate::consensus::read_quorum::ReadQuorum;
 use raft::StateRole;
 use std::cmp::Reverse;
 
@@ -39,6 +40,8 @@ impl RaftCore {
         if is_silent && !self.is_voter() && self.other_leader().is_some() {
             self.step_down();
         }
+        // The heartbeats of this tick ask all members to confirm the reads that wait.
+        self.read_quorum = ReadQuorum::Undecided;
         self.tick_activity();
         self.node.mut_store().older.tick();
         self.update_election_timeout();

@@ -15,3 +15,5 @@ mod back_pressure;
 mod slow_disks;
 
 mod priority;
+
+mod read_quorum;

@@ -22,7 +22,7 @@ pub(super) fn settle(node: &mut Node) {
     }
 }
 
-fn context(member: u64, number: u64) -> ReadContext {
+pub fn context(member: u64, number: u64) -> ReadContext {
     ReadContext {
         run: MemberRun { member, boot: 1 },
         number,
