@@ -127,7 +127,14 @@ fn the_clients_of_a_damaged_member_go_on_with_the_others() {
     fill(&cluster.client(0));
     let damaged = cluster.leader();
     let dir = cluster.data_dir(damaged);
-    wait_until("a checkpoint", || !find(&dir, BALANCE).is_empty());
+    // A checkpoint that has begun during the fill may contain only an outdated copy of the leaf.
+    let member = cluster.member(damaged);
+    let checkpoints = || member.metric("quoin_checkpoint_duration_seconds_count");
+    let before = checkpoints();
+    wait_until("a checkpoint that has begun after the fill", || {
+        cluster.put(damaged, "other/last", "v");
+        checkpoints() >= before + 2
+    });
     let client = crate::server::client(cluster.endpoints(damaged));
 
     assert_eq!(value(&client, "balance").expect("a read"), b"100");
