@@ -210,8 +210,8 @@ impl Launch {
     }
 
     /// Returns the cores in the order in which quoin uses them. By default, the order would depend on
-    /// the other servers that run, and differ between the sides of a comparison. If members have to
-    /// share their first core, those are the last ones.
+    /// the other servers that run, and differ between the sides of a comparison. With fewer cores
+    /// than members, the last members begin with the same core.
     fn cores(&self) -> String {
         let mut cores = crate::os::cores();
         let first = self.member.min(cores.len() - 1);

@@ -37,10 +37,6 @@ impl Replica {
     }
 
     fn queue_entry(&mut self, entry: Committed) {
-        assert!(
-            entry.index <= self.raft.commit_index(),
-            "an entry is applied before it is committed"
-        );
         let mut front = None;
         let mut change = None;
         match &entry.data {

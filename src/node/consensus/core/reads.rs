@@ -7,7 +7,7 @@ use raft::eraftpb::{Message, MessageType};
 
 impl RaftCore {
     /// Asks the quorum for the index that this member must apply before reads are linearizable. The
-    /// response, if there is one, arrives in [`RaftOutput::reads`]. `context` must not have been
+    /// response, if there is one, arrives in `RaftOutput::reads`. `context` must not have been
     /// used before.
     pub fn read_index(&mut self, context: ReadContext) {
         let earlier_messages = self.node.raft.msgs.len();
