@@ -55,12 +55,17 @@ impl Server {
     }
 
     /// Moves the leadership to the member at this address, unless it leads; returns the leader.
-    fn hand_over(mut self, address: SocketAddr) -> Result<Server, String> {
+    fn hand_over(self, address: SocketAddr) -> Result<Server, String> {
         let Some(next) = self.followers.iter().find(|it| it.address() == address) else {
             return Ok(self);
         };
         let request = json!({"targetID": next.status()?["header"]["member_id"]});
         self.call("maintenance/transfer-leadership", &request)?;
+        self.into_leader()
+    }
+
+    /// Waits until all members of this one's cluster serve; returns the one that leads.
+    fn into_leader(mut self) -> Result<Server, String> {
         let mut members = std::mem::take(&mut self.followers);
         members.push(self);
         Server::join(members)
@@ -106,9 +111,7 @@ impl Server {
     /// members serve.
     pub fn rejoin(mut self) -> Result<Server, String> {
         self.resume()?;
-        let mut members = std::mem::take(&mut self.followers);
-        members.push(self);
-        Server::join(members)
+        self.into_leader()
     }
 
     /// Starts this member again after it was killed, without waiting until it serves.
