@@ -147,17 +147,17 @@ pub(crate) fn compare_keys(a: &[u8], b: &[u8]) -> Ordering {
     if !(8..=SHORT_KEY_BYTES).contains(&len) {
         return a.cmp(b);
     }
-    let words = |at| (word(&a[..len], at), word(&b[..len], at));
+    let head_a = &a[..len];
+    let head_b = &b[..len];
+    // The last word may overlap the one before it.
+    let last = len - 8;
     for at in [0, 8, 16] {
-        if at + 8 < len
-            && let (a, b) = words(at)
-            && a != b
-        {
-            return a.cmp(&b);
+        if at < last && word(head_a, at) != word(head_b, at) {
+            return word(head_a, at).cmp(&word(head_b, at));
         }
     }
-    let (last_a, last_b) = words(len - 8);
-    last_a.cmp(&last_b).then(a.len().cmp(&b.len()))
+    let order = word(head_a, last).cmp(&word(head_b, last));
+    order.then(a.len().cmp(&b.len()))
 }
 
 impl Page {
