@@ -325,10 +325,12 @@ fn the_bugs_of_the_drill_fit_the_sources() {
         };
         let (name, hunks) = patch.split_once('\n').expect("a patch has changes");
         let source = fs::read_to_string(root().join(name)).unwrap_or_default();
+        let source: Vec<&str> = source.lines().collect();
         for hunk in hunks.split("@@ -").skip(1) {
             let before = hunk.lines().skip(1).filter(|line| !line.starts_with('+'));
             let before: Vec<&str> = before.map(|line| line.get(1..).unwrap_or("")).collect();
-            if !source.contains(&before.join("\n")) {
+            // `patch` compares whole lines, also the first and the last.
+            if !source.windows(before.len()).any(|lines| lines == before) {
                 wrong.push(format!("{} does not fit {name}", path.display()));
             }
         }
